@@ -23,7 +23,7 @@ use crate::mirrors::{self, AdminSection, MirrorSection, TargetSection};
 pub struct Config {
     /// The broker.
     pub broker: broker_server::Config,
-    /// What it copies from other clusters.
+    /// The mirrors that run inside the broker.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mirror: Vec<MirrorSection>,
 }
@@ -32,17 +32,17 @@ pub struct Config {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorFile {
-    /// Where the copies go.
+    /// The target cluster.
     pub target: TargetSection,
-    /// Where they come from.
+    /// The source clusters.
     #[serde(default)]
     pub mirror: Vec<MirrorSection>,
-    /// Where operators are told how far they are. Without the table: nowhere.
+    /// The HTTP endpoint for status and metrics. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin: Option<AdminSection>,
 }
 
-/// What flags of `logferry broker` set.
+/// The flags of `logferry broker` that override its configuration.
 #[derive(Debug, Default)]
 pub struct BrokerFlags {
     /// `--data-dir`
@@ -139,10 +139,10 @@ pub fn read_mirror(file: &Path) -> Result<MirrorFile, Failure> {
     })
 }
 
-/// Where the mirrors that run with a file tell how far they are: that of a broker, or of `logferry mirror`.
+/// Reads the admin address from the file of a broker or of `logferry mirror`.
 ///
 /// # Errors
-/// Names all mistakes in it; it names no address.
+/// Fails if the file is invalid or has no admin address.
 pub fn read_admin_address(file: &Path) -> Result<String, Failure> {
     let is_brokers = file::read(file)?.contains_key("broker");
     let (address, key) = if is_brokers {
@@ -154,10 +154,10 @@ pub fn read_admin_address(file: &Path) -> Result<String, Failure> {
     };
     address.ok_or_else(|| {
         let what = format!(
-            "{} names no address that tells how far its mirrors are",
+            "{} has no admin address that could report on its mirrors",
             file.display()
         );
-        Failure::usage(what).try_this(format!("set {key}, and start it again"))
+        Failure::usage(what).try_this(format!("set {key}, and restart the process"))
     })
 }
 
@@ -188,13 +188,13 @@ pub fn read_job(file: &Path) -> Result<JobConfig, Failure> {
     Ok(named(&job))
 }
 
-/// Whether a variable is there and empty.
+/// Returns true if a variable is set and empty.
 #[must_use]
 pub fn is_set_empty(variable: &str) -> bool {
     std::env::var_os(variable).is_some_and(|value| value.is_empty())
 }
 
-/// How the small commands reach the brokers (`--client-config`).
+/// The security settings of the small commands (`--client-config`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Security {

@@ -1,4 +1,4 @@
-//! How a command fails: what is said to the operator, and the exit code.
+//! A command's failure: the message for the operator, and the exit code.
 
 use loader_pipeline::error::Exit;
 
@@ -13,7 +13,7 @@ pub struct Failure {
     remedy: Option<String>,
 }
 
-/// What a command returns: an exit status other than 0 can also be a success of a kind (76).
+/// The result of a command. A partial success also has a non-zero exit status (76).
 pub type Outcome = Result<Option<Exit>, Failure>;
 
 impl Failure {
@@ -45,7 +45,7 @@ impl Failure {
         }
     }
 
-    /// Says what to do about it.
+    /// Sets the remedy.
     #[must_use]
     pub fn try_this(mut self, remedy: impl Into<String>) -> Self {
         self.remedy = Some(remedy.into());
@@ -62,7 +62,7 @@ impl Failure {
         self
     }
 
-    /// Puts a sentence before what happened.
+    /// Adds context before the error.
     #[must_use]
     pub fn concerning(mut self, what: impl std::fmt::Display + Send + Sync + 'static) -> Self {
         self.error = self.error.context(what);
@@ -75,7 +75,7 @@ impl Failure {
         self.exit
     }
 
-    /// `error:`, `caused by:` and `try:`, one a line.
+    /// Formats the `error:`, `caused by:` and `try:` lines.
     #[must_use]
     pub fn report(&self) -> String {
         let mut text = format!("error: {}\n", self.error);
@@ -154,7 +154,7 @@ impl From<serde_json::Error> for Failure {
     }
 }
 
-/// Several datasets: the first that applies of 1, 69, 66, 65, 75, 76 (2 and 143 before all).
+/// The worst outcome of several datasets, in the order 143, 2, 1, 69, 66, 65, 75, 76.
 #[derive(Debug, Default)]
 pub struct Worst {
     failure: Option<Failure>,
@@ -204,7 +204,7 @@ impl Worst {
         clippy::print_stderr,
         reason = "the failures of the other datasets; the worst is returned"
     )]
-    /// The outcome of all; failures but the worst are reported at once.
+    /// Prints the milder failures and returns the worst outcome.
     ///
     /// # Errors
     /// The worst failure.

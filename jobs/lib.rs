@@ -1,7 +1,7 @@
-//! logferry's commands: the only room that sees all the others.
+//! logferry's commands. This is the only crate that depends on all the others.
 //!
 //! ```text
-//! cli (one file a subcommand) ─► config (files, environment, flags) ─► broker-server, broker-client,
+//! cli (one file per command) ─► config (files, environment, flags) ─► broker-server, broker-client,
 //!   │                                                                  loader-pipeline, loader-store
 //!   ├─► mirrors (in the broker, and by themselves)
 //!   ├─► shutdown (signals)   supervisor (systemd)   progress (bars on a terminal, lines elsewhere)
@@ -10,7 +10,7 @@
 
 #![expect(
     clippy::wildcard_enum_match_arm,
-    reason = "errors of other rooms are non-exhaustive: what is not named takes the general way"
+    reason = "the errors of other crates are non-exhaustive"
 )]
 #![expect(clippy::future_not_send, reason = "commands run on the main thread")]
 

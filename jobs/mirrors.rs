@@ -1,8 +1,8 @@
-//! Mirrors: `[[mirror]]` in the configuration of a broker, run in its process, or of a process of their own (`process`).
+//! Runs `[[mirror]]` tables, inside a broker or in a separate process (`process`).
 //!
 //! ```text
 //!                                                                    ┌─► Embedded ─► the broker's logs
-//!  [[mirror]] ─► connect to the source (until it answers) ─► Mirror ─┤      its board ─► the broker's metrics
+//!  [[mirror]] ─► connect to the source (until it replies) ─► Mirror ─┤      its board ─► the broker's metrics
 //!                                                                    ├─► Remote ─► append API ─► another broker's
 //!                                                                    └─► Kafka ─► transactions ─► any Kafka cluster
 //!                                                                          its board ─► `pages`, metrics of the process
@@ -30,15 +30,15 @@ use tracing::{error, info, warn};
 pub use self::pages::MirrorPages;
 pub use self::section::{AdminSection, MirrorSection, TargetSection, problems, renamed};
 
-/// Time between two tries to reach a source.
+/// The pause between attempts to reach a source.
 const RETRY: Duration = Duration::from_secs(5);
-/// Time between two tries when somebody has to change something first.
+/// The pause after an error that only an operator can fix.
 const SELDOM: Duration = Duration::from_secs(300);
 
-/// A `[[mirror]]` table, and how far it is.
+/// A `[[mirror]]` table and its progress.
 #[derive(Debug)]
 struct Configured {
-    /// What operators call it.
+    /// The mirror's name in logs and metrics.
     name: String,
     section: MirrorSection,
     board: Arc<Board>,
@@ -46,10 +46,10 @@ struct Configured {
 }
 
 impl Configured {
-    /// The table of this number.
+    /// Wraps the table at position `index` of the file.
     fn new(index: usize, section: MirrorSection) -> Arc<Self> {
         let board = Board::default();
-        board.set_source_error(Some("it has not answered yet".to_owned()));
+        board.set_source_error(Some("it has not responded yet".to_owned()));
         Arc::new(Self {
             name: section.name(index),
             section,
@@ -58,14 +58,15 @@ impl Configured {
         })
     }
 
-    /// Runs the mirror until `stop`, from when its source answers. `target` makes what its copies are written to.
+    /// Waits for the source, then runs the mirror until `stop`. `target` creates its target.
     async fn run<T: Target>(&self, target: impl Fn(&Client) -> T, stop: CancellationToken) {
         if let Some(Some(mirror)) = stop.run_until_cancelled(self.begin(target)).await {
             mirror.run(stop).await;
         }
     }
 
-    /// Connects to the source, as soon as that is possible; the board says why it is not yet. `None` if it never will be.
+    /// Connects to the source, retrying and posting each failure on the board. Returns `None` if the table is
+    /// invalid.
     async fn begin<T: Target>(&self, target: impl Fn(&Client) -> T) -> Option<Mirror<T>> {
         let Self {
             name,
@@ -76,7 +77,7 @@ impl Configured {
         let selection = match Selection::new(&section.topics, &section.exclude) {
             Ok(selection) => selection,
             Err(error) => {
-                error!(mirror = name, %error, "a mirror does not run");
+                error!(mirror = name, %error, "the mirror's topic selection is invalid");
                 board.set_source_error(Some(error.to_string()));
                 return None;
             }
@@ -90,7 +91,7 @@ impl Configured {
             max_bytes_per_second: section.max_bytes_per_second(),
             sync_groups: section.sync_groups.clone(),
         };
-        let mut told = None;
+        let mut logged = None;
         loop {
             let begun = match Client::connect(section.client_config()).await {
                 Ok(client) => {
@@ -102,7 +103,7 @@ impl Configured {
             let error = match begun {
                 Ok(mirror) => {
                     board.set_source_error(None);
-                    info!(mirror = name, "mirror begins");
+                    info!(mirror = name, "mirror started");
                     return Some(mirror);
                 }
                 Err(error) => error,
@@ -110,10 +111,10 @@ impl Configured {
             let pause = if error.is_retriable() { RETRY } else { SELDOM };
             let reason = in_full(&error);
             board.set_source_error(Some(reason.clone()));
-            if told.as_ref() != Some(&reason) {
-                tell(name, &error, &reason);
+            if logged.as_ref() != Some(&reason) {
+                log_failed_start(name, &error, &reason);
             }
-            told = Some(reason);
+            logged = Some(reason);
             tokio::time::sleep(pause).await;
         }
     }
@@ -124,7 +125,8 @@ impl Configured {
         (!self.section.sync_groups.is_empty()).then(|| since.elapsed())
     }
 
-    /// What is on its board, as operators are told it: by the names that the copies have. `now_ms` is the wall clock.
+    /// Builds the operator's report from the board, under the names of the copies. `now_ms` is the wall
+    /// clock.
     fn report(&self, now_ms: i64) -> MirrorReport {
         let partitions = self.board.all().into_iter();
         MirrorReport {
@@ -155,18 +157,18 @@ impl Configured {
     }
 }
 
-/// Says why a mirror does not begin: what passes by itself, and what somebody has to change.
-fn tell(mirror: &str, error: &Error, reason: &str) {
+/// Logs a failed start: as a warning if it is transient, as an error if an operator must act.
+fn log_failed_start(mirror: &str, error: &Error, reason: &str) {
     let remedy = match error {
         Error::Source(error) => error.remedy(),
-        _ => "correct the table's brokers",
+        _ => "correct `brokers` in the [[mirror]] table",
     };
     if error.is_retriable() {
         warn!(
             mirror,
-            reason, remedy, "a mirror does not reach its source, retrying"
+            reason, remedy, "the mirror cannot reach its source, retrying"
         );
     } else {
-        error!(mirror, reason, remedy, "a mirror does not begin");
+        error!(mirror, reason, remedy, "the mirror cannot start");
     }
 }

@@ -14,7 +14,7 @@ use loader_pipeline::schema::SchemaChange;
 
 use crate::words::{counted, printable};
 
-/// The right listener for where standard error goes.
+/// Chooses the listener that suits standard error.
 #[must_use]
 pub fn for_stderr(json: bool) -> Arc<dyn Progress> {
     if json {
@@ -60,7 +60,7 @@ impl Progress for Bar {
     fn task_done(&self, _: u32) {}
     fn task_retried(&self, task: u32, error: &Error) {
         self.bar
-            .println(format!("task {task} is tried again: {}", chain(error)));
+            .println(format!("retrying task {task}: {}", chain(error)));
     }
     fn assembling(&self) {
         self.bar.set_message("assembling");
@@ -73,13 +73,13 @@ impl Progress for Bar {
     }
 }
 
-/// A line a step.
+/// One line per step.
 #[derive(Debug)]
 struct Lines;
 
 #[expect(
     clippy::print_stderr,
-    reason = "this is what tells a person or a cron mail where a load is"
+    reason = "progress goes to standard error, for a person or a cron mail"
 )]
 impl Progress for Lines {
     fn planned(&self, plan: &Plan, finished: usize) {
@@ -99,7 +99,7 @@ impl Progress for Lines {
         eprintln!("task {task} done");
     }
     fn task_retried(&self, task: u32, error: &Error) {
-        eprintln!("task {task} is tried again: {}", chain(error));
+        eprintln!("retrying task {task}: {}", chain(error));
     }
     fn assembling(&self) {
         eprintln!("assembling the run");

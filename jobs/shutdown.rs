@@ -1,5 +1,5 @@
-//! SIGTERM and SIGINT: the first asks the work to stop, the second ends the process at once. SIGHUP: for who asks to be
-//! told of it; for all others it stays what it was when the process started, so that `nohup` has its effect.
+//! Signal handling. The first SIGTERM or SIGINT asks the work to stop, and the second ends the process at
+//! once. SIGHUP keeps its inherited disposition, so that `nohup` works, unless a command listens for it.
 
 use std::time::{Duration, Instant};
 
@@ -12,13 +12,13 @@ use crate::telemetry;
 /// Exit code after a second signal.
 const IMPATIENT: i32 = 143;
 
-/// Signals that follow the first so soon are the same: `timeout`, for one, sends to the process and to its group.
+/// Signals within this time count as one: `timeout`, for example, signals both the process and its group.
 const SAME_SIGNAL: Duration = Duration::from_millis(200);
 
 /// A token that the first SIGTERM or SIGINT cancels.
 ///
 /// # Errors
-/// When signal handlers cannot be installed.
+/// Fails if the signal handlers cannot be installed.
 pub fn on_signal() -> std::io::Result<CancellationToken> {
     let stop = CancellationToken::new();
     let mut terminate = signal(SignalKind::terminate())?;
@@ -31,7 +31,7 @@ pub fn on_signal() -> std::io::Result<CancellationToken> {
         while first.elapsed() < SAME_SIGNAL {
             tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
         }
-        warn!(exit = IMPATIENT, "second signal, ending at once");
+        warn!(exit = IMPATIENT, "second signal, exiting immediately");
         telemetry::finish();
         std::process::exit(IMPATIENT);
     };
@@ -39,24 +39,25 @@ pub fn on_signal() -> std::io::Result<CancellationToken> {
     Ok(stop)
 }
 
-/// Has writes beyond the limit of a file's size (`ulimit -f`) fail, as on a full disk, where they would end the process.
+/// Makes a write beyond the file size limit (`ulimit -f`) fail as on a full disk, instead of ending the
+/// process.
 ///
 /// # Errors
-/// When the signal handler cannot be installed.
+/// Fails if the signal handler cannot be installed.
 pub fn outlive_large_files() -> std::io::Result<()> {
-    // The handler stays when what listens is dropped.
+    // The handler stays installed after the listener is dropped.
     signal(SignalKind::from_raw(libc::SIGXFSZ)).map(drop)
 }
 
-/// SIGHUPs, which do not end the process any more.
+/// A stream of SIGHUPs, which no longer end the process.
 #[derive(Debug)]
 pub struct Hangups(Signal);
 
 impl Hangups {
-    /// Listens from now on.
+    /// Starts listening.
     ///
     /// # Errors
-    /// When the signal handler cannot be installed.
+    /// Fails if the signal handler cannot be installed.
     pub fn listen() -> std::io::Result<Self> {
         Ok(Self(signal(SignalKind::hangup())?))
     }

@@ -1,4 +1,4 @@
-//! Telling systemd how far a service is: `sd_notify`, a datagram to the socket that `NOTIFY_SOCKET` names.
+//! Reports a service's state to systemd: `sd_notify`, a datagram to the socket that `NOTIFY_SOCKET` names.
 //!
 //! The variable is systemd's own, like Hadoop's, and so not part of the configuration.
 
@@ -10,12 +10,12 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use tracing::warn;
 
-/// Who started this process, if it wants to be told.
+/// The service manager that started this process, if it asked for notifications.
 #[derive(Debug)]
 pub struct Supervisor(Option<(UnixDatagram, SocketAddr)>);
 
 impl Supervisor {
-    /// The one that the environment names; without one nobody is told.
+    /// Finds the supervisor in the environment. Without one, notifications do nothing.
     ///
     /// # Errors
     /// The variable names no socket.
@@ -26,10 +26,10 @@ impl Supervisor {
         }
     }
 
-    /// The one at a path, or at an abstract name, which begins with `@`.
+    /// Uses the socket at a path, or at an abstract name, which begins with `@`.
     ///
     /// # Errors
-    /// It cannot be the name of a socket.
+    /// Fails if `name` is not a valid socket name.
     pub fn at(name: &OsStr) -> io::Result<Self> {
         let address = match name.as_bytes() {
             [b'@', rest @ ..] => SocketAddr::from_abstract_name(rest)?,
@@ -41,14 +41,14 @@ impl Supervisor {
         Ok(Self(Some((socket, address))))
     }
 
-    /// Tells a state such as `READY=1`. A failure is logged: the service serves all the same.
+    /// Sends a state such as `READY=1`. A failure is only logged.
     pub fn tell(&self, state: &str) {
         let Some((socket, address)) = &self.0 else {
             return;
         };
         if let Err(error) = socket.send_to_addr(state.as_bytes(), address) {
             let error = &error as &dyn std::error::Error;
-            warn!(error, state, "the supervisor could not be told");
+            warn!(error, state, "cannot notify the supervisor");
         }
     }
 }

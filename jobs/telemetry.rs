@@ -1,8 +1,7 @@
 //! Log lines on standard error.
 //!
-//! A line that cannot be written is lost, and nothing else happens: a log must not fail or hold up what it tells of. The
-//! broker's lines are written by a thread of their own, since somebody may have stopped to read them; the commands' at once,
-//! in order with what they print themselves.
+//! Logging never fails the work: a line that cannot be written is dropped. Services log through a separate
+//! thread, because the reader may stall. Commands log directly, in order with their other output.
 
 use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
@@ -26,27 +25,26 @@ const OURS: [&str; 8] = [
     "mirror",
 ];
 
-/// The thread that writes lines aside; it ends when this is dropped.
+/// The guard of the logging thread, which ends when the guard is dropped.
 static WRITER: Mutex<Option<WorkerGuard>> = Mutex::new(None);
 
-/// Who writes the lines.
+/// The thread that writes log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lines {
-    /// The thread that has something to tell.
+    /// The thread that logs.
     Direct,
-    /// One of their own; what it cannot keep up with is dropped.
+    /// A separate thread, which drops lines if it cannot keep up.
     Aside,
 }
 
-/// Starts logging: `LOGFERRY_LOG` holds a filter such as `info` or `warn,loader_pipeline=debug`. One that is not
-/// understood is told of, and the default used.
-/// Lines that are written aside and not yet written when the process ends are lost, unless it calls [`finish`].
+/// Starts logging. `LOGFERRY_LOG` holds a filter such as `info` or `warn,loader_pipeline=debug`; an invalid
+/// filter causes a warning, and the default applies. Call [`finish`] before exit to flush the logging thread.
 pub fn start(default: &str, lines: Lines) {
     let text = std::env::var_os(VARIABLE).unwrap_or_default();
     let filter = filter(&text.to_string_lossy(), default).unwrap_or_else(|problem| {
-        let told = format!("warning: {VARIABLE}: {problem}; `{default}` is used instead\n");
-        // As with every line: one that cannot be written is lost.
-        drop(std::io::stderr().write_all(told.as_bytes()));
+        let warning = format!("warning: {VARIABLE}: {problem}; `{default}` is used instead\n");
+        // Like any log line, the warning is dropped if it cannot be written.
+        drop(std::io::stderr().write_all(warning.as_bytes()));
         EnvFilter::new(default)
     });
     let (writer, guard) = match lines {
@@ -59,7 +57,7 @@ pub fn start(default: &str, lines: Lines) {
     let logger = tracing_subscriber::fmt()
         .with_ansi(std::io::stderr().is_terminal())
         .with_env_filter(filter)
-        // The library tells of them on standard error, which panics.
+        // The library would print them to standard error, and panic if that is closed.
         .log_internal_errors(false)
         .with_writer(writer);
     // A second start (tests in one process) keeps the first logger.
@@ -67,12 +65,12 @@ pub fn start(default: &str, lines: Lines) {
     *WRITER.lock().unwrap_or_else(PoisonError::into_inner) = guard;
 }
 
-/// Waits up to a second for the lines that are not yet written. Those behind it are lost.
+/// Waits up to a second for queued lines. Later lines are dropped.
 pub fn finish() {
     drop(WRITER.lock().unwrap_or_else(PoisonError::into_inner).take());
 }
 
-/// The filter that `text` means, the default one if it is empty; or what is wrong with it.
+/// Parses a filter. Empty text means the default.
 fn filter(text: &str, default: &str) -> Result<EnvFilter, String> {
     if text.trim().is_empty() {
         return Ok(EnvFilter::new(default));
@@ -90,8 +88,8 @@ fn filter(text: &str, default: &str) -> Result<EnvFilter, String> {
     parsed.map_err(|_| format!("`{text}` is not a filter such as `warn,broker_server=debug`"))
 }
 
-/// A level, a target of ours, or `target=level`: the library takes any word for a target, and one that nothing
-/// has silences everything.
+/// Accepts a level, one of our targets, or `target=level`. The library reads any other word as a target,
+/// which would silence everything.
 fn check(directive: &str) -> Result<(), String> {
     let (target, level) = match directive.split_once('=') {
         Some((target, level)) => (target, Some(level)),
@@ -99,7 +97,7 @@ fn check(directive: &str) -> Result<(), String> {
     };
     match level {
         Some(level) if level.parse::<LevelFilter>().is_err() => Err(format!(
-            "`{level}` in `{directive}` is none of the levels off, error, warn, info, debug, trace"
+            "`{level}` in `{directive}` is not one of the levels off, error, warn, info, debug, trace"
         )),
         Some(_) => Ok(()),
         None if target.parse::<LevelFilter>().is_ok() => Ok(()),
@@ -138,7 +136,7 @@ mod tests {
         for (text, named) in [
             ("inof", "`inof` is neither a level"),
             ("warn,shout", "`shout` is neither a level"),
-            ("a=b=c", "`b=c` in `a=b=c` is none of the levels"),
+            ("a=b=c", "`b=c` in `a=b=c` is not one of the levels"),
             ("broker_server=loud", "`loud` in `broker_server=loud`"),
             ("broker_sever", "`broker_sever` is neither"),
             ("info,a[", "is not a filter"),

@@ -45,7 +45,7 @@ pub(crate) fn printable_lines(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Whether a terminal shows the character, and does nothing else with it.
+/// Returns true if a terminal shows the character and does nothing else with it.
 pub(crate) fn is_visible(c: char) -> bool {
     if c.is_ascii() {
         return !c.is_ascii_control();

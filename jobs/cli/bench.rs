@@ -16,18 +16,18 @@ use crate::failure::Outcome;
 use crate::words::counted;
 use crate::{config, shutdown};
 
-/// Measure what a job's load costs, stage by stage, beside the least that decoding and encoding cost.
+/// Measure the CPU cost of a job's load, stage by stage, against bare decoding and encoding.
 ///
-/// Loads the job's first topics on one thread into a directory beside the dataset, which is deleted again;
-/// the dataset itself is not touched. Keeps the records in memory: bound them with --records.
+/// Loads the job's first topics on one thread into a temporary directory beside the dataset, and leaves the
+/// dataset itself untouched. The records are held in memory: limit them with --records.
 #[derive(Debug, Args)]
 pub(super) struct Bench {
     /// Job file.
     job: PathBuf,
-    /// Most offsets taken from each partition.
+    /// Maximum number of offsets to read from each partition.
     #[arg(long, default_value_t = 200_000)]
     records: u64,
-    /// Rounds; each is printed.
+    /// Number of rounds; each is printed.
     #[arg(long, default_value_t = 3)]
     rounds: u32,
     /// Print each round as a line of JSON.
@@ -71,7 +71,7 @@ impl Bench {
     }
 }
 
-/// Removes what a round published.
+/// Deletes the output of a round.
 async fn remove(job: &JobConfig, location: &str) -> Result<(), Error> {
     let place = open_place(job, location).await?;
     place.store.delete(place.layout.root()).await?;
@@ -83,7 +83,7 @@ fn print(round: &Round) -> std::io::Result<()> {
     let share = |cpu: Duration| 100.0 * cpu.as_secs_f64() / round.load.as_secs_f64();
     let line = |name: &str, cpu: Duration| {
         out::line(&format!(
-            "  {name:<26} {:>8.3} µs a record {:>6.1} %",
+            "  {name:<26} {:>8.3} µs per record {:>6.1} %",
             per_record(cpu),
             share(cpu)
         ))

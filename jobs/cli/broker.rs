@@ -23,8 +23,8 @@ Environment:
 
 /// Run a single-node broker that Kafka clients can use.
 ///
-/// It runs without a configuration file, on defaults. What is not given by a flag is taken from the environment, else
-/// from the file, else it is the default.
+/// The broker needs no configuration file. Flags override environment variables, which override the file,
+/// which overrides the defaults.
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP, args_conflicts_with_subcommands = true)]
 pub(super) struct BrokerCommand {
@@ -65,8 +65,8 @@ impl BrokerCommand {
     }
 }
 
-/// Runs the broker until `stop`, and tells the supervisor when it is ready and when it stops. At a SIGHUP it reads
-/// certificates and users again.
+/// Runs the broker until `stop`, and notifies the supervisor when it is ready and when it stops. SIGHUP
+/// reloads certificates and users.
 async fn serve(
     config: Config,
     mirrors: Vec<MirrorSection>,
@@ -110,7 +110,7 @@ async fn serve(
     }
 }
 
-/// A broker's error as a failure of the command.
+/// Converts a broker's error into a failure of the command.
 pub(super) fn broker_failure(error: broker_server::Error) -> Failure {
     let remedy = error.remedy();
     let exit = match error.kind() {

@@ -19,7 +19,7 @@ use crate::failure::{Failure, Outcome};
 use crate::shutdown;
 use crate::words::is_visible;
 
-/// Largest batch after decompression that is looked into.
+/// The size limit of a decompressed batch.
 const MAX_DECOMPRESSED: usize = 256 << 20;
 
 /// Print the records of a topic.
@@ -32,23 +32,24 @@ pub(super) struct Cat {
     brokers: Brokers,
     /// Topic.
     topic: String,
-    /// Only these partitions; may be repeated.
+    /// Read only this partition; may be repeated.
     #[arg(long, short)]
     partition: Vec<i32>,
     /// First record: `earliest`, `latest`, an offset, an RFC 3339 time, or a day such as 2026-11-30, which begins at
     /// midnight UTC.
     #[arg(long, default_value = "earliest")]
     from: Position,
-    /// Where to stop (exclusive): `latest` (the end as it is now), an offset, an RFC 3339 time, or the beginning of a day.
+    /// End of the range (exclusive): `latest` (the current end), an offset, an RFC 3339 time, or the start of
+    /// a day.
     #[arg(long, default_value = "latest", conflicts_with = "follow")]
     to: Position,
-    /// Go on with what arrives, until interrupted.
+    /// Keep printing new records until interrupted.
     #[arg(long, short)]
     follow: bool,
-    /// Stop after so many records.
+    /// Stop after this many records.
     #[arg(long, short = 'n')]
     count: Option<u64>,
-    /// `raw`: values, a line each. `json`: an object a record, with coordinates, key, value and headers.
+    /// `raw`: one value per line. `json`: one object per record, with coordinates, key, value and headers.
     #[arg(long, default_value = "raw")]
     output: Output,
 }
@@ -84,13 +85,13 @@ impl std::str::FromStr for Position {
                 Err("an offset is 0 or more".to_owned())
             };
         }
-        // `Date`'s own parser would take a time without an offset, too, and forget it.
+        // `Date`'s own parser would also accept a time without an offset, and drop the time.
         let midnight = |day: Date| TimeZone::UTC.to_timestamp(day.at(0, 0, 0, 0)).ok();
         let day = Date::strptime("%Y-%m-%d", text).ok().and_then(midnight);
         day.or_else(|| text.parse().ok())
             .map(Self::Time)
             .ok_or_else(|| {
-                "is none of earliest, latest, an offset, a time such as 2026-11-30T12:00:00Z and a day such as 2026-11-30"
+                "expected earliest, latest, an offset, a time such as 2026-11-30T12:00:00Z or a day such as 2026-11-30"
                     .to_owned()
             })
     }
@@ -218,7 +219,7 @@ struct Printer {
 }
 
 impl Printer {
-    /// Prints a batch; false when enough was printed or nobody reads any more.
+    /// Prints a batch. Returns false once the count is reached or the reader has closed the pipe.
     fn print(
         &mut self,
         reading: &Reading,

@@ -1,4 +1,4 @@
-//! Columns as commands show them: as TOML for a job file, and the account of all that they did not take.
+//! Prints columns as TOML for a job file, and lists the values that they did not take.
 
 use loader_pipeline::schema::TableSchema;
 use loader_pipeline::untaken::Untaken;

@@ -1,4 +1,4 @@
-//! Which datasets a command looks at: those of a job file, or one by its location.
+//! Selects the datasets of a command, by job file or by location.
 
 use std::path::PathBuf;
 
@@ -11,19 +11,19 @@ use super::load;
 use crate::config;
 use crate::failure::Failure;
 
-/// The arguments.
+/// The arguments that select datasets.
 #[derive(Debug, Args)]
 pub(super) struct Datasets {
-    /// Job file whose datasets are meant.
+    /// Job file that names the datasets.
     #[arg(required_unless_present = "dataset")]
     job: Option<PathBuf>,
-    /// A dataset by its location, instead of a job file.
+    /// Location of a dataset, instead of a job file.
     #[arg(long, conflicts_with = "job")]
     dataset: Option<String>,
 }
 
 impl Datasets {
-    /// Each dataset's location as it was given, and its place.
+    /// Opens each dataset, and returns it with its location as the user wrote it.
     pub(super) async fn places(&self) -> Result<Vec<(String, Place)>, Failure> {
         if let Some(location) = &self.dataset {
             let config = loader_store::StoreConfig::default();

@@ -21,18 +21,19 @@ use crate::failure::{Failure, Outcome};
 const TOPIC: &str = "page_views";
 const JOB_FILE: &str = "page_views.toml";
 const PARTITIONS: i32 = 6;
-/// Event times are spread over so many hours before now.
+/// The number of past hours over which event times are spread.
 const HOURS: i64 = 3;
 
-/// Run the main job on this machine alone: a broker, a topic of events, two loads, and the proof.
+/// Try logferry on this machine: start a broker, produce events, load them in two runs, and verify the
+/// result.
 ///
-/// Everything is kept in one directory, so that it can be looked at and played with afterwards.
+/// All files stay in one directory, which you can explore afterwards.
 #[derive(Debug, Args)]
 pub(super) struct Demo {
-    /// Directory for everything; must not exist yet, or be a demo's.
+    /// Directory for all files; must be new, empty, or from an earlier demo.
     #[arg(long, default_value = "logferry-demo")]
     dir: PathBuf,
-    /// Events to produce.
+    /// Number of events to produce.
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(2..))]
     events: u64,
 }
@@ -42,7 +43,7 @@ impl Demo {
         self.refuse_foreign_directory()?;
         std::fs::create_dir_all(&self.dir).map_err(|error| {
             let what =
-                anyhow::Error::new(error).context(format!("cannot make {}", self.dir.display()));
+                anyhow::Error::new(error).context(format!("cannot create {}", self.dir.display()));
             Failure::new(Exit::Unavailable, what)
         })?;
         let dir = std::fs::canonicalize(&self.dir)?;
@@ -80,7 +81,7 @@ impl Demo {
             return Ok(());
         }
         Err(Failure::usage(format!(
-            "{} is not empty, and no demo's",
+            "{} is not empty and does not belong to an earlier demo",
             self.dir.display()
         ))
         .try_this("name another directory with --dir"))
@@ -146,7 +147,7 @@ impl Demo {
 
 fn job_text(dir: &Path, address: &str) -> String {
     format!(
-        "# Made by `logferry demo`. `logferry docs job-file` describes every key.\n\
+        "# Written by `logferry demo`. `logferry docs job-file` describes every key.\n\
          [source]\n\
          brokers = [\"{address}\"]\n\
          topics = [\"{TOPIC}\"]\n\n\
@@ -171,7 +172,7 @@ fn hints(dir: &Path, job: &Path, address: &str) -> String {
     let logferry = binary.display();
     format!(
         "\nread it      duckdb -c \"select dt, hour, count(*) from '{}/*/*/*/*.parquet' group by all\"\n\
-         go on        {logferry} broker --data-dir {} --listen {address} &\n\
+         try next     {logferry} broker --data-dir {} --listen {address} &\n\
          \x20            echo '{{\"event\":\"login\",\"user_id\":1,\"ts\":{}}}' | {logferry} produce --brokers {address} {TOPIC}\n\
          \x20            {logferry} load {}\n\
          \x20            {logferry} status {}",
@@ -212,7 +213,7 @@ async fn produce(
     Ok(())
 }
 
-/// A made-up event, the same for the same number.
+/// Generates an event. The same number gives the same event.
 fn event(number: u64, time_ms: i64, into: &mut String) {
     const EVENTS: [&str; 5] = ["page_view", "click", "add_to_cart", "search", "purchase"];
     let mixed = mix(number);
@@ -231,7 +232,7 @@ fn event(number: u64, time_ms: i64, into: &mut String) {
     debug_assert!(written.is_ok(), "writing to a string cannot fail");
 }
 
-/// Bits that look random, from a number (the finalizer of `SplitMix64`).
+/// Scrambles a number with the finalizer of `SplitMix64`.
 const fn mix(number: u64) -> u64 {
     let mut z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -239,7 +240,7 @@ const fn mix(number: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// All published files below the warehouse with their lengths.
+/// Lists the published files in the warehouse, with their lengths.
 fn files(dir: &Path) -> std::io::Result<Vec<(String, u64)>> {
     let mut found = Vec::new();
     let mut open = vec![dir.join("warehouse")];

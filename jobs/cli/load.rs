@@ -29,22 +29,22 @@ pub(super) struct LoadCommand {
     /// Job file.
     #[arg(required = true)]
     job: Option<PathBuf>,
-    /// Make the dataset if there is none yet (the first run).
+    /// Create the dataset if it does not exist yet.
     #[arg(long)]
     create: bool,
-    /// Go on although offsets are no longer at the source, and record the gap in the manifest.
+    /// Continue even if the source has deleted unloaded offsets, and record the gap in the manifest.
     #[arg(long)]
     accept_gap: bool,
     /// Load from a cluster that is new to the dataset although this job has loaded from another one.
     #[arg(long)]
     accept_cluster: bool,
-    /// Pass these offsets unread and record that in the manifest; END is exclusive. May be repeated.
+    /// Skip these offsets and record that in the manifest; END is exclusive. May be repeated.
     #[arg(long, value_name = "TOPIC-PARTITION@FIRST..END")]
     skip: Vec<Skip>,
     /// Print the plan and the inferred columns, and do nothing.
     #[arg(long, conflicts_with = "plan_only")]
     dry_run: bool,
-    /// Store the plan for `load task` and end; the next `load` assembles and publishes.
+    /// Store the plan for `load task` and exit; the next `load` assembles and publishes the run.
     #[arg(long)]
     plan_only: bool,
     /// Print the result as JSON, and no progress.
@@ -64,13 +64,13 @@ enum TaskCommand {
         /// Number of the task.
         #[arg(long)]
         task: u32,
-        /// Attempts before it fails.
+        /// Maximum number of attempts.
         #[arg(long, default_value_t = 1)]
         attempts: u32,
     },
 }
 
-/// What a load did, for `--json`.
+/// The result of a load, for `--json`.
 #[derive(Debug, Serialize)]
 struct LoadReport<'a> {
     dataset: &'a str,
@@ -90,7 +90,7 @@ impl LoadCommand {
             attempts,
         }) = self.task
         {
-            // A signal ends the process at once: an attempt needs no farewell.
+            // A signal ends the process at once, because an attempt needs no clean-up.
             let store = StoreConfig {
                 patience: store_patience(&EngineConfig::default(), &CancellationToken::new()),
                 ..StoreConfig::default()
@@ -182,7 +182,7 @@ impl LoadCommand {
 /// The datasets of a job: one, or with `{topic}` in its path one a topic.
 ///
 /// # Errors
-/// Names that are no topics.
+/// Fails if a topic name is invalid.
 pub(super) fn datasets(job: &JobConfig) -> Result<Vec<(String, Vec<TopicName>)>, Failure> {
     let topics = job
         .source
@@ -205,7 +205,7 @@ pub(super) fn datasets(job: &JobConfig) -> Result<Vec<(String, Vec<TopicName>)>,
 
 fn gap_line(gap: &AcceptedGap) -> String {
     format!(
-        "{}-{}: accepted gap, goes on at offset {} after {}",
+        "{}-{}: accepted gap, continues at offset {} after {}",
         gap.topic, gap.partition, gap.start, gap.previous_end
     )
 }
@@ -334,12 +334,12 @@ fn report<'a>(load: &'a Load, result: &'a Result<Loaded, Error>) -> LoadReport<'
     }
 }
 
-/// Plan time: the only look at the clock.
+/// Returns the plan time. A load's output depends on no other reading of the clock.
 pub(super) fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
 
-/// A quiet listener for commands that load on the side.
+/// Returns a progress listener that prints nothing.
 pub(super) fn quiet() -> Arc<dyn loader_pipeline::progress::Progress> {
     Arc::new(loader_pipeline::progress::Quiet)
 }

@@ -29,7 +29,7 @@ use crate::mirrors::{
 use crate::shutdown;
 use crate::supervisor::Supervisor;
 
-/// Time between two tries to reach the target.
+/// The pause between attempts to reach the target.
 const RETRY: Duration = Duration::from_secs(2);
 
 const AFTER_HELP: &str = "\
@@ -40,12 +40,13 @@ Environment:
 
 `logferry docs mirror` describes all keys.";
 
-/// Copy topics of other clusters into another one until it is stopped, each record once.
+/// Copy topics from other clusters continuously, each record exactly once.
 ///
-/// Into logferry batch for batch at the same offsets, into any other Kafka cluster by transactions.
+/// A logferry target gets the same batches at the same offsets. Any other Kafka cluster gets the records in
+/// transactions.
 ///
-/// `check` says before what would be copied, `status` how far it is, `verify` afterwards whether the copies are what their source
-/// is. A file that is named as one of these is written ./check.
+/// `check` previews the copying, `status` shows its progress, and `verify` compares copies with their source.
+/// If the file has the name of a subcommand, write it as a path: ./check.
 #[derive(Debug, Args)]
 #[command(
     after_help = AFTER_HELP,
@@ -55,7 +56,7 @@ Environment:
 pub(super) struct MirrorCommand {
     #[command(subcommand)]
     what: Option<What>,
-    /// Configuration file with a `[target]` table, and `[[mirror]]` tables as a broker's.
+    /// Configuration file with a `[target]` table and `[[mirror]]` tables.
     file: Option<PathBuf>,
 }
 
@@ -85,7 +86,7 @@ impl MirrorCommand {
         }
     }
 
-    /// Whether it goes on until it is stopped, as a broker does.
+    /// Returns true if the command runs until it is stopped.
     pub(super) const fn is_service(&self) -> bool {
         self.what.is_none()
     }
@@ -134,7 +135,7 @@ async fn run(file: MirrorFile) -> Outcome {
     let stopping = async {
         stop.run_until_cancelled(Box::pin(pages.watch(&client)))
             .await;
-        info!("stopping: what is on its way arrives");
+        info!("stopping after the appends in flight");
         supervisor.tell("STOPPING=1");
     };
     let running = async {
@@ -150,16 +151,16 @@ async fn run(file: MirrorFile) -> Outcome {
     Ok(None)
 }
 
-/// The cluster that copies go to.
+/// The target cluster.
 struct Reached {
     client: Client,
     cluster_id: String,
-    /// Whether it takes batches at their own offsets.
+    /// True if the target accepts batches at their source offsets.
     is_logferry: bool,
 }
 
 impl Reached {
-    /// Whether these mirrors can write to it.
+    /// Checks that these mirrors can write to the target.
     fn check(&self, mirrors: &[MirrorSection]) -> Result<(), Failure> {
         if !self.is_logferry {
             return Ok(());
@@ -170,10 +171,10 @@ impl Reached {
     }
 }
 
-/// Connects to the target, as soon as that is possible. `None` if it is time to stop.
+/// Connects to the target, retrying until it responds. Returns `None` on shutdown.
 ///
 /// # Errors
-/// It never will be reached with these settings.
+/// Fails if retrying with these settings cannot help.
 async fn reach(
     target: &TargetSection,
     stop: &CancellationToken,
@@ -190,7 +191,7 @@ async fn reach(
             Err(failure) => {
                 let error = failure.report().trim_end().replace('\n', "; ");
                 if told.as_ref() != Some(&error) {
-                    warn!(error, "the target is not reached, retrying");
+                    warn!(error, "cannot reach the target, retrying");
                 }
                 told = Some(error);
             }

@@ -1,4 +1,4 @@
-//! The command line: one file a subcommand.
+//! The command line, with one file per subcommand.
 
 mod bench;
 mod broker;
@@ -65,9 +65,6 @@ enum Command {
 }
 
 /// Runs the command named on the command line.
-///
-/// # Panics
-/// Never knowingly.
 #[must_use]
 pub fn main() -> ExitCode {
     #[cfg(feature = "failpoints")]
@@ -86,7 +83,7 @@ pub fn main() -> ExitCode {
         _ => false,
     };
     if is_service {
-        // Mirrors tell themselves, once, what their clients would tell at every try.
+        // A mirror logs an outage once; its client would log every retry.
         telemetry::start("info,broker_client=error", Lines::Aside);
     } else {
         telemetry::start("warn", Lines::Direct);
@@ -104,7 +101,7 @@ pub fn main() -> ExitCode {
         }
     };
     let ended = runtime.block_on(run(cli.command));
-    // A call that a hung disk or mount blocks must not keep the process.
+    // A call that is blocked on a hung disk or mount must not keep the process alive.
     runtime.shutdown_background();
     telemetry::finish();
     match ended {
@@ -117,7 +114,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Ends as clap does, but shows the invisible characters of an argument that clap repeats.
+/// Exits as clap does, but escapes invisible characters in an argument that clap repeats.
 fn refuse_arguments(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
     let shown = printable_lines(&text);
@@ -133,28 +130,30 @@ fn warn(text: &str) {
     say(&format!("warning: {}\n", printable(text)));
 }
 
-/// To the operator, who may have closed standard error.
+/// Writes to standard error, which the operator may have closed.
 fn say(text: &str) {
     drop(std::io::stderr().write_all(text.as_bytes()));
 }
 
-/// Keeps the memory of a load near what is in use (I8): by default glibc gives each thread an arena of its own, and
-/// what one thread freed is of no use to the others. A load of a thousand columns took nine times as much.
+/// Limits glibc's allocator to one arena, which keeps a load within its memory bound (I8). By default each
+/// thread has its own arena and cannot reuse memory that another has freed: a load of a thousand columns then
+/// takes nine times the memory.
 #[expect(unsafe_code, reason = "no library offers it in safe code")]
 fn share_one_arena() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    // SAFETY: only sets a number of the allocator's, before any other thread was started.
+    // SAFETY: the call only sets an allocator parameter, and no other thread has started yet.
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, 1);
     }
 }
 
-/// Lets the process open as many files as it may: a broker has three a segment, a task one a directory.
+/// Raises the open-file limit to its maximum: a broker needs three files per segment, a task one per
+/// directory.
 fn raise_open_file_limit() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
-    // Refused only if it is no less than it may be already.
+    // If the system refuses, the current limit still applies.
     let _as_it_was = setrlimit(Resource::Nofile, limit);
 }
 
@@ -178,10 +177,10 @@ async fn run(command: Command) -> Outcome {
     }
 }
 
-/// Where commands look for brokers.
+/// The default of `--brokers`.
 const DEFAULT_BROKERS: &str = "127.0.0.1:9092";
 
-/// Which cluster a command talks to.
+/// The arguments that name a cluster.
 #[derive(Debug, Args)]
 struct Brokers {
     /// Bootstrap brokers, `host:port`, separated by commas.
@@ -193,7 +192,7 @@ struct Brokers {
         global = true
     )]
     brokers: String,
-    /// File with `[tls]` and `[sasl]` tables, for brokers that want them.
+    /// File with `[tls]` and `[sasl]` tables, for secured brokers.
     #[arg(
         long,
         env = "LOGFERRY_CLIENT_CONFIG",
@@ -210,7 +209,7 @@ impl Brokers {
             .await
     }
 
-    /// A client that takes batches of up to so many bytes.
+    /// Connects a client that accepts batches of up to `max_batch_bytes`.
     async fn connect_for(&self, max_batch_bytes: usize) -> Result<Client, Failure> {
         Ok(Client::connect(ClientConfig {
             max_batch_bytes,
@@ -220,7 +219,7 @@ impl Brokers {
     }
 
     fn config(&self) -> Result<ClientConfig, Failure> {
-        // An empty variable is as none.
+        // An empty variable counts as unset.
         let empty = self.brokers.is_empty() && config::is_set_empty("LOGFERRY_BROKERS");
         let brokers = if empty {
             DEFAULT_BROKERS

@@ -13,12 +13,12 @@ impl Out {
         Self(BufWriter::with_capacity(64 << 10, io::stdout().lock()))
     }
 
-    /// Writes bytes; false when nobody reads any more.
+    /// Writes bytes. Returns false if the reader has closed the pipe.
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<bool> {
         still_read(self.0.write_all(bytes))
     }
 
-    /// Hands on what is buffered; false when nobody reads any more.
+    /// Flushes the buffer. Returns false if the reader has closed the pipe.
     pub(super) fn flush(&mut self) -> io::Result<bool> {
         still_read(self.0.flush())
     }
@@ -58,7 +58,7 @@ pub(super) enum Form {
     Text,
     /// Indented JSON, for a single dataset.
     Json,
-    /// One JSON object a line.
+    /// One JSON object per line.
     JsonLines,
 }
 

@@ -23,10 +23,10 @@ use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
 use crate::words::counted;
 
-/// Produce records from a file or standard input, one a line.
+/// Produce one record per line from a file or standard input.
 ///
-/// A topic that does not exist is refused: make it first, with `logferry topics create TOPIC`.
-/// The command stops at the first bad line and says how to go on. See `logferry docs tools`.
+/// The topic must exist: create it with `logferry topics create TOPIC`. The command stops at the first bad
+/// line and prints how to continue. See `logferry docs tools`.
 #[derive(Debug, Args)]
 pub(super) struct Produce {
     #[command(flatten)]
@@ -52,7 +52,7 @@ pub(super) struct Produce {
     /// Unit of the numbers in that field. Default: `ms`, and numbers that look like another unit are refused.
     #[arg(long, value_name = "UNIT", requires = "timestamp")]
     timestamp_unit: Option<Unit>,
-    /// Leave out the first N lines of the input, to go on after a bad line.
+    /// Skip the first N lines of the input, to continue after a bad line.
     #[arg(long, value_name = "N", default_value_t = 0)]
     skip_lines: u64,
     /// Send everything to this partition.

@@ -14,19 +14,19 @@ use super::{load, out};
 use crate::failure::{Outcome, Worst};
 use crate::words::counted;
 
-/// Delete the data of old runs; their manifests stay, and loads go on as before.
+/// Delete the data of old runs; their manifests stay, and loads continue as before.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("keep").required(true).args(["keep_runs", "older_than"]))]
 pub(super) struct Prune {
     #[command(flatten)]
     datasets: Datasets,
-    /// Keep the newest so many runs (at least 1).
+    /// Keep this many of the newest runs (at least 1).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     keep_runs: Option<u64>,
-    /// Keep runs published less than this ago, such as 30d or 36h; the newest is always kept.
+    /// Keep runs younger than this, such as 30d or 36h; the newest run is always kept.
     #[arg(long, value_name = "PERIOD")]
     older_than: Option<Period>,
-    /// Say what would be deleted, and delete nothing.
+    /// List the runs that would be pruned, and delete nothing.
     #[arg(long)]
     dry_run: bool,
     /// Print the result as JSON.

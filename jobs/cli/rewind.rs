@@ -16,7 +16,7 @@ use crate::config;
 use crate::failure::{Failure, Outcome};
 use crate::words::counted;
 
-/// Take the newest runs back: their data is deleted, and the next load reads their offsets again.
+/// Undo the newest runs: their data is deleted, and the next load reads their offsets again.
 ///
 /// Refuses unless the source still holds every record of these runs.
 #[derive(Debug, Args)]
@@ -26,7 +26,7 @@ pub(super) struct RewindCommand {
     /// The last run that stays, such as 41 or run=000041; 0 takes all runs back.
     #[arg(long, value_name = "RUN", value_parser = run_number)]
     to: RunNumber,
-    /// The topic whose dataset is meant, if the job has one dataset for each topic.
+    /// Topic of the dataset, if the job has one dataset per topic.
     #[arg(long)]
     topic: Option<String>,
     /// Job file for another cluster from which these runs were loaded; may be repeated.
@@ -35,7 +35,7 @@ pub(super) struct RewindCommand {
     /// Forget topics and clusters that only these runs loaded, instead of keeping their first offsets.
     #[arg(long)]
     forget: bool,
-    /// Check the source, say what would be taken back, and change nothing.
+    /// Check the source, list the runs that would be undone, and change nothing.
     #[arg(long)]
     dry_run: bool,
     /// Print the result as JSON.

@@ -16,12 +16,12 @@ use crate::config;
 use crate::failure::{Outcome, Worst};
 use crate::words::counted;
 
-/// Show where a job's datasets stand: newest run, positions, lag, runs at work.
+/// Show the state of a job's datasets: newest run, positions, lag, and loads in progress.
 #[derive(Debug, Args)]
 pub(super) struct StatusCommand {
     /// Job file.
     job: PathBuf,
-    /// Print it as JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -84,7 +84,7 @@ fn print(status: &Status) -> std::io::Result<()> {
         ))?;
     }
     if let Some(hour) = &status.complete {
-        out::line(&format!("complete up to and with {}", hour.directory))?;
+        out::line(&format!("complete up to and including {}", hour.directory))?;
     }
     let clusters = status
         .partitions
@@ -118,13 +118,13 @@ fn print(status: &Status) -> std::io::Result<()> {
     }
     for staging in &status.staging {
         out::line(&format!(
-            "  at work or waiting to be taken over: {}, lease renewed {}",
+            "  running or waiting to be taken over: {}, lease renewed {}",
             staging.run,
             time(staging.lease_renewed_ms)
         ))?;
     }
     if let Some(error) = &status.source_error {
-        out::line(&format!("the source does not answer: {error}"))?;
+        out::line(&format!("the source does not respond: {error}"))?;
     }
     Ok(())
 }

@@ -26,7 +26,7 @@ pub(super) struct Topics {
 enum What {
     /// List topics (the default).
     List,
-    /// Partitions of a topic with their leaders and offsets.
+    /// Show a topic's partitions with their leaders and offsets.
     Describe {
         /// Topic.
         topic: String,
@@ -53,14 +53,14 @@ enum What {
         #[arg(long)]
         partitions: i32,
     },
-    /// Show a topic's settings, or change some: they hold for what is written afterwards.
+    /// Show or change a topic's settings; changes apply to records written afterwards.
     Config {
         /// Topic.
         topic: String,
-        /// Set a setting, by its Kafka name; may be repeated.
+        /// Change a setting, by its Kafka name; may be repeated.
         #[arg(long, value_name = "NAME=VALUE")]
         set: Vec<String>,
-        /// Give a setting its default again; may be repeated.
+        /// Reset a setting to its default; may be repeated.
         #[arg(long, value_name = "NAME")]
         unset: Vec<String>,
     },
@@ -82,7 +82,7 @@ struct TopicRow {
 struct PartitionRow {
     partition: i32,
     leader: Option<i32>,
-    /// Only if asked for; then null where it is not known.
+    /// The offsets, if requested; null if they are unknown.
     #[serde(flatten)]
     offsets: Option<Offsets>,
 }
@@ -116,7 +116,7 @@ impl Topics {
                 let partitions = (partitions >= 0).then_some(partitions);
                 let has = match partitions {
                     Some(count) => counted(count, "partition"),
-                    None => "partitions as the cluster's default".to_owned(),
+                    None => "the cluster's default number of partitions".to_owned(),
                 };
                 self.done(
                     &format!("topic {name} created, {has}"),
@@ -208,7 +208,7 @@ pub(super) async fn existing(client: &Client, topic: &TopicName) -> Result<Topic
     })
 }
 
-/// Refuses what no cluster does, in the same words for all.
+/// Refuses a total that adds no partition, with the same message for every kind of cluster.
 async fn check_more(client: &Client, topic: &TopicName, total: i32) -> Result<(), Failure> {
     let now = existing(client, topic).await?.partitions.len();
     let now = i32::try_from(now).unwrap_or(i32::MAX);

@@ -9,7 +9,7 @@ use clap::Args;
 use super::out;
 use crate::failure::{Failure, Outcome};
 
-/// Longest password that is read.
+/// The length limit of a password.
 const MAX_BYTES: u64 = 64 * 1024;
 
 /// Print a line for the broker's `users_file`; the password is read from standard input.
@@ -17,10 +17,10 @@ const MAX_BYTES: u64 = 64 * 1024;
 pub(super) struct UserCommand {
     /// Name of the user.
     name: String,
-    /// How the user logs in: SCRAM-SHA-256 or SCRAM-SHA-512. For both, make two lines.
+    /// Login mechanism: SCRAM-SHA-256 or SCRAM-SHA-512. To allow both, add one line for each.
     #[arg(long, default_value_t = Mechanism::ScramSha512)]
     mechanism: Mechanism,
-    /// How often the password is hashed; each login costs the client that. A number of its own shows
+    /// Number of hash iterations, which the client computes at each login. An unusual number reveals to
     /// strangers that the user exists.
     #[arg(long, default_value_t = 4096, value_name = "N")]
     iterations: u32,
@@ -42,7 +42,7 @@ impl UserCommand {
     }
 }
 
-/// One line, without its end.
+/// Reads one line, without its line end.
 fn password(from: impl Read) -> Result<Secret, Failure> {
     let mut text = String::new();
     from.take(MAX_BYTES).read_to_string(&mut text)?;

@@ -12,15 +12,15 @@ use super::{columns, out};
 use crate::failure::{Failure, Outcome, Worst};
 use crate::words::counted;
 
-/// Prove from what lies in the store that a dataset lost nothing and holds nothing twice.
+/// Prove from the stored files that a dataset has no missing or duplicate records.
 #[derive(Debug, Args)]
 pub(super) struct Verify {
     #[command(flatten)]
     datasets: Datasets,
-    /// Look only at the newest run, and that it continues the one before.
+    /// Check only the newest run, and that it continues the previous one.
     #[arg(long)]
     newest: bool,
-    /// Read no data files: names and lengths only.
+    /// Check only the names and lengths of data files, without reading them.
     #[arg(long)]
     without_data: bool,
     /// Print the report as JSON.
@@ -64,7 +64,7 @@ impl Verify {
         let found = counted(report.problems.len(), "problem");
         let error = anyhow::anyhow!("{found} found in {location}");
         Err(Failure::new(Exit::Data, error).try_this(
-            "restore what is damaged from a copy or snapshot; `logferry docs loading` says what each problem means",
+            "restore the damaged files from a backup or snapshot; `logferry docs loading` explains each problem",
         ))
     }
 }
@@ -105,7 +105,7 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
     Ok(())
 }
 
-/// The sentence for a dataset in which nothing is wrong: no more than was proved.
+/// Describes a healthy dataset, claiming no more than the check proved.
 fn healthy(report: &VerifyReport, newest_only: bool) -> String {
     if report.runs == 0 {
         return "no run yet: there is nothing to prove".to_owned();
@@ -131,11 +131,11 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
     }
     if report.accepted_gaps > 0 {
         let gaps = counted(report.accepted_gaps, "accepted gap");
-        proved.push_str(&format!("; but for {gaps} (see the manifests)"));
+        proved.push_str(&format!("; except for {gaps} (see the manifests)"));
     }
     if report.counts.skipped > 0 {
         proved += &format!(
-            "; but for {}",
+            "; except for {}",
             counted(report.counts.skipped, "skipped offset")
         );
     }

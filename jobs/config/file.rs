@@ -51,12 +51,12 @@ fn text_of(file: &Path) -> io::Result<String> {
 
 fn unreadable(file: &Path, error: io::Error) -> Failure {
     let remedy = match error.kind() {
-        ErrorKind::NotFound => "correct the path, or make the file",
+        ErrorKind::NotFound => "correct the path, or create the file",
         ErrorKind::IsADirectory => "name the file in it",
         ErrorKind::PermissionDenied => "let this user read it: chown, chmod, or run as its owner",
         ErrorKind::InvalidData => "save the file as UTF-8",
         ErrorKind::FileTooLarge => "check that this is the right file, and shorten it",
-        _ => "look at the file and its disk",
+        _ => "check the file and its disk",
     };
     let what = format!("cannot read the configuration file {}", file.display());
     Failure::new(Exit::Usage, anyhow::Error::new(error).context(what)).try_this(remedy)

@@ -84,7 +84,7 @@ impl Layers {
         merged
     }
 
-    /// The values that are no tables and that a later layer's table replaced in `merged`, with their paths.
+    /// Returns the plain values that a later layer's table replaced in `merged`, with their paths.
     pub(super) fn replaced_by_tables(&self, merged: &Value) -> Vec<(&Origin, Vec<String>, &Value)> {
         let mut replaced = Vec::new();
         for (origin, values) in &self.0 {

@@ -10,15 +10,15 @@ use super::variables::warn_of_strange;
 use super::wording::{explain, hide_passwords};
 use crate::failure::Failure;
 
-/// More mistakes than these are not looked for.
+/// The maximum number of mistakes to report.
 const MOST: usize = 50;
 
-/// What is wrong with a key of a value that could be read.
+/// A mistake that validation found in a well-formed value.
 #[derive(Debug)]
 pub(super) struct Wrong {
-    /// The key with its tables; empty if it is no single one.
+    /// The dotted key; empty if the mistake involves several keys.
     pub(super) key: String,
-    /// What is wrong, and what would be right.
+    /// The mistake and its remedy.
     pub(super) what: String,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Wrong {
 /// left out, so that the others are checked too.
 ///
 /// # Errors
-/// All mistakes, one a line.
+/// Lists all mistakes, one per line.
 pub(super) fn extract<T: DeserializeOwned>(
     subject: &str,
     layers: &Layers,
@@ -36,7 +36,7 @@ pub(super) fn extract<T: DeserializeOwned>(
     let (example, manual) = help_for(subject);
     warn_of_strange(example, &texts_at(&values, "sasl.password_env"));
     lower_case_protocols(&mut values);
-    let mut told = hidden_mistakes::<T>(layers, &values);
+    let mut lines = hidden_mistakes::<T>(layers, &values);
     let mut left_out: Vec<String> = Vec::new();
     let read = loop {
         let error = match values.deserialize::<T>() {
@@ -44,17 +44,17 @@ pub(super) fn extract<T: DeserializeOwned>(
             Err(error) => error,
         };
         // A key that was left out is not reported again as missing.
-        let is_told =
+        let is_reported =
             matches!(&error.kind, Kind::MissingField(name) if left_out.contains(&name.to_string()));
-        if !is_told {
-            told.push(line(
+        if !is_reported {
+            lines.push(line(
                 layers.origin_of(&error.path),
                 &error.path,
                 &explain(&error),
             ));
         }
         // Removals that add no line are bounded too: each costs a pass over all values.
-        if told.len() > MOST
+        if lines.len() > MOST
             || left_out.len() > 4 * MOST
             || !remove_within(&mut values, &error.path)
         {
@@ -64,26 +64,29 @@ pub(super) fn extract<T: DeserializeOwned>(
         left_out.extend(keys.find(|part| part.parse::<usize>().is_err()).cloned());
     };
     for Wrong { key, what } in read.iter().flat_map(validate) {
-        // The default in the place of a key that was left out is no second mistake.
+        // The default that replaces an unreadable key is not a second mistake.
         let is_word = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
         let mut words = key.split('.').chain(what.split(|letter| !is_word(letter)));
-        if told.len() > MOST || words.any(|word| left_out.iter().any(|key| key == word)) {
+        if lines.len() > MOST || words.any(|word| left_out.iter().any(|key| key == word)) {
             continue;
         }
         let parts = key.split('.').filter(|part| !part.is_empty());
         let path: Vec<String> = parts.map(str::to_owned).collect();
-        told.push(line(layers.origin_of(&path), &path, &what));
+        lines.push(line(layers.origin_of(&path), &path, &what));
     }
-    if told.len() > MOST {
-        told.truncate(MOST);
-        told.push(format!("more mistakes than these {MOST}"));
+    if lines.len() > MOST {
+        lines.truncate(MOST);
+        lines.push(format!("only the first {MOST} mistakes are shown"));
     }
-    if !told.is_empty() {
-        hide_passwords(&mut told, &layers.merged());
+    if !lines.is_empty() {
+        hide_passwords(&mut lines, &layers.merged());
     }
-    read.filter(|_| told.is_empty()).ok_or_else(|| {
-        Failure::invalid(format!("configuration of the {subject} is not valid"), told)
-            .try_this(format!("correct it; {manual}"))
+    read.filter(|_| lines.is_empty()).ok_or_else(|| {
+        Failure::invalid(
+            format!("configuration of the {subject} is not valid"),
+            lines,
+        )
+        .try_this(format!("correct it; {manual}"))
     })
 }
 

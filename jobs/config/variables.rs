@@ -21,14 +21,14 @@ pub(super) fn names() -> impl Iterator<Item = String> {
     std::env::vars_os().filter_map(|(name, _)| name.into_string().ok())
 }
 
-/// Warns of them, once a process. `used` names the variables that hold passwords.
+/// Warns about unknown variables, once per process. `used` names the variables that hold passwords.
 pub(super) fn warn_of_strange(example: &str, used: &[&str]) {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| {
         for variable in strange_variables(names().filter(|name| !used.contains(&name.as_str()))) {
             warn!(
                 variable,
-                "not a variable of logferry's; settings have double underscores, as in {example}"
+                "logferry does not read this variable; settings have double underscores, as in {example}"
             );
         }
     });

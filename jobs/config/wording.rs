@@ -17,7 +17,7 @@ pub(super) fn explain(error: &figment::Error) -> String {
         Kind::UnknownVariant(name, known) if in_sasl || may_hold_secret(name) => {
             format!("must be one of {}", known.join(", "))
         }
-        Kind::UnknownVariant(name, known) => format!("`{name}` is none of {}", known.join(", ")),
+        Kind::UnknownVariant(name, known) => format!("`{name}` is not one of {}", known.join(", ")),
         Kind::MissingField(name) => format!("`{name}` is missing"),
         Kind::InvalidType(Actual::Map, expected) if wanted(expected) == LIST && !in_sasl => {
             format!("is one table, and there may be several: write [[{key}]]")
@@ -62,7 +62,7 @@ fn mismatch(found: &Actual, wanted: &str, in_sasl: bool) -> String {
     format!("is {found}, must be {wanted}")
 }
 
-/// Whether a text may be more than one plain value: a piece of a table, or an address with a log-in.
+/// Returns true if a text may be more than one plain value: part of a table, or an address with credentials.
 fn may_hold_secret(text: &str) -> bool {
     text.len() > MAX_SHOWN || text.contains(['=', '{', '@'])
 }
@@ -110,7 +110,7 @@ fn wanted(expected: &str) -> &str {
     }
 }
 
-/// `outside` of all tables: those are then what is known, the one with most keys first.
+/// Explains an unknown key. If it is `outside` all tables, `known` lists the tables, the largest first.
 fn unknown_key(name: &str, known: &[&str], outside: bool) -> String {
     let distance = |candidate: &&&str| strsim::osa_distance(&name.to_ascii_lowercase(), candidate);
     let near = known
@@ -119,7 +119,7 @@ fn unknown_key(name: &str, known: &[&str], outside: bool) -> String {
         .filter(|nearest| distance(nearest) <= name.len().div_ceil(3).max(2));
     match (near, known) {
         (_, ["target", ..]) if outside && name == "broker" => {
-            "is for a broker's file; its mirrors run in `logferry broker --config`, and `logferry mirror status` tells of them"
+            "is for a broker's file; its mirrors run in `logferry broker --config`, and `logferry mirror status` reports on them"
                 .to_owned()
         }
         (_, ["broker", ..]) if outside && name == "target" => {
@@ -133,7 +133,7 @@ fn unknown_key(name: &str, known: &[&str], outside: bool) -> String {
         (None, [table, ..]) if outside => {
             format!("unknown key here; does it belong under `[{table}]`?")
         }
-        (None, few) if few.len() <= 8 => format!("unknown key; there are {}", few.join(", ")),
+        (None, few) if few.len() <= 8 => format!("unknown key; the valid keys are {}", few.join(", ")),
         (None, _) => "unknown key".to_owned(),
     }
 }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Configured, MirrorSection};
 
-/// Runs the mirrors of a broker until `stop`. `target` makes the door for the mirror of a name.
+/// Runs the mirrors of a broker until `stop`. `target` creates the write handle for a named mirror.
 pub async fn run(
     sections: Vec<MirrorSection>,
     target: impl Fn(String) -> MirrorTarget,
@@ -140,7 +140,8 @@ fn refused(error: MirrorError) -> TargetError {
     }
 }
 
-/// [`refused`], for what is written by a right that may be over. To follow the topic again tells why.
+/// Converts a write error like [`refused`], but the right to write may have ended. Following the topic again
+/// reveals the cause.
 fn not_taken(error: MirrorError) -> TargetError {
     match error {
         MirrorError::Fenced { .. } => TargetError::Gone(error.to_string()),

@@ -8,8 +8,8 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, CommittedOffset, IsolationLevel};
 use mirror::{GroupOffsets, TargetError};
 
-/// Moves a group that has no members there up to these offsets: never back, and to where the copies begin at least, and end at most.
-/// False if it has members.
+/// Advances a group to these offsets, never backwards and never outside the copy. Returns false, and changes
+/// nothing, if the group has members at the target.
 pub(super) async fn advance(
     target: &Client,
     group: &str,
@@ -25,7 +25,7 @@ pub(super) async fn advance(
         match advance_in(target, group, topic, wanted).await {
             Ok(()) => {}
             Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => return Ok(false),
-            // The group's other topics are none the worse for it.
+            // The failure does not affect the group's other topics.
             Err(error) => outcome = Err(TargetError::Unavailable(in_full(&error))),
         }
     }
@@ -45,7 +45,7 @@ async fn advance_in(
     target.commit(group, topic, &ahead).await
 }
 
-/// Of a group's offsets in a topic, those that do not take it back, and none outside the copy.
+/// Returns the offsets that move the group forward in a topic, clamped to the copy.
 async fn ahead(
     target: &Client,
     group: &str,
@@ -60,7 +60,7 @@ async fn ahead(
         let Some(Ok(log)) = logs.remove(partition) else {
             return false;
         };
-        // The copy may be another by now, or have lost its end.
+        // The copy may have been recreated or truncated.
         at.offset = at.offset.clamp(log.start, log.end);
         let here = here.get(partition).copied().flatten();
         here.is_none_or(|here| here <= at.offset)

@@ -1,14 +1,14 @@
-//! Any Kafka cluster as a target: batches are produced again, each once.
+//! Any Kafka cluster as a target: the mirror produces each batch again, exactly once.
 //!
 //! ```text
 //!  follow ─► the topic there: looked at first, then made or grown, and set as at the source
 //!  look ───► a partition is taken over; how far it is stands there, as an offset of the group logferry-mirror
 //!  append ─► one transaction: the records, and the offset of their source behind them
 //! ```
-//! - Offsets are others than at the source; the number of each record's partition stays, and so do its time, headers and codec.
-//! - A mirror that begins fences the one before it, partition by partition, and each tells by the name beside the offset whether
-//!   it is another that has fenced it (`partition`).
-//! - Nothing is changed of a topic that is not this copy. One partition, the first, stands for all: who has it has the topic.
+//! - Offsets differ from the source's. Each record keeps its partition number, time, headers and codec.
+//! - A starting mirror fences the previous one, partition by partition. The name stored with the offset shows
+//!   a fenced mirror whether another one has replaced it (`partition`).
+//! - The mirror never changes a topic that is not its copy. The owner of the first partition owns the topic.
 //! - A topic that was itself copied from the target is refused: records would go in circles.
 
 mod offset_map;
@@ -35,11 +35,11 @@ use self::partition::{Note, Place, not_taken};
 use super::process::{self, Ends};
 use super::{MirrorPages, MirrorSection, groups};
 
-/// How long a topic may take to be known to the target's brokers once it is made.
+/// The time that the target's brokers may take to learn of a new topic.
 const MADE_WITHIN: Duration = Duration::from_secs(10);
-/// Between two looks whether it is.
+/// The polling interval during that wait.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
-/// After this time a topic is set again, whatever somebody has changed there.
+/// The interval at which the mirror reapplies a topic's settings, overriding changes made at the target.
 const SET_AGAIN: Duration = Duration::from_secs(3600);
 
 /// A Kafka cluster, as one mirror writes it.
@@ -54,7 +54,7 @@ struct Inner {
     cluster_id: String,
     source: Client,
     section: MirrorSection,
-    /// Names this run of the mirror.
+    /// The id of this run of the mirror.
     mirror: Uuid,
     topics: Mutex<BTreeMap<TopicName, Known>>,
 }
@@ -63,12 +63,12 @@ struct Inner {
 #[derive(Debug, Clone, Default)]
 struct Known {
     partitions: Vec<KafkaPartition>,
-    /// This mirror has made it, and has not told so yet.
+    /// True if this mirror created the topic and has not reported that yet.
     is_new: bool,
     set: Option<Set>,
 }
 
-/// How a topic has been set.
+/// The settings last applied to a topic.
 #[derive(Debug, Clone)]
 struct Set {
     wanted: Option<Settings>,
@@ -78,7 +78,7 @@ struct Set {
 
 type Settings = Vec<(String, String)>;
 
-/// A partition there. Equal if it is the same place, taken over once.
+/// A target partition. Two handles are equal if they come from the same takeover.
 #[derive(Debug, Clone)]
 pub struct KafkaPartition(Arc<Place>);
 
@@ -88,7 +88,7 @@ impl PartialEq for KafkaPartition {
     }
 }
 
-/// Runs mirrors into the cluster that `target` is connected to, until `stop`; what is on its way arrives.
+/// Runs mirrors into the cluster of `target` until `stop`, then finishes the writes in flight.
 pub async fn run(
     sections: Vec<MirrorSection>,
     target: Client,
@@ -128,22 +128,22 @@ impl Kafka {
         topics.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether and how a topic would be copied; nothing is changed.
+    /// Describes how a topic would be copied, without changing anything.
     ///
     /// # Errors
-    /// Why it would not be.
+    /// Gives the reason that it cannot be copied.
     pub async fn check(&self, topic: &SourceTopic) -> Result<String, TargetError> {
         let name = self.name_of_copy(&topic.name)?;
         let Some(there) = self.find(&name).await? else {
-            return Ok(format!("would be made as {name}"));
+            return Ok(format!("would be created as {name}"));
         };
         Ok(match self.refuse_strangers(&there, topic).await? {
-            0 => format!("would go into {name}, which is there and empty"),
-            begun => format!("would go on as {name}, with {begun} of its partitions begun"),
+            0 => format!("would go into {name}, which exists and is empty"),
+            begun => format!("would continue as {name}, with {begun} of its partitions started"),
         })
     }
 
-    /// Refuses a topic there that has anything of another than this copy. How many of its partitions have begun.
+    /// Refuses a target topic that holds foreign data. Returns the number of partitions already started.
     async fn refuse_strangers(
         &self,
         there: &TopicMetadata,
@@ -156,13 +156,15 @@ impl Kafka {
         Ok(begun)
     }
 
-    /// What the copy of a topic is called there.
+    /// Returns the name of a topic's copy.
     fn name_of_copy(&self, topic: &TopicName) -> Result<TopicName, TargetError> {
         let name = self.inner.section.name_of_copy(topic);
-        name.map_err(|error| TargetError::Refused(format!("no topic can have the name: {error}")))
+        name.map_err(|error| {
+            TargetError::Refused(format!("the name of the copy is invalid: {error}"))
+        })
     }
 
-    /// The topic there, if it is.
+    /// Looks up a topic at the target.
     async fn find(&self, name: &TopicName) -> Result<Option<TopicMetadata>, TargetError> {
         let found = self.inner.client.topics(Some(std::slice::from_ref(name)));
         let found = found.await.map_err(|error| not_taken(&error))?.pop();
@@ -170,13 +172,14 @@ impl Kafka {
             None => Ok(found),
             Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
             Some(code) => {
-                let what = format!("the target says {code} of {name}");
+                let what = format!("the target returned {code} for {name}");
                 Err(TargetError::Unavailable(what))
             }
         }
     }
 
-    /// Makes the topic there, or lets it grow, until the target knows all of it; and whether it has been made now.
+    /// Creates or grows the topic, and waits until the target knows all its partitions. Also returns whether
+    /// it is new.
     async fn make(
         &self,
         name: &TopicName,
@@ -203,11 +206,11 @@ impl Kafka {
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
-        let what = format!("{name} has been made, and the target's brokers do not know it yet");
+        let what = format!("{name} was created, but the target's brokers do not know it yet");
         Err(TargetError::Unavailable(what))
     }
 
-    /// So many partitions of a topic there, from one on.
+    /// Returns handles for a range of a topic's partitions at the target.
     fn places(
         &self,
         there: &TopicMetadata,
@@ -235,7 +238,8 @@ impl Kafka {
         Ok((0..).take(count).skip(from).map(place).collect())
     }
 
-    /// Has the copy set as its source, and for what its source has accepted; a sentence for each setting that is left out.
+    /// Applies the source's settings to the copy, and lets it accept all that the source accepted. Returns a
+    /// message for each setting that was left out.
     async fn set(
         &self,
         name: &TopicName,
@@ -252,7 +256,8 @@ impl Kafka {
         if changes.is_empty() || client.alter_topic_config(name, &changes).await.is_ok() {
             return Ok(left_out);
         }
-        // All or none: one that is refused there must not keep back the others, nor the records.
+        // The request is all or nothing, and one refused setting must block neither the others nor the
+        // records.
         for change in changes {
             let changed = client.alter_topic_config(name, &[change]).await;
             match changed.map_err(|error| not_taken(&error)) {
@@ -265,8 +270,9 @@ impl Kafka {
     }
 }
 
-/// How to set the topic there, and a sentence for each wanted setting that it does not have. Without `wanted`, only what copying
-/// takes: records keep their times, however old or new, and batches their size.
+/// Returns the changes to apply, and a message for each wanted setting that the target lacks. Without
+/// `wanted`, only the changes that copying requires: records keep their times, however old or new, and
+/// batches their size.
 fn changes(
     there: &[TopicSetting],
     wanted: Option<&Settings>,
@@ -287,7 +293,7 @@ fn changes(
         let value = match (always, source) {
             (Some((_, value)), _) => Some((*value).to_owned()),
             (None, Some((_, value))) => Some(value.clone()),
-            // What the source no longer sets must not go on deleting records here.
+            // A setting that the source has dropped must not keep deleting records here.
             (None, None) if setting.set && wanted.is_some() && !is_clusters_own(&setting.name) => {
                 None
             }
@@ -300,7 +306,7 @@ fn changes(
     for (name, _) in wanted.into_iter().flatten() {
         let is_known = there.iter().any(|setting| setting.name == *name);
         if !is_known {
-            left_out.push(format!("{name} is not known there"));
+            left_out.push(format!("the target does not know {name}"));
         }
     }
     (changes, left_out)
@@ -327,7 +333,7 @@ impl Target for Kafka {
         };
         let known = known.filter(|known| there.as_ref().is_some_and(|there| is_of(known, there)));
         if known.is_none() {
-            // Before anything is changed.
+            // This check comes before any change.
             if let Some(there) = &there {
                 self.refuse_strangers(there, &topic).await?;
             }
@@ -343,7 +349,7 @@ impl Target for Kafka {
             first.0.look().await?;
         }
         if known.set.is_none() {
-            // Of two mirrors in opposite directions that begin at once, one at least sees the other now.
+            // If two mirrors start at once in opposite directions, at least one sees the other here.
             let (source, cluster_id) = (&self.inner.source, &self.inner.cluster_id);
             refuse_circles(source, cluster_id, &topic.name, topic.partitions).await?;
         }
@@ -391,7 +397,7 @@ impl Target for Kafka {
         to.0.begin_at(offset).await
     }
 
-    /// To where nothing is missed: offsets are others there than at the source.
+    /// Translates the offsets so that the group misses no record: they differ between source and target.
     async fn advance_group(
         &self,
         group: &str,
@@ -415,7 +421,7 @@ impl Target for Kafka {
         Ok(groups::advance(&self.inner.client, group, &there).await? && has_all)
     }
 
-    /// Nothing: what is deleted there is for the target's retention to say.
+    /// Does nothing: the target's own retention deletes records.
     async fn advance_log_start(&self, _: &KafkaPartition, _: i64) -> Result<(), TargetError> {
         std::future::ready(Ok(())).await
     }

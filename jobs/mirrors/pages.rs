@@ -1,4 +1,4 @@
-//! What a process that has mirrors and no broker tells its operators, by the paths and names that a broker has for its own.
+//! The admin pages of a mirror process, with the same paths and metric names as a broker's.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ use super::Configured;
 /// Pause between two checks that the target answers.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// How far the mirrors of this process are.
+/// The progress of this process's mirrors.
 #[derive(Debug)]
 pub struct MirrorPages {
     per_partition: bool,
@@ -26,7 +26,7 @@ pub struct MirrorPages {
 }
 
 impl MirrorPages {
-    /// Nothing yet. With `per_partition`, each partition has metrics of its own.
+    /// Creates empty pages. With `per_partition`, each partition has its own metrics.
     #[must_use]
     pub fn new(per_partition: bool) -> Self {
         Self {
@@ -37,7 +37,7 @@ impl MirrorPages {
         }
     }
 
-    /// The target has been reached.
+    /// Marks the target as reached.
     pub fn set_ready(&self) {
         self.is_ready.store(true, Ordering::Release);
     }
@@ -61,7 +61,7 @@ impl MirrorPages {
                 // One failure may be no more than a closed connection.
                 (Err(_), None) => failing_since = Some(Instant::now()),
                 (Err(error), Some(since)) => {
-                    let reason = format!("the target does not answer: {}", in_full(&error));
+                    let reason = format!("the target does not respond: {}", in_full(&error));
                     *self.outage() = Some((reason, since));
                 }
             }

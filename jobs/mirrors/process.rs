@@ -1,4 +1,4 @@
-//! The mirrors of a process of their own, whatever they write to.
+//! Runs the mirrors of a separate process, for any kind of target.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Configured, MirrorPages, MirrorSection};
 
-/// How long what is on its way may take to arrive once it is time to stop.
+/// The time that writes in flight may take after a shutdown request.
 const LAST_TRY: Duration = Duration::from_secs(10);
-/// How long who is told that it is too late may take to end.
+/// The time that mirrors may take to exit after that.
 const TO_END: Duration = Duration::from_secs(1);
 
-/// When there is an end of waiting for the target.
+/// The two stages of a shutdown.
 #[derive(Debug, Clone)]
 pub(super) struct Ends {
-    /// Nothing is tried again from then on.
+    /// Ends all retries.
     pub(super) stop: CancellationToken,
-    /// What is on its way is given up.
+    /// Abandons the writes in flight.
     pub(super) too_late: CancellationToken,
 }
 
@@ -32,8 +32,8 @@ impl Ends {
     }
 }
 
-/// Runs mirrors until it is time to stop, and has `pages` tell of them. `target` makes what the mirror of that number writes to, once
-/// its source answers.
+/// Runs mirrors until shutdown and reports them on `pages`. `target` creates each mirror's target once its
+/// source responds.
 pub(super) async fn run<T: Target>(
     sections: Vec<MirrorSection>,
     target: impl Fn(usize, &MirrorSection, &Client) -> T + Clone + Send + Sync + 'static,

@@ -1,4 +1,4 @@
-//! A logferry cluster as a target, written over its append API by a process of its own.
+//! A logferry cluster as a target, which a separate process writes through the append API.
 //!
 //! ```text
 //!  follower ─► append ─┐                          ┌─ where it ends now
@@ -7,12 +7,14 @@
 //!                           └─ again, in smaller requests (`appends`)
 //! ```
 //! - Appends that wait at the same time go in one request: many quiet partitions cost little.
-//! - Each append says where the copy is believed to end. An answer that is lost costs nothing: the next one says how much had
-//!   arrived, and that is not sent again.
-//! - A target that was started again takes nothing before the mirror has begun anew: it may have lost what it had not written
-//!   through. Its partitions are others then, and the mirror looks up where each stands.
-//! - Asked again, the target is told by which mirror epoch this mirror writes. Another mirror that has begun since is left
-//!   alone, and this one stays out until it is started again.
+//! - Each append names the log end that it expects. Without that, an append whose response was lost would
+//!   look like one that never arrived. The next response gives the real end, and the mirror sends only the
+//!   rest.
+//! - A restarted target may have lost unflushed records, so it accepts nothing until the mirror begins the
+//!   topic again. The mirror then gets new partition handles and looks up each position.
+//! - A repeated begin request names the mirror epoch that this mirror holds. If the target raised the epoch
+//!   each time, two processes would fence each other for ever. A replaced mirror stays out until it is
+//!   restarted.
 
 mod appends;
 
@@ -38,14 +40,14 @@ use self::appends::{Queue, fitting};
 use super::process::{self, Ends};
 use super::{MirrorPages, MirrorSection, groups};
 
-/// First and longest pause between two tries to reach the target.
+/// The first and the longest pause between attempts to reach the target.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
-/// Bytes of a request beside its partitions, at most.
+/// The maximum size of a request without its partitions.
 const OVERHEAD_BYTES: usize = 1 << 10;
-/// Bytes of one partition beside its records.
+/// The size of a partition's entry without its records.
 const PARTITION_BYTES: usize = 64;
 
-/// Runs mirrors into the cluster that `target` is connected to, until `stop`; what is on its way arrives.
+/// Runs mirrors into the cluster of `target` until `stop`, then finishes the appends in flight.
 pub async fn run(
     sections: Vec<MirrorSection>,
     target: Client,
@@ -76,16 +78,17 @@ struct Inner {
     /// The connection of its appends.
     lane: i32,
     ends: Ends,
-    /// What this mirror has begun.
+    /// The topics that this mirror has begun.
     topics: Mutex<BTreeMap<TopicName, Known>>,
-    /// Bytes of the largest request that the target reads; 0 before it has said it.
+    /// The target's request size limit; 0 until the target reports it.
     max_request_bytes: AtomicUsize,
-    /// Bytes of records in a request now.
+    /// The current limit of record bytes per request.
     request_bytes: AtomicUsize,
     appends: Queue,
-    /// Apart from appends: who asks them may be dropped, and with it what it sends for others.
+    /// Lookups have their own queue: a caller may be cancelled, and with it the requests that it sends for
+    /// others.
     looks: Queue,
-    /// It has been told that the target does not answer.
+    /// True once the current outage has been logged.
     is_failing: AtomicBool,
 }
 
@@ -109,12 +112,12 @@ struct Right {
 struct RemotePartition {
     right: Arc<Right>,
     partition: i32,
-    /// Where the copy ended by the target's last word.
+    /// The log end that the target last reported.
     log_end: Arc<AtomicI64>,
 }
 
 impl PartialEq for RemotePartition {
-    /// Not by numbers: a copy that was deleted and made again has the same.
+    /// Compares by identity, because a deleted and recreated copy can have the same numbers.
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.right, &other.right) && self.partition == other.partition
     }
@@ -144,7 +147,7 @@ impl Remote {
         limit.saturating_sub(OVERHEAD_BYTES)
     }
 
-    /// One try to have the target answer. `None` if it is time to stop: then what is on its way has some more time.
+    /// Makes one attempt. Returns `None` on shutdown, after a grace period for the request in flight.
     async fn try_once<T>(
         &self,
         ask: impl Future<Output = broker_client::Result<T>>,
@@ -155,17 +158,17 @@ impl Remote {
             .is_failing
             .swap(answered.is_err(), Ordering::Relaxed);
         match &answered {
-            Ok(_) if was_failing => info!("the target answers again"),
+            Ok(_) if was_failing => info!("the target is reachable again"),
             Err(error) if !was_failing => {
                 let error = in_full(error);
-                warn!(error, "the target does not answer, retrying");
+                warn!(error, "the target does not respond, retrying");
             }
             Ok(_) | Err(_) => {}
         }
         Some(answered)
     }
 
-    /// Waits before the next try, longer each time. `None` if it is time to stop.
+    /// Waits before the next attempt, longer each time. Returns `None` on shutdown.
     async fn pause(&self, pause: &mut Duration) -> Option<()> {
         let stop = &self.inner.ends.stop;
         stop.run_until_cancelled(tokio::time::sleep(*pause)).await?;
@@ -173,7 +176,8 @@ impl Remote {
         Some(())
     }
 
-    /// Tries until the target answers, and says whether one try got no answer. `None` if it is time to stop.
+    /// Retries until the target responds, and also returns whether a response was lost. Returns `None` on
+    /// shutdown.
     async fn answer<T, F: Future<Output = broker_client::Result<T>>>(
         &self,
         ask: impl Fn() -> F,
@@ -191,7 +195,7 @@ impl Remote {
     /// The batches that go in the next request.
     ///
     /// # Errors
-    /// The first is too large for any.
+    /// Fails if the first batch exceeds the request size limit.
     fn piece(&self, batches: &[RecordBatch]) -> Result<Vec<RecordBatch>, TargetError> {
         let fits = fitting(batches, self.request_bytes());
         let Some(first) = batches.first().filter(|_| fits == 0) else {
@@ -211,7 +215,7 @@ impl Remote {
     }
 }
 
-/// Why an append has no standing.
+/// The reason that an append has no result.
 #[derive(Debug)]
 enum Unsent {
     Refused(MirrorRefusal),
@@ -241,7 +245,7 @@ impl Target for Remote {
             })
         });
         let mut partitions: Vec<_> = partitions.collect();
-        // The first that could not be made tells of all behind it.
+        // The error of the first partition that could not be created applies to all later ones.
         if let Some(Err(error)) = partitions.last().cloned() {
             partitions.resize_with(wanted.max(partitions.len()), || Err(error.clone()));
         }
@@ -267,7 +271,8 @@ impl Target for Remote {
         })
     }
 
-    /// Where the copy ends then. What has arrived already, by an append whose answer was lost, is left out.
+    /// Appends batches and returns the new log end. Skips batches that arrived by an append whose response
+    /// was lost.
     async fn append(
         &self,
         to: &RemotePartition,
@@ -352,7 +357,7 @@ impl Remote {
         known.filter(|known| known.right.topic_id == topic.topic_id)
     }
 
-    /// Begins a topic, or goes on with it by the right that this mirror has.
+    /// Begins a topic, or continues it under this mirror's epoch.
     async fn begin(&self, topic: SourceTopic) -> Result<MirrorBegun, TargetError> {
         let known = self.known(&topic);
         let mut wanted = MirrorTopic {
@@ -373,9 +378,9 @@ impl Remote {
             };
             let is_fenced = known.as_ref().is_some_and(|known| known.is_fenced);
             let begins_anew = match refusal.code {
-                // The copy is another than the one that this mirror had begun.
+                // The copy was replaced since this mirror began it.
                 ErrorCode::UnknownLeaderEpoch => true,
-                // It may be this mirror itself that has begun since: by a request whose answer was lost.
+                // This mirror may have fenced itself, by a request whose response was lost.
                 ErrorCode::FencedLeaderEpoch => was_lost && !is_fenced,
                 _ => false,
             };
@@ -388,11 +393,11 @@ impl Remote {
         }
     }
 
-    /// What a refusal to go on means for the right that this mirror has.
+    /// Updates this mirror's right to write after a refusal.
     fn note_refused(&self, topic: &TopicName, refusal: &MirrorRefusal) {
         let mut topics = lock(&self.inner.topics);
         if refusal.kind == MirrorRefusalKind::Promoted {
-            // Should it be a copy again, that is another.
+            // If the topic becomes a copy again, it is a different one.
             topics.remove(topic);
         } else if refusal.code == ErrorCode::FencedLeaderEpoch
             && let Some(known) = topics.get_mut(topic)
@@ -401,7 +406,7 @@ impl Remote {
         }
     }
 
-    /// The right to write what has been begun: the same as before, if it is.
+    /// Returns the right to write a begun topic, and reuses the previous one if it is unchanged.
     fn right(&self, name: TopicName, topic_id: TopicId, begun: &MirrorBegun) -> Arc<Right> {
         let mut topics = lock(&self.inner.topics);
         let known = topics.get(&name).map(|known| &known.right);
@@ -452,12 +457,12 @@ impl From<Unsent> for TargetError {
     fn from(unsent: Unsent) -> Self {
         match unsent {
             Unsent::Refused(refusal) => not_taken(refusal),
-            Unsent::Stopping => Self::Unavailable("the mirror stops".to_owned()),
+            Unsent::Stopping => Self::Unavailable("the mirror is stopping".to_owned()),
         }
     }
 }
 
-/// What a refusal means for the mirror.
+/// Classifies a refusal.
 fn refused(refusal: MirrorRefusal) -> TargetError {
     let message = refusal.message;
     match refusal.kind {
@@ -469,8 +474,8 @@ fn refused(refusal: MirrorRefusal) -> TargetError {
     }
 }
 
-/// [`refused`], for what is written by a right that may be over: this mirror or another has begun since. To follow the topic
-/// again tells which.
+/// Classifies a refused write like [`refused`], but this mirror or another may have begun the topic since.
+/// Following the topic again reveals which.
 fn not_taken(refusal: MirrorRefusal) -> TargetError {
     if refusal.code == ErrorCode::FencedLeaderEpoch {
         return TargetError::Gone(refusal.message);
@@ -480,8 +485,8 @@ fn not_taken(refusal: MirrorRefusal) -> TargetError {
 
 fn lost(ends: i64, log_end: i64) -> TargetError {
     TargetError::Gone(format!(
-        "the copy ends at offset {ends}, and not behind {log_end}, where it ended: the target has lost records that it \
-         had taken"
+        "the copy ends at offset {ends}, not after its previous end {log_end}: the target has lost records that it \
+         had acknowledged"
     ))
 }
 

@@ -13,43 +13,44 @@ use loader_pipeline::config::StartAt;
 use mirror::{LARGEST_BATCH, Selection, Start};
 use serde::{Deserialize, Serialize};
 
-/// How long one lookup at a source may take: what fails is tried again.
+/// The timeout of one lookup at a source. The mirror retries failed lookups.
 const LOOKUP_DEADLINE: Duration = Duration::from_secs(5);
-/// How long a lookup believes in what the one before it heard of leaders: not beyond the mirror's own look at them.
+/// The maximum age of cached leaders in a lookup, which must not exceed the mirror's own refresh interval.
 const METADATA_AGE: Duration = Duration::from_secs(1);
-/// How long one call may take: what fails is tried again, and partitions of healthy brokers wait for it.
+/// The timeout of one call. It is short because partitions of healthy brokers wait for it, and failures are
+/// retried.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// One source, `[[mirror]]`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorSection {
-    /// Brokers of the source to ask first, each `host:port`.
+    /// Bootstrap brokers of the source, each `host:port`.
     pub brokers: Vec<String>,
-    /// Names of the topics to copy; a `*` in one stands for any characters.
+    /// Names of the topics to copy; `*` matches any characters.
     pub topics: Vec<String>,
-    /// Names of topics that are not copied all the same. Default: none.
+    /// Names of topics to leave out. Default: none.
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// Whether a copy forgets what its source has forgotten; else it keeps records by its own retention. Default true.
+    /// Deletes records from a copy when its source does; otherwise the copy's own retention applies. Default
+    /// true.
     #[serde(default = "yes")]
     pub follow_log_start: bool,
-    /// Whether a copy has the settings of its source's topic. Default true.
+    /// Copies the settings of the source topic. Default true.
     #[serde(default = "yes")]
     pub sync_configs: bool,
-    /// Where the copy of a topic begins that the target does not have yet: `earliest` (default), `latest` or an RFC 3339
-    /// time.
+    /// The start of a new copy: `earliest` (default), `latest` or an RFC 3339 time.
     #[serde(default)]
     pub start: StartAt,
-    /// Ids of the consumer groups that are kept in step; a `*` in one stands for any characters. Default: none.
+    /// Ids of the consumer groups to synchronise; `*` matches any characters. Default: none.
     #[serde(default)]
     pub sync_groups: Vec<String>,
-    /// Bytes that are read from the source in a second, over all partitions. Default: no limit.
+    /// The limit of bytes read from the source per second, over all partitions. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "deserialize_optional_size")]
     pub max_bytes_per_second: Option<ByteSize>,
-    /// What copies are called in a Kafka cluster, with `{topic}` for the name at the source, such as `dc1.{topic}`. Default:
-    /// the same. Copies in logferry have the same name always.
+    /// The name of each copy in a Kafka cluster, such as `dc1.{topic}`. Default: the source's name, which
+    /// copies in logferry always keep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rename: Option<String>,
     /// TLS to the source. Without the table: plaintext.
@@ -68,7 +69,7 @@ const fn yes() -> bool {
 }
 
 impl MirrorSection {
-    /// What is wrong with it: key and sentence.
+    /// Returns the key and message of each mistake.
     fn problems(&self) -> Vec<(&'static str, String)> {
         let mut problems = Vec::new();
         if let Err(error) = self.client_config().validate() {
@@ -84,12 +85,11 @@ impl MirrorSection {
         if let Some(rename) = &self.rename
             && (!rename.contains(TOPIC) || TopicName::new(rename.replace(TOPIC, "t")).is_err())
         {
-            let what = "is no name with {topic} in it, such as \"dc1.{topic}\"";
+            let what = "must be a name that contains {topic}, such as \"dc1.{topic}\"";
             problems.push(("rename", what.to_owned()));
         }
         if self.max_bytes_per_second == Some(ByteSize(0)) {
-            let what =
-                "is 0, with which nothing would be copied; to pause a topic: logferry mirror pause";
+            let what = "is 0, so nothing would be copied; to pause a topic: logferry mirror pause";
             problems.push(("max_bytes_per_second", what.to_owned()));
         }
         if let StartAt::Group(_) = self.start {
@@ -99,7 +99,7 @@ impl MirrorSection {
         problems
     }
 
-    /// What the copy of a topic is called.
+    /// Returns the name of a topic's copy.
     pub(crate) fn name_of_copy(&self, topic: &TopicName) -> Result<TopicName, InvalidTopicName> {
         match &self.rename {
             Some(rename) => TopicName::new(rename.replace(TOPIC, topic.as_str())),
@@ -119,12 +119,12 @@ impl MirrorSection {
         }
     }
 
-    /// What operators call it.
+    /// Returns the mirror's name in logs and metrics.
     pub(super) fn name(&self, index: usize) -> String {
         format!("mirror[{index}] ({})", self.brokers.join(", "))
     }
 
-    /// How its source is reached.
+    /// Returns the client settings for the source.
     #[must_use]
     pub fn client_config(&self) -> ClientConfig {
         ClientConfig {
@@ -136,7 +136,7 @@ impl MirrorSection {
     }
 }
 
-/// What is wrong with the tables: key, and a sentence that names the table's brokers.
+/// Returns the key of each mistake in the tables, with a message that names the table's brokers.
 #[must_use]
 pub fn problems(sections: &[MirrorSection]) -> Vec<(String, String)> {
     let mut problems = Vec::new();
@@ -167,21 +167,21 @@ pub fn problems(sections: &[MirrorSection]) -> Vec<(String, String)> {
     problems
 }
 
-/// What is wrong with tables whose copies are in logferry, where they have the names of their topics.
+/// Returns the mistake of using `rename` with a logferry target, where copies keep their names.
 #[must_use]
 pub fn renamed(sections: &[MirrorSection]) -> Option<(String, String)> {
     let index = sections
         .iter()
         .position(|section| section.rename.is_some())?;
-    let what = "is for other Kafka clusters; copies in logferry have the names of their topics";
+    let what = "applies only to other Kafka clusters; a copy in logferry keeps the name of its source topic";
     Some((format!("mirror.{index}.rename"), what.to_owned()))
 }
 
-/// Where copies go, `[target]`.
+/// The target cluster, `[target]`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TargetSection {
-    /// Brokers of the target to ask first, each `host:port`.
+    /// Bootstrap brokers of the target, each `host:port`.
     pub brokers: Vec<String>,
     /// TLS to the target. Without the table: plaintext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -192,7 +192,7 @@ pub struct TargetSection {
 }
 
 impl TargetSection {
-    /// What is wrong with it: key and sentence.
+    /// Returns the key and message of each mistake.
     #[must_use]
     pub fn problems(&self) -> Vec<(&'static str, String)> {
         let wrong = self.client_config().validate().err();
@@ -200,35 +200,36 @@ impl TargetSection {
         told.into_iter().collect()
     }
 
-    /// How it is reached.
+    /// Returns the client settings for the target.
     #[must_use]
     pub fn client_config(&self) -> ClientConfig {
         ClientConfig {
             request_timeout: PATIENCE,
             retry_deadline: PATIENCE,
-            // A topic that is not there is looked up anew, and not waited for: its successor is another one.
+            // Do not wait for a missing topic: a successor would be a different topic, which the mirror must
+            // look up again.
             unknown_topic_grace: Duration::ZERO,
             ..reached_by(&self.brokers, self.tls.as_ref(), self.sasl.as_ref())
         }
     }
 }
 
-/// What `logferry mirror` tells operators, `[admin]`.
+/// The admin endpoint of `logferry mirror`, `[admin]`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AdminSection {
     /// Address of `/metrics`, `/mirrors`, `/healthz` and `/readyz`, `host:port`.
     pub listen: String,
-    /// Public host names that it answers under, beside the machine's own; `*` is any.
+    /// Host names that the endpoint accepts besides the machine's own; `*` accepts all.
     #[serde(default)]
     pub hosts: Vec<String>,
-    /// Whether each partition has metrics of its own. Default false.
+    /// Gives each partition its own metrics. Default false.
     #[serde(default)]
     pub metrics_per_partition: bool,
 }
 
 impl AdminSection {
-    /// What is wrong with it: key and sentence.
+    /// Returns the key and message of each mistake.
     #[must_use]
     pub fn problems(&self) -> Vec<(&'static str, String)> {
         let listen = &self.listen;
@@ -239,7 +240,7 @@ impl AdminSection {
     }
 }
 
-/// How either side is reached, but for its deadlines.
+/// Returns the client settings that source and target share.
 fn reached_by(
     brokers: &[String],
     tls: Option<&TlsConfig>,

@@ -17,25 +17,25 @@ use crate::mirrors::MirrorSection;
 use crate::mirrors::kafka::Kafka;
 use crate::words::{counted, printable};
 
-/// Say which topics `logferry mirror FILE` would copy, and why not the others; nothing is written.
+/// List the topics that `logferry mirror FILE` would copy or refuse, without writing anything.
 ///
-/// Reaches the target and every source. Ends with 2 if a topic cannot be copied, or one that is named is not
-/// there, and with 69 if a side is not reached.
+/// Connects to the target and every source. Exits with 2 if a topic cannot be copied or a named topic does
+/// not exist, and with 69 if a cluster is unreachable.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Check {
     /// Configuration file of `logferry mirror`.
     file: PathBuf,
 }
 
-/// What would become of a topic.
+/// The action that a mirror would take on a topic.
 enum Fate {
     Copied(String),
     Not(String),
 }
 
-/// Names that copies have already, and the clusters that they come from.
+/// The names of the copies so far, with their source clusters.
 struct Taken {
-    /// Kafka takes names for the same that differ in `.` and `_` only; logferry does not.
+    /// True for Kafka, where names collide if they differ only in `.` and `_`.
     has_alike: bool,
     by_key: BTreeMap<String, (TopicName, String)>,
 }
@@ -50,13 +50,13 @@ impl Taken {
         }
     }
 
-    /// Why a copy cannot have the name.
+    /// Returns the reason, if any, that a copy cannot have this name.
     fn clash(&self, name: &TopicName) -> Option<String> {
         let (other, cluster) = self.by_key.get(&self.key(name))?;
         Some(if name == other {
-            format!("it is copied from cluster {cluster} already")
+            format!("it is already copied from cluster {cluster}")
         } else {
-            format!("Kafka takes its name for that of {other}")
+            format!("its name collides with {other} in Kafka")
         })
     }
 }
@@ -75,15 +75,15 @@ impl Check {
             refused += of_source(section, &target, &mut taken).await?;
         }
         if refused > 0 {
-            let what = format!("{refused} of the topics cannot be copied, or are not there");
-            let remedy = "do what stands beside each of them, correct its name, or leave it out";
+            let what = format!("{refused} of the topics cannot be copied or do not exist");
+            let remedy = "follow the advice beside each topic, correct its name, or exclude it";
             return Err(Failure::usage(what).try_this(remedy));
         }
         Ok(None)
     }
 }
 
-/// Prints what would become of a source's topics; how many cannot be copied.
+/// Prints the fate of each topic of a source, and returns the number that cannot be copied.
 async fn of_source(
     section: &MirrorSection,
     target: &Reached,
@@ -99,9 +99,9 @@ async fn of_source(
     ))?;
     let mut refused = 0;
     for pattern in unmet {
-        // What a pattern fits may come later; a name is a mistake more often.
+        // A pattern may match later, but a literal name without a topic is probably a mistake.
         refused += usize::from(!pattern.contains('*'));
-        out::line(&format!("  {pattern}: fits no topic there"))?;
+        out::line(&format!("  {pattern}: matches no topic"))?;
     }
     for topic in chosen {
         let fate = match section.name_of_copy(&topic.name) {
@@ -131,7 +131,7 @@ async fn of_source(
     Ok(refused)
 }
 
-/// One source that answers.
+/// A connected source.
 struct Source {
     client: Client,
     cluster_id: String,
@@ -154,7 +154,7 @@ impl Source {
         Ok(Self { client, cluster_id })
     }
 
-    /// The topics to copy, and what none of the source's fits.
+    /// Returns the topics to copy, and the patterns that match none.
     async fn chosen(
         &self,
         section: &MirrorSection,
@@ -175,7 +175,7 @@ impl Source {
         section: &MirrorSection,
     ) -> Result<Fate, Failure> {
         if let Some(code) = topic.error {
-            return Ok(Fate::Not(format!("the source answers {code}")));
+            return Ok(Fate::Not(format!("the source returned {code}")));
         }
         let Some(topic_id) = topic.topic_id else {
             let why = "the source gives its topics no ids (before Apache Kafka 2.8)";
@@ -215,7 +215,7 @@ impl Source {
             Err(refusal) => return Ok(Fate::Not(refusal.message)),
         };
         if begun.partitions.is_empty() {
-            return Ok(Fate::Copied("would be made".to_owned()));
+            return Ok(Fate::Copied("would be created".to_owned()));
         }
         if let Some(Err(refusal)) = begun.partitions.iter().find(|at| at.is_err()) {
             return Ok(Fate::Not(format!("some of its partitions: {refusal}")));
@@ -225,7 +225,7 @@ impl Source {
             .map(|standing| standing.log_end_offset - standing.log_start_offset)
             .sum();
         Ok(Fate::Copied(format!(
-            "would go on, with {} there",
+            "would continue, with {} at the target",
             counted(records, "offset")
         )))
     }

@@ -10,10 +10,10 @@ use crate::cli::Brokers;
 use crate::failure::Failure;
 use crate::words::shell_quoted;
 
-/// Copies of a mirror in logferry, and the cluster that they are in.
+/// The arguments that select mirrored topics in a logferry cluster.
 #[derive(Debug, Args)]
 pub(super) struct Copies {
-    /// Copies in the logferry cluster at `--brokers`; a `*` stands for any characters.
+    /// Mirrored topics in the logferry cluster at `--brokers`; `*` matches any characters.
     #[arg(required = true)]
     topics: Vec<String>,
     #[command(flatten)]
@@ -21,10 +21,10 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    /// Their names, in order, and their cluster.
+    /// Connects to the cluster and returns the matching names, in order.
     ///
     /// # Errors
-    /// One that is named is no copy, or no copy fits a pattern.
+    /// Fails if a name or pattern matches no copy.
     pub(super) async fn find(&self) -> Result<(Client, Vec<TopicName>), Failure> {
         let selection = Selection::new(&self.topics, &[]).map_err(Failure::usage)?;
         let client = self.brokers.connect().await?;
@@ -38,15 +38,15 @@ impl Copies {
             }
         }
         if let Some(name) = selection.unmet(&copies).first() {
-            let what = format!("{name} is no copy of a mirror in logferry");
-            let remedy = "`logferry mirror status FILE` lists those that are";
+            let what = format!("{name} is not a mirrored topic in a logferry cluster");
+            let remedy = "`logferry mirror status FILE` lists the mirrored topics";
             return Err(Failure::usage(what).try_this(remedy));
         }
         let names = copies.into_iter().map(|topic| topic.name);
         Ok((client, names.collect()))
     }
 
-    /// `--brokers …`, for a command that is to follow.
+    /// Returns the `--brokers …` arguments for a suggested command.
     pub(super) fn brokers(&self) -> String {
         let Brokers {
             brokers,

@@ -11,13 +11,13 @@ use crate::cli::topics::{existing, topic_name};
 use crate::cli::{Brokers, out};
 use crate::failure::{Failure, Outcome};
 
-/// Make promoted topics copies again: they refuse producers, and follow the topics at `--source`.
+/// Turn promoted topics back into copies, which refuse producers and follow the topics at `--source`.
 ///
-/// Those must have been copied from here, be promoted there, and have every record that is here. `--brokers` is where the topics are
-/// that become copies.
+/// `--brokers` names the cluster whose topics become copies. The topics at `--source` must have been mirrored
+/// from it, must be promoted, and must hold all of its records.
 #[derive(Debug, Args)]
 pub(super) struct Demote {
-    /// Topics that are to be copies, by their full names.
+    /// Full names of the topics to demote.
     #[arg(required = true)]
     topics: Vec<String>,
     #[command(flatten)]
@@ -40,27 +40,27 @@ impl Demote {
         for topic in &topics {
             let copy = [(MIRROR, Some(cluster_id.as_str()))];
             here.alter_topic_config(topic, &copy).await?;
-            // A producer may have come between.
+            // A producer may have written between the first check and the demotion.
             if let Err(failure) = check_records(topic, &here, &source).await {
                 here.alter_topic_config(topic, &[(MIRROR, None)]).await?;
                 return Err(failure);
             }
             out::line(&format!(
-                "{topic} is a copy of that in cluster {cluster_id} now"
+                "{topic} is now a copy of the topic in cluster {cluster_id}"
             ))?;
         }
         Ok(None)
     }
 }
 
-/// Whether the source has the same topic, and takes records of its own.
+/// Checks that the source has the same topic and accepts producers for it.
 async fn check_topic(topic: &TopicName, here: &Client, source: &Client) -> Result<(), Failure> {
     let (ours, theirs) = (existing(here, topic).await?, existing(source, topic).await?);
     if ours.topic_id != theirs.topic_id {
         let what = format!(
-            "{topic} is another topic at the source: it was made again there, or never copied from here"
+            "{topic} is a different topic at the source: it was recreated there, or never copied from here"
         );
-        let remedy = "delete it there, and have it copied from here";
+        let remedy = "delete it there, and mirror it from here";
         return Err(Failure::usage(what).try_this(remedy));
     }
     if source.topic_config(topic, MIRROR).await?.is_some() {
@@ -70,8 +70,8 @@ async fn check_topic(topic: &TopicName, here: &Client, source: &Client) -> Resul
     Ok(())
 }
 
-/// Whether the source has all that is here. Both are one log up to where one of them was promoted, so that the last batch here tells of
-/// all before it.
+/// Checks that the source has every local record. The two logs are identical up to a promotion, so the last
+/// local batch vouches for all earlier ones.
 async fn check_records(topic: &TopicName, here: &Client, source: &Client) -> Result<(), Failure> {
     let partitions = existing(here, topic).await?.partitions;
     let partitions: Vec<i32> = partitions.iter().map(|one| one.partition).collect();
@@ -85,7 +85,7 @@ async fn check_records(topic: &TopicName, here: &Client, source: &Client) -> Res
             continue;
         }
         let end = log.end;
-        // What is not there yet would be waited for.
+        // A read beyond the source's end would block.
         let is_there = end <= sources_end
             && checksum_at(here, topic, partition, end - 1).await?
                 == checksum_at(source, topic, partition, end - 1).await?;
@@ -94,7 +94,7 @@ async fn check_records(topic: &TopicName, here: &Client, source: &Client) -> Res
                 "{topic}-{partition} has records up to offset {} that the source does not have",
                 end - 1
             );
-            let remedy = "save what is only here; `logferry mirror verify` lists it. Then delete the topic here and have it copied again";
+            let remedy = "save the records that exist only here (`logferry mirror verify` lists them), then delete the topic here and mirror it again";
             return Err(Failure::usage(what).try_this(remedy));
         }
     }

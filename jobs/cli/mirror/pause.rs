@@ -1,4 +1,5 @@
-//! `logferry mirror pause` and `resume`: settings of the copy, so they hold for whatever mirror writes it, and over restarts.
+//! `logferry mirror pause` and `resume`. Both change a topic setting, so they apply to any mirror and survive
+//! restarts.
 
 use broker_client::protocol::topic_settings::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED};
 use clap::Args;
@@ -7,22 +8,22 @@ use super::copies::Copies;
 use crate::cli::out;
 use crate::failure::Outcome;
 
-/// Leave copies as they are until `resume`; their mirrors hear of it within ten seconds.
+/// Pause the copying of topics until `resume`; their mirrors notice within ten seconds.
 ///
-/// A mirror into another Kafka cluster is paused by stopping it.
+/// To pause a mirror into another Kafka cluster, stop its process.
 #[derive(Debug, Args)]
 pub(super) struct Pause {
     #[command(flatten)]
     copies: Copies,
 }
 
-/// Go on copying what was paused, from where the copies end.
+/// Resume paused topics from the end of each copy.
 #[derive(Debug, Args)]
 pub(super) struct Resume {
     #[command(flatten)]
     copies: Copies,
-    /// Go on even where the source has deleted records before they were copied: the copy lacks them then. Holds until the next
-    /// `resume` without this flag.
+    /// Continue even if the source deleted records before they were copied; the copy will lack them. Applies
+    /// until the next `resume` without this flag.
     #[arg(long)]
     accept_gaps: bool,
 }
@@ -39,15 +40,15 @@ impl Resume {
         let accepts = self.accept_gaps.then_some("true");
         let changes = [(MIRROR_PAUSED, None), (MIRROR_ACCEPT_GAPS, accepts)];
         let done = if self.accept_gaps {
-            "is copied again, and may have gaps"
+            "is resumed, and may have gaps"
         } else {
-            "is copied again"
+            "is resumed"
         };
         set(&self.copies, &changes, done).await
     }
 }
 
-/// Changes settings of each, after all names have been looked at.
+/// Resolves all names, then changes the settings of each copy.
 async fn set(copies: &Copies, changes: &[(&str, Option<&str>)], done: &str) -> Outcome {
     let (client, topics) = copies.find().await?;
     for topic in &topics {

@@ -7,10 +7,10 @@ use super::copies::Copies;
 use crate::cli::{out, warn};
 use crate::failure::Outcome;
 
-/// Make copies topics of their own: producers may write them, and mirrors leave them alone until `demote`.
+/// Turn copies into ordinary topics: producers may write to them, and mirrors skip them until `demote`.
 ///
-/// They keep their records for ever if their mirror had followed what the source deletes; the answer says how to set the source's
-/// retention.
+/// A copy that followed its source's deletions keeps its records for ever once promoted. The output shows the
+/// command that restores the source's retention.
 #[derive(Debug, Args)]
 pub(super) struct Promote {
     #[command(flatten)]
@@ -23,7 +23,7 @@ impl Promote {
         for topic in &topics {
             let settings = client.topic_settings(topic).await?;
             client.alter_topic_config(topic, &[(MIRROR, None)]).await?;
-            out::line(&format!("{topic} takes records of its own now"))?;
+            out::line(&format!("{topic} now accepts producers"))?;
             let noted = settings
                 .iter()
                 .find(|setting| setting.name == MIRROR_RETENTION);

@@ -10,7 +10,7 @@ use mirror::LARGEST_BATCH;
 use crate::cli::Brokers;
 use crate::failure::Failure;
 
-/// Where copies come from.
+/// The arguments that name a source cluster.
 #[derive(Debug, Args)]
 pub(super) struct Source {
     /// Bootstrap brokers of the source, `host:port`, separated by commas.
@@ -22,7 +22,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// A client that reads whatever is copied.
+    /// Connects a client that can read the largest mirrored batch.
     pub(super) async fn connect(&self) -> Result<Client, Failure> {
         let brokers = Brokers {
             brokers: self.source.clone(),

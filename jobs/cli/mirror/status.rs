@@ -18,16 +18,16 @@ use crate::config;
 use crate::failure::{Failure, Outcome};
 use crate::words::printable_lines;
 
-/// How long the mirrors' process may take to answer.
+/// The timeout for the mirror process's response.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Say how far each partition is, and why one stands still.
+/// Show the progress of each partition, and the reason if one has stalled.
 ///
-/// Asks the process that runs with the file, a broker or `logferry mirror`, by the address that the file has for it
-/// (`broker.admin_listen`, `admin.listen`). Ends with 69 if it does not answer.
+/// Queries the broker or `logferry mirror` process at the file's admin address (`broker.admin_listen` or
+/// `admin.listen`). Exits with 69 if the process does not respond.
 #[derive(Debug, Args)]
 pub(super) struct Status {
-    /// Configuration file that the mirrors run with.
+    /// Configuration file of the running process.
     file: PathBuf,
 }
 
@@ -37,8 +37,8 @@ impl Status {
         let answered = timeout(PATIENCE, get(&address, "/mirrors")).await;
         let answered = answered.map_err(anyhow::Error::from).flatten();
         let (status, text) = answered.map_err(|error| {
-            let what = format!("the mirrors' process does not answer at {address}");
-            let remedy = "start it, or look whether it runs with this file";
+            let what = format!("the mirror process does not respond at {address}");
+            let remedy = "start it, or check that it runs with this file";
             Failure::new(Exit::Unavailable, error.context(what)).try_this(remedy)
         })?;
         if status != StatusCode::OK {
@@ -49,7 +49,7 @@ impl Status {
             return Err(Failure::new(Exit::Unavailable, anyhow::anyhow!(what)));
         }
         if text.is_empty() {
-            out::line("no mirrors run there")?;
+            out::line("the process runs no mirrors")?;
         } else {
             out::line(&printable_lines(text.trim_end()))?;
         }
@@ -57,7 +57,7 @@ impl Status {
     }
 }
 
-/// What is at a path of an address for operators.
+/// Fetches a path from an admin address.
 async fn get(address: &str, path: &str) -> anyhow::Result<(StatusCode, String)> {
     let stream = TcpStream::connect(reachable(address)).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
@@ -67,7 +67,7 @@ async fn get(address: &str, path: &str) -> anyhow::Result<(StatusCode, String)> 
         let response = sender.send_request(request).await?;
         let status = response.status();
         let body = response.into_body().collect().await?.to_bytes();
-        let text = String::from_utf8(body.into()).context("the answer is no text")?;
+        let text = String::from_utf8(body.into()).context("the response is not text")?;
         Ok((status, text))
     };
     let (answered, served) = tokio::join!(answer, connection);
@@ -75,7 +75,7 @@ async fn get(address: &str, path: &str) -> anyhow::Result<(StatusCode, String)> 
     answered
 }
 
-/// An address that is listened on for all of this machine's is asked at its own.
+/// Replaces a wildcard listen address with the loopback address.
 fn reachable(address: &str) -> String {
     match address.rsplit_once(':') {
         Some(("0.0.0.0" | "", port)) => format!("127.0.0.1:{port}"),

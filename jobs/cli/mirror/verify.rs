@@ -16,8 +16,8 @@ use crate::words::counted;
 
 /// Compare copies with their source, offset by offset.
 ///
-/// Reads both sides whole, up to where the copy ends, and decompresses only batches that differ. Exit 65 if a record is
-/// missing, doubled, altered or cannot be read. `--brokers` is where the copies are.
+/// Reads both sides up to the end of the copy, and decompresses only batches that differ. Exits with 65 if a
+/// record is missing, duplicated, altered or unreadable. `--brokers` names the cluster with the copies.
 #[derive(Debug, Args)]
 pub(super) struct Verify {
     /// Topics to compare. Default: all copies of the source's cluster.
@@ -26,7 +26,7 @@ pub(super) struct Verify {
     copy: Brokers,
     #[command(flatten)]
     source: Source,
-    /// Print JSON, a line for each partition.
+    /// Print one line of JSON per partition.
     #[arg(long)]
     json: bool,
 }
@@ -36,9 +36,9 @@ impl Verify {
         let copy = self.copy.connect_for(LARGEST_BATCH).await?;
         let source = self.source.connect().await?;
         if let Err(Error::UnsupportedApi { .. }) = copy.takes_mirrors().await {
-            let what = "--brokers is no logferry: copies there have other offsets than their source, and are not compared";
+            let what = "--brokers is not a logferry cluster: its copies have different offsets from their source and cannot be compared";
             return Err(Failure::usage(what).try_this(
-                "read both with isolation.level=read_committed, or look whether --brokers and --source are the right way round",
+                "read both with isolation.level=read_committed, or check that --brokers and --source are the right way round",
             ));
         }
         let mut clean = true;
@@ -66,9 +66,10 @@ impl Verify {
             }
         }
         if chosen.is_empty() {
-            let what = format!("no topic there is a copy of the source's cluster, {cluster_id}");
+            let what =
+                format!("no topic at --brokers is a copy from the source cluster {cluster_id}");
             return Err(Failure::usage(what).try_this(
-                "name the topics, or look whether --brokers and --source are the right way round",
+                "name the topics, or check that --brokers and --source are the right way round",
             ));
         }
         Ok(chosen)
@@ -92,7 +93,7 @@ impl Verify {
 fn incomparable(error: VerifyError) -> Failure {
     match error {
         VerifyError::Unanswered { side, source, .. } => {
-            Failure::from(source).concerning(format!("the {side} does not answer"))
+            Failure::from(source).concerning(format!("the {side} does not respond"))
         }
         missing @ VerifyError::NoTopic { .. } => {
             Failure::new(Exit::Usage, missing).try_this("correct the name")

@@ -1,4 +1,4 @@
-//! The account of which lines are in the log, so that a failed `produce` can say where to go on.
+//! Tracks the lines that reached the log, so that a failed `produce` can name the line to continue from.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use crate::failure::Failure;
 use crate::words::counted;
 
-/// Deliveries waited for at once.
+/// The maximum number of unconfirmed records.
 const MAX_WAITING: usize = 10_000;
 
 /// A producer and the lines that it was given.
@@ -98,7 +98,7 @@ impl Deliveries {
     /// Waits for all answers and returns the number of records. `unsent` is the line that ended the input early.
     ///
     /// # Errors
-    /// The first line that failed, and the way to go on.
+    /// Names the first line that failed, and the way to continue.
     pub(super) async fn finish(mut self, unsent: Option<(u64, Failure)>) -> Result<u64, Failure> {
         self.flush().await;
         let failed = self
@@ -117,17 +117,17 @@ impl Deliveries {
         Err(match self.doubtful_until {
             None if line == 1 => failure.concerning("stopped at line 1: nothing was produced"),
             None => failure.concerning(format!("{stopped}, none after it")).and_then_try(&format!(
-                "--skip-lines {} goes on at this line, --skip-lines {line} after it",
+                "--skip-lines {} continues at this line, --skip-lines {line} after it",
                 line - 1
             )),
             Some(last) => failure
                 .concerning(format!("{stopped}; some of lines {line} to {last} may be in the log"))
-                .and_then_try(&format!("look for these lines with `logferry cat`; --skip-lines {last} goes on after them")),
+                .and_then_try(&format!("look for these lines with `logferry cat`; --skip-lines {last} continues after them")),
         })
     }
 }
 
-/// Whether the broker turned the record down, as opposed to leaving its outcome open.
+/// Returns true if the broker rejected the record, and false if the outcome is unknown.
 fn is_refusal(error: &Error) -> bool {
     match error {
         Error::Kafka { code, .. } => !code.retriable() && *code != ErrorCode::UnknownServerError,

@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use crate::failure::Failure;
 use crate::words::{counted, shell_quoted};
 
-/// Longest line that is taken.
+/// The length limit of a line.
 const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// First bytes of files that are not UTF-8 text, their kind, and a command that turns them into it.
@@ -27,7 +27,7 @@ const PACKED: [(&[u8], &str, &str); 9] = [
     (b"\xfe\xff", "UTF-16 text", "iconv -f UTF-16 -t UTF-8"),
 ];
 
-/// The reason that a line is no record, and the remedy.
+/// The reason that a line is not a valid record, and the remedy.
 #[derive(Debug)]
 pub(super) struct BadLine {
     problem: String,
@@ -114,7 +114,7 @@ impl Input {
         self.line_number += 1;
         if !self.read_piece(line).await? {
             let problem = format!("is longer than {MAX_LINE_BYTES} bytes");
-            let remedy = "write one record a line (for a JSON array: jq -c '.[]')";
+            let remedy = "write one record per line (for a JSON array: jq -c '.[]')";
             return Err(BadLine::new(problem, remedy).at(self.line_number));
         }
         if line.is_empty() {

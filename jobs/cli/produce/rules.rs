@@ -71,7 +71,7 @@ impl TopicRules {
         self.max_batch_bytes.saturating_sub(overhead).max(1)
     }
 
-    /// Whether the record is near or beyond one of the limits.
+    /// Returns true if the record is near or beyond one of the limits.
     pub(super) fn may_refuse(&self, record: &ProducerRecord) -> bool {
         let bytes: usize = record
             .key

@@ -1,11 +1,14 @@
-//! Which offset of a copy in a Kafka cluster an offset of its source is, as near as it is known.
+//! An approximate map from source offsets to the offsets of a copy in a Kafka cluster.
 //!
 //! ```text
 //!  source     0 ········· 500 ·········· 900 ····· 980 ··· 1000     a pair at the end of each transaction, of which
 //!  copy       0 ········· 512 ·········· 930 ····· 1012 ·· 1033     the newer ones are kept more closely
 //! ```
-//! Offsets behind a pair's in the source are behind it in the copy, too. So who reads at the source from 950 on misses nothing from
-//! 930 on, and reads about as much again as he was behind.
+//! A record that follows a pair at the source also follows it in the copy. So a consumer at source offset 950
+//! misses nothing if it continues at 930, and it rereads about as many records as it lagged.
+//!
+//! The map is committed in the same transaction as the position. A pair that is too early only causes
+//! rereading, whereas one that is too late would lose records.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,13 +18,13 @@ use std::str::FromStr;
 pub(super) struct OffsetMap(Vec<(i64, i64)>);
 
 impl OffsetMap {
-    /// Whether nothing has been noted.
+    /// Returns true if the map has no pairs.
     pub(super) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// What lies before `source_offset` there lies before `copy_offset` here, and all else behind it. A copy that has become shorter
-    /// has lost what was noted of its end.
+    /// Records that exactly the records before `source_offset` lie before `copy_offset`. Drops the pairs
+    /// beyond the end of a copy that was truncated.
     pub(super) fn add(&mut self, source_offset: i64, copy_offset: i64) {
         let lies_before =
             |(source, copy): &(i64, i64)| *source < source_offset && *copy <= copy_offset;
@@ -30,8 +33,9 @@ impl OffsetMap {
         self.thin_out();
     }
 
-    /// Drops each pair whose neighbours are no further from each other than the newer of them is from the end: so a group is taken
-    /// back by no more than about as far as it was behind, and the pairs number twice the logarithm of the offsets at most.
+    /// Drops each pair whose neighbours are no further apart than the newer one is from the end. A group is
+    /// then set back by about its lag at most, and the number of pairs stays below twice the logarithm of the
+    /// offsets.
     fn thin_out(&mut self) {
         let Some(&(end, _)) = self.0.last() else {
             return;
@@ -51,7 +55,8 @@ impl OffsetMap {
         self.0 = kept;
     }
 
-    /// Where in the copy to go on for who goes on at `source_offset` there: at its beginning before the first pair.
+    /// Returns the offset in the copy for a consumer at `source_offset`; before the first pair, the start of
+    /// the copy.
     pub(super) fn translate(&self, source_offset: i64) -> i64 {
         let behind = self
             .0
@@ -61,7 +66,7 @@ impl OffsetMap {
     }
 }
 
-/// `source:copy`, and the distances to each pair from the one behind it, hexadecimal: a few hundred bytes.
+/// Writes `source:copy`, then each pair's distance from its successor, in hexadecimal: a few hundred bytes.
 impl fmt::Display for OffsetMap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut behind = (0, 0);

@@ -1,12 +1,13 @@
-//! One partition of a copy in a Kafka cluster: who writes it, and how far it is.
+//! One partition of a copy in a Kafka cluster: its writer and its position.
 //!
 //! ```text
 //!  take over ─► InitProducerId ─► the offset stored for it ─► stored again, with this mirror's name ─► append, append …
 //!      ▲                                                                                                  │
 //!      └─────── whose name is at the first partition? this mirror's: go on; another's: leave it ◄── error ┘
 //! ```
-//! The offset is in its source: that of the next record to be copied. It is committed in the transaction of the records before it,
-//! with a note beside it: whose it is, and where offsets of the source are in the copy (`offset_map`).
+//! The position is the source offset of the next record to copy. The mirror commits it in the same
+//! transaction as the records before it, with a note that names the writer and maps source offsets to the
+//! copy's (`offset_map`).
 
 use std::fmt;
 use std::str::FromStr;
@@ -29,19 +30,20 @@ use uuid::Uuid;
 
 use super::offset_map::OffsetMap;
 
-/// Clusters forget offsets that nobody has committed for a week, or a day at the least.
+/// The interval between commits of an unchanged position. Clusters expire offsets after a week, some after a
+/// day.
 const KEPT_FOR: Duration = Duration::from_secs(3600);
 
-/// Which copy an offset is of, and who wrote it: the note beside the offset.
+/// The note stored with a position: it identifies the copy and its writer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Note {
     /// The topic's id at its source.
     pub(super) source_id: TopicId,
-    /// The topic's id where the copy is.
+    /// The topic's id at the target.
     pub(super) topic_id: TopicId,
-    /// Names a run of a mirror.
+    /// The id of a run of a mirror.
     pub(super) mirror: Uuid,
-    /// Where offsets of the source are in the copy.
+    /// The map from source offsets to the copy's.
     pub(super) offsets: OffsetMap,
     /// The source's cluster.
     pub(super) source_cluster: String,
@@ -49,7 +51,7 @@ pub(super) struct Note {
 
 /// First word of a note.
 const NOTE: &str = "logferry2";
-/// The same of notes without a map.
+/// First word of a note without a map.
 const WITHOUT_MAP: &str = "logferry1";
 
 /// `mirror::refuse_circles` reads the first word and the last: they stay where they are.
@@ -86,7 +88,7 @@ impl FromStr for Note {
             topic_id: word()?.parse().map_err(drop)?,
             mirror: word()?.parse().map_err(drop)?,
             offsets: match has_map {
-                // One that is not understood only has groups that move read more again.
+                // An unreadable map only makes groups that move reread more records.
                 true => word()?.parse().unwrap_or_default(),
                 false => OffsetMap::default(),
             },
@@ -95,12 +97,12 @@ impl FromStr for Note {
     }
 }
 
-/// How far a copy is.
+/// The progress of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Position {
     /// Offset in the source of the next record.
     pub(super) offset: i64,
-    /// Leader epoch there of the last batch copied; `None` before the first.
+    /// The source's leader epoch of the last copied batch; `None` before the first.
     pub(super) leader_epoch: Option<i32>,
 }
 
@@ -112,7 +114,7 @@ pub(super) struct Place {
     partition: i32,
     note: Note,
     state: Mutex<State>,
-    /// As stored with the last transaction that is known to count; `None` before this mirror has the partition.
+    /// The map of the last confirmed transaction; `None` until this mirror owns the partition.
     offsets: std::sync::Mutex<Option<OffsetMap>>,
 }
 
@@ -146,7 +148,8 @@ impl Place {
         &self.note
     }
 
-    /// How far it is; takes it over if this mirror does not write it, or a transaction has failed.
+    /// Returns the position. Takes the partition over if this mirror is not its writer or a transaction has
+    /// failed.
     pub(super) async fn look(&self) -> Result<Position, TargetError> {
         let mut state = self.state.lock().await;
         if let Some(writing) = &state.writing {
@@ -161,12 +164,12 @@ impl Place {
         Ok(position)
     }
 
-    /// Whether a copy has begun already; nothing is changed.
+    /// Returns true if copying has started. Changes nothing.
     ///
     /// # Errors
-    /// It is not this copy, but another's, or nobody's.
+    /// Fails if the partition belongs to another copy, or holds records of no mirror.
     pub(super) async fn is_begun(&self) -> Result<bool, TargetError> {
-        // What is open may be what a killed mirror has left.
+        // A killed mirror may have left a transaction open.
         let stored = self.read(self.partition, IsolationLevel::ReadUncommitted);
         if stored.await?.is_some() {
             return Ok(true);
@@ -190,7 +193,8 @@ impl Place {
         if offsets.is_empty() {
             offsets.add(position.offset, self.log_end().await?);
         }
-        // Before the first record, so that records without an offset are never a mirror's.
+        // Commit the position before the first record. Otherwise a mirror that is killed in between would
+        // find records without a position, and take them for a stranger's.
         let committed = self.committed(position, &offsets);
         let written = writer.commit(&[], 0, OWN_GROUP, |_| committed);
         written.await.map_err(|error| not_taken(&error))?;
@@ -202,24 +206,27 @@ impl Place {
         })
     }
 
-    /// The topic there must still be the one that this copy is in: records go by its name.
+    /// Checks that the target topic was not recreated: produce requests address it by name only.
     async fn check_topic(&self) -> Result<(), TargetError> {
         let found = self.client.topics(Some(std::slice::from_ref(&self.topic)));
         let found = found.await.map_err(|error| not_taken(&error))?.pop();
         if found.and_then(|found| found.topic_id) == Some(self.note.topic_id) {
             return Ok(());
         }
-        let what = format!("{} has been deleted there, or made again", self.topic);
+        let what = format!("{} was deleted or recreated at the target", self.topic);
         Err(TargetError::Gone(what))
     }
 
-    /// Who has taken over the first partition has the topic. That one itself is taken over from others once: afterwards, another
-    /// mirror's name there means that it has begun since, and its own that only a transaction took too long.
+    /// Checks that this mirror owns the first partition, and with it the topic.
+    ///
+    /// Kafka fences a timed-out transaction and a replaced mirror with the same error, so the name in the
+    /// note decides. A mirror takes the first partition from others only once. After that, its own name means
+    /// a timeout, and it takes over again; another name means that it was replaced.
     async fn check_owner(&self, has_begun: bool) -> Result<(), TargetError> {
         if self.partition == 0 && !has_begun {
             return Ok(());
         }
-        // Another's name may only be there still: what is about to be committed is waited for then.
+        // Another mirror's name may be stale, so the second read waits for pending commits.
         for isolation in [
             IsolationLevel::ReadUncommitted,
             IsolationLevel::ReadCommitted,
@@ -230,7 +237,7 @@ impl Place {
             }
         }
         Err(TargetError::Refused(format!(
-            "another mirror writes {} now; this one goes on when it is started again",
+            "another mirror has taken over {}; restart this one to take it back",
             self.topic
         )))
     }
@@ -239,13 +246,13 @@ impl Place {
         self.offsets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where in the copy to go on for who goes on at this offset of the source; `None` before this mirror has the partition.
+    /// Maps a source offset to the copy. Returns `None` until this mirror owns the partition.
     pub(super) fn translate(&self, source_offset: i64) -> Option<i64> {
         let offsets = self.offsets();
         Some(offsets.as_ref()?.translate(source_offset))
     }
 
-    /// What is stored for a partition of this copy.
+    /// Reads the stored position and note of a partition of this copy.
     async fn read(
         &self,
         partition: i32,
@@ -267,13 +274,13 @@ impl Place {
             )));
         };
         if note.topic_id != self.note.topic_id {
-            // That topic is gone, and another has its name.
+            // The note belongs to a deleted topic of the same name.
             return Ok(None);
         }
         if note.source_id != self.note.source_id {
             return Err(TargetError::Refused(format!(
-                "{topic} is the copy of another topic: its source was made again, or it came from the cluster {}; delete the \
-                 copy, or have this one made under another name",
+                "{topic} is the copy of another topic: its source was recreated, or it came from the cluster {}; delete the \
+                 copy, or choose another name with `rename`",
                 note.source_cluster
             )));
         }
@@ -284,7 +291,7 @@ impl Place {
         Ok(Some((position, note)))
     }
 
-    /// Where the partition ends there.
+    /// Returns the partition's log end offset at the target.
     async fn log_end(&self) -> Result<i64, TargetError> {
         let (of, isolation) = ([self.partition], IsolationLevel::ReadUncommitted);
         let client = &self.client;
@@ -293,12 +300,12 @@ impl Place {
         let end = ends.into_values().next().transpose();
         let end = end.map_err(|error| not_taken(&error))?;
         let unknown =
-            || TargetError::Unavailable("the target does not say where it ends".to_owned());
+            || TargetError::Unavailable("the target did not return its log end offset".to_owned());
         end.map(|end| end.offset).ok_or_else(unknown)
     }
 
-    /// Whether it never held a record. Markers are none: Kafka writes them by the topic's name, so that of a transaction into a
-    /// deleted copy gets into the one that was made anew.
+    /// Returns true if the partition never held a record. Markers do not count: Kafka writes them by topic
+    /// name, so the marker of a transaction into a deleted copy can land in the recreated one.
     async fn is_fresh(&self) -> Result<bool, TargetError> {
         let options = FetchOptions {
             isolation: IsolationLevel::ReadUncommitted,
@@ -316,7 +323,7 @@ impl Place {
         }
     }
 
-    /// Where a copy begins of which nothing is known: it must be empty.
+    /// Returns the first position of a copy that has none stored. The copy must be empty.
     async fn first(&self) -> Result<Position, TargetError> {
         let (topic, partition) = (&self.topic, self.partition);
         if self.is_fresh().await? {
@@ -326,8 +333,8 @@ impl Place {
             });
         }
         Err(TargetError::Refused(format!(
-            "{topic}-{partition} has records, and nothing says how far a mirror had copied them: they are not a mirror's, or it \
-             stood still for longer than the cluster keeps offsets; delete the topic, or have the copy made under another name"
+            "{topic}-{partition} has records but no stored mirror position: another producer wrote them, or the mirror \
+             was stopped for longer than the cluster keeps offsets; delete the topic, or choose another name with `rename`"
         )))
     }
 
@@ -343,20 +350,20 @@ impl Place {
         }
     }
 
-    /// Appends what lies behind the position; where the copy is then.
+    /// Appends the records after the position, and returns the new position.
     pub(super) async fn append(&self, batches: &[RecordBatch]) -> Result<i64, TargetError> {
         let behind = |before: Position| {
             let last = batches.last().map(RecordBatch::header);
             last.map_or(before, |last| Position {
                 offset: last.next_offset().max(before.offset),
-                // Records of before there were leader epochs have none, and their source says so of the first.
+                // Records older than leader epochs have none, and count as epoch 0.
                 leader_epoch: Some(last.partition_leader_epoch.max(0)),
             })
         };
         self.commit(batches, behind).await
     }
 
-    /// Lets a copy begin at an offset, unless it has records meanwhile.
+    /// Starts a copy at an offset, unless it already has records.
     pub(super) async fn begin_at(&self, offset: i64) -> Result<(), TargetError> {
         let begun = |before: Position| match before.leader_epoch {
             Some(_) => before,
@@ -365,7 +372,7 @@ impl Place {
         self.commit(&[], begun).await.map(drop)
     }
 
-    /// Commits the offset once more, if that was long ago: clusters forget old ones.
+    /// Commits the position again if the last commit is old, because clusters expire offsets.
     pub(super) async fn keep(&self) {
         let committed_at = match self.state.try_lock() {
             Ok(state) => match &state.writing {
@@ -373,7 +380,7 @@ impl Place {
                 None if state.has_begun => None,
                 None => return,
             },
-            // It is being written.
+            // An append is in progress.
             Err(_) => return,
         };
         let kept = match committed_at {
@@ -384,7 +391,7 @@ impl Place {
         };
         if let Err(error) = kept {
             let (topic, partition) = (&self.topic, self.partition);
-            debug!(%topic, partition, %error, "how far a copy is cannot be stored again now");
+            debug!(%topic, partition, %error, "cannot refresh the stored position of a copy");
         }
     }
 
@@ -397,12 +404,9 @@ impl Place {
             self.check_topic().await?;
         }
         let mut state = self.state.lock().await;
-        // What fails, or is dropped half way, is not gone on with.
+        // A writer that fails or is cancelled half way is not reused.
         let Some(mut writing) = state.writing.take() else {
-            let what = format!(
-                "{}-{} is to be taken over again",
-                self.topic, self.partition
-            );
+            let what = format!("{}-{} must be taken over again", self.topic, self.partition);
             return Err(TargetError::Unavailable(what));
         };
         let (from, position) = (writing.position.offset, next(writing.position));
@@ -423,7 +427,7 @@ impl Place {
     }
 }
 
-/// What a new writer mends, though the same request would fail again.
+/// The errors that a new writer overcomes, although a retry of the same request would fail.
 const MENDED: [ErrorCode; 9] = [
     ErrorCode::InvalidProducerEpoch,
     ErrorCode::ProducerFenced,
@@ -436,7 +440,7 @@ const MENDED: [ErrorCode; 9] = [
     ErrorCode::TransactionAbortable,
 ];
 
-/// What an error of the target's cluster means for the mirror.
+/// Classifies an error of the target cluster.
 pub(super) fn not_taken(error: &Error) -> TargetError {
     let said = in_full(error);
     let is_gone = matches!(

@@ -1,8 +1,8 @@
-//! Appends of many followers in one request, as large as gets through.
+//! Combines the appends of many followers into requests of adaptive size.
 //!
-//! A request that got no answer goes again in smaller ones, down to a single batch, and larger ones come after each that did. A
-//! target that is not there is waited for. One that is there and does not answer for a single batch gets it a few times, for
-//! longer each time; then the others go on without it.
+//! A request without a response is retried in smaller parts, down to a single batch, and each success raises
+//! the size again. The sender waits for an unreachable target. If the target is reachable but a single batch
+//! times out, the sender retries it a few times with longer timeouts, then continues with the other appends.
 
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
@@ -17,16 +17,16 @@ use tokio::sync::oneshot;
 use super::{PARTITION_BYTES, PAUSES, Remote, Unsent, lock};
 use crate::mirrors::section::PATIENCE;
 
-/// Bytes of records that a request may begin with, at least; a single larger batch goes alone.
+/// The lower bound of a request's initial size; a larger batch goes alone.
 const LEAST_BYTES: usize = 64 << 10;
-/// The same, at most.
+/// The upper bound of a request's initial size.
 pub(super) const MOST_BYTES: usize = 16 << 20;
-/// Beside the time for any call, how long a byte of a request may take: 512 KiB a second.
+/// The extra timeout per byte of a request, which assumes 512 KiB per second.
 const PATIENCE_PER_BYTE: Duration = Duration::from_nanos(1_907);
-/// So often a single batch is sent to a target that is there and does not answer.
+/// The number of attempts for a single batch when the target is reachable but does not respond.
 const TRIES: u32 = 3;
 
-/// What waits to be sent in one request.
+/// The appends that wait for the next request.
 pub(super) type Queue = Mutex<Vec<Waiting>>;
 
 type Outcome = oneshot::Sender<Result<MirrorStanding, MirrorRefusal>>;
@@ -47,10 +47,10 @@ impl Remote {
     ) -> Result<MirrorStanding, Unsent> {
         let (outcome, settled) = oneshot::channel();
         lock(queue).push(Waiting { append, outcome });
-        // Followers that hand on what they have meanwhile come first; who wakes first takes all.
+        // Let other followers enqueue their appends. The first task to wake sends them all.
         tokio::task::yield_now().await;
         let waiting = std::mem::take(&mut *lock(queue));
-        // Those that get no outcome learn that it is time to stop.
+        // Callers that get no outcome take that as a shutdown.
         let _stopping = self.send_all(waiting).await;
         match settled.await {
             Ok(Ok(standing)) => Ok(standing),
@@ -59,7 +59,7 @@ impl Remote {
         }
     }
 
-    /// `None` if it is time to stop.
+    /// Sends all waiting appends. Returns `None` on shutdown.
     async fn send_all(&self, mut waiting: Vec<Waiting>) -> Option<()> {
         let (mut pause, mut tries) = (PAUSES.0, 0);
         let mut limit = self.request_bytes();
@@ -75,7 +75,7 @@ impl Remote {
             let error = match self.try_once(sent).await? {
                 Ok(answers) => {
                     for (outcome, answer) in outcomes.into_iter().zip(answers) {
-                        // Who no longer waits has been dropped.
+                        // The caller may have been cancelled.
                         let _dropped = outcome.send(answer);
                     }
                     limit = self.resize(limit.saturating_mul(2));
@@ -108,7 +108,7 @@ impl Remote {
         bytes.min(self.room())
     }
 
-    /// Other requests begin with this limit; within what they may have.
+    /// Sets the initial size of later requests, within its bounds.
     fn resize(&self, bytes: usize) -> usize {
         let bytes = bytes.clamp(LEAST_BYTES, MOST_BYTES);
         self.inner.request_bytes.store(bytes, Ordering::Relaxed);
@@ -121,8 +121,8 @@ fn size(append: &MirrorAppend) -> usize {
     append.size_in_bytes() + PARTITION_BYTES
 }
 
-/// Takes what fits into a request from the front, one append at least. Of the first, what is too much is left out: its sender goes on
-/// from where the copy ends then.
+/// Takes as many appends as fit into a request, at least one. An oversized first append is cut short, and its
+/// sender continues from the new log end.
 fn next_request(waiting: &mut Vec<Waiting>, limit: usize) -> (Vec<MirrorAppend>, Vec<Outcome>) {
     if let Some(first) = waiting.first_mut() {
         let batches = &mut first.append.batches;
@@ -141,7 +141,7 @@ fn next_request(waiting: &mut Vec<Waiting>, limit: usize) -> (Vec<MirrorAppend>,
         .unzip()
 }
 
-/// How many batches fit into so many bytes.
+/// Counts the batches that fit into `left` bytes.
 pub(super) fn fitting(batches: &[RecordBatch], mut left: usize) -> usize {
     let fits = batches.iter().take_while(|batch| {
         let enough = left.checked_sub(batch.bytes().len() + PARTITION_BYTES);
@@ -151,7 +151,7 @@ pub(super) fn fitting(batches: &[RecordBatch], mut left: usize) -> usize {
     fits.count()
 }
 
-/// Why it is not taken, its sender learns when the topic is begun again.
+/// Fails an append. Its sender learns the cause when it begins the topic again.
 fn give_up(outcome: Option<Outcome>, error: &Error) {
     let refusal = MirrorRefusal {
         code: ErrorCode::NetworkException,
@@ -160,7 +160,7 @@ fn give_up(outcome: Option<Outcome>, error: &Error) {
         standing: None,
     };
     if let Some(outcome) = outcome {
-        // Who no longer waits has been dropped.
+        // The caller may have been cancelled.
         let _dropped = outcome.send(Err(refusal));
     }
 }

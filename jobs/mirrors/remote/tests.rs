@@ -1,4 +1,4 @@
-//! Against a broker in this process.
+//! Tests against a broker in this process.
 
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
@@ -52,7 +52,7 @@ impl Served {
             .spawn(async move { broker.serve(listeners, token).await });
     }
 
-    /// At the same address.
+    /// Restarts the broker at the same address.
     async fn restart(&mut self) {
         self.close().await;
         self.config.listen.clone_from(&self.address);
@@ -114,12 +114,12 @@ async fn what_had_arrived_before_its_answer_was_lost_is_not_appended_again() {
     let remote = served.remote().await;
     let to = follow(&remote, 1).await.remove(0);
     assert_eq!(remote.append(&to, batches(0..10, 10)).await.unwrap(), 10);
-    // As if the answer had not come: all of it again, and more behind it.
+    // Simulate a lost response: send the same batches again, followed by more.
     to.log_end.store(0, Ordering::Release);
     assert_eq!(remote.append(&to, batches(0..10, 10)).await.unwrap(), 10);
     to.log_end.store(4, Ordering::Release);
     assert_eq!(remote.append(&to, batches(4..15, 10)).await.unwrap(), 15);
-    // As if it were asked for once more.
+    // Simulate one more retry.
     assert_eq!(remote.append(&to, batches(0..15, 10)).await.unwrap(), 15);
     served.end().await;
 }
@@ -150,7 +150,7 @@ async fn a_later_mirror_fences_this_one_for_good() {
         remote.begin_at(&to, 5).await.unwrap_err(),
         remote.look(&to).await.unwrap_err(),
     ];
-    // Whether it is another mirror the topic tells, and that again and again.
+    // Following the topic reports the other mirror, every time.
     assert!(
         errors
             .iter()
@@ -228,7 +228,7 @@ async fn asked_again_it_is_the_same_copy_until_it_is_made_anew() {
     let is_new = followed.is_new;
     let anew = followed.partitions.into_iter().next().unwrap().unwrap();
     assert!(is_new && anew != first[0]);
-    // Made anew by somebody else: it is fenced, however few have begun with the new copy.
+    // Another mirror recreates the copy. This mirror stays fenced, however low the new epoch is.
     remote.inner.client.delete_topic(&topic).await.unwrap();
     let other = served.remote().await;
     let theirs = follow(&other, 1).await;
