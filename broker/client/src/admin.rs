@@ -270,7 +270,7 @@ impl Client {
                 ..Default::default()
             };
             let response = self.on_any(&ANY, request).await?;
-            let result = only(response.results.first(), "settings of a topic")?;
+            let result = only(response.results.first(), "topic configuration")?;
             settings_in(topic, result)
         })
         .await

@@ -172,7 +172,7 @@ where
             );
             warn!(
                 operation,
-                topic, partition, error, "no success yet, retrying"
+                topic, partition, error, "still failing, retrying"
             );
         }
         last = Some(error);

@@ -107,10 +107,10 @@ impl Client {
                 Err(error) if error.kind() != ErrorKind::Retriable => return Err(error),
                 Err(error) => error,
             };
-            debug!(%error, "no broker of the bootstrap list answers, retrying");
+            debug!(%error, "no bootstrap broker is reachable, retrying");
             if telling.is_due() {
                 let error = in_full(&error);
-                warn!(error, "no success yet, retrying");
+                warn!(error, "still failing, retrying");
             }
             last = error;
             let next = Instant::now() + delays.next();
@@ -182,7 +182,7 @@ impl Client {
                     return Ok(response);
                 }
                 Err(error) => {
-                    debug!(%address, %error, "broker did not answer, trying the next");
+                    debug!(%address, %error, "broker did not respond, trying the next one");
                     last = Some(error);
                 }
             }
@@ -256,7 +256,7 @@ impl Client {
             code: ErrorCode::NotController,
             topic: None,
             partition: None,
-            message: Some("the cluster has no controller now".to_owned()),
+            message: Some("the cluster currently has no controller".to_owned()),
         })
     }
 }

@@ -99,7 +99,7 @@ impl ClientConfig {
         if self.bootstrap.is_empty() {
             return Err(invalid(
                 "bootstrap",
-                "is empty; give at least one host:port",
+                "is empty; specify at least one host:port",
             ));
         }
         for address in &self.bootstrap {
@@ -128,7 +128,7 @@ impl ClientConfig {
         ];
         for (field, size) in sizes {
             if size == 0 || size > i32::MAX as usize - RESPONSE_OVERHEAD_BYTES {
-                return Err(invalid(field, "is zero or does not fit a 32 bit size"));
+                return Err(invalid(field, "is zero or too large for a 32-bit size"));
             }
         }
         Ok(())
@@ -195,7 +195,7 @@ pub struct SystemClock;
 impl Clock for SystemClock {
     #[expect(
         clippy::disallowed_methods,
-        reason = "this is the clock that others take"
+        reason = "this is the injectable system clock"
     )]
     fn now_ms(&self) -> i64 {
         let since_epoch = SystemTime::now()
@@ -257,13 +257,10 @@ impl ProducerConfig {
     /// [`Error::InvalidConfig`] names the first setting that cannot work.
     pub fn validate(&self) -> Result<()> {
         if self.idempotent && self.acks != Acks::All {
-            return Err(invalid(
-                "acks",
-                "must be all while the producer is idempotent",
-            ));
+            return Err(invalid("acks", "must be all for an idempotent producer"));
         }
         if !(1..=5).contains(&self.max_in_flight) {
-            return Err(invalid("max_in_flight", "must be 1 to 5"));
+            return Err(invalid("max_in_flight", "must be between 1 and 5"));
         }
         if self.delivery_timeout <= self.linger {
             return Err(invalid("delivery_timeout", "must be longer than linger"));
@@ -275,7 +272,7 @@ impl ProducerConfig {
         ];
         for (field, size) in sizes {
             if size == 0 || size > i32::MAX as usize {
-                return Err(invalid(field, "is zero or does not fit a 32 bit size"));
+                return Err(invalid(field, "is zero or too large for a 32-bit size"));
             }
         }
         Ok(())

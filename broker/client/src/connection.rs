@@ -76,11 +76,11 @@ impl std::fmt::Debug for Settings {
 /// A framing error.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameFault {
-    #[error("an answer carries correlation id {found}, the oldest request waiting has {expected}")]
+    #[error("response has correlation id {found}, expected {expected}")]
     Correlation { expected: i32, found: i32 },
-    #[error("an answer came though no request was waiting")]
+    #[error("received a response with no request in flight")]
     Unexpected,
-    #[error("an answer lacks what was asked for: {0}")]
+    #[error("response is missing the requested item: {0}")]
     Incomplete(&'static str),
 }
 

@@ -51,7 +51,7 @@ pub enum Error {
         source: Arc<io::Error>,
     },
     /// TLS failed, in the handshake or by what the broker said of it later.
-    #[error("no secure connection to {address}: {fault}")]
+    #[error("TLS connection to {address} failed: {fault}")]
     Tls {
         /// The broker.
         address: Arc<str>,
@@ -61,19 +61,19 @@ pub enum Error {
         source: Option<Arc<io::Error>>,
     },
     /// The broker speaks TLS, and the configuration has none.
-    #[error("{address} answers in TLS, and this client speaks plaintext")]
+    #[error("{address} uses TLS, but this client is configured for plaintext")]
     WantsTls {
         /// The broker.
         address: Arc<str>,
     },
     /// Something else listens there.
-    #[error("{address} answers in HTTP, and is no broker")]
+    #[error("{address} is an HTTP server, not a Kafka broker")]
     NotKafka {
         /// Where.
         address: Arc<str>,
     },
     /// The broker does not accept name and password.
-    #[error("{address} does not let {username} in by {mechanism}: {message}")]
+    #[error("{address} rejected authentication of {username} with {mechanism}: {message}")]
     NotAuthenticated {
         /// The broker.
         address: Arc<str>,
@@ -95,7 +95,7 @@ pub enum Error {
         offered: Box<str>,
     },
     /// The broker does not keep to the SASL mechanism, or does not know the password it asks for.
-    #[error("{address} cannot be trusted to know the password ({mechanism})")]
+    #[error("{address} failed to prove that it knows the password ({mechanism})")]
     Sasl {
         /// The broker.
         address: Arc<str>,
@@ -106,7 +106,7 @@ pub enum Error {
     },
     /// The broker closed a new connection instead of answering its first request after the handshake, as one
     /// does that wants SASL or TLS. Whether the request was carried out is unknown.
-    #[error("{address} closed the connection instead of its first answer")]
+    #[error("{address} closed the connection before its first response")]
     Unwelcome {
         /// The broker.
         address: Arc<str>,
@@ -114,7 +114,7 @@ pub enum Error {
         source: Option<Arc<io::Error>>,
     },
     /// The connection ended before the answer came. Whether the request was carried out is unknown.
-    #[error("connection to {address} was closed before the answer")]
+    #[error("connection to {address} was closed before the response arrived")]
     Disconnected {
         /// The broker.
         address: Arc<str>,
@@ -122,7 +122,7 @@ pub enum Error {
         source: Option<Arc<io::Error>>,
     },
     /// One call got no answer in time. Whether the request was carried out is unknown.
-    #[error("{address} did not answer {operation} within {after:?}")]
+    #[error("{address} did not respond to {operation} within {after:?}")]
     NoAnswer {
         /// The broker.
         address: Arc<str>,
@@ -148,7 +148,7 @@ pub enum Error {
         source: Option<Box<Self>>,
     },
     /// The broker refused.
-    #[error("{operation}{} was refused: {code}{}", At(topic.as_ref(), *partition, None), Detail(message.as_deref()))]
+    #[error("{operation}{} was rejected: {code}{}", At(topic.as_ref(), *partition, None), Detail(message.as_deref()))]
     Kafka {
         /// Kafka's name of the request.
         operation: &'static str,
@@ -192,7 +192,7 @@ pub enum Error {
         partition: i32,
     },
     /// The topic was deleted and made again while it was read.
-    #[error("topic {topic} was deleted and made again while it was in use")]
+    #[error("topic {topic} was deleted and recreated while in use")]
     TopicReplaced {
         /// Its name.
         topic: TopicName,
@@ -206,7 +206,7 @@ pub enum Error {
         partition: i32,
     },
     /// A batch is damaged.
-    #[error("record batch at offset {offset} of {topic}-{partition} is damaged")]
+    #[error("record batch at offset {offset} of {topic}-{partition} is corrupt")]
     CorruptBatch {
         /// The topic.
         topic: TopicName,
@@ -219,7 +219,7 @@ pub enum Error {
     },
     /// A batch is larger than the client may hold.
     #[error(
-        "record batch at offset {offset} of {topic}-{partition} has {size} bytes, more than the cap of {cap}"
+        "record batch at offset {offset} of {topic}-{partition} is {size} bytes, exceeding the limit of {cap}"
     )]
     BatchTooLarge {
         /// The topic.
@@ -256,7 +256,7 @@ pub enum Error {
         usable: (i16, i16),
     },
     /// An answer is larger than the client may read.
-    #[error("{address} answers with {size} bytes, more than the cap of {cap}")]
+    #[error("{address} sent a response of {size} bytes, exceeding the limit of {cap}")]
     ResponseTooLarge {
         /// The broker.
         address: Arc<str>,
@@ -266,7 +266,7 @@ pub enum Error {
         cap: usize,
     },
     /// The peer does not speak the protocol, or a request could not be written in it.
-    #[error("{address} and this client do not understand each other")]
+    #[error("protocol error on the connection to {address}")]
     Protocol {
         /// The broker.
         address: Arc<str>,
@@ -275,7 +275,7 @@ pub enum Error {
     },
     /// An answer was lost, and the broker no longer remembers whether it has the batch. Sent again, its
     /// records might be there twice.
-    #[error("nobody knows whether records were appended to {topic}-{partition}")]
+    #[error("cannot determine whether the records were appended to {topic}-{partition}")]
     OutcomeUnknown {
         /// The topic.
         topic: TopicName,
@@ -293,7 +293,7 @@ pub enum Error {
         source: Arc<record::Error>,
     },
     /// The client or producer was closed while the operation was under way.
-    #[error("the client was closed while the operation was under way")]
+    #[error("the client was closed while the operation was in progress")]
     Closed,
 }
 
@@ -386,10 +386,10 @@ impl Error {
         match self {
             Self::InvalidConfig { .. } => "correct the setting",
             Self::Unreachable { .. } | Self::Disconnected { .. } | Self::NoAnswer { .. } => {
-                "check that the broker runs and that its advertised address can be reached from here"
+                "check that the broker is running and that its advertised address is reachable from this host"
             }
             Self::Tls { fault, .. } => fault.remedy(),
-            Self::NotKafka { .. } => "name the address of a broker's listener",
+            Self::NotKafka { .. } => "use the address of a broker's Kafka listener",
             Self::WantsTls { .. } => {
                 "set tls, or use the address of the broker's plaintext listener"
             }
@@ -398,11 +398,10 @@ impl Error {
             }
             Self::MechanismNotOffered { .. } => "set sasl.mechanism to one that the broker offers",
             Self::Sasl { .. } => {
-                "check that the address is that of your own broker: it may be somebody else's"
+                "check that the address belongs to your broker: another server may be impersonating it"
             }
             Self::Unwelcome { .. } => {
-                "check that the broker runs, and that this listener wants neither TLS (set tls) nor SASL (set \
-                 sasl)"
+                "check that the broker is running; if this listener requires TLS or SASL, set tls or set sasl"
             }
             Self::Timeout {
                 source: Some(source),
@@ -411,29 +410,31 @@ impl Error {
             Self::Timeout { source: None, .. } => "check the partition's leader and its log",
             Self::Kafka { code, .. } => remedy::of(*code),
             Self::OffsetOutOfRange { .. } => {
-                "retention, deletion or truncation removed the offset; start from one that is there"
+                "retention, deletion or truncation removed the offset; start from an offset within the log"
             }
             Self::UnknownTopic { .. } | Self::UnknownPartition { .. } => {
-                "check the name, or create it"
+                "check the name, or create the topic or partition"
             }
             Self::TopicReplaced { .. } => "start over with the new topic",
             Self::NoLeader { .. } => {
-                "bring a broker with a replica back; on a single node look into the broker's log: the partition's directory \
+                "restart a broker that has a replica; on a single node, check the broker's log: the partition's directory \
                  or disk may have failed"
             }
             Self::CorruptBatch { .. } => "check the broker's disk and log; restore the replica",
             Self::BatchTooLarge { .. } | Self::ResponseTooLarge { .. } => {
-                "raise max_batch_bytes if the machine has the memory"
+                "raise max_batch_bytes if the machine has enough memory"
             }
-            Self::RecordTooLarge { .. } => "raise max.message.bytes of the topic, or send less",
+            Self::RecordTooLarge { .. } => {
+                "raise the topic's max.message.bytes, or send smaller records"
+            }
             Self::OutcomeUnknown { .. } => {
-                "look for the records at the end of the partition, and send again what is not there"
+                "look for the records at the end of the partition, and resend any that are missing"
             }
             Self::Unencodable { .. } => "send smaller records, or check the compression codec",
             Self::UnsupportedApi { .. } => {
-                "use a broker that has it; the port of a KRaft controller is none of a broker's"
+                "use a broker that supports this API; check that the port is not a KRaft controller's"
             }
-            Self::Protocol { .. } => "check that the address is a Kafka broker's",
+            Self::Protocol { .. } => "check that the address belongs to a Kafka broker",
             Self::Closed => "flush before dropping the producer",
         }
     }
@@ -499,7 +500,7 @@ struct Cap(Option<usize>);
 impl fmt::Display for Cap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some(cap) => write!(f, ": the cap is {cap}"),
+            Some(cap) => write!(f, ": the limit is {cap}"),
             None => f.write_str(" for the broker"),
         }
     }

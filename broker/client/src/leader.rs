@@ -89,7 +89,7 @@ impl Client {
             code: ErrorCode::BrokerNotAvailable,
             topic: None,
             partition: None,
-            message: Some(format!("the cluster has no broker {node_id} now")),
+            message: Some(format!("the cluster currently has no broker {node_id}")),
         })?;
         Ok(LeaderFetch {
             connection: self.inner.pool.lease(&address).await?,

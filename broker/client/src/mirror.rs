@@ -338,7 +338,7 @@ fn settle(
         (None, Some(standing)) => Ok(standing),
         (None, None) => Err(MirrorRefusal {
             code: ErrorCode::UnknownServerError,
-            message: "the target does not say where the copy ends".to_owned(),
+            message: "the target did not return the copy's end offset".to_owned(),
             kind: MirrorRefusalKind::Retriable,
             standing: None,
         }),
@@ -402,7 +402,7 @@ fn read_appended(
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("an answer to MirrorAppend is not to what was asked")]
+#[error("MirrorAppend response does not match the request")]
 struct Misplaced;
 
 #[cfg(test)]

@@ -145,7 +145,7 @@ impl Client {
             if let Some((partition, Some(error))) = pending.first_key_value() {
                 if telling.is_due() {
                     let (operation, error) = ("ListOffsets", in_full(error));
-                    warn!(operation, %topic, partition, error, "no success yet, retrying");
+                    warn!(operation, %topic, partition, error, "still failing, retrying");
                 }
                 tokio::time::sleep_until(end.min(Instant::now() + delays.next())).await;
             }
@@ -385,7 +385,7 @@ fn epoch_end(
         .flat_map(|found| &found.partitions)
         .find(|found| found.partition == partition)
         .ok_or_else(|| {
-            FrameFault::Incomplete("end of a leader epoch").at(&Arc::from("the leader"))
+            FrameFault::Incomplete("leader epoch end offset").at(&Arc::from("the leader"))
         })?;
     Answer {
         operation: OffsetForLeaderEpochRequest::NAME,
@@ -413,7 +413,7 @@ fn listed(
         .filter(|found| &*found.name == topic.as_str())
         .flat_map(|found| &found.partitions)
         .find(|found| found.partition_index == partition)
-        .ok_or_else(|| FrameFault::Incomplete("offset of a partition").at(address))?;
+        .ok_or_else(|| FrameFault::Incomplete("partition offset").at(address))?;
     Answer {
         operation: "ListOffsets",
         code: found.error_code,

@@ -438,7 +438,7 @@ impl Fetcher {
         debug!(%topic, partition, offset, %error, ?delay, "fetch failed, retrying");
         if self.telling.is_due() {
             let error = in_full(&error);
-            warn!(%topic, partition, offset, error, "no success yet, retrying");
+            warn!(%topic, partition, offset, error, "still failing, retrying");
         }
         self.failing = Some((since, error));
         tokio::time::sleep(delay).await;

@@ -11,22 +11,22 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
             ErrorCode::ClusterAuthorizationFailed,
             ErrorCode::TransactionalIdAuthorizationFailed,
         ],
-        "have this client's user permitted to do it: `kafka-acls` shows and changes what each user may do",
+        "grant this client's user the required permission: use `kafka-acls` to list and change ACLs",
     ),
     (
         &[ErrorCode::InvalidConfig],
-        "correct the name or value of the setting that the broker does not accept",
+        "correct the name or value of the setting that the broker rejected",
     ),
     (
         &[ErrorCode::PolicyViolation],
-        "keep within the policy that the broker names, or have it changed there",
+        "comply with the policy in the broker's message, or change the policy on the broker",
     ),
     (
         &[
             ErrorCode::NotEnoughReplicas,
             ErrorCode::NotEnoughReplicasAfterAppend,
         ],
-        "bring the brokers with the partition's other replicas back, or lower min.insync.replicas of the topic",
+        "restart the brokers that hold the partition's other replicas, or lower the topic's min.insync.replicas",
     ),
     (
         &[
@@ -34,19 +34,19 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
             ErrorCode::CoordinatorLoadInProgress,
             ErrorCode::NotCoordinator,
         ],
-        "check that all brokers run: what coordinates groups and transactions is kept in topics that need a leader too",
+        "check that all brokers are running: group and transaction coordinators depend on internal topics, which need a leader",
     ),
     (
         &[ErrorCode::KafkaStorageError, ErrorCode::LogDirNotFound],
-        "check the broker's disks and what its log says of them",
+        "check the broker's disks, and look for storage errors in its log",
     ),
     (
         &[ErrorCode::UnsupportedVersion],
-        "use a broker that can do what was asked for",
+        "use a broker that supports this request",
     ),
     (
         &[ErrorCode::TopicAlreadyExists],
-        "choose another name, or use the topic that is there",
+        "choose another name, or use the existing topic",
     ),
     (
         &[ErrorCode::InvalidTopicException],
@@ -54,15 +54,15 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
     ),
     (
         &[ErrorCode::InvalidPartitions],
-        "ask for at least one partition, and for more than the topic has",
+        "request at least one partition, and more than the topic already has",
     ),
     (
         &[ErrorCode::InvalidReplicationFactor],
-        "ask for one replica at least, and for no more than there are brokers",
+        "use a replication factor between 1 and the number of brokers",
     ),
     (
         &[ErrorCode::TopicDeletionDisabled],
-        "set delete.topic.enable at the brokers",
+        "set delete.topic.enable on the brokers",
     ),
     (
         &[
@@ -70,7 +70,7 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
             ErrorCode::UnknownMemberId,
             ErrorCode::RebalanceInProgress,
         ],
-        "stop the consumers of the group first",
+        "stop the group's consumers first",
     ),
     (
         &[ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch],
@@ -78,15 +78,15 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
     ),
     (
         &[ErrorCode::InvalidTimestamp],
-        "correct the time of the records, or the bounds that the topic sets to it",
+        "correct the record timestamps, or the topic's timestamp limits",
     ),
     (
         &[ErrorCode::InvalidRecord],
-        "correct the records: a compacted topic wants a key in each",
+        "correct the records: a compacted topic requires a key in every record",
     ),
     (
         &[ErrorCode::ThrottlingQuotaExceeded],
-        "wait, or have this client's quota raised",
+        "wait, or raise this client's quota",
     ),
 ];
 

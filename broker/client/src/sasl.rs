@@ -66,7 +66,7 @@ impl SaslConfig {
                     let path = path.display();
                     invalid(
                         "sasl.password_file",
-                        format!("names {path}, which cannot be read: {why}"),
+                        format!("refers to {path}, which cannot be read: {why}"),
                     )
                 };
                 warn_if_open(path).await;
@@ -79,23 +79,22 @@ impl SaslConfig {
             (None, None, Some(name)) => {
                 let value = std::env::var(name);
                 Secret::new(value.map_err(|_| {
-                    let problem = format!("names {name}, which is not set or not UTF-8");
+                    let problem = format!("refers to {name}, which is not set or not UTF-8");
                     invalid("sasl.password_env", problem)
                 })?)
             }
             (None, None, None) => {
-                let problem = "is not set, nor are password_file and password_env; a stored plan never holds \
+                let problem = "is not set; set it, password_file or password_env. A stored plan never contains \
                                the password itself";
                 return Err(invalid("sasl.password", problem.to_owned()));
             }
             _ => {
-                let problem =
-                    "is set beside password_file or password_env, or both of these are: one only";
+                let problem = "has more than one source: set only one of password, password_file and password_env";
                 return Err(invalid("sasl.password", problem.to_owned()));
             }
         };
         if password.expose().is_empty() || password.expose().contains('\0') {
-            let problem = "is empty or holds a NUL".to_owned();
+            let problem = "is empty or contains a NUL byte".to_owned();
             return Err(invalid("sasl.password", problem));
         }
         Ok(Login {
@@ -112,7 +111,7 @@ async fn warn_if_open(path: &std::path::Path) {
     if let Ok(found) = tokio::fs::metadata(path).await
         && found.permissions().mode() & 0o077 != 0
     {
-        warn!(path = %path.display(), "others than the owner may read this file: chmod 600");
+        warn!(path = %path.display(), "file is accessible to other users; run chmod 600 on it");
     }
 }
 

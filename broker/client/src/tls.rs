@@ -64,13 +64,13 @@ impl fmt::Display for TlsFault {
         f.write_str(match self {
             Self::Expired => "the broker's certificate has expired",
             Self::NotYetValid => "the broker's certificate is not valid yet",
-            Self::Untrusted => "no authority that is trusted here signed the broker's certificate",
-            Self::WrongName => "the broker's certificate is for another name",
+            Self::Untrusted => "the broker's certificate is not signed by a trusted CA",
+            Self::WrongName => "the broker's certificate does not match its host name",
             Self::ClientCertificate => {
-                "the broker wants a certificate of this client, and got none or one it does not accept"
+                "the broker requires a client certificate, which is missing or was rejected"
             }
-            Self::NotTls => "what answers there does not speak TLS",
-            Self::Closed => "the connection was closed in the TLS handshake",
+            Self::NotTls => "the peer does not speak TLS",
+            Self::Closed => "the connection was closed during the TLS handshake",
             Self::Other => "the TLS handshake failed",
         })
     }
@@ -81,22 +81,22 @@ impl TlsFault {
     pub(crate) const fn remedy(self) -> &'static str {
         match self {
             Self::Expired | Self::NotYetValid => {
-                "renew the broker's certificate, or set this machine's clock"
+                "renew the broker's certificate, or correct this machine's clock"
             }
             Self::Untrusted => {
-                "set tls.ca_file to the certificate of the authority that signed the broker's"
+                "set tls.ca_file to the certificate of the CA that signed the broker's certificate"
             }
             Self::WrongName => {
-                "connect to a name that the broker's certificate holds, also in its advertised address, or \
-                 give it a certificate for this one"
+                "use a host name from the broker's certificate, including in its advertised address, or \
+                 issue a certificate for this host name"
             }
             Self::ClientCertificate => {
                 "set tls.certificate_file and tls.key_file to a certificate that the broker accepts"
             }
             Self::NotTls => "use the address of the broker's TLS listener, or leave out tls",
             Self::Closed => {
-                "check that the broker runs and that this is its TLS listener; if it is a plaintext one, leave \
-                 out tls"
+                "check that the broker is running and that this is its TLS listener; for a plaintext listener, \
+                 leave out tls"
             }
             Self::Other => "see the cause; both sides need a TLS version and a cipher in common",
         }
@@ -183,7 +183,7 @@ fn build(config: &TlsConfig) -> Result<ClientConfig> {
             let of_system = rustls_native_certs::load_native_certs();
             let (taken, _ignored) = roots.add_parsable_certificates(of_system.certs);
             if taken == 0 {
-                let problem = "is not set, and this system has no certificates of authorities; install \
+                let problem = "is not set, and this system has no CA certificates; install \
                                ca-certificates, or set it";
                 return Err(invalid("tls.ca_file", problem.to_owned()));
             }
@@ -207,11 +207,11 @@ fn build(config: &TlsConfig) -> Result<ClientConfig> {
         }
         (Some(_), None) => Err(invalid(
             "tls.key_file",
-            "is not set, tls.certificate_file is".to_owned(),
+            "is required when tls.certificate_file is set".to_owned(),
         )),
         (None, Some(_)) => Err(invalid(
             "tls.certificate_file",
-            "is not set, tls.key_file is".to_owned(),
+            "is required when tls.key_file is set".to_owned(),
         )),
     }
 }
@@ -227,7 +227,7 @@ fn certificates(field: &'static str, path: &Path) -> Result<Vec<CertificateDer<'
     let found: Vec<_> =
         found.map_err(|error| unusable(field, path, &pem_fault(&error, "certificate")))?;
     if found.is_empty() {
-        return Err(unusable(field, path, &"there is no certificate in it"));
+        return Err(unusable(field, path, &"it contains no certificate"));
     }
     Ok(found)
 }
@@ -235,15 +235,15 @@ fn certificates(field: &'static str, path: &Path) -> Result<Vec<CertificateDer<'
 /// Without what stands in the file.
 fn pem_fault(error: &pem::Error, wanted: &str) -> String {
     if matches!(error, pem::Error::NoItemsFound) {
-        return format!("there is no {wanted} in it");
+        return format!("it contains no {wanted}");
     }
-    "a PEM section in it is damaged".to_owned()
+    "it contains a malformed PEM section".to_owned()
 }
 
 fn unusable(field: &'static str, path: &Path, why: &dyn fmt::Display) -> Error {
     invalid(
         field,
-        format!("names {}, which cannot be used: {why}", path.display()),
+        format!("refers to {}, which cannot be used: {why}", path.display()),
     )
 }
 
@@ -302,7 +302,7 @@ mod tests {
                     ..TlsConfig::default()
                 },
                 "tls.key_file",
-                "not set",
+                "is required",
             ),
         ] {
             let Err(Error::InvalidConfig { field, problem }) = connector(&config).await else {

@@ -32,7 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let directory = arguments.next().ok_or("which directory?")?;
     let mut number = |default: u64| match arguments.next() {
-        Some(text) => text.parse().map_err(|_| format!("{text} is no number")),
+        Some(text) => text.parse().map_err(|_| format!("{text} is not a number")),
         None => Ok(default),
     };
     let size = Size {

@@ -26,8 +26,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         Some(text) => text.parse()?,
         None => 200_000,
     };
-    say("bytes a message beyond its 200 (the paper: Kafka 9, ActiveMQ 144)")?;
-    say("messages a batch | log | indexes | producer snapshots | all")?;
+    say("overhead in bytes per 200-byte message (the paper: Kafka 9, ActiveMQ 144)")?;
+    say("messages / batch | log | indexes | producer snapshots | all")?;
     for batch in [1, 50, 1000] {
         let path = Path::new(&directory);
         fill(path, messages, batch)?;

@@ -181,7 +181,7 @@ impl PartitionLog {
             return Err(Rejected::TimestampType);
         }
         if header.records_count < 1 || header.last_offset_delta != header.records_count - 1 {
-            let reason = "the record count does not fit the offsets";
+            let reason = "the record count does not match the offset range";
             return Err(Rejected::Malformed { reason });
         }
         if header.producer_id >= 0 && (header.base_sequence < 0 || header.producer_epoch < 0) {

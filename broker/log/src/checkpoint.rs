@@ -183,7 +183,7 @@ fn read_lines(
     let mut found = 0;
     for line in lines {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        take(&fields).ok_or_else(|| malformed(found + 3, "not an entry"))?;
+        take(&fields).ok_or_else(|| malformed(found + 3, "invalid entry"))?;
         found += 1;
     }
     if found != count {

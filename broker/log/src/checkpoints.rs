@@ -288,7 +288,7 @@ fn read(disk: &dyn Disk, path: &Path, warnings: &mut Vec<String>) -> Result<Tabl
                 error = &error as &dyn std::error::Error,
                 "ignoring a malformed checkpoint"
             );
-            warnings.push(format!("{error}; it is ignored"));
+            warnings.push(format!("{error}; ignoring it"));
             Ok(Table {
                 offsets: Offsets::new(),
                 written: None,

@@ -204,7 +204,7 @@ pub fn read_small(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result<Vec<
     if len > limit {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("file of {len} bytes is longer than the {limit} bytes it may have"),
+            format!("file of {len} bytes exceeds the limit of {limit} bytes"),
         ));
     }
     let mut content = vec![0; len];

@@ -51,7 +51,7 @@ pub enum Error {
     },
     /// Bytes in the log are not a record batch.
     #[error(
-        "{topic}-{partition} is damaged near offset {offset}, byte {position} of {}: {reason}",
+        "{topic}-{partition} is corrupt near offset {offset}, byte {position} of {}: {reason}",
         path.display()
     )]
     Corrupt {
@@ -101,7 +101,7 @@ pub enum Error {
     /// An earlier failure (of a sync, or of taking back a failed write) left it open what is on disk. Reads of what
     /// was published still work; writes do until the log has been opened again, which recovers it.
     #[error(
-        "{topic}-{partition} takes no writes since an I/O failure; restart the broker to recover it"
+        "{topic}-{partition} is read-only after an I/O failure; restart the broker to recover it"
     )]
     Offline {
         /// The topic.
@@ -124,7 +124,7 @@ pub enum Error {
         path: PathBuf,
     },
     /// The partition's directory is there already.
-    #[error("{topic}-{partition} exists already in {}", path.display())]
+    #[error("{topic}-{partition} already exists in {}", path.display())]
     PartitionExists {
         /// The topic.
         topic: TopicName,
@@ -145,7 +145,7 @@ pub enum Error {
     },
     /// A clean shutdown was asked for while a partition was still open elsewhere, or had failed to open; what was
     /// given has been flushed, the marker has not been written.
-    #[error("no clean shutdown: {topic}-{partition} was not handed back whole")]
+    #[error("unclean shutdown: {topic}-{partition} was not closed cleanly")]
     NotClosed {
         /// The topic.
         topic: TopicName,
@@ -262,7 +262,7 @@ pub enum Rejected {
         magic: i8,
     },
     /// Larger than the partition takes.
-    #[error("a batch of {size} bytes is above the limit of {limit} (max.message.bytes)")]
+    #[error("a batch of {size} bytes exceeds the limit of {limit} (max.message.bytes)")]
     TooLarge {
         /// Bytes of the batch.
         size: usize,
@@ -276,7 +276,7 @@ pub enum Rejected {
     #[error("producers may not set the timestamp type to log append time")]
     TimestampType,
     /// A replicated batch does not continue the log.
-    #[error("the batch begins at offset {base_offset}, before the log's end {log_end_offset}")]
+    #[error("the batch begins at offset {base_offset}, before the log end offset {log_end_offset}")]
     OffsetBehindLogEnd {
         /// The batch's first offset.
         base_offset: i64,

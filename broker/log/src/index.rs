@@ -207,7 +207,9 @@ impl<E: Entry> Index<E> {
             Err(error) if error.is_not_found() => return Ok(None),
             Err(error) => return Err(error),
         };
-        let len = file.len().map_err(|source| self.io("measure", source))?;
+        let len = file
+            .len()
+            .map_err(|source| self.io("get the size of", source))?;
         let count = plausible_entries::<E>(len, size).map(usize::try_from);
         let Some(Ok(count)) = count else {
             return Ok(None);

@@ -177,7 +177,7 @@ pub(crate) fn write_or_warn(epochs: &mut LeaderEpochs, disk: &dyn Disk, id: &Top
     if let Err(error) = epochs.write_if_dirty(disk) {
         warn!(
             topic = %id.topic, partition = id.partition, error = &error as &dyn std::error::Error,
-            "cannot write the leader epochs, trying again with the next flush"
+            "cannot write the leader epochs, retrying at the next flush"
         );
     }
 }

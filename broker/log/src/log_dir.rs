@@ -95,7 +95,7 @@ impl LogDir {
         let checkpoints = Checkpoints::open(Arc::clone(&disk), &path, &mut warnings)?;
         let last_written = disk
             .info(&path.join(RECOVERY_POINTS))
-            .map_err(|source| Error::io("look at", &path, source))?;
+            .map_err(|source| Error::io("stat", &path, source))?;
         let clean = take_marker(&*disk, &path)?;
         let (ids, deleted) = list_partitions(&*disk, &path, &mut warnings)?;
         let dir = Self {
@@ -122,7 +122,10 @@ impl LogDir {
         match opened.dir.write_checkpoints() {
             Err(error @ Error::DiskFull { .. }) => {
                 let error = &error as &dyn std::error::Error;
-                warn!(error, "the next start will read what this one has read");
+                warn!(
+                    error,
+                    "cannot write checkpoints; the next startup will repeat this recovery"
+                );
                 opened.warnings.push(error.to_string());
             }
             result => result?,
@@ -142,7 +145,7 @@ impl LogDir {
     /// [`Error::Io`].
     pub fn free_bytes(&self) -> Result<u64> {
         let free = self.config.disk.free_bytes(&self.path);
-        free.map_err(|source| Error::io("measure", &self.path, source))
+        free.map_err(|source| Error::io("get the free space of", &self.path, source))
     }
 
     fn partitions(&self) -> std::sync::MutexGuard<'_, BTreeMap<TopicPartition, bool>> {
@@ -236,7 +239,7 @@ impl LogDir {
         if let Err(error) = self.delete_partitions(made) {
             warn!(
                 error = &error as &dyn std::error::Error,
-                "cannot remove partitions of a topic that was not made"
+                "cannot remove partitions after a failed topic creation"
             );
         }
     }
@@ -271,7 +274,7 @@ impl LogDir {
                 if let Err(error) = disk.remove_dir_all(&dir) {
                     warn!(
                         path = %dir.display(), error = &error as &dyn std::error::Error,
-                        "cannot remove a partly made partition"
+                        "cannot remove a partially created partition"
                     );
                 }
             })?;
@@ -308,7 +311,7 @@ impl LogDir {
     ///
     /// # Errors
     /// As there, the first.
-    #[expect(clippy::needless_pass_by_value, reason = "the owner gives the logs up")]
+    #[expect(clippy::needless_pass_by_value, reason = "deletion consumes the logs")]
     pub fn delete_partitions(&self, logs: Vec<PartitionLog>) -> Result<()> {
         for log in &logs {
             log.shared.publish(|view| view.deleted = true);
@@ -324,7 +327,7 @@ impl LogDir {
     pub fn delete_unopened(&self, id: &TopicPartition) -> Result<()> {
         let dir = self.partition_dir(id);
         let there = self.config.disk.info(&dir);
-        match there.map_err(|source| Error::io("look at", &dir, source))? {
+        match there.map_err(|source| Error::io("stat", &dir, source))? {
             Some(_) => self.remove_directories([id]),
             None => Ok(()),
         }
@@ -465,7 +468,7 @@ fn in_parallel<T: Send>(
 fn create_dirs(disk: &dyn Disk, path: &Path) -> Result<()> {
     if disk
         .info(path)
-        .map_err(|source| Error::io("look at", path, source))?
+        .map_err(|source| Error::io("stat", path, source))?
         .is_some()
     {
         return Ok(());
@@ -516,7 +519,7 @@ fn take_marker(disk: &dyn Disk, path: &Path) -> Result<bool> {
     let marker = path.join(CLEAN_SHUTDOWN);
     let found = disk
         .info(&marker)
-        .map_err(|source| Error::io("look at", &marker, source))?;
+        .map_err(|source| Error::io("stat", &marker, source))?;
     if found.is_none() {
         return Ok(false);
     }
@@ -549,7 +552,10 @@ fn list_partitions(
                 .map_err(|source| Error::io("remove", &doomed, source))?;
             deleted.extend(TopicPartition::from_deleted_directory_name(&entry.name));
         } else if entry.name != "lost+found" {
-            warnings.push(format!("{} is no partition; it is ignored", entry.name));
+            warnings.push(format!(
+                "{} is not a partition directory; ignoring it",
+                entry.name
+            ));
         }
     }
     ids.sort();
@@ -560,6 +566,6 @@ fn list_partitions(
 fn is_dangling(disk: &dyn Disk, listed: &Path) -> Result<bool> {
     let there = disk
         .info(listed)
-        .map_err(|source| Error::io("look at", listed, source))?;
+        .map_err(|source| Error::io("stat", listed, source))?;
     Ok(there.is_none())
 }

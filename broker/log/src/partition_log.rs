@@ -250,7 +250,7 @@ impl PartitionLog {
         warn!(
             topic = %self.id.topic, partition = self.id.partition,
             error = error as &dyn std::error::Error,
-            "taking no more writes until the log has been opened again"
+            "rejecting writes until the log is reopened"
         );
         self.shared.offline.store(true, Ordering::Release);
     }
@@ -646,7 +646,7 @@ impl PartitionLog {
                 warn!(
                     topic = %self.id.topic, partition = self.id.partition,
                     error = &error as &dyn std::error::Error,
-                    "cannot begin a segment, the last one stays until the next start"
+                    "cannot roll a new segment; the last one remains until the next restart"
                 );
             });
         }
@@ -713,7 +713,7 @@ impl PartitionLog {
 
 /// Work of a flush, detached from the log so that a pool can do it while appends go on.
 #[derive(Debug)]
-#[must_use = "nothing is synced before it is run"]
+#[must_use = "a flush does nothing unless it is run"]
 pub struct Flush {
     /// With true for those whose indexes have to be synced too.
     segments: Vec<(Arc<Segment>, bool)>,
@@ -760,7 +760,7 @@ impl Flush {
             warn!(
                 topic = %self.shared.id.topic, partition = self.shared.id.partition,
                 error = error as &dyn std::error::Error,
-                "cannot sync, taking no more writes until the log has been opened again"
+                "fsync failed, rejecting writes until the log is reopened"
             );
             self.shared.offline.store(true, Ordering::Release);
         })?;

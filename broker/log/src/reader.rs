@@ -418,7 +418,7 @@ impl PartitionReader {
         }
         let segment = view.segments.get(first_index);
         let position = view.size_of_segment(first_index);
-        let reason = "the log ends before the offset it published".to_owned();
+        let reason = "the log ends before its published end offset".to_owned();
         match segment {
             Some(segment) => Err(segment.corrupt(offset, BadBatch { position, reason })),
             None => Ok(LogSlice::empty(offset)),
@@ -601,7 +601,7 @@ impl PartitionReader {
                 debug!(
                     topic = %self.shared.id.topic, partition = self.shared.id.partition,
                     error = error as &dyn std::error::Error,
-                    "cannot look for a timestamp inside a batch, answering its first offset"
+                    "cannot search a batch for a timestamp, returning its first offset"
                 );
             })
             .ok()
@@ -617,7 +617,7 @@ fn check_end(view: &View, segment: &Segment, found: &Found) -> Result<()> {
     }
     let bad = BadBatch {
         position: found.position,
-        reason: format!("it ends at offset {end}, the log at {log_end}"),
+        reason: format!("the batch ends at offset {end}, but the log ends at {log_end}"),
     };
     Err(segment.corrupt(found.header.base_offset, bad))
 }

@@ -294,7 +294,7 @@ impl<'a> Recovery<'a> {
         warn!(
             topic = %self.id.topic, partition = self.id.partition,
             offset = cut.at_offset, bytes = cut.bytes, path = %cut.path.display(),
-            position = cut.position, reason = %cut.reason, "cut the end off a log"
+            position = cut.position, reason = %cut.reason, "truncated a log during recovery"
         );
         self.report.cut = Some(cut);
         for segment in later.iter().rev() {
@@ -392,7 +392,7 @@ impl<'a> Recovery<'a> {
             let mut aborted = Vec::new();
             // A record's own time may be long past when it is appended.
             let info = pool.disk().info(segment.path());
-            let info = info.map_err(|source| segment.io("look at", source))?;
+            let info = info.map_err(|source| segment.io("stat", source))?;
             let written_ms = info.map(|file| file.modified_ms);
             let walked = walk_headers(segment, from, |header, control| {
                 if header.base_offset >= snapshot {
@@ -440,7 +440,7 @@ impl<'a> Recovery<'a> {
         let disk = self.params.pool.disk();
         let there = disk
             .info(path)
-            .map_err(|source| Error::io("look at", path, source))?;
+            .map_err(|source| Error::io("stat", path, source))?;
         let loaded = match LeaderEpochs::load(disk, path.to_owned()) {
             Ok(loaded) => loaded,
             Err(Error::MalformedFile { .. }) => None,

@@ -117,7 +117,7 @@ fn stage<'a>(batch: &'a RecordBatch, log_end: i64, epoch: i32) -> Result<Staged<
         .map_err(|source| Rejected::BadCrc { source })?;
     // One that compaction has emptied at the source ends nothing: of its transaction nothing is left.
     let control = batch.control_record().map_err(|_| {
-        let reason = "a control batch does not say what it ends";
+        let reason = "a control batch has no valid control record";
         Rejected::Malformed { reason }
     })?;
     let (mut head, body) = split(batch);

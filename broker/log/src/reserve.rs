@@ -43,7 +43,7 @@ impl Reserve {
                 Err(error) if has_no_room(&error) => {}
                 Err(error) => warn!(
                     path = %self.path.display(), error = &error as &dyn std::error::Error,
-                    "cannot keep room for checkpoints on a full disk"
+                    "cannot reserve disk space for checkpoints"
                 ),
             }
         }

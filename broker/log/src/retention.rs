@@ -140,7 +140,7 @@ impl PartitionLog {
             Some(stamp) => Ok(stamp),
             None => {
                 let info = self.pool.disk().info(segment.path());
-                let info = info.map_err(|source| segment.io("look at", source))?;
+                let info = info.map_err(|source| segment.io("stat", source))?;
                 // A missing file is somebody's fault that deleting more would not mend.
                 Ok(info.map_or(now_ms, |info| info.modified_ms))
             }

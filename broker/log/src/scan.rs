@@ -48,7 +48,7 @@ pub(crate) fn plausible(bytes: &[u8], available: u64) -> Result<BatchHeader, Str
     let size = size_of(&header);
     if size > available {
         return Err(format!(
-            "a batch of {size} bytes is cut off after {available}"
+            "a batch of {size} bytes is truncated after {available}"
         ));
     }
     Ok(header)

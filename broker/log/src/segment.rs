@@ -311,7 +311,7 @@ impl Segment {
             warn!(
                 topic = %self.id.topic, partition = self.id.partition,
                 error = &error as &dyn std::error::Error,
-                "cannot write an index, trying again with the next flush"
+                "cannot write an index, retrying at the next flush"
             );
         }
     }
@@ -447,7 +447,7 @@ impl Segment {
             }
             warn!(
                 topic = %self.id.topic, partition = self.id.partition, position = entry.position,
-                "index entry points at no batch, searching from the start of the segment"
+                "index entry does not point to a batch, searching from the start of the segment"
             );
         }
         HeaderWalk::new(file, 0, size, LOOKUP_WINDOW)
@@ -591,7 +591,7 @@ impl Segment {
         if !is_true {
             warn!(
                 topic = %self.id.topic, partition = self.id.partition, offset = time.offset,
-                timestamp_ms = time.timestamp_ms, "time index entry fits no batch"
+                timestamp_ms = time.timestamp_ms, "time index entry matches no batch"
             );
         }
         Ok(is_true)

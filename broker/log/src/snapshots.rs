@@ -84,7 +84,7 @@ impl Snapshots {
             Err(error) => {
                 warn!(
                     path = %path.display(), error = &error as &dyn std::error::Error,
-                    "cannot write a producer snapshot, the next start will read more of the log"
+                    "cannot write a producer snapshot; the next startup will read more of the log"
                 );
             }
         }

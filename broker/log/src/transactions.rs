@@ -189,7 +189,7 @@ impl PartitionLog {
             };
             let made = marker().map_err(|source| {
                 Error::io(
-                    "make a marker for",
+                    "create a transaction marker for",
                     &self.dir,
                     std::io::Error::other(source),
                 )

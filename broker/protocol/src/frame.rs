@@ -31,7 +31,7 @@ pub enum Error {
         length: i32,
     },
     /// Too short for a header.
-    #[error("frame of {length} bytes is too short: a header has {min}")]
+    #[error("frame of {length} bytes is too short: a header needs {min}")]
     TooShort {
         /// Bytes announced.
         length: usize,

@@ -111,7 +111,7 @@ pub struct TopicId(pub Uuid);
 
 /// A text that is no topic id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a topic id: it has 22 characters of url-safe base64")]
+#[error("{text:?} is not a topic id: expected 22 characters of URL-safe base64")]
 pub struct InvalidTopicId {
     /// The text, cut to 300 characters.
     pub text: String,

@@ -7,7 +7,7 @@ pub fn murmur2(key: &[u8]) -> u32 {
     const R: u32 = 24;
 
     // Java's lengths are int: a longer key cannot exist there.
-    #[expect(clippy::cast_possible_truncation, reason = "as Java's int")]
+    #[expect(clippy::cast_possible_truncation, reason = "matches Java's int")]
     let mut hash = SEED ^ (key.len() as u32);
     let (words, tail) = key.as_chunks::<4>();
     for word in words {

@@ -361,7 +361,7 @@ impl Sender {
             debug!(topic = %self.topic, partition = self.partition, %error, ?delay, "produce failed, retrying");
             if self.telling.is_due() {
                 let error = in_full(&error);
-                warn!(topic = %self.topic, partition = self.partition, error, "no success yet, retrying");
+                warn!(topic = %self.topic, partition = self.partition, error, "still failing, retrying");
             }
             tokio::time::sleep(delay).await;
         }

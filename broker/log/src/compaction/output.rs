@@ -150,7 +150,7 @@ impl Output {
     pub(super) fn end(&mut self) -> Result<u64> {
         if let Some(header) = self.left_out.take() {
             let bytes = without_records(&header).map_err(|error| Error::Io {
-                operation: "make an empty batch for",
+                operation: "create an empty batch for",
                 path: self.path(LOG_SUFFIX),
                 source: std::io::Error::other(error),
             })?;
@@ -189,7 +189,10 @@ impl Output {
             && let Err(error) = self.file.file().set_modified(time)
         {
             let error = &error as &dyn std::error::Error;
-            warn!(error, "cannot keep the time of a compacted segment");
+            warn!(
+                error,
+                "cannot preserve the modification time of a compacted segment"
+            );
         }
         Ok(())
     }
@@ -237,7 +240,7 @@ impl Drop for Output {
                 let error = &error as &dyn std::error::Error;
                 warn!(
                     error,
-                    "a file of an abandoned compaction stays until the next start"
+                    "cannot remove a file of an abandoned compaction; it remains until the next restart"
                 );
             }
         }

@@ -212,7 +212,7 @@ impl Compaction {
             return Ok(None);
         };
         let info = self.pool.disk().info(last.path());
-        let info = info.map_err(|source| last.io("look at", source))?;
+        let info = info.map_err(|source| last.io("stat", source))?;
         Ok(info.map(|info| info.modified_ms))
     }
 
@@ -350,7 +350,7 @@ impl Compaction {
             warn!(
                 topic = %self.id.topic, partition = self.id.partition, offset,
                 batches = self.report.batches_kept_whole,
-                "compaction kept batches whole that it cannot take apart (too large or malformed)"
+                "compaction left batches unchanged because it cannot decode them (too large or malformed)"
             );
         }
     }

@@ -101,7 +101,7 @@ impl Batches {
         let batch = match parsed.next() {
             Some(Ok(batch)) => batch,
             Some(Err(error)) => return Err(self.bad(error.to_string())),
-            None => return Err(self.bad("the batch is cut off".to_owned())),
+            None => return Err(self.bad("the batch is truncated".to_owned())),
         };
         batch
             .check_crc()

@@ -76,7 +76,7 @@ impl ProducerStates {
         if crc != computed {
             return Err(format!("its checksum {computed:#010x} is not {crc:#010x}"));
         }
-        Self::decode_body(&mut fields).ok_or_else(|| "its content makes no sense".to_owned())
+        Self::decode_body(&mut fields).ok_or_else(|| "its content is invalid".to_owned())
     }
 
     fn decode_body(fields: &mut Fields<'_>) -> Option<Self> {
@@ -307,7 +307,7 @@ mod tests {
         ] {
             let error = ProducerStates::decode(&at_end(base_offset, end_offset)).unwrap_err();
             assert_eq!(
-                error, "its content makes no sense",
+                error, "its content is invalid",
                 "{base_offset} {end_offset}"
             );
         }
@@ -320,6 +320,6 @@ mod tests {
         let crc = crc32c::crc32c(&snapshot[CRC_FROM..]);
         snapshot[2..6].copy_from_slice(&crc.to_be_bytes());
         let error = ProducerStates::decode(&snapshot).unwrap_err();
-        assert_eq!(error, "its content makes no sense");
+        assert_eq!(error, "its content is invalid");
     }
 }

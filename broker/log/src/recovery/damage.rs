@@ -181,7 +181,7 @@ impl Loading {
             Err(error) => {
                 warn!(
                     path = %aside.display(), error = &error as &dyn std::error::Error,
-                    "cannot set damaged bytes aside"
+                    "cannot set corrupt bytes aside"
                 );
                 // What cannot be removed has a name that says what it is.
                 drop(self.segment.disk().remove_file(&aside));

@@ -54,7 +54,7 @@ pub(crate) fn walk_headers(
                         .map_err(|source| segment.io("read", source))?;
                     if header.is_control() && control.is_none() && header.records_count > 0 {
                         let path = segment.path().display();
-                        warn!(%path, position, "a damaged control batch ends no transaction");
+                        warn!(%path, position, "ignoring a corrupt control batch; it does not end its transaction");
                     }
                     take(&header, control);
                 }
@@ -65,7 +65,7 @@ pub(crate) fn walk_headers(
                 let path = segment.path().to_owned();
                 warn!(
                     path = %path.display(), position = bad.position, reason = %bad.reason,
-                    "damaged place in a log"
+                    "corrupt region in a log"
                 );
                 let next = segment.resync(bad.position, state.size)?;
                 walked.damaged.push((path, bad.position, bad.reason));

@@ -339,8 +339,9 @@ impl Loading {
             let (first, last) = (self.found.base_offset, header.last_offset());
             if last.saturating_sub(first) > i64::from(i32::MAX) {
                 let position = *position;
-                let reason =
-                    format!("it ends at offset {last}, too far from {first}, the segment's first");
+                let reason = format!(
+                    "the batch ends at offset {last}, too far from the segment's base offset {first}"
+                );
                 return Err(Stop::Bad(BadBatch { position, reason }));
             }
         }
@@ -452,7 +453,7 @@ impl Loading {
             let path = segment.path().to_owned();
             warn!(
                 path = %path.display(), position = bad.position, reason = %bad.reason,
-                "damaged place in a log"
+                "corrupt region in a log"
             );
             report.damaged.push((path, bad.position, bad.reason));
         }

@@ -117,7 +117,7 @@ impl fmt::Display for RecoveryReport {
         if let Some(cut) = &self.cut {
             write!(
                 f,
-                ", {} bytes cut at offset {} ({} byte {}: {})",
+                ", {} bytes truncated at offset {} ({} byte {}: {})",
                 cut.bytes,
                 cut.at_offset,
                 cut.path.display(),
@@ -132,7 +132,7 @@ impl fmt::Display for RecoveryReport {
             write!(f, ", {} indexes rebuilt", self.rebuilt_indexes)?;
         }
         if !self.damaged.is_empty() {
-            write!(f, ", {} damaged places", self.damaged.len())?;
+            write!(f, ", {} corrupt regions", self.damaged.len())?;
         }
         for hole in &self.holes {
             write!(f, ", [{}, {}) is missing", hole.start, hole.end)?;

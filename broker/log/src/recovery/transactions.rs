@@ -28,7 +28,7 @@ impl Recovery<'_> {
                 warn!(
                     topic = %self.id.topic, partition = self.id.partition,
                     base_offset = segment.base_offset(),
-                    "an index of aborted transactions is damaged, making it anew"
+                    "transaction index is corrupt, rebuilding it"
                 );
                 self.rebuild_aborted(at, end)?;
             }

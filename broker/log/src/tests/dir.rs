@@ -105,7 +105,7 @@ fn partitions_are_found_again_with_topic_ids_and_names_that_hold_dashes() {
     assert!(opened.clean);
     assert_eq!(
         opened.warnings,
-        ["not_a_partition is no partition; it is ignored"]
+        ["not_a_partition is not a partition directory; ignoring it"]
     );
     let mut found: Vec<_> = opened
         .partitions

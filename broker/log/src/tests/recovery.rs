@@ -263,7 +263,7 @@ fn damage_in_what_was_synced_is_left_alone_and_reported() {
         .map(|(path, position, _)| (path, *position))
         .collect();
     assert_eq!(found, [(&all[1], size), (&all[2], 2 * size)]);
-    assert!(report.to_string().contains("2 damaged places"), "{report}");
+    assert!(report.to_string().contains("2 corrupt regions"), "{report}");
     assert_eq!((len(&all[1]), log.log_end_offset()), (before, 300));
 }
 

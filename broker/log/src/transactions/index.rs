@@ -89,7 +89,7 @@ impl TransactionIndex {
     }
 
     fn damaged(&self, at: u64) -> Error {
-        let reason = format!("entry {at} is damaged; it is made anew by a start of the broker");
+        let reason = format!("entry {at} is corrupt; restart the broker to rebuild the index");
         let source = std::io::Error::new(std::io::ErrorKind::InvalidData, reason);
         self.io("read", source)
     }
@@ -106,7 +106,9 @@ impl TransactionIndex {
         if end_offset <= self.base_offset {
             return self.cut_durably(&*file, 0).map(|()| true);
         }
-        let len = file.len().map_err(|source| self.io("measure", source))?;
+        let len = file
+            .len()
+            .map_err(|source| self.io("get the size of", source))?;
         let (mut count, mut last) = (0, None::<AbortedTransaction>);
         let whole = len / ENTRY as u64;
         'chunks: while count < whole {

@@ -98,7 +98,7 @@ macro_rules! integers {
     ($($ty:ty)+) => {$(
         impl Sample for $ty {
             #[expect(clippy::allow_attributes, reason = "lints differ by type")]
-            #[allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap, reason = "any bits do")]
+            #[allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap, reason = "any bit pattern is valid")]
             fn sample(sampler: &mut Sampler, _: Form) -> Self {
                 (sampler.next() >> 7) as $ty
             }

@@ -35,7 +35,7 @@ pub enum Compression {
 
 /// A text that names no codec.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{name:?} is no compression codec: use none, gzip, snappy, lz4 or zstd")]
+#[error("{name:?} is not a compression codec: use none, gzip, snappy, lz4 or zstd")]
 pub struct UnknownCompression {
     /// The text, cut to 100 characters.
     pub name: String,
@@ -292,7 +292,7 @@ fn snappy_length(block: &[u8]) -> io::Result<usize> {
     let length = snap::raw::decompress_len(block)?;
     if length > block.len().saturating_mul(SNAPPY_MAX_RATIO) {
         let claim = format!(
-            "{length} bytes cannot come out of a block of {}",
+            "{length} bytes is an impossible decompressed size for a block of {}",
             block.len()
         );
         return Err(io::Error::new(io::ErrorKind::InvalidData, claim));

@@ -41,7 +41,7 @@ pub use resend::{SentBy, resend};
 #[non_exhaustive]
 pub enum Error {
     /// Fewer bytes than the batch says it has.
-    #[error("record batch is truncated: {needed} bytes needed, {available} there")]
+    #[error("record batch is truncated: {needed} bytes needed, {available} available")]
     Truncated {
         /// Bytes needed.
         needed: usize,
@@ -63,7 +63,7 @@ pub enum Error {
         base_offset: i64,
     },
     /// A field of the header that no batch can have.
-    #[error("record batch at offset {base_offset} has the impossible {field} {value}")]
+    #[error("record batch at offset {base_offset} has invalid {field} {value}")]
     Header {
         /// Name of the field.
         field: &'static str,
@@ -74,7 +74,7 @@ pub enum Error {
     },
     /// The checksum does not match.
     #[error(
-        "record batch at offset {base_offset} is corrupt: its CRC says {stored:#010x}, its bytes {computed:#010x}"
+        "record batch at offset {base_offset} is corrupt: stored CRC {stored:#010x}, computed {computed:#010x}"
     )]
     Crc {
         /// Checksum in the header.
@@ -85,7 +85,7 @@ pub enum Error {
         base_offset: i64,
     },
     /// A compression codec that does not exist.
-    #[error("record batch at offset {base_offset} has the unknown compression codec {codec}")]
+    #[error("record batch at offset {base_offset} has unknown compression codec {codec}")]
     UnknownCodec {
         /// The codec's number.
         codec: u8,
@@ -159,10 +159,10 @@ pub enum RecordFault {
     #[error("{0} is negative")]
     Negative(&'static str),
     /// A varint longer than its type allows.
-    #[error("{0} is no varint of its width")]
+    #[error("{0} is not a valid varint")]
     Varint(&'static str),
     /// A compressed message of before Kafka 0.11 within another.
-    #[error("a compressed message holds another one")]
+    #[error("a compressed message contains another compressed message")]
     Nested,
     /// Bytes that belong to the record but to none of its fields.
     #[error("{0} bytes of the record are left over")]

@@ -59,7 +59,7 @@ impl fmt::Display for Mechanism {
 
 /// A name that is no mechanism's here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("none of PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512")]
+#[error("expected PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")]
 pub struct UnknownMechanism;
 
 impl FromStr for Mechanism {
@@ -85,7 +85,7 @@ pub enum Fault {
     #[error("channel binding is not supported")]
     ChannelBinding,
     /// The other side continues another exchange.
-    #[error("the nonce is not that of this exchange")]
+    #[error("the nonce does not match this exchange")]
     Nonce,
     /// So few iterations protect no password; so many keep a processor busy for long.
     #[error(
@@ -98,16 +98,16 @@ pub enum Fault {
         found: u32,
     },
     /// The client does not know the password.
-    #[error("the proof of the password is wrong")]
+    #[error("the password proof is invalid")]
     Proof,
     /// The server does not know the password: it is not the one it says it is.
-    #[error("the server does not prove that it knows the password")]
+    #[error("the server signature is invalid")]
     ServerProof,
     /// The server ends the exchange.
-    #[error("the server says: {0}")]
+    #[error("the server returned an error: {0}")]
     Server(String),
     /// The system gives no random bytes.
-    #[error("the system gives no random bytes")]
+    #[error("the system's random number generator failed")]
     NoRandom,
 }
 

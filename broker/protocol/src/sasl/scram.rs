@@ -112,7 +112,7 @@ impl fmt::Debug for Credential {
 
 /// Text that is no stored credential. The text is not repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no SCRAM credential: {0}")]
+#[error("invalid SCRAM credential: {0}")]
 pub struct BadCredential(&'static str);
 
 impl Credential {
@@ -190,13 +190,13 @@ impl Credential {
             .trim()
             .strip_prefix('[')
             .and_then(|rest| rest.strip_suffix(']'))
-            .ok_or(BadCredential("it must stand in brackets"))?;
+            .ok_or(BadCredential("it must be enclosed in brackets"))?;
         let (mut salt, mut stored, mut server, mut iterations) = (None, None, None, None);
         for part in inner.split(',') {
             let (key, value) = part
                 .trim()
                 .split_once('=')
-                .ok_or(BadCredential("a part is not `key=value`"))?;
+                .ok_or(BadCredential("a field is not `key=value`"))?;
             let place = match key {
                 "salt" => &mut salt,
                 "stored_key" => &mut stored,
@@ -207,12 +207,12 @@ impl Credential {
                 }
                 _ => {
                     return Err(BadCredential(
-                        "a part is none of salt, stored_key, server_key, iterations",
+                        "unknown field: expected salt, stored_key, server_key or iterations",
                     ));
                 }
             };
             let bytes = BASE64_STANDARD.decode(value);
-            *place = Some(bytes.map_err(|_| BadCredential("a part is not base64"))?);
+            *place = Some(bytes.map_err(|_| BadCredential("a field is not base64"))?);
         }
         let key = |bytes: Option<Vec<u8>>| {
             bytes

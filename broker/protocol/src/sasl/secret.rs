@@ -45,7 +45,9 @@ impl<'de> Deserialize<'de> for Secret {
 
         impl Text {
             fn refuse<E: de::Error>() -> E {
-                E::custom("a secret must be text: put it in quotes, in the environment as '\"…\"'")
+                E::custom(
+                    "a secret must be a string: put it in quotes (in an environment variable: '\"…\"')",
+                )
             }
         }
 
@@ -53,7 +55,7 @@ impl<'de> Deserialize<'de> for Secret {
             type Value = Secret;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a secret as text")
+                f.write_str("a secret string")
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Secret, E> {

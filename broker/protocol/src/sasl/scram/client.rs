@@ -11,8 +11,8 @@ use crate::sasl::{Fault, Secret};
 /// No channel binding, no authorization as another user; and the same in base64.
 const GS2_HEADER: &str = "n,,";
 const GS2_HEADER_BASE64: &str = "biws";
-const FIRST: &str = "first message of the server";
-const FINAL: &str = "last message of the server";
+const FIRST: &str = "server-first message";
+const FINAL: &str = "server-final message";
 
 /// A client that has named itself.
 #[derive(Debug)]

@@ -5,8 +5,8 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use super::{Credential, attribute, nonce, text, xor};
 use crate::sasl::Fault;
 
-const FIRST: &str = "first message of the client";
-const FINAL: &str = "last message of the client";
+const FIRST: &str = "client-first message";
+const FINAL: &str = "client-final message";
 
 /// A client's first message.
 #[derive(Debug, Clone, PartialEq, Eq)]

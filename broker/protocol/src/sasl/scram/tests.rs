@@ -130,13 +130,10 @@ fn a_challenge_that_weakens_or_burdens_the_client_is_refused() {
         ),
         (
             "r=mineX,s=,i=4096",
-            Fault::Malformed("first message of the server"),
+            Fault::Malformed("server-first message"),
         ),
-        (
-            "r=mineX,i=4096",
-            Fault::Malformed("first message of the server"),
-        ),
-        ("", Fault::Malformed("first message of the server")),
+        ("r=mineX,i=4096", Fault::Malformed("server-first message")),
+        ("", Fault::Malformed("server-first message")),
     ] {
         let (client, _) = Client::begin_with(Hash::Sha256, "alice", "mine".to_owned());
         let refused = client.prove(&Secret::new("x"), challenge.as_bytes());
