@@ -98,7 +98,7 @@ pub enum Fault {
         found: u32,
     },
     /// The client does not know the password.
-    #[error("the password proof is invalid")]
+    #[error("the proof of the password is wrong")]
     Proof,
     /// The server does not know the password: it is not the one it says it is.
     #[error("the server signature is invalid")]
