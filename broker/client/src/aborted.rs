@@ -1,4 +1,4 @@
-//! Which batches of a fetch response were aborted.
+//! Identifies the aborted batches of a fetch response.
 //!
 //! A `read_committed` response lists the aborted transactions that overlap it: producer id and
 //! first offset. A producer's transactional batches from that offset on are aborted, until its
@@ -9,18 +9,18 @@ use std::collections::{BTreeSet, VecDeque};
 use broker_protocol::messages::fetch::AbortedTransaction;
 use broker_protocol::record::{self, BatchHeader, ControlType, RecordBatch, without_records};
 
-/// What a batch holds for its reader.
+/// The kind of data that a batch holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BatchKind {
     /// Records to be read.
     Data,
-    /// Records of an aborted transaction (only found out under `read_committed`).
+    /// Records of an aborted transaction (detected only under `read_committed`).
     Aborted,
     /// The marker that ends a transaction, or another batch for the broker's own use.
     Control,
 }
 
-/// Goes through the batches of one response in order.
+/// Tracks aborted transactions across the batches of one response, in order.
 #[derive(Debug, Clone, Default)]
 pub struct AbortedTransactions {
     /// Not yet reached, by first offset.
@@ -42,10 +42,11 @@ impl AbortedTransactions {
         }
     }
 
-    /// The next batch as it is for readers of committed records: without its records, but at its offsets, if they were aborted.
+    /// Returns the next batch as a `read_committed` consumer sees it: an aborted batch keeps its offsets but
+    /// loses its records.
     ///
     /// # Errors
-    /// A control batch that is none.
+    /// Fails if a control batch is malformed.
     pub fn committed(&mut self, batch: RecordBatch) -> record::Result<RecordBatch> {
         if self.upcoming.is_empty() && self.aborted.is_empty() {
             return Ok(batch);

@@ -1,4 +1,4 @@
-//! Topics: making, growing, deleting, their settings and sizes.
+//! Topic administration: creation, deletion, partition counts, settings and sizes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,13 +29,13 @@ use crate::metadata::Leader;
 use crate::pool::Purpose;
 use crate::versions::ANY;
 
-/// Kafka's number for "topic" in requests about settings.
+/// Kafka's resource type for a topic in config requests.
 const TOPIC_RESOURCE: i8 = 2;
 
-/// Kafka's number for a setting that the topic itself has.
+/// Kafka's config source for a topic-level override.
 const SET_BY_TOPIC: i8 = 1;
 
-/// Kafka's numbers for what is done to a setting.
+/// Kafka's `IncrementalAlterConfigs` operation codes.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
@@ -44,9 +44,9 @@ const DELETE: i8 = 1;
 pub struct TopicSetting {
     /// Its Kafka name.
     pub name: String,
-    /// Its value; none if it has none or is not shown.
+    /// The value; `None` if it is unset or hidden.
     pub value: Option<String>,
-    /// Whether the topic sets it; otherwise it is the broker's or the default.
+    /// True for a topic-level override, false for a broker setting or a default.
     pub set: bool,
 }
 
@@ -57,7 +57,7 @@ fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// What the broker says about a topic; that it does not exist has an error of its own.
+/// Converts a topic's error code to a result. An unknown topic has its own error variant.
 fn check(
     operation: &'static str,
     code: i16,
@@ -79,17 +79,17 @@ fn check(
     .check()
 }
 
-/// The part of an answer that is about the one thing asked for.
+/// Unwraps the response entry for the single requested item.
 fn only<T>(found: Option<T>, what: &'static str) -> Result<T> {
     found.ok_or_else(|| FrameFault::Incomplete(what).at(&Arc::from("the broker")))
 }
 
 impl Client {
-    /// Creates a topic, with settings by their Kafka names. It may take a moment until every broker
-    /// knows it; calls of this client wait for that.
+    /// Creates a topic with the given Kafka settings. The topic may take a moment to reach every broker; this
+    /// client's calls wait for it.
     ///
-    /// Cancel safe, but whether the topic was created is then unknown. So it is when an answer was
-    /// lost: the next try may report `TOPIC_ALREADY_EXISTS` for the topic just made.
+    /// Cancel safe, but the topic may or may not have been created. The same applies to a lost response: the
+    /// retry may report `TOPIC_ALREADY_EXISTS` for the topic it just created.
     ///
     /// # Errors
     /// [`Error::Kafka`], such as `TOPIC_ALREADY_EXISTS` or `INVALID_CONFIG`; [`Error::Timeout`].
@@ -190,8 +190,8 @@ impl Client {
         Ok(())
     }
 
-    /// Deletes the records of a partition below `before_offset` (exclusive; -1: all there are).
-    /// Returns the log start offset that results. Cancel safe; repeating it changes nothing.
+    /// Deletes the records of a partition below `before_offset` (exclusive; -1 deletes all). Returns the new
+    /// log start offset. Cancel safe and idempotent.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::NoLeader`],
@@ -242,7 +242,7 @@ impl Client {
         Ok(found.and_then(|setting| setting.value))
     }
 
-    /// All settings of a topic, by name, those that are defaults too. Cancel safe.
+    /// Returns all settings of a topic by name, including defaults. Cancel safe.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnsupportedApi`], [`Error::Kafka`], [`Error::Timeout`].
@@ -276,11 +276,12 @@ impl Client {
         .await
     }
 
-    /// [`Self::topic_settings`] of many topics with one request, in no order. One try at every broker. Cancel safe.
+    /// Like [`Self::topic_settings`], for many topics in one request. Results are unordered. Tries each
+    /// broker once. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::UnsupportedApi`], [`Error::Timeout`] and others of connections; of single topics as there. A topic that the
-    /// broker says nothing about is left out.
+    /// [`Error::UnsupportedApi`], [`Error::Timeout`] and other connection errors; per topic, the same as
+    /// `topic_settings`. A topic missing from the response is omitted.
     pub async fn settings_of_topics(
         &self,
         topics: &[TopicName],
@@ -311,8 +312,8 @@ impl Client {
         Ok(described.collect())
     }
 
-    /// Sets settings of a topic by their Kafka names, or gives them their defaults again (`None`); all or, if one is
-    /// refused, none. Cancel safe, but whether they were changed is then unknown; repeating it changes nothing more.
+    /// Atomically changes topic settings by their Kafka names; `None` restores the default. Idempotent.
+    /// Cancel safe, but the change may or may not have been applied.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`]; [`Error::Kafka`], such as `INVALID_CONFIG`; [`Error::Timeout`].
@@ -347,7 +348,7 @@ impl Client {
         self.on_controller(topic, &ANY, request, read).await
     }
 
-    /// Bytes on disk of each partition's leader. A partition without leader is left out. Cancel
+    /// Returns each partition's size in bytes on its leader's disk. Leaderless partitions are omitted. Cancel
     /// safe.
     ///
     /// # Errors
@@ -437,7 +438,7 @@ fn sizes_in(topic: &TopicName, response: &DescribeLogDirsResponse) -> Result<BTr
     let mut sizes = BTreeMap::new();
     for directory in &response.results {
         if directory.error_code == ErrorCode::KafkaStorageError.code() {
-            // A directory that is off line leads nothing.
+            // An offline directory holds no leader replicas.
             continue;
         }
         check(

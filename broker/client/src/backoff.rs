@@ -1,5 +1,5 @@
-//! Repeating a call: pauses that double, with jitter, until a deadline. The one loop that decides
-//! by [`Error::kind`].
+//! Retries with exponential backoff and jitter, until a deadline. This is the one loop that acts on
+//! [`Error::kind`].
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tracing::{debug, warn};
 use crate::config::ClientConfig;
 use crate::error::{Error, ErrorKind, Result};
 
-/// When to try again, and until when.
+/// The backoff and deadline for retries.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RetryPolicy {
     pub(crate) first: Duration,
@@ -31,7 +31,7 @@ impl RetryPolicy {
         }
     }
 
-    /// The pauses between tries, without end.
+    /// Returns an endless sequence of delays between attempts.
     pub(crate) fn delays(&self) -> Delays {
         let builder = ExponentialBuilder::new()
             .with_min_delay(self.first)
@@ -46,7 +46,7 @@ impl RetryPolicy {
     }
 }
 
-/// Iterator over pauses that can start over after a success.
+/// An iterator over retry delays that can be reset after a success.
 #[derive(Debug)]
 pub(crate) struct Delays {
     builder: ExponentialBuilder,
@@ -64,20 +64,20 @@ impl Delays {
     }
 }
 
-/// When to tell that something fails again and again: a few seconds after the first failure, then seldom.
+/// Rate-limits warnings about a persistent failure: the first comes after a few seconds, later ones rarely.
 #[derive(Debug, Default)]
 pub(crate) struct Telling {
     failing_since: Option<Instant>,
     told: Option<Instant>,
 }
 
-/// Failures shorter than this are nobody's business.
+/// Failures shorter than this do not cause a warning.
 const QUIET: Duration = Duration::from_secs(3);
-/// Time between two tellings.
+/// The interval between warnings.
 const TELL_EVERY: Duration = Duration::from_secs(30);
 
 impl Telling {
-    /// Whether this failure is to be told.
+    /// Returns true if this failure should be logged as a warning.
     pub(crate) fn is_due(&mut self) -> bool {
         let now = Instant::now();
         let since = *self.failing_since.get_or_insert(now);
@@ -91,13 +91,13 @@ impl Telling {
         due
     }
 
-    /// It works again.
+    /// Resets the state after a success.
     pub(crate) fn reset(&mut self) {
         *self = Self::default();
     }
 }
 
-/// What an operation is about, for the error of its deadline.
+/// The context of an operation, for its timeout error.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Subject<'a> {
     pub(crate) operation: &'static str,
@@ -107,8 +107,8 @@ pub(crate) struct Subject<'a> {
 }
 
 impl Subject<'_> {
-    /// The error at the deadline: a partition without leader as it is, anything else as the cause
-    /// of a timeout.
+    /// Builds the error to return at the deadline. `NoLeader` passes through; any other error becomes the
+    /// cause of a timeout.
     pub(crate) fn timed_out(&self, after: Duration, last: Option<Error>) -> Error {
         match last {
             Some(error @ (Error::NoLeader { .. } | Error::Timeout { .. })) => error,
@@ -124,7 +124,7 @@ impl Subject<'_> {
     }
 }
 
-/// Whether an error met `elapsed` after the first try is worth another one.
+/// Returns true if an error that occurred `elapsed` after the first attempt should be retried.
 pub(crate) fn worth_retrying(policy: &RetryPolicy, error: &Error, elapsed: Duration) -> bool {
     match error.kind() {
         ErrorKind::Retriable => elapsed < policy.deadline,

@@ -1,4 +1,4 @@
-//! The handle everything hangs on, and how a request finds its broker.
+//! The client handle and request routing.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,8 +22,8 @@ use crate::pool::{Pool, Purpose};
 use crate::tasks::Tasks;
 use crate::tls;
 
-/// A client of one cluster. Clones share connections and metadata; the last one dropped, with the
-/// ranges and producers made from it, closes everything.
+/// A client of one cluster. Clones share connections and metadata. Everything closes once the last clone, and
+/// every range and producer created from it, has been dropped.
 #[derive(Debug, Clone)]
 pub struct Client {
     pub(crate) inner: Arc<Inner>,
@@ -35,7 +35,7 @@ pub(crate) struct Inner {
     bootstrap: Vec<Arc<str>>,
     pub(crate) pool: Pool,
     pub(crate) metadata: Metadata,
-    /// Address of the coordinator of each group and transactional id asked about.
+    /// Cached coordinator addresses for groups and transactional ids.
     pub(crate) coordinators: Mutex<BTreeMap<(i8, String), Arc<str>>>,
     pub(crate) tasks: Tasks,
 }
@@ -47,14 +47,14 @@ impl Drop for Inner {
 }
 
 impl Client {
-    /// Connects to the first broker of the bootstrap list that answers, trying the whole list again
-    /// until [`connect_timeout`](ClientConfig::connect_timeout) has passed. Cancel safe. Background
-    /// tasks run on the runtime this is called in.
+    /// Connects to the first bootstrap broker that responds, retrying the whole list until
+    /// [`connect_timeout`](ClientConfig::connect_timeout) expires. Cancel safe. Background tasks run on the
+    /// caller's runtime.
     ///
     /// # Errors
     /// [`Error::InvalidConfig`]; [`Error::Unreachable`] naming all addresses; [`Error::Tls`],
-    /// [`Error::WantsTls`], [`Error::NotAuthenticated`] and others about the security of the listener;
-    /// [`Error::Protocol`] if something else than a broker answers.
+    /// [`Error::WantsTls`], [`Error::NotAuthenticated`] and other security errors; [`Error::Protocol`] if the
+    /// peer is not a broker.
     pub async fn connect(config: ClientConfig) -> Result<Self> {
         config.validate()?;
         let tls = match &config.tls {
@@ -121,10 +121,9 @@ impl Client {
         }
     }
 
-    /// Closes all connections and ends all background tasks, those of ranges and producers made from
-    /// this client or a clone of it too; returns when they have ended. What is under way fails with
-    /// [`Error::Closed`] or [`Error::Disconnected`]. Dropping the last clone does the same without
-    /// waiting. Cancel safe.
+    /// Closes all connections, stops all background tasks and waits for them to end. This includes the ranges
+    /// and producers of this client and its clones. Pending operations fail with [`Error::Closed`] or
+    /// [`Error::Disconnected`]. Dropping the last clone does the same without waiting. Cancel safe.
     pub async fn close(&self) {
         self.inner.tasks.stop();
         self.inner.tasks.ended().await;
@@ -142,7 +141,7 @@ impl Client {
         }
     }
 
-    /// One try of a request to one broker, on its shared connection.
+    /// Sends a request to one broker on its shared connection, without retrying.
     pub(crate) async fn call<R: Request>(
         &self,
         address: &Arc<str>,
@@ -156,7 +155,7 @@ impl Client {
             .await
     }
 
-    /// One try of a request that any broker answers: each known address once.
+    /// Sends a request that any broker can serve, trying each known address once.
     pub(crate) async fn on_any<R: Request>(
         &self,
         wanted: &RangeInclusive<i16>,
@@ -169,7 +168,7 @@ impl Client {
         .await
     }
 
-    /// Asks each known address once, until one answers.
+    /// Tries each known address once, until one responds.
     pub(crate) async fn on_each<T: Send, F: Future<Output = Result<T>> + Send>(
         &self,
         ask: impl Fn(Arc<str>) -> F + Send + Sync,
@@ -194,7 +193,7 @@ impl Client {
         }
     }
 
-    /// A request to a partition's leader, repeated with fresh metadata until the deadline.
+    /// Sends a request to a partition's leader, retrying with fresh metadata until the deadline.
     pub(crate) async fn on_leader<R: Request, T: Send>(
         &self,
         topic: &TopicName,
@@ -224,7 +223,7 @@ impl Client {
         .await
     }
 
-    /// A request to the controller, repeated until the deadline.
+    /// Sends a request to the controller, retrying until the deadline.
     pub(crate) async fn on_controller<R: Request>(
         &self,
         topic: &TopicName,
@@ -261,7 +260,7 @@ impl Client {
     }
 }
 
-/// What an answer says about one thing.
+/// The status of one item in a response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Answer<'a> {
     pub(crate) operation: &'static str,
@@ -272,7 +271,7 @@ pub(crate) struct Answer<'a> {
 }
 
 impl Answer<'_> {
-    /// An error code other than 0 as an error.
+    /// Converts a non-zero error code to an error.
     pub(crate) fn check(self) -> Result<()> {
         ErrorCode::from_i16(self.code)
             .into_result()

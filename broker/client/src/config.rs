@@ -13,40 +13,41 @@ use crate::tls::TlsConfig;
 /// Settings of a [`Client`](crate::Client). Sizes are bytes.
 #[derive(Debug, Clone)]
 pub struct ClientConfig {
-    /// Brokers to ask first, each `host:port` or `[v6]:port` (`bootstrap.servers`).
+    /// The bootstrap brokers, each `host:port` or `[v6]:port` (`bootstrap.servers`).
     pub bootstrap: Vec<String>,
     /// Name the broker logs for this client (`client.id`).
     pub client_id: String,
-    /// TLS to the brokers; none for plaintext (`security.protocol`).
+    /// TLS settings; `None` for plaintext (`security.protocol`).
     pub tls: Option<TlsConfig>,
-    /// Name and password for the brokers; none for listeners without SASL (`security.protocol`).
+    /// SASL credentials; `None` for listeners without SASL (`security.protocol`).
     pub sasl: Option<SaslConfig>,
-    /// Longest wait for a connection to open, TLS, SASL and handshake included. 10 s.
+    /// The timeout for opening a connection, including TLS, SASL and the handshake. Default: 10 s.
     pub connect_timeout: Duration,
-    /// Longest wait for one answer (`request.timeout.ms`). 30 s. A long poll waits
-    /// [`fetch_max_wait`](Self::fetch_max_wait) on top.
+    /// The timeout for one response (`request.timeout.ms`). Default: 30 s. A long poll adds
+    /// [`fetch_max_wait`](Self::fetch_max_wait).
     pub request_timeout: Duration,
-    /// How long an operation is repeated before it fails with its last cause
-    /// (`default.api.timeout.ms`). 60 s.
+    /// The time to retry an operation before it fails with its last cause (`default.api.timeout.ms`).
+    /// Default: 60 s.
     pub retry_deadline: Duration,
-    /// First pause between two tries, doubled each time, with jitter (`retry.backoff.ms`). 100 ms.
+    /// The initial retry delay, which grows by a factor of two, with jitter (`retry.backoff.ms`). Default:
+    /// 100 ms.
     pub retry_backoff: Duration,
-    /// Longest pause between two tries before jitter (`retry.backoff.max.ms`). 1 s.
+    /// The maximum retry delay, before jitter (`retry.backoff.max.ms`). Default: 1 s.
     pub retry_backoff_max: Duration,
-    /// How long "no such topic or partition" is doubted: metadata lags just after a creation. 3 s.
+    /// The time to retry an unknown topic or partition, because metadata lags after creation. Default: 3 s.
     pub unknown_topic_grace: Duration,
-    /// Age at which cached metadata is asked for again (`metadata.max.age.ms`). 5 min.
+    /// The age at which cached metadata is refreshed (`metadata.max.age.ms`). Default: 5 min.
     pub metadata_max_age: Duration,
-    /// Bound of one fetch response (`fetch.max.bytes`). 50 MiB.
+    /// The size limit of a fetch response (`fetch.max.bytes`). Default: 50 MiB.
     pub fetch_max_bytes: usize,
-    /// Bound of one partition in a fetch response (`max.partition.fetch.bytes`). 4 MiB. The first
-    /// batch comes whole even above it.
+    /// The size limit per partition in a fetch response (`max.partition.fetch.bytes`). Default: 4 MiB. The
+    /// first batch is returned in full even if it is larger.
     pub fetch_partition_max_bytes: usize,
-    /// How long the broker holds back an empty answer (`fetch.max.wait.ms`). 500 ms.
+    /// The time that the broker may delay an empty response (`fetch.max.wait.ms`). Default: 500 ms.
     pub fetch_max_wait: Duration,
-    /// Cap of one batch: a larger one is an error, never skipped. 64 MiB.
+    /// The size limit of a batch. A larger batch is an error and is never skipped. Default: 64 MiB.
     pub max_batch_bytes: usize,
-    /// Bytes one range may hold fetched and not yet handed out. 16 MiB.
+    /// The size of each range's prefetch buffer. Default: 16 MiB.
     pub prefetch_bytes: usize,
 }
 
@@ -73,7 +74,7 @@ impl Default for ClientConfig {
     }
 }
 
-/// What a response may hold beside the record batches.
+/// The allowance for everything in a response other than record batches.
 const RESPONSE_OVERHEAD_BYTES: usize = 1 << 20;
 
 impl ClientConfig {
@@ -91,10 +92,10 @@ impl ClientConfig {
         }
     }
 
-    /// Checks what can be checked without a broker.
+    /// Validates the settings without contacting a broker.
     ///
     /// # Errors
-    /// [`Error::InvalidConfig`] names the first setting that cannot work.
+    /// [`Error::InvalidConfig`] names the first invalid setting.
     pub fn validate(&self) -> Result<()> {
         if self.bootstrap.is_empty() {
             return Err(invalid(
@@ -172,17 +173,17 @@ pub(crate) fn join_address(host: &str, port: i32) -> String {
     }
 }
 
-/// Who must have a batch before the broker confirms it.
+/// The replicas that must have a batch before the broker acknowledges it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Acks {
     /// All in-sync replicas (`acks=all`).
     #[default]
     All,
-    /// The leader alone (`acks=1`). Not with idempotence.
+    /// Only the leader (`acks=1`). Incompatible with idempotence.
     Leader,
 }
 
-/// Where the time of a record without one comes from.
+/// A source of timestamps for records that have none.
 pub trait Clock: Debug + Send + Sync {
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
@@ -208,28 +209,28 @@ impl Clock for SystemClock {
 /// Settings of a [`Producer`](crate::Producer). Sizes are bytes.
 #[derive(Debug, Clone)]
 pub struct ProducerConfig {
-    /// Confirmation asked of the broker (`acks`). All.
+    /// The required acknowledgement (`acks`). Default: all.
     pub acks: Acks,
-    /// A retry never appends a record twice and never changes the order (`enable.idempotence`).
-    /// On; a broker without it is an error. Off, one batch per partition is in flight.
+    /// Prevents retries from duplicating or reordering records (`enable.idempotence`). Default: on, which
+    /// fails if the broker does not support it. When off, only one batch per partition is in flight.
     pub idempotent: bool,
-    /// Codec of the batches (`compression.type`). None.
+    /// The compression codec (`compression.type`). Default: none.
     pub compression: Compression,
-    /// Size, before compression, at which a batch is sent (`batch.size`). 256 KiB.
+    /// The uncompressed size at which a batch is sent (`batch.size`). Default: 256 KiB.
     pub batch_bytes: usize,
-    /// How long a batch waits for more records (`linger.ms`). 5 ms.
+    /// The time that a batch waits for more records (`linger.ms`). Default: 5 ms.
     pub linger: Duration,
-    /// Batches in flight per partition, 1 to 5 (`max.in.flight.requests.per.connection`). 5.
+    /// Batches in flight per partition, 1 to 5 (`max.in.flight.requests.per.connection`). Default: 5.
     pub max_in_flight: usize,
-    /// Bytes of records not yet confirmed; `send` waits beyond it (`buffer.memory`). 32 MiB.
-    /// Until a batch is confirmed its encoded form is held as well.
+    /// The limit on unacknowledged record bytes, above which `send` waits (`buffer.memory`). Default: 32 MiB.
+    /// The encoded form of each unacknowledged batch is held in addition.
     pub buffer_bytes: usize,
-    /// Largest record, before compression (`max.request.size`). 64 MiB.
+    /// The maximum uncompressed record size (`max.request.size`). Default: 64 MiB.
     pub max_record_bytes: usize,
-    /// How long a batch waits and is tried, counted from its first record (`delivery.timeout.ms`).
-    /// 120 s. Longer than [`linger`](Self::linger).
+    /// The time allowed for queueing and retrying a batch, from its first record (`delivery.timeout.ms`).
+    /// Default: 120 s. Must be longer than [`linger`](Self::linger).
     pub delivery_timeout: Duration,
-    /// Time of records that have none.
+    /// The clock for records without a timestamp.
     pub clock: Arc<dyn Clock>,
 }
 
@@ -251,10 +252,10 @@ impl Default for ProducerConfig {
 }
 
 impl ProducerConfig {
-    /// Checks what can be checked without a broker.
+    /// Validates the settings without contacting a broker.
     ///
     /// # Errors
-    /// [`Error::InvalidConfig`] names the first setting that cannot work.
+    /// [`Error::InvalidConfig`] names the first invalid setting.
     pub fn validate(&self) -> Result<()> {
         if self.idempotent && self.acks != Acks::All {
             return Err(invalid("acks", "must be all for an idempotent producer"));

@@ -6,13 +6,12 @@
 //!    └──────────◄ oneshot ◄────┘
 //! ```
 //!
-//! A broker answers in the order of the requests, so the calls that wait are a queue, and an answer
-//! that is not the front's is a framing error. After the first such error, after a close, or after
-//! a call that got no answer in time, the connection is poisoned: all who wait fail, later calls
-//! fail at once, and the pool opens another.
+//! A broker responds in request order, so pending calls form a queue, and a response that does not match the
+//! front is a framing error. A framing error, a close or a timeout poisons the connection: all pending calls
+//! fail, later calls fail immediately, and the pool opens a new connection.
 //!
-//! Whole frames are handed to the write loop, so a call that is dropped leaves no half frame; its
-//! place in the queue stays until its answer has come and been thrown away.
+//! The write loop receives whole frames, so a dropped call never leaves a partial frame. The call keeps its
+//! place in the queue until its response has arrived and been discarded.
 
 use std::collections::VecDeque;
 use std::io;
@@ -44,16 +43,16 @@ use crate::tasks::Tasks;
 use crate::tls::{self, TlsFault};
 use crate::versions::{ANY, Versions};
 
-/// Frames that wait for the write loop; beyond it calls wait.
+/// The capacity of the write loop's queue. Calls wait when it is full.
 const FRAMES_QUEUED: usize = 32;
 
-/// How a TLS record begins that carries a handshake or an alert: no Kafka frame is as long as this reads.
+/// The first bytes of a TLS handshake or alert record. Read as a length, they exceed any Kafka frame.
 const TLS_RECORD: [[u8; 2]; 2] = [[0x15, 0x03], [0x16, 0x03]];
 
-/// How a web server answers; read as a length, 1.2 GB.
+/// The first bytes of an HTTP response. Read as a length, they are 1.2 GB.
 const HTTP: &[u8; PREFIX_LEN] = b"HTTP";
 
-/// What a connection needs to know of the client's settings.
+/// The client settings that a connection needs.
 #[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) client_id: ByteString,
@@ -93,19 +92,19 @@ impl FrameFault {
     }
 }
 
-/// A request as it goes over the wire.
+/// An encoded request.
 #[derive(Debug)]
 pub(crate) struct Frame {
     head: Bytes,
-    /// What follows it: bytes that were apart from the message, and what is between them.
+    /// The remaining chunks: detached payloads and the encoded bytes between them.
     rest: Vec<Bytes>,
 }
 
-/// Bytes of a message that are apart from it, and before which byte of what was encoded they belong.
+/// A detached payload and its insertion position in the encoded message.
 pub(crate) type Apart = (usize, Vec<Bytes>);
 
 impl Frame {
-    /// Of what was encoded and of what was apart from it, in the order of their places.
+    /// Builds a frame from the encoded message and its detached payloads, which are in position order.
     pub(crate) fn filled(mut head: BytesMut, apart: Vec<Apart>) -> Result<Self, EncodeError> {
         let sizes = apart.iter().flat_map(|(_, parts)| parts).map(Bytes::len);
         frame::lengthen(&mut head, sizes.sum())?;
@@ -118,7 +117,7 @@ impl Frame {
             rest.extend(parts);
         }
         rest.push(behind);
-        // There is at least what lies behind the last of them.
+        // Never empty: it holds at least the bytes after the last payload.
         let head = rest.remove(0);
         Ok(Self { head, rest })
     }
@@ -142,7 +141,7 @@ struct Waiting {
     answer: oneshot::Sender<Result<Bytes>>,
 }
 
-/// A request that is on its way.
+/// A request in flight.
 #[derive(Debug)]
 struct Sent {
     answer: oneshot::Receiver<Result<Bytes>>,
@@ -163,17 +162,17 @@ struct Shared {
     state: Mutex<State>,
     /// The handshake is over, authentication included.
     open: AtomicBool,
-    /// Something was answered after the handshake: the broker has let us in.
+    /// A response arrived after the handshake, so the broker has accepted this client.
     welcome: AtomicBool,
 }
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        // Every change of the state is one assignment or one queue operation: it is never half done.
+        // Every state change is a single assignment or queue operation, so the state is always consistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Fails all who wait. The first error stays.
+    /// Fails all pending calls. The first error is kept.
     fn poison(&self, error: &Error) {
         let mut state = self.state();
         if let State::Open(waiting) = &mut *state {
@@ -187,7 +186,7 @@ impl Shared {
         }
     }
 
-    /// Fails the oldest call alone: its answer cannot be read.
+    /// Fails only the oldest call, whose response cannot be read.
     fn fail_oldest(&self, error: Error) {
         let oldest = match &mut *self.state() {
             State::Open(waiting) => waiting.pop_front(),
@@ -219,7 +218,7 @@ impl Shared {
         }
     }
 
-    /// The broker closed between two answers.
+    /// Returns the error for a connection that the broker closed between responses.
     fn closed_by_peer(&self, source: io::Error) -> Error {
         if self.welcome.load(Ordering::Relaxed) || TlsFault::of(&source).is_some() {
             return self.disconnected(Some(source));
@@ -358,15 +357,15 @@ impl Connection {
         self.shared.failure().is_none()
     }
 
-    /// Whether nothing is waiting for an answer, not even a dropped call.
+    /// Returns true if no response is pending, even for a dropped call.
     pub(crate) fn is_idle(&self) -> bool {
         matches!(&*self.shared.state(), State::Open(waiting) if waiting.is_empty())
     }
 
     /// Sends a request in the highest common version within `wanted` and waits for its answer.
     ///
-    /// Cancel safe: a dropped call is either not sent or sent whole, and its answer is thrown away.
-    /// A call without answer within `limit` poisons the connection.
+    /// Cancel safe: a dropped call is either not sent or sent in full, and its response is discarded. A call
+    /// that gets no response within `limit` poisons the connection.
     pub(crate) async fn call<R: Request>(
         &self,
         wanted: &RangeInclusive<i16>,
@@ -379,8 +378,8 @@ impl Connection {
             .inspect_err(|error| self.close(error))
     }
 
-    /// [`call`](Self::call) of a request with bytes that are `apart` from it, which are sent from where they are. They are asked
-    /// for when it has been encoded.
+    /// Like [`call`](Self::call), for a request with detached payloads, which are sent without copying.
+    /// `apart` supplies them after the request has been encoded.
     pub(crate) async fn call_with<R: Request>(
         &self,
         limit: Duration,
@@ -394,15 +393,15 @@ impl Connection {
             .inspect_err(|error| self.close(error))
     }
 
-    /// Reads an answer.
+    /// Decodes a response.
     pub(crate) fn decode<R: Request>(&self, version: i16, answer: Bytes) -> Result<R::Response> {
         decode_response(answer, version)
             .map(|(_, response)| response)
             .map_err(|fault| self.protocol_error(fault))
     }
 
-    /// Sends a request now, before it returns, and gives a future of its answer: several sent one
-    /// after the other arrive in that order. As cancel safe as [`call`](Self::call).
+    /// Sends a request before returning, and returns a future for its response. Consecutive requests arrive
+    /// in order. As cancel safe as [`call`](Self::call).
     pub(crate) async fn send<R: Request>(
         self: Arc<Self>,
         wanted: &RangeInclusive<i16>,
@@ -446,8 +445,8 @@ impl Connection {
         let frame = Frame::filled(head, apart(request));
         let frame = frame.map_err(|fault| self.protocol_error(fault))?;
         let deadline = Instant::now() + limit;
-        // Room in the channel first: then queue and socket have the same order, and nothing between
-        // the two can be cancelled.
+        // Reserve channel capacity first, so that the queue and the socket have the same order and there is
+        // no cancellation point between the two.
         match tokio::time::timeout_at(deadline, self.frames.reserve()).await {
             Ok(Ok(room)) => {
                 let (sender, answer) = oneshot::channel();
@@ -503,7 +502,7 @@ impl Connection {
             State::Open(waiting) => waiting,
             State::Poisoned(error) => return Err(error.clone()),
         };
-        // A dropped call has no timer of its own; whoever comes next notices that it hangs.
+        // A dropped call has no timer, so the next call checks whether it has timed out.
         if let Some(oldest) = waiting.front()
             && oldest.deadline < Instant::now()
         {
@@ -547,7 +546,7 @@ impl Connection {
     }
 }
 
-/// The bytes of a connection.
+/// The byte stream of a connection.
 enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
@@ -601,7 +600,7 @@ impl Task {
                 }
             }
             if written.is_ok() {
-                // TLS holds a part back.
+                // TLS buffers part of the data.
                 written = socket.flush().await;
             }
             if let Err(error) = written {
@@ -624,7 +623,7 @@ impl Task {
         }
     }
 
-    /// Memory: at most the cap for one response, which is checked before anything is allocated.
+    /// Reads one frame. The response size limit is checked before anything is allocated.
     async fn read_frame(
         &self,
         socket: &mut BufReader<impl AsyncRead + Unpin + Send>,

@@ -1,4 +1,4 @@
-//! What can go wrong, by what the caller can do about it.
+//! Client errors, classified by how the caller can react.
 
 use std::fmt;
 use std::io;
@@ -16,17 +16,17 @@ use crate::tls::TlsFault;
 /// Result of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// A shared cause, so that one failure can be told to everybody who waited for it.
+/// A shared cause, so that one failure can be returned to every waiting caller.
 pub type Cause = Arc<dyn std::error::Error + Send + Sync + 'static>;
 
-/// Whether to try again.
+/// The class of an error, which determines whether to retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// The same call may succeed later; the client has already tried for its deadline.
+    /// The same call may succeed later; the client has already retried until its deadline.
     Retriable,
-    /// The same call will fail again: data or peer are not what they must be.
+    /// The same call will fail again: the data is invalid or the peer misbehaves.
     Fatal,
-    /// What was asked for does not exist, is not allowed or is malformed.
+    /// The request is malformed, is not allowed, or refers to something that does not exist.
     Caller,
 }
 
@@ -34,7 +34,7 @@ pub enum ErrorKind {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A setting cannot work.
+    /// A setting is invalid.
     #[error("setting {field} {problem}")]
     InvalidConfig {
         /// Name of the setting.
@@ -50,38 +50,38 @@ pub enum Error {
         /// Why.
         source: Arc<io::Error>,
     },
-    /// TLS failed, in the handshake or by what the broker said of it later.
+    /// TLS failed, during the handshake or through a later alert from the broker.
     #[error("TLS connection to {address} failed: {fault}")]
     Tls {
         /// The broker.
         address: Arc<str>,
         /// What is wrong.
         fault: TlsFault,
-        /// In the words of the TLS library or the system.
+        /// The error from the TLS library or the operating system.
         source: Option<Arc<io::Error>>,
     },
-    /// The broker speaks TLS, and the configuration has none.
+    /// The broker uses TLS, but the client is configured for plaintext.
     #[error("{address} uses TLS, but this client is configured for plaintext")]
     WantsTls {
         /// The broker.
         address: Arc<str>,
     },
-    /// Something else listens there.
+    /// The peer is not a Kafka broker.
     #[error("{address} is an HTTP server, not a Kafka broker")]
     NotKafka {
-        /// Where.
+        /// The peer's address.
         address: Arc<str>,
     },
-    /// The broker does not accept name and password.
+    /// The broker rejected the credentials.
     #[error("{address} rejected authentication of {username} with {mechanism}: {message}")]
     NotAuthenticated {
         /// The broker.
         address: Arc<str>,
-        /// As configured.
+        /// The configured mechanism.
         mechanism: Mechanism,
-        /// As configured.
+        /// The configured username.
         username: Box<str>,
-        /// The broker's own words.
+        /// The broker's error message.
         message: Box<str>,
     },
     /// The broker does not know the SASL mechanism.
@@ -89,49 +89,49 @@ pub enum Error {
     MechanismNotOffered {
         /// The broker.
         address: Arc<str>,
-        /// As configured.
+        /// The configured mechanism.
         mechanism: Mechanism,
-        /// What it offers.
+        /// The mechanisms that the broker offers.
         offered: Box<str>,
     },
-    /// The broker does not keep to the SASL mechanism, or does not know the password it asks for.
+    /// The broker violated the SASL mechanism, or failed to prove that it knows the password.
     #[error("{address} failed to prove that it knows the password ({mechanism})")]
     Sasl {
         /// The broker.
         address: Arc<str>,
-        /// As configured.
+        /// The configured mechanism.
         mechanism: Mechanism,
         /// What is wrong.
         source: sasl::Fault,
     },
-    /// The broker closed a new connection instead of answering its first request after the handshake, as one
-    /// does that wants SASL or TLS. Whether the request was carried out is unknown.
+    /// The broker closed a new connection on the first request after the handshake, which suggests that it
+    /// requires SASL or TLS. The outcome of the request is unknown.
     #[error("{address} closed the connection before its first response")]
     Unwelcome {
         /// The broker.
         address: Arc<str>,
-        /// Why, where the system said so.
+        /// The I/O error, if any.
         source: Option<Arc<io::Error>>,
     },
-    /// The connection ended before the answer came. Whether the request was carried out is unknown.
+    /// The connection closed before the response arrived. The outcome of the request is unknown.
     #[error("connection to {address} was closed before the response arrived")]
     Disconnected {
         /// The broker.
         address: Arc<str>,
-        /// Why, where the system said so.
+        /// The I/O error, if any.
         source: Option<Arc<io::Error>>,
     },
-    /// One call got no answer in time. Whether the request was carried out is unknown.
+    /// A single request timed out. Its outcome is unknown.
     #[error("{address} did not respond to {operation} within {after:?}")]
     NoAnswer {
         /// The broker.
         address: Arc<str>,
         /// Kafka's name of the request.
         operation: &'static str,
-        /// How long the client waited.
+        /// The time that the client waited.
         after: Duration,
     },
-    /// An operation was repeated until its deadline.
+    /// An operation was retried until its deadline.
     #[error("{operation}{} did not succeed within {after:?}", At(topic.as_ref(), *partition, *offset))]
     Timeout {
         /// What was tried.
@@ -140,25 +140,25 @@ pub enum Error {
         topic: Option<TopicName>,
         /// Its partition.
         partition: Option<i32>,
-        /// The position that was not passed.
+        /// The offset at which progress stopped.
         offset: Option<i64>,
-        /// How long it was tried.
+        /// The time spent retrying.
         after: Duration,
-        /// What the last try failed with; nothing if it was answered, but without progress.
+        /// The error of the last attempt; `None` if it got a response but made no progress.
         source: Option<Box<Self>>,
     },
-    /// The broker refused.
+    /// The broker returned an error code.
     #[error("{operation}{} was rejected: {code}{}", At(topic.as_ref(), *partition, None), Detail(message.as_deref()))]
     Kafka {
         /// Kafka's name of the request.
         operation: &'static str,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The topic it is about.
+        /// The affected topic.
         topic: Option<TopicName>,
-        /// The partition it is about.
+        /// The affected partition.
         partition: Option<i32>,
-        /// The broker's own words.
+        /// The broker's error message.
         message: Option<String>,
     },
     /// The offset is not, or no longer, in the log.
@@ -174,7 +174,7 @@ pub enum Error {
         offset: i64,
         /// First offset the broker has.
         log_start_offset: i64,
-        /// End of what the broker has (exclusive): its high watermark.
+        /// The broker's high watermark (exclusive).
         log_end_offset: i64,
     },
     /// No such topic.
@@ -191,7 +191,7 @@ pub enum Error {
         /// The partition asked for.
         partition: i32,
     },
-    /// The topic was deleted and made again while it was read.
+    /// The topic was deleted and recreated while it was being read.
     #[error("topic {topic} was deleted and recreated while in use")]
     TopicReplaced {
         /// Its name.
@@ -230,7 +230,7 @@ pub enum Error {
         offset: i64,
         /// Size of the batch, or of the response around it if that was already too large to read.
         size: usize,
-        /// The configured cap.
+        /// The configured limit.
         cap: usize,
     },
     /// A record to be produced is too large.
@@ -240,7 +240,7 @@ pub enum Error {
         topic: TopicName,
         /// Size of the record before compression.
         size: usize,
-        /// The producer's cap; nothing if it was the broker that refused.
+        /// The producer's limit; `None` if the broker rejected the record.
         cap: Option<usize>,
     },
     /// The broker lacks an API, or every version of it that this client can use.
@@ -255,17 +255,17 @@ pub enum Error {
         /// Lowest and highest version this client can use.
         usable: (i16, i16),
     },
-    /// An answer is larger than the client may read.
+    /// A response exceeds the client's size limit.
     #[error("{address} sent a response of {size} bytes, exceeding the limit of {cap}")]
     ResponseTooLarge {
         /// The broker.
         address: Arc<str>,
         /// Announced size.
         size: usize,
-        /// Configured cap.
+        /// The configured limit.
         cap: usize,
     },
-    /// The peer does not speak the protocol, or a request could not be written in it.
+    /// The peer violated the protocol, or a request could not be encoded.
     #[error("protocol error on the connection to {address}")]
     Protocol {
         /// The broker.
@@ -273,15 +273,15 @@ pub enum Error {
         /// What was wrong.
         source: Cause,
     },
-    /// An answer was lost, and the broker no longer remembers whether it has the batch. Sent again, its
-    /// records might be there twice.
+    /// A response was lost, and the broker no longer remembers whether it has the batch. Resending could
+    /// duplicate its records.
     #[error("cannot determine whether the records were appended to {topic}-{partition}")]
     OutcomeUnknown {
         /// The topic.
         topic: TopicName,
         /// The partition.
         partition: i32,
-        /// How the broker refused the batch when it was sent again.
+        /// The broker's error for the retried batch.
         source: Box<Self>,
     },
     /// A batch to be produced cannot be encoded.
@@ -297,7 +297,7 @@ pub enum Error {
     Closed,
 }
 
-/// What is wrong with a batch.
+/// The reason that a batch is corrupt.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum BatchFault {
@@ -307,7 +307,7 @@ pub enum BatchFault {
     /// It overlaps the batch before it.
     #[error("it starts at {found}, but the batch before it ended at {expected}")]
     OutOfOrder {
-        /// End of the batch before.
+        /// The end offset of the previous batch.
         expected: i64,
         /// Base offset found.
         found: i64,
@@ -321,7 +321,7 @@ impl From<record::Error> for BatchFault {
 }
 
 impl Error {
-    /// Whether to try again.
+    /// Returns the class of this error, which determines whether to retry.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Unreachable { .. }
@@ -359,7 +359,7 @@ impl Error {
         }
     }
 
-    /// Kafka's error code, if the broker gave one, also as the last cause of a timeout.
+    /// Returns the Kafka error code of this error, or of the last cause of a timeout.
     pub fn code(&self) -> Option<ErrorCode> {
         if let Self::Kafka { code, .. } = self.root() {
             Some(*code)
@@ -381,7 +381,7 @@ impl Error {
         }
     }
 
-    /// What an operator can do, in one sentence.
+    /// Returns one sentence of advice for the operator.
     pub fn remedy(&self) -> &'static str {
         match self {
             Self::InvalidConfig { .. } => "correct the setting",
@@ -439,10 +439,10 @@ impl Error {
         }
     }
 
-    /// Whether the leader or coordinator asked is probably not the right one any more.
+    /// Returns true if the cached leader or coordinator is probably stale.
     pub(crate) fn wants_refresh(&self) -> bool {
         if let Self::Kafka { code, .. } = self {
-            // An epoch unknown to the broker may also be that of a topic of the same name before.
+            // An epoch unknown to the broker may belong to an earlier topic with the same name.
             return code.refreshes_metadata() || *code == ErrorCode::UnknownLeaderEpoch;
         }
         matches!(
@@ -458,7 +458,7 @@ impl Error {
         )
     }
 
-    /// Whether the thing may only be too new for the broker asked.
+    /// Returns true if the cause may be that the broker's metadata lags.
     pub(crate) fn may_lag(&self) -> bool {
         matches!(
             self,

@@ -1,4 +1,4 @@
-//! One fetch of one partition: the request, the answer, and the batches in it. No I/O.
+//! A single-partition fetch: its request, response and batches. No I/O.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use crate::error::{BatchFault, Error, Result};
 use crate::metadata::Leader;
 use crate::offsets::IsolationLevel;
 
-/// Versions that name topics.
+/// Versions that identify topics by name.
 pub(crate) const BY_NAME: RangeInclusive<i16> = 4..=12;
-/// Versions that know topics by id only.
+/// Versions that identify topics by id.
 pub(crate) const BY_ID: RangeInclusive<i16> = 13..=i16::MAX;
 
-/// A whole record batch and what it is to its reader. It keeps the response it came in in memory.
+/// A complete record batch and its kind. It keeps its entire response in memory.
 #[derive(Debug, Clone)]
 pub struct FetchedBatch {
-    /// The batch, its CRC checked. It may reach beyond the range asked for at either end.
+    /// The batch, with a verified CRC. It may extend beyond either end of the requested range.
     pub batch: RecordBatch,
-    /// Whether its records count.
+    /// The kind of batch: data, aborted or control.
     pub kind: BatchKind,
 }
 
-/// What to ask for.
+/// The parameters of a fetch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Question<'a> {
     pub(crate) topic: &'a TopicName,
@@ -42,7 +42,7 @@ pub(crate) struct Question<'a> {
     pub(crate) partition_max_bytes: usize,
 }
 
-/// A size as requests have it, saturating.
+/// Converts a size to its wire type, saturating.
 pub(crate) fn size(bytes: usize) -> i32 {
     i32::try_from(bytes).unwrap_or(i32::MAX)
 }
@@ -83,7 +83,7 @@ impl Question<'_> {
         }
     }
 
-    /// The partition's part of the answer.
+    /// Extracts the partition's data from the response.
     pub(crate) fn read(&self, response: FetchResponse, address: &Arc<str>) -> Result<Answered> {
         let throttle = u64::try_from(response.throttle_time_ms).unwrap_or(0);
         self.check(response.error_code)?;
@@ -154,7 +154,7 @@ impl Answered {
     }
 }
 
-/// Where a reader is and what it accepts.
+/// A reader's position and limits.
 #[derive(Debug, Clone)]
 pub(crate) struct Place {
     pub(crate) topic: TopicName,
@@ -163,7 +163,7 @@ pub(crate) struct Place {
     pub(crate) position: i64,
     /// End (exclusive) of the range.
     pub(crate) end: i64,
-    /// Largest batch.
+    /// The maximum batch size.
     pub(crate) max_batch_bytes: usize,
 }
 
@@ -188,7 +188,7 @@ impl Place {
     }
 }
 
-/// Checks and classifies batch by batch; moves the position by their headers.
+/// Validates and classifies each batch, and advances the position by its header.
 #[derive(Debug)]
 pub(crate) struct AnsweredBatches {
     place: Place,
@@ -198,13 +198,13 @@ pub(crate) struct AnsweredBatches {
 }
 
 impl AnsweredBatches {
-    /// Where the next fetch goes on.
+    /// Returns the offset for the next fetch.
     pub(crate) fn position(&self) -> i64 {
         self.place.position
     }
 
-    /// After the end: what to make of an incomplete batch if no whole one came. `asked` is the size
-    /// the answer could have had. The size to ask for instead, or the reason to give up.
+    /// Handles a response that held only an incomplete batch; call it after iterating. `asked` is the
+    /// requested size. Returns a larger size to request, or an error.
     pub(crate) fn grow(&self, asked: usize) -> Result<Option<usize>> {
         if self.found || !self.batches.is_partial_tail() {
             return Ok(None);
@@ -214,7 +214,7 @@ impl AnsweredBatches {
             Some(size) if size > place.max_batch_bytes => {
                 Err(place.too_large(place.position, size))
             }
-            // All of it was asked for and not all of it came.
+            // The request allowed for the whole batch, but it arrived truncated.
             Some(needed) if needed <= asked => {
                 let available = self.batches.remaining();
                 Err(place.corrupt(
@@ -269,7 +269,7 @@ impl AnsweredBatches {
 impl Iterator for AnsweredBatches {
     type Item = Result<FetchedBatch>;
 
-    /// After an error the position is that of the batch at fault.
+    /// After an error, the position stays at the faulty batch.
     fn next(&mut self) -> Option<Self::Item> {
         while self.place.position < self.place.end {
             let accepted = match self.batches.next()? {

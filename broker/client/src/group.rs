@@ -1,5 +1,5 @@
-//! Offsets of consumer groups, read and committed without being a member: for lag tools and for
-//! taking over where another consumer was.
+//! Reads and commits consumer group offsets without joining the group: for lag tools, and for resuming from
+//! another consumer's position.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -36,21 +36,21 @@ const FIND_SEVERAL: i16 = 4;
 const FETCH_SEVERAL: i16 = 8;
 /// First version of `OffsetFetch` that can wait for open transactions.
 const FETCH_STABLE: i16 = 7;
-/// Versions that name topics; later ones know ids only.
+/// Versions that identify topics by name; later ones use ids.
 const BY_NAME: RangeInclusive<i16> = 1..=9;
 
-/// How far a group is in a partition.
+/// A group's committed position in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// Offset of the next record to be read.
     pub offset: i64,
-    /// Leader epoch of the last record read, where the group has said it.
+    /// The leader epoch of the last record read, if the group committed it.
     pub leader_epoch: Option<i32>,
-    /// A note that is kept with it.
+    /// The metadata stored with the offset.
     pub metadata: String,
 }
 
-/// What a broker coordinates.
+/// An entity that has a coordinator.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Coordinated<'a> {
     /// A group, by its id.
@@ -60,7 +60,7 @@ pub(crate) enum Coordinated<'a> {
 }
 
 impl Coordinated<'_> {
-    /// Kafka's number of the kind, and the id.
+    /// Returns Kafka's key type and the id.
     fn key(self) -> (i8, String) {
         match self {
             Self::Group(id) => (0, id.to_owned()),
@@ -70,8 +70,8 @@ impl Coordinated<'_> {
 }
 
 impl Client {
-    /// The committed offsets of a group, `None` where it has committed none. Waits for transactions
-    /// that are about to commit some. Cancel safe.
+    /// Returns a group's committed offsets, with `None` for partitions that have none. Waits for pending
+    /// transactional commits. Cancel safe.
     ///
     /// # Errors
     /// [`Error::Kafka`], such as `GROUP_AUTHORIZATION_FAILED`; [`Error::UnsupportedApi`];
@@ -90,11 +90,11 @@ impl Client {
         Ok(committed.into_iter().map(offset).collect())
     }
 
-    /// As [`Client::committed_offsets`], with all that the group has committed beside the offset. Under `ReadUncommitted` it
-    /// does not wait for open transactions: what they are about to commit is not in the answer.
+    /// Like [`Client::committed_offsets`], but includes leader epochs and metadata. Under `ReadUncommitted`,
+    /// it neither waits for pending transactional commits nor returns them.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Client::committed_offsets`].
     pub async fn committed(
         &self,
         group: &str,
@@ -118,10 +118,11 @@ impl Client {
         .await
     }
 
-    /// The ids of all groups of the cluster, asked for now, and why those of some brokers are missing. Cancel safe.
+    /// Fetches the ids of all groups in the cluster, along with the errors of brokers that failed to list
+    /// theirs. Cancel safe.
     ///
     /// # Errors
-    /// No broker tells about its cluster.
+    /// Fails if no broker returns the cluster metadata.
     pub async fn groups(&self) -> Result<(BTreeSet<String>, Vec<Error>)> {
         let brokers = self.cluster().await?.brokers;
         let listed = brokers.iter().map(|broker| self.groups_of(&broker.address));
@@ -150,7 +151,8 @@ impl Client {
         Ok(ids.collect())
     }
 
-    /// All that a group has committed, by topic and partition. Waits for transactions that are about to commit some. Cancel safe.
+    /// Returns all committed offsets of a group, by topic and partition. Waits for pending transactional
+    /// commits. Cancel safe.
     ///
     /// # Errors
     /// As [`Client::committed_offsets`].
@@ -175,12 +177,11 @@ impl Client {
             .await
     }
 
-    /// Commits offsets (the next to be read) for a group without members. Cancel safe; repeating it
-    /// changes nothing.
+    /// Commits offsets (the next to be read) for a group without members. Cancel safe and idempotent.
     ///
     /// # Errors
-    /// [`Error::Kafka`], such as `UNKNOWN_MEMBER_ID` if the group has members now;
-    /// [`Error::UnsupportedApi`]; [`Error::Timeout`].
+    /// [`Error::Kafka`], such as `UNKNOWN_MEMBER_ID` if the group has members; [`Error::UnsupportedApi`];
+    /// [`Error::Timeout`].
     pub async fn commit_offsets(
         &self,
         group: &str,
@@ -199,10 +200,10 @@ impl Client {
         self.commit(group, topic, &offsets).await
     }
 
-    /// As [`Client::commit_offsets`], with all that is kept beside an offset.
+    /// Like [`Client::commit_offsets`], but includes leader epochs and metadata.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Client::commit_offsets`].
     pub async fn commit(
         &self,
         group: &str,
@@ -249,7 +250,7 @@ impl Client {
         .await
     }
 
-    /// A request to a coordinator, repeated until the deadline.
+    /// Sends a request to a coordinator, retrying until the deadline.
     pub(crate) async fn on_coordinator<R: Request, T: Send>(
         &self,
         of: Coordinated<'_>,
@@ -351,7 +352,7 @@ fn coordinator_in(response: &FindCoordinatorResponse) -> Result<Arc<str>> {
     Ok(Arc::from(join_address(host, port)))
 }
 
-/// Asks for these partitions, or for all that there are.
+/// Builds a request for the given partitions, or for all of them.
 fn fetch_request(
     version: i16,
     group: &str,
@@ -389,7 +390,7 @@ fn fetch_request(
     }
 }
 
-/// What an answer says of one partition.
+/// One partition of a response.
 struct Row<'a> {
     topic: &'a ByteString,
     partition: i32,

@@ -1,7 +1,7 @@
 //! The first exchange of a connection: `ApiVersions`.
 //!
-//! Version 3 is tried first. A broker that does not know it answers in the form of version 0, with
-//! error 35 (KIP-511); then version 0 is asked. The answer's header never has tagged fields.
+//! The client tries version 3 first. A broker that does not support it returns error 35 in the version 0
+//! format (KIP-511), and the client falls back to version 0. The response header never has tagged fields.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::versions::Versions;
 /// First version of `ApiVersions` that names the client.
 const NAMED: i16 = 3;
 
-/// Asks a fresh connection what it offers.
+/// Requests the supported API versions on a new connection.
 pub(crate) async fn versions(connection: &Connection, limit: Duration) -> Result<Versions> {
     let request = ApiVersionsRequest {
         client_software_name: ByteString::from_static("logferry"),

@@ -1,8 +1,8 @@
-//! Fetching many partitions from the broker that leads them, as bytes: what a follower does.
+//! Fetches raw batches of many partitions from their leader, as a follower does.
 //!
-//! One request for all of them, on a connection of its own; requests may follow each other before the answers have come.
-//! Nothing is checked, skipped or retried here: who follows knows where it stands. Topics are asked for by their ids only
-//! (version 13 on, Apache Kafka 3.1), so that one which was made again is not taken for the one before.
+//! One request covers all partitions, on a dedicated connection, and requests may be pipelined. This module
+//! does not validate, skip or retry: the caller tracks its own position. Topics are requested by id only
+//! (version 13 and later, Apache Kafka 3.1), so a recreated topic is never mistaken for its predecessor.
 
 use std::time::Duration;
 
@@ -20,52 +20,52 @@ use crate::fetch::{BY_ID, size};
 use crate::metadata::error_of;
 use crate::offsets::IsolationLevel;
 
-/// One partition, and where to read it from.
+/// A partition and the position to fetch from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchPosition {
     /// Its topic.
     pub topic: TopicName,
-    /// The topic's id, by which it is asked for.
+    /// The topic id, which identifies the topic in the request.
     pub topic_id: TopicId,
     /// Its number.
     pub partition: i32,
-    /// The epoch that its leader is believed to have.
+    /// The expected leader epoch.
     pub leader_epoch: Option<i32>,
-    /// Where to begin; a batch that contains it comes whole.
+    /// The fetch offset. The batch that contains it is returned in full.
     pub offset: i64,
-    /// Bytes to get at most, but for the first batch.
+    /// The size limit, which the first batch may exceed.
     pub max_bytes: usize,
 }
 
-/// What came of one partition.
+/// The fetch result for one partition.
 #[derive(Debug, Clone)]
 pub struct FetchedPartition {
     /// Its topic.
     pub topic: TopicName,
     /// Its number.
     pub partition: i32,
-    /// Why nothing came.
+    /// The partition's error, if any.
     pub error: Option<ErrorCode>,
-    /// Transactions among the records that were aborted; none unless only what is committed was asked for.
+    /// The aborted transactions among the records; empty except under `ReadCommitted`.
     pub aborted: AbortedTransactions,
     /// First offset of the leader's log; -1 if unknown.
     pub log_start_offset: i64,
-    /// Behind the last record that may be read.
+    /// The offset after the last readable record.
     pub readable_end: i64,
-    /// Record batches, the last of which may be cut. They keep the whole answer in memory.
+    /// The record batches, of which the last may be truncated. They keep the whole response in memory.
     pub records: Bytes,
 }
 
-/// Bounds of one answer.
+/// The limits of one response.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchLimits {
-    /// Bytes of all partitions at most, but for the first batch.
+    /// The size limit across all partitions, which the first batch may exceed.
     pub max_bytes: usize,
     /// Bytes to wait for.
     pub min_bytes: usize,
-    /// How long to wait for them.
+    /// The maximum time to wait for `min_bytes`.
     pub max_wait: Duration,
-    /// Whether what open transactions have written is left out, and aborted ones are named.
+    /// The isolation level. `ReadCommitted` omits open transactions and lists aborted ones.
     pub isolation: IsolationLevel,
 }
 
@@ -77,11 +77,11 @@ pub struct LeaderFetch {
 }
 
 impl Client {
-    /// A connection of its own to a broker, by node id. Cancel safe.
+    /// Opens a dedicated connection to the broker with this node id. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::Unreachable`] and others of connecting; [`Error::Kafka`] with `BROKER_NOT_AVAILABLE` if the cluster has no
-    /// such broker now.
+    /// [`Error::Unreachable`] and other connection errors; [`Error::Kafka`] with `BROKER_NOT_AVAILABLE` if
+    /// the cluster currently has no such broker.
     pub async fn fetch_from(&self, node_id: i32) -> Result<LeaderFetch> {
         let known = self.inner.metadata.address_of(node_id);
         let address = known.ok_or_else(|| Error::Kafka {
@@ -99,15 +99,15 @@ impl Client {
 }
 
 impl LeaderFetch {
-    /// Fetches once. Batches of transactions come whatever became of them, and so do their markers; under `ReadCommitted` none
-    /// from the first open transaction on, and the aborted ones are named.
+    /// Fetches once. Transactional batches and their markers are returned regardless of their outcome. Under
+    /// `ReadCommitted`, the response stops at the first open transaction and lists the aborted ones.
     ///
-    /// Dropped, its answer is thrown away when it comes.
+    /// If the future is dropped, the response is discarded on arrival.
     ///
     /// # Errors
-    /// Of the connection, and of the request as a whole; those of single partitions are in them. [`Error::UnsupportedApi`] from
-    /// a broker that knows topics by name only. After
-    /// [`Error::ResponseTooLarge`], [`Error::Disconnected`] and [`Error::Timeout`] a new connection is needed.
+    /// Connection errors and request-level errors; partition errors are in the results.
+    /// [`Error::UnsupportedApi`] if the broker does not support topic ids. After [`Error::ResponseTooLarge`],
+    /// [`Error::Disconnected`] or [`Error::Timeout`], open a new connection.
     pub async fn fetch(
         &self,
         positions: &[FetchPosition],
@@ -160,7 +160,7 @@ fn request(positions: &[FetchPosition], limits: FetchLimits) -> FetchRequest {
     }
 }
 
-/// The parts of an answer to what was asked; what was not asked for is left out.
+/// Extracts the requested partitions from a response and ignores any others.
 fn read(
     positions: &[FetchPosition],
     response: FetchResponse,

@@ -1,24 +1,25 @@
-//! A tokio client for Kafka's protocol: metadata, fetch of ranges, offsets, producing.
+//! A tokio client for the Kafka protocol: metadata, range fetches, offsets and producing.
 //!
 //! ```text
-//!  Client ── metadata (who leads what) ──┐
+//!  Client ── metadata (cached leaders) ──┐
 //!    │                                   ▼
 //!    ├─ list_offsets, admin, group ─► pool ─► connection (pipelined) ─► broker
-//!    ├─ fetch_range ─► RangeFetch: a task that prefetches on a connection of its own
+//!    ├─ fetch_range ─► RangeFetch: a task that prefetches on a dedicated connection
 //!    ├─ fetch_from ─► LeaderFetch: many partitions of one broker at once, as a follower reads them
-//!    ├─ mirror_append ─► a mirror's batches at their own offsets, many partitions at once, into a broker of ours
+//!    ├─ mirror_append ─► a mirror's batches at their own offsets, many partitions at once, into a logferry broker
 //!    ├─ producer ─► Producer: a task per partition that batches, sends and retries
-//!    └─ transactional_writer ─► whole batches and a group's offset, both or neither
+//!    └─ transactional_writer ─► whole batches and a group's offset, atomically
 //! ```
 //!
-//! The record batch is the unit: a range hands out whole batches as bytes, checked and classified,
-//! and never looks inside them. Every call has a time-out; every operation is repeated by error
-//! code, with backoff, until a deadline whose error carries the last cause ([`Error::root`]).
+//! The unit of data is the record batch: a range yields whole batches as bytes, validated and classified, and
+//! never decodes their records. Every call has a timeout. Operations are retried according to the error code,
+//! with backoff, until a deadline; the resulting error carries the last cause ([`Error::root`]).
 //!
-//! A connection opens with TLS ([`TlsConfig`]) and SASL ([`SaslConfig`]) where the configuration has them;
-//! what goes wrong there is told apart, and not retried where it cannot heal by itself.
+//! Connections use TLS ([`TlsConfig`]) and SASL ([`SaslConfig`]) if configured. Their failures have distinct
+//! errors, and permanent ones are not retried.
 //!
-//! Left out: transactions over several partitions, consumer groups with members, fetch sessions, reading from followers.
+//! Not supported: multi-partition transactions, consumer group membership, fetch sessions, fetching from
+//! followers.
 
 mod aborted;
 mod admin;

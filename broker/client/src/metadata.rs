@@ -1,5 +1,5 @@
-//! Who is in the cluster and who leads what: asked for when needed, kept until an error says that
-//! it is out of date or it has become too old.
+//! Cluster metadata: brokers and partition leaders. It is fetched on demand and cached until it expires or an
+//! error shows that it is stale.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,10 +16,10 @@ use crate::config::join_address;
 use crate::error::{Error, Result};
 use crate::turns::Turns;
 
-/// What a cluster says about itself.
+/// A description of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Cluster {
-    /// The cluster's id, where it has one.
+    /// The cluster id, if any.
     pub cluster_id: Option<String>,
     /// Node id of the controller; with KRaft any broker that forwards to it.
     pub controller: Option<i32>,
@@ -43,11 +43,11 @@ pub struct Broker {
 pub struct TopicMetadata {
     /// Its name.
     pub name: TopicName,
-    /// Its id, where the broker has topic ids.
+    /// The topic id, if the broker supports topic ids.
     pub topic_id: Option<TopicId>,
-    /// Whether the broker uses it itself.
+    /// True for an internal topic.
     pub internal: bool,
-    /// Why nothing more is known, such as `UNKNOWN_TOPIC_OR_PARTITION`.
+    /// The topic's error, such as `UNKNOWN_TOPIC_OR_PARTITION`.
     pub error: Option<ErrorCode>,
     /// Its partitions in order.
     pub partitions: Vec<PartitionMetadata>,
@@ -58,22 +58,22 @@ pub struct TopicMetadata {
 pub struct PartitionMetadata {
     /// Its number.
     pub partition: i32,
-    /// Node id of its leader; none if it has no leader now.
+    /// The leader's node id; `None` if there is no leader.
     pub leader: Option<i32>,
-    /// Epoch of that leader, where the broker says.
+    /// The leader epoch, if the broker reports it.
     pub leader_epoch: Option<i32>,
-    /// The broker's complaint about it, such as `LEADER_NOT_AVAILABLE`.
+    /// The partition's error, such as `LEADER_NOT_AVAILABLE`.
     pub error: Option<ErrorCode>,
 }
 
-/// Where to send requests about one partition.
+/// The destination for a partition's requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Leader {
     pub(crate) node_id: i32,
     pub(crate) address: Arc<str>,
     pub(crate) leader_epoch: Option<i32>,
     pub(crate) topic_id: Option<TopicId>,
-    /// Which reading of the metadata this is from; see [`Metadata::forget`].
+    /// The metadata generation that this came from; see [`Metadata::forget`].
     pub(crate) generation: u64,
 }
 
@@ -89,7 +89,7 @@ struct Cached {
     cluster: Cluster,
     topics: BTreeMap<TopicName, Arc<CachedTopic>>,
     generation: u64,
-    /// The address that answered last: it is asked first.
+    /// The address that responded most recently, which is tried first.
     preferred: Option<Arc<str>>,
 }
 
@@ -97,7 +97,7 @@ struct Cached {
 #[derive(Debug, Default)]
 pub(crate) struct Metadata {
     cached: Mutex<Cached>,
-    /// Of those who miss a topic, so that many ask once. One entry for each name ever asked for.
+    /// Coalesces concurrent cache misses into one request. Holds one entry per topic ever requested.
     asking: Mutex<BTreeMap<TopicName, Arc<Turns>>>,
 }
 
@@ -111,7 +111,7 @@ impl Metadata {
         Arc::clone(asking.entry(topic.clone()).or_default())
     }
 
-    /// Drops what is known of a topic, unless somebody has read it anew since `generation`.
+    /// Evicts a topic, unless it has been refreshed since `generation`.
     pub(crate) fn forget(&self, topic: &TopicName, generation: u64) {
         let mut cached = self.cached();
         if cached
@@ -123,7 +123,7 @@ impl Metadata {
         }
     }
 
-    /// The addresses worth asking, best first.
+    /// Returns the addresses to try, best first.
     pub(crate) fn addresses(&self, bootstrap: &[Arc<str>]) -> Vec<Arc<str>> {
         let cached = self.cached();
         let known = cached.cluster.brokers.iter().map(|broker| &broker.address);
@@ -203,12 +203,12 @@ fn cluster_of(response: &MetadataResponse) -> Cluster {
     }
 }
 
-/// A code of an answer, if it is an error.
+/// Returns the error for a non-zero code.
 pub(crate) fn error_of(code: i16) -> Option<ErrorCode> {
     Some(ErrorCode::from_i16(code)).filter(|code| *code != ErrorCode::None)
 }
 
-/// `None` if the topic has no name that can be.
+/// Returns `None` if the topic's name is missing or invalid.
 fn topic_of(topic: &MetadataResponseTopic) -> Option<TopicMetadata> {
     let name = TopicName::new(topic.name.as_ref()?.to_string()).ok()?;
     let mut partitions: Vec<PartitionMetadata> = topic
@@ -232,20 +232,20 @@ fn topic_of(topic: &MetadataResponseTopic) -> Option<TopicMetadata> {
 }
 
 impl Client {
-    /// The cluster's id, controller and brokers, asked for now. Cancel safe.
+    /// Fetches the cluster's id, controller and brokers, bypassing the cache. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::Timeout`] if no broker answered until the deadline.
+    /// [`Error::Timeout`] if no broker responds before the deadline.
     pub async fn cluster(&self) -> Result<Cluster> {
         self.topics(Some(&[])).await?;
         Ok(self.inner.metadata.cluster())
     }
 
-    /// The named topics, or all of them, sorted by name, asked for now. A topic that does not exist
-    /// is in the answer, with its error. Nothing is created. Cancel safe.
+    /// Fetches the named topics, or all topics, sorted by name and bypassing the cache. An unknown topic is
+    /// returned with its error and is not created. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::Timeout`] if no broker answered until the deadline.
+    /// [`Error::Timeout`] if no broker responds before the deadline.
     pub async fn topics(&self, names: Option<&[TopicName]>) -> Result<Vec<TopicMetadata>> {
         let subject = Subject {
             operation: "Metadata",
@@ -256,20 +256,20 @@ impl Client {
         retry(&self.policy(), subject, || self.ask_metadata(names)).await
     }
 
-    /// Checks that a broker of the cluster answers now, with one try at each. Cancel safe.
+    /// Checks that some broker of the cluster responds, trying each once. Cancel safe.
     ///
     /// # Errors
-    /// No broker answered.
+    /// Fails if no broker responds.
     pub async fn ping(&self) -> Result<()> {
         self.ask_metadata(Some(&[])).await.map(drop)
     }
 
-    /// One try, at any broker.
+    /// Requests metadata from any broker, without retrying.
     pub(crate) async fn ask_metadata(
         &self,
         names: Option<&[TopicName]>,
     ) -> Result<Vec<TopicMetadata>> {
-        // Below version 4 a question would create the topic.
+        // Below version 4, the request would auto-create the topic.
         let response = self
             .on_any(&(4..=i16::MAX), |_| metadata_request(names))
             .await?;
@@ -289,7 +289,8 @@ impl Client {
         Ok(topics)
     }
 
-    /// A topic from the cache, or asked for once: those who come meanwhile wait for the answer, and fail with it. Cancel safe.
+    /// Returns a topic from the cache, or fetches it. Concurrent callers share the request and its failure.
+    /// Cancel safe.
     pub(crate) async fn topic(&self, topic: &TopicName) -> Result<Arc<CachedTopic>> {
         let metadata = &self.inner.metadata;
         let max_age = self.inner.config.metadata_max_age;
@@ -302,7 +303,7 @@ impl Client {
                 None => self.ask_topic(topic).await,
             }
         };
-        // As in the pool.
+        // Boxed to keep this large, rarely used future out of every call's future.
         metadata.turns(topic).take(Box::pin(ask)).await
     }
 
@@ -328,7 +329,7 @@ impl Client {
         }
     }
 
-    /// The leader of a partition; asks once more if the cache lacks it.
+    /// Returns a partition's leader, refreshing the metadata once if the cache lacks it.
     pub(crate) async fn leader(&self, topic: &TopicName, partition: i32) -> Result<Leader> {
         let entry = self.topic(topic).await?;
         match self.leader_in(&entry, partition) {

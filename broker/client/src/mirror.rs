@@ -1,12 +1,13 @@
 //! Writing copies into a logferry cluster, over its append API (`docs/append-api.md`).
 //!
 //! ```text
-//!  mirror_begin ─► mirror epoch, where each partition ends
-//!  mirror_append ─► batches of many partitions in one request ─► where each ends then, or why not, and where it ends all the same
-//!  mirror_move_start ─► a copy begins elsewhere, or forgets
+//!  mirror_begin ─► mirror epoch, end offset of each partition
+//!  mirror_append ─► batches of many partitions in one request ─► end offset and any error of each
+//!  mirror_move_start ─► sets the start of an empty copy, or deletes old records
 //! ```
-//! Every call is one try at each broker known, on connections that other calls of the client do not wait for. Nothing is
-//! repeated here: whether a request that got no answer was carried out is for the mirror to find out, and the next answer says it.
+//! Each call tries every known broker once, on connections that do not block the client's other calls. This
+//! module does not retry: the mirror must determine whether a request without a response took effect, which
+//! the next response shows.
 
 use std::time::Duration;
 
@@ -30,51 +31,52 @@ use crate::error::{Error, Result};
 use crate::pool::Purpose;
 use crate::versions::ANY;
 
-/// Batches below so many bytes are copied to be sent together.
+/// Batches smaller than this are copied into a shared buffer and sent together.
 const COPIED_BELOW: usize = 8 << 10;
-/// Bytes that are put together at a time.
+/// The size of that buffer.
 const COPIED_UP_TO: usize = 64 << 10;
 
-/// A topic that is to be copied, as its source has it.
+/// A source topic to be mirrored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirrorTopic {
     /// Its name.
     pub name: TopicName,
     /// Its id.
     pub topic_id: TopicId,
-    /// The cluster it is in.
+    /// The id of the source cluster.
     pub source_cluster_id: String,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: i32,
-    /// All settings that it is to have of its own, by Kafka's names; `None` leaves them as they are.
+    /// The complete set of topic overrides, by Kafka name; `None` leaves them unchanged.
     pub settings: Option<Vec<(String, String)>>,
-    /// What [`Client::mirror_begin`] gave this mirror before; while it is the newest nobody is fenced. `None` for nothing.
+    /// The epoch that [`Client::mirror_begin`] last returned to this mirror, if any. If it is still current,
+    /// no mirror is fenced.
     pub mirror_epoch: Option<i32>,
 }
 
-/// A copy that has been begun, or would be.
+/// The result of beginning or validating a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirrorBegun {
-    /// Names the mirror from now on; -1 if it was only validated.
+    /// The epoch that identifies this mirror in later requests; -1 if the request was only validated.
     pub mirror_epoch: i32,
-    /// Bytes of the largest request that the target reads.
+    /// The target's request size limit, in bytes.
     pub max_request_bytes: usize,
-    /// Whether the topic has been made just now.
+    /// True if this request created the topic.
     pub is_new: bool,
-    /// Of the settings, those that are not kept there, a sentence each.
+    /// One sentence for each setting that the target does not apply.
     pub left_out: Vec<String>,
-    /// Where the partitions stand that are there, in order.
+    /// The state of each existing partition, in order.
     pub partitions: Vec<std::result::Result<MirrorStanding, MirrorRefusal>>,
 }
 
-/// Where a partition of a copy stands.
+/// The state of one partition of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MirrorStanding {
     /// First offset of the copy.
     pub log_start_offset: i64,
-    /// Behind its last record.
+    /// The offset after the last record.
     pub log_end_offset: i64,
-    /// The newest leader epoch of a record of it.
+    /// The latest leader epoch among its records.
     pub leader_epoch: Option<i32>,
 }
 
@@ -83,13 +85,13 @@ pub struct MirrorStanding {
 pub struct MirrorAppend {
     /// Id of the topic.
     pub topic_id: TopicId,
-    /// What [`Client::mirror_begin`] gave.
+    /// The epoch returned by [`Client::mirror_begin`].
     pub mirror_epoch: i32,
     /// Number of the partition.
     pub partition: i32,
-    /// Where the copy is believed to end.
+    /// The expected end offset of the copy.
     pub log_end_offset: i64,
-    /// One behind the other; none only asks where the partition stands.
+    /// Consecutive batches. An empty list only queries the partition's state.
     pub batches: Vec<RecordBatch>,
 }
 
@@ -101,7 +103,7 @@ impl MirrorAppend {
         sizes.sum()
     }
 
-    /// The batches one behind the other, in pieces worth a write each: small ones are put together.
+    /// Returns the batches as chunks to write, coalescing small ones.
     fn pieces(&self) -> Vec<Bytes> {
         let mut pieces = Vec::new();
         let mut small = BytesMut::new();
@@ -125,38 +127,39 @@ impl MirrorAppend {
     }
 }
 
-/// A new start of one partition's log.
+/// A request to move a partition's log start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MirrorMove {
     /// Id of the topic.
     pub topic_id: TopicId,
-    /// What [`Client::mirror_begin`] gave.
+    /// The epoch returned by [`Client::mirror_begin`].
     pub mirror_epoch: i32,
     /// Number of the partition.
     pub partition: i32,
-    /// First offset from now on.
+    /// The new log start offset.
     pub offset: i64,
-    /// The copy is empty and begins there; else it forgets what lies before.
+    /// If true, the copy is empty and starts at the offset. Otherwise, the records before the offset are
+    /// deleted.
     pub begins: bool,
 }
 
-/// What to do about what a target refuses.
+/// The action to take when the target rejects a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MirrorRefusalKind {
-    /// Nothing, until somebody has changed something.
+    /// Do not retry until an operator has fixed the cause.
     Refused,
     /// Try again later.
     Retriable,
-    /// Begin anew.
+    /// Start over with `mirror_begin`.
     Gone,
-    /// Wait: nothing is wrong, and somebody will let it go on.
+    /// Wait until an operator resumes the copy. This is not a failure.
     Paused,
-    /// Leave it alone: nothing is wrong, and it is no copy any more.
+    /// Stop writing: the topic is no longer a copy. This is not a failure.
     Promoted,
 }
 
 impl MirrorRefusalKind {
-    /// What no version of the target says is tried again.
+    /// Treats unknown codes as retriable.
     const fn from_code(code: i8) -> Self {
         match code {
             0 => Self::Refused,
@@ -168,40 +171,40 @@ impl MirrorRefusalKind {
     }
 }
 
-/// What the target says against something.
+/// A rejection by the target.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct MirrorRefusal {
     /// Its code.
     pub code: ErrorCode,
-    /// What is wrong and what to do, in its words.
+    /// The target's description of the problem and its remedy.
     pub message: String,
-    /// What to do about it.
+    /// The action to take.
     pub kind: MirrorRefusalKind,
-    /// Where the partition stands all the same, if the mirror may write it.
+    /// The partition's state, if this mirror may write to it.
     pub standing: Option<MirrorStanding>,
 }
 
-/// What the target made of one thing.
+/// The target's result for one item.
 type Outcome<T> = std::result::Result<T, MirrorRefusal>;
 
 impl Client {
-    /// Whether the cluster takes copies at all. Cancel safe.
+    /// Checks that the cluster supports the append API. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::UnsupportedApi`] if it is not logferry's; those of connecting.
+    /// [`Error::UnsupportedApi`] if it is not a logferry cluster; connection errors.
     pub async fn takes_mirrors(&self) -> Result<()> {
         let nothing = |_| MirrorAppendRequest::default();
         self.on_any(&ANY, nothing).await.map(drop)
     }
 
-    /// Begins to copy a topic, or goes on with it: from then on no mirror that began before writes it. A mirror that says by
-    /// which mirror epoch it writes already fences nobody. With `validate_only` nothing is changed.
+    /// Begins or resumes copying a topic, fencing all earlier mirrors. A mirror that passes the epoch it
+    /// already holds fences no others. With `validate_only`, nothing changes.
     ///
-    /// Cancel safe, but whether it has begun is then unknown.
+    /// Cancel safe, but the copy may or may not have begun.
     ///
     /// # Errors
-    /// Of connections; [`Error::UnsupportedApi`] from a cluster that is not logferry's.
+    /// Connection errors; [`Error::UnsupportedApi`] if it is not a logferry cluster.
     pub async fn mirror_begin(
         &self,
         topic: &MirrorTopic,
@@ -236,13 +239,14 @@ impl Client {
         }))
     }
 
-    /// Appends to several partitions in one request; an outcome for each, in their order: where it stands then. Appends with
-    /// the same `lane` share a connection. Each broker known has `patience` to answer, sending included.
+    /// Appends to several partitions in one request and returns the resulting state of each, in order.
+    /// Appends with the same `lane` share a connection. `patience` is the timeout per known broker, including
+    /// the time to send.
     ///
-    /// Cancel safe, but what is then appended is unknown.
+    /// Cancel safe, but the batches may or may not have been appended.
     ///
     /// # Errors
-    /// Of connections and of the request as a whole: what has been appended is unknown.
+    /// Connection errors and request-level errors. The batches may or may not have been appended.
     pub async fn mirror_append(
         &self,
         lane: i32,
@@ -254,7 +258,7 @@ impl Client {
         let ask = |address| async move {
             let purpose = Purpose::produce(lane);
             let connection = self.inner.pool.shared(&address, purpose).await?;
-            // Anew for each try: a hole has one place.
+            // Rebuild the request for each attempt: a hole records only one position.
             let request = append_request(appends);
             let apart = |request: &_| filling(request, pieces);
             connection.call_with(patience, &request, apart).await
@@ -265,7 +269,7 @@ impl Client {
     /// Moves the start of a partition's log. Cancel safe.
     ///
     /// # Errors
-    /// Of connections: whether it was moved is unknown, and it can be moved there again.
+    /// Connection errors. The outcome is then unknown, and the call is safe to retry.
     pub async fn mirror_move_start(&self, to: &MirrorMove) -> Result<Outcome<()>> {
         let request = |_| MirrorMoveStartRequest {
             topic_id: to.topic_id.0,
@@ -291,7 +295,7 @@ fn refusal(code: i16, message: Option<ByteString>, kind: i8) -> Option<MirrorRef
     })
 }
 
-/// `None` where the target does not say it: offsets are not below 0.
+/// Returns `None` if the target reported no state, which it indicates by negative offsets.
 fn standing(log_start_offset: i64, log_end_offset: i64, epoch: i32) -> Option<MirrorStanding> {
     (log_start_offset >= 0 && log_end_offset >= log_start_offset).then_some(MirrorStanding {
         log_start_offset,
@@ -345,7 +349,8 @@ fn settle(
     }
 }
 
-/// Appends that follow each other and are of one topic are together. The records stay apart, under the append's number.
+/// Builds the request, grouping consecutive appends by topic. The records stay detached, keyed by the
+/// append's index.
 fn append_request(appends: &[MirrorAppend]) -> MirrorAppendRequest {
     let mut topics: Vec<MirrorAppendTopic> = Vec::new();
     for (number, append) in appends.iter().enumerate() {
@@ -369,7 +374,7 @@ fn append_request(appends: &[MirrorAppend]) -> MirrorAppendRequest {
     MirrorAppendRequest { topics }
 }
 
-/// What belongs into the holes of a request that has been encoded.
+/// Returns the payloads for the holes of an encoded request.
 fn filling(request: &MirrorAppendRequest, pieces: &[Vec<Bytes>]) -> Vec<Apart> {
     let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     let holes = partitions.filter_map(|partition| partition.records.as_ref()?.hole());
@@ -378,7 +383,7 @@ fn filling(request: &MirrorAppendRequest, pieces: &[Vec<Bytes>]) -> Vec<Apart> {
     filled.collect()
 }
 
-/// The answer has what was asked for, in its order; else it is not to be believed.
+/// Reads the response, which must list exactly the requested partitions, in order.
 fn read_appended(
     appends: &[MirrorAppend],
     response: MirrorAppendResponse,
@@ -518,7 +523,7 @@ mod tests {
         ] {
             assert!(read_appended(&appends, answer).is_err());
         }
-        // Success without a place in the log is none.
+        // A success without a log position counts as a failure.
         let answer = response(&[(1, &[result(0, 0, -1), result(3, 0, 9)])]);
         assert!(read_appended(&appends, answer).unwrap()[0].is_err());
     }

@@ -25,12 +25,12 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::Leader;
 use crate::pool::Purpose;
 
-/// What transactions a reader sees.
+/// The visibility of transactional records to a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum IsolationLevel {
-    /// Everything below the high watermark, aborted data too.
+    /// Everything below the high watermark, including aborted records.
     ReadUncommitted,
-    /// Only what is committed, below the last stable offset.
+    /// Only committed records below the last stable offset.
     #[default]
     ReadCommitted,
 }
@@ -44,7 +44,7 @@ impl IsolationLevel {
     }
 }
 
-/// Which offset to list.
+/// The offset to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
     /// The log start offset.
@@ -70,13 +70,13 @@ impl OffsetSpec {
 pub struct ListedOffset {
     /// The offset; -1 if no record is at or after the time asked for.
     pub offset: i64,
-    /// The record's timestamp in milliseconds; -1 unless asked for by time.
+    /// The record's timestamp in milliseconds; -1 except for a timestamp lookup.
     pub timestamp: i64,
-    /// Leader epoch of the record, or of the log's end, where the broker says.
+    /// The leader epoch of the record or of the log end, if the broker reports it.
     pub leader_epoch: Option<i32>,
 }
 
-/// Where a leader epoch ends.
+/// The end of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
     /// The largest epoch not above the one asked for; -1 if the broker knows none.
@@ -89,8 +89,8 @@ type Listed = BTreeMap<i32, Result<ListedOffset>>;
 type Ranges = BTreeMap<i32, Result<Range<i64>>>;
 
 impl Client {
-    /// Lists one offset of each partition, from their leaders, at the same time. What can heal is
-    /// repeated until the deadline; what remains is the error of its partition. Cancel safe.
+    /// Lists one offset per partition, querying the leaders concurrently. Transient errors are retried until
+    /// the deadline; remaining errors are returned per partition. Cancel safe.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`] for the whole call. By partition: [`Error::UnknownPartition`],
@@ -153,11 +153,12 @@ impl Client {
         Ok(done)
     }
 
-    /// Where the log of each partition begins and ends, by [`list_offsets`](Self::list_offsets). Never reversed: the
-    /// beginning is asked for first, so that records that are deleted meanwhile do not put it behind the end. Cancel safe.
+    /// Returns each partition's offset range, using [`list_offsets`](Self::list_offsets). A range is never
+    /// reversed: the start is requested first, so a concurrent deletion cannot move it past the end. Cancel
+    /// safe.
     ///
     /// # Errors
-    /// As of `list_offsets`.
+    /// See `list_offsets`.
     pub async fn log_ranges(
         &self,
         topic: &TopicName,
@@ -178,7 +179,7 @@ impl Client {
             }
         }
         let begun: Vec<i32> = starts.keys().copied().collect();
-        // One for each that is asked for, in their order.
+        // One result per requested partition, in order.
         let ends = list(&begun, OffsetSpec::Latest).await?.into_values();
         for ((partition, start), end) in starts.into_iter().zip(ends) {
             ranges.insert(partition, end.map(|end| start..end.offset.max(start)));
@@ -186,7 +187,7 @@ impl Client {
         Ok(ranges)
     }
 
-    /// One try: an outcome for every partition.
+    /// Makes one attempt and returns an outcome for every partition.
     async fn list_offsets_once(
         &self,
         topic: &TopicName,
@@ -255,15 +256,16 @@ impl Client {
             }],
             ..Default::default()
         };
-        // The isolation level came with version 2.
+        // The isolation level requires version 2.
         let call = self.call(&leader.address, Purpose::Control, &(2..=i16::MAX), |_| {
             request
         });
         Ok((Arc::clone(&leader.address), call.await?))
     }
 
-    /// [`Self::offset_for_leader_epoch`] of many partitions, each with its epoch: one request a leader, all at the same time.
-    /// One try; what its leader does not answer in time, or cannot, is the error of its partition. Cancel safe.
+    /// Like [`Self::offset_for_leader_epoch`], for many partitions, each with its own epoch. Sends one
+    /// request per leader, concurrently and without retrying. Timeouts and other errors are returned per
+    /// partition. Cancel safe.
     pub async fn offsets_for_leader_epochs(
         &self,
         topic: &TopicName,
@@ -335,8 +337,8 @@ impl Client {
         .await
     }
 
-    /// The end of a leader epoch, from the partition's leader: how a reader finds out whether the
-    /// offsets it has read were truncated since. Cancel safe.
+    /// Fetches the end of a leader epoch from the partition's leader. A reader uses it to detect that offsets
+    /// it has read were later truncated. Cancel safe.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::NoLeader`],

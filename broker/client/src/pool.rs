@@ -1,7 +1,7 @@
 //! Connections by address: shared ones for short calls and producing, leased ones for long polls.
 //!
-//! A broker works on one request of a connection at a time, so a fetch that waits for data would
-//! hold up every call behind it: each range has a connection of its own while it lasts.
+//! A broker processes one request per connection at a time, so a fetch that waits for data would block all
+//! later calls. Each range therefore leases a dedicated connection.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,7 @@ const IDLE_KEPT: usize = 8;
 /// Shared produce connections per broker; partitions are spread over them.
 const PRODUCE_SHARDS: usize = 4;
 
-/// What a shared connection is used for.
+/// The purpose of a shared connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
     /// Short calls.
@@ -35,7 +35,7 @@ impl Purpose {
 /// A shared connection, if there is one.
 #[derive(Debug, Default)]
 struct Slot {
-    /// Of those who would open it.
+    /// Serializes the callers that try to open the connection.
     turns: Turns,
     connection: Mutex<Option<Arc<Connection>>>,
 }
@@ -73,8 +73,8 @@ impl Pool {
         }
     }
 
-    /// The shared connection, opened anew if it is poisoned. Callers that come meanwhile wait for
-    /// the same one, and fail with it. Cancel safe.
+    /// Returns the shared connection, reopening it if it is poisoned. Concurrent callers share the attempt
+    /// and its failure. Cancel safe.
     pub(crate) async fn shared(
         &self,
         address: &Arc<str>,
@@ -96,11 +96,11 @@ impl Pool {
             slot.keep(&connection);
             Ok(connection)
         };
-        // Rare, and large: it would be a part of every call's future.
+        // Boxed to keep this large, rarely used future out of every call's future.
         slot.turns.take(Box::pin(open)).await
     }
 
-    /// A connection for one user. Give it back with [`give_back`](Self::give_back).
+    /// Leases a connection for exclusive use. Return it with [`give_back`](Self::give_back).
     pub(crate) async fn lease(&self, address: &Arc<str>) -> Result<Connection> {
         let idle = {
             let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
@@ -116,7 +116,7 @@ impl Pool {
         }
     }
 
-    /// Keeps a leased connection for the next user if nothing waits on it.
+    /// Keeps a leased connection for reuse if it has no pending calls.
     pub(crate) fn give_back(&self, connection: Connection) {
         if !connection.is_idle() {
             return;

@@ -1,4 +1,4 @@
-//! Reading a range of offsets of one partition, ahead of its consumer.
+//! Reads an offset range of one partition, with prefetching.
 //!
 //! ```text
 //!  background task: permit (bytes) ─► leader ─► fetch ─► check, classify ─► chunk ─► channel
@@ -6,8 +6,8 @@
 //!                        the permit is released when more is asked for than the chunk has
 //! ```
 //!
-//! Nothing is skipped: the position moves by the headers of whole, checked batches only, an error
-//! leaves it where it is, and an empty answer is never an end.
+//! Nothing is skipped: the position advances only by the headers of complete, validated batches, and an error
+//! leaves it unchanged. An empty response never ends a range; only the position does.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -34,16 +34,16 @@ use crate::offsets::IsolationLevel;
 /// Chunks (one per response) in the channel; the byte permits are the real bound.
 const CHUNKS: usize = 64;
 
-/// Bytes checked before other tasks get a turn.
+/// The number of bytes to validate before yielding to other tasks.
 const YIELD_AFTER_BYTES: usize = 1 << 20;
 
-/// How to read a range.
+/// Options for reading a range.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FetchOptions {
-    /// Which transactions to see; `ReadCommitted` by default.
+    /// The isolation level; `ReadCommitted` by default.
     pub isolation: IsolationLevel,
-    /// Bytes to hold fetched and not yet handed out; the client's
-    /// [`prefetch_bytes`](crate::ClientConfig::prefetch_bytes) if none.
+    /// The prefetch buffer size; defaults to the client's
+    /// [`prefetch_bytes`](crate::ClientConfig::prefetch_bytes).
     pub prefetch_bytes: Option<usize>,
 }
 
@@ -70,15 +70,14 @@ struct Chunk {
 }
 
 impl Client {
-    /// Reads `range` (half open) of a partition. `range.end == i64::MAX` follows the log for ever;
-    /// a range that ends beyond the log waits for the log to grow. A range that begins where it ends
-    /// asks nothing.
+    /// Reads the half-open `range` of a partition. A range that ends beyond the log waits for the log to
+    /// grow, so `range.end == i64::MAX` follows the log forever. An empty range sends no requests.
     ///
-    /// Prefetching begins at once, on a connection of its own, as soon as the runtime gets to it.
+    /// Prefetching starts immediately, in a background task with a dedicated connection.
     ///
-    /// Memory: at most `prefetch_bytes` are fetched, the response at hand included until the call of
-    /// [`RangeFetch::next`] that goes beyond it, except that one batch that is larger alone is held whole,
-    /// up to `max_batch_bytes`. A batch handed out keeps the response it came in.
+    /// Memory: at most `prefetch_bytes` are buffered, including the current response until
+    /// [`RangeFetch::next`] moves past it. A single larger batch is held in full, up to `max_batch_bytes`. A
+    /// returned batch keeps its response in memory.
     pub fn fetch_range(
         &self,
         topic: TopicName,
@@ -133,17 +132,17 @@ impl Client {
 }
 
 impl RangeFetch {
-    /// The next batch; `None` once the position has reached the end of the range. Batches come
-    /// whole: the first may begin before the range, the last end behind it.
+    /// Returns the next batch, or `None` once the position reaches the end of the range. Batches are whole:
+    /// the first may begin before the range, and the last may end after it.
     ///
-    /// Cancel safe. After an error it returns that error again; what was handed out before it is
+    /// Cancel safe. After an error, further calls return the same error; the batches returned so far are
     /// complete up to [`position`](Self::position).
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`], [`Error::UnknownTopic`], [`Error::UnknownPartition`],
-    /// [`Error::TopicReplaced`], [`Error::NoLeader`], [`Error::CorruptBatch`],
-    /// [`Error::BatchTooLarge`], and [`Error::Timeout`] with the offset: when fetching failed until
-    /// the deadline, or when the range lies below the end of the log and yet nothing came.
+    /// [`Error::TopicReplaced`], [`Error::NoLeader`], [`Error::CorruptBatch`], [`Error::BatchTooLarge`].
+    /// [`Error::Timeout`], with the offset, if fetching fails until the deadline or the broker returns no
+    /// data for a range below the log end.
     pub async fn next(&mut self) -> Result<Option<FetchedBatch>> {
         loop {
             if let Some(batch) = self.chunk.batches.pop_front() {
@@ -170,7 +169,7 @@ impl RangeFetch {
         }
     }
 
-    /// The next offset to be handed out: the end of the last batch, or the start of the range.
+    /// Returns the next offset to read: the end of the last batch, or the start of the range.
     pub fn position(&self) -> i64 {
         self.position
     }
@@ -189,17 +188,17 @@ struct Fetcher {
     isolation: IsolationLevel,
     budget: Arc<Semaphore>,
     budget_bytes: usize,
-    /// Size asked for unless a batch needs more.
+    /// The default fetch size.
     partition_bytes: usize,
-    /// Size asked for because a batch did not fit.
+    /// The increased fetch size after a batch did not fit.
     grown: Option<usize>,
     connection: Option<Connection>,
     topic_id: Option<TopicId>,
     delays: Delays,
-    /// Since when fetching fails, and the last failure.
+    /// The time at which fetches started failing, and the last error.
     failing: Option<(Instant, Error)>,
     telling: Telling,
-    /// First answer without batches since the last progress, though the range is all there.
+    /// The time of the first empty response since the last progress, if the log covers the whole range.
     stalled_since: Option<Instant>,
 }
 
@@ -225,7 +224,7 @@ impl Fetcher {
         }
     }
 
-    /// One fetch and what follows from it.
+    /// Performs one fetch and handles its result.
     async fn step(&mut self, chunks: &mpsc::Sender<Result<Chunk>>) -> Result<()> {
         let asked = self.grown.unwrap_or(self.partition_bytes);
         let bytes = asked.min(self.budget_bytes);
@@ -316,7 +315,7 @@ impl Fetcher {
         response
     }
 
-    /// Takes the connection out: a fetch that is dropped half way takes it along.
+    /// Takes ownership of the connection, so that cancelling a fetch drops it.
     async fn connect(&mut self, leader: &Leader) -> Result<Connection> {
         if let Some(connection) = self.connection.take() {
             if connection.is_healthy() && *connection.address() == leader.address {
@@ -347,7 +346,8 @@ impl Fetcher {
         }
     }
 
-    /// What is good of an answer, and what its end says: an error, or a larger size to ask for.
+    /// Returns the valid batches of a response, along with any error or larger fetch size that its end
+    /// implies.
     async fn check(
         &self,
         answered: Answered,
@@ -385,7 +385,7 @@ impl Fetcher {
         (chunk, outcome)
     }
 
-    /// Waits where the broker has not, and gives up on a range that is there and does not come.
+    /// Waits if the broker did not, and times out if the range exists but no data arrives.
     async fn without_progress(&mut self, visible_end: i64, started: Instant) -> Result<()> {
         let deadline = self.client.inner.config.retry_deadline;
         if self.place.end <= visible_end {
@@ -408,7 +408,7 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Waits before the next try, or says why there is none.
+    /// Backs off before a retry, or returns the error if there will be no retry.
     async fn after_error(&mut self, error: Error) -> Result<()> {
         let policy = self.client.policy();
         let since = self
@@ -445,8 +445,8 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Asks where the log begins and ends now. The original error comes back if the offset is
-    /// inside after all: a new leader may not have known its high watermark yet.
+    /// Looks up the log's current bounds. Returns the original error if the offset is within them: a new
+    /// leader may not have known its high watermark yet.
     async fn out_of_range(&self, error: Error) -> Result<Error> {
         let place = &self.place;
         let only = [place.partition];

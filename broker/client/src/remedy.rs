@@ -1,8 +1,8 @@
-//! What an operator can do about a broker's refusal, by its code.
+//! Advice for operators, by Kafka error code.
 
 use broker_protocol::error_code::ErrorCode;
 
-/// Codes that one sentence is right for. What is missing here is explained by the broker's log only.
+/// The codes that have specific advice. Only the broker's log can explain the others.
 const REMEDIES: &[(&[ErrorCode], &str)] = &[
     (
         &[
@@ -90,7 +90,7 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
     ),
 ];
 
-/// What can be done about a refusal.
+/// Returns the advice for an error code.
 pub(crate) fn of(code: ErrorCode) -> &'static str {
     let known = REMEDIES.iter().find(|(codes, _)| codes.contains(&code));
     known.map_or("see the broker's log for this request", |(_, remedy)| {

@@ -1,4 +1,4 @@
-//! Who we are to the brokers: SASL with PLAIN or SCRAM.
+//! Client authentication with SASL PLAIN or SCRAM.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -20,10 +20,10 @@ use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::versions::ANY;
 
-/// The version after which tokens travel in `SaslAuthenticate`.
+/// The handshake version that is followed by tokens in `SaslAuthenticate` requests.
 const WITH_AUTHENTICATE: std::ops::RangeInclusive<i16> = 1..=1;
 
-/// Name and password for the brokers. Of `password`, `password_file` and `password_env` exactly one is set.
+/// SASL credentials. Exactly one of `password`, `password_file` and `password_env` must be set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SaslConfig {
@@ -31,10 +31,10 @@ pub struct SaslConfig {
     pub mechanism: Mechanism,
     /// Name of the user (`username` of `sasl.jaas.config`).
     pub username: String,
-    /// The password itself. Never written anywhere, not into a stored plan either.
+    /// The password itself. It is never written out, not even to a stored plan.
     #[serde(default, skip_serializing)]
     pub password: Option<Secret>,
-    /// File that holds the password and nothing else; a line end after it does not count.
+    /// A file that contains only the password. A trailing newline is ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
     /// Name of the environment variable that holds the password.
@@ -54,7 +54,7 @@ impl SaslConfig {
     /// Reads the password. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::InvalidConfig`] without the password.
+    /// [`Error::InvalidConfig`], which never contains the password.
     pub(crate) async fn login(&self) -> Result<Login> {
         if self.username.is_empty() {
             return Err(invalid("sasl.username", "is empty".to_owned()));
@@ -105,7 +105,7 @@ impl SaslConfig {
     }
 }
 
-/// A password that others on the machine can read is said, not refused: it may be meant so.
+/// Warns if other users can access the password file. This is not an error, because it may be intentional.
 async fn warn_if_open(path: &std::path::Path) {
     use std::os::unix::fs::PermissionsExt;
     if let Ok(found) = tokio::fs::metadata(path).await
@@ -120,7 +120,7 @@ fn invalid(field: &'static str, problem: String) -> Error {
 }
 
 impl Login {
-    /// Authenticates a fresh connection. Cancel safe: the connection is of no use afterwards.
+    /// Authenticates a new connection. Cancel safe, but cancellation leaves the connection unusable.
     ///
     /// # Errors
     /// [`Error::NotAuthenticated`], [`Error::MechanismNotOffered`], [`Error::Sasl`]; or the connection fails.
@@ -167,7 +167,7 @@ impl Login {
         let (client, first) = Client::begin(hash, &self.username).map_err(failed)?;
         let challenge = self.exchange(connection, left(), &first).await?;
         let password = self.password.clone();
-        // Thousands of hashes: not on a thread that others wait for.
+        // This computes thousands of hashes, so keep it off the runtime's threads.
         let proving = tokio::task::spawn_blocking(move || client.prove(&password, &challenge));
         let proved = tokio::time::timeout_at(deadline, proving).await;
         let no_time = || Error::NoAnswer {
@@ -181,7 +181,7 @@ impl Login {
         proven.check(&signature).map_err(failed)
     }
 
-    /// One token each way.
+    /// Sends one token and receives one.
     async fn exchange(
         &self,
         connection: &Connection,

@@ -4,7 +4,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Spawns on the runtime the client was made in.
+/// Spawns tasks on the runtime in which the client was created.
 #[derive(Debug, Clone)]
 pub(crate) struct Tasks {
     tracker: TaskTracker,
@@ -13,7 +13,7 @@ pub(crate) struct Tasks {
 }
 
 impl Tasks {
-    /// Must be called within a runtime, which every async fn is.
+    /// Must be called within a tokio runtime.
     pub(crate) fn new() -> Self {
         Self {
             tracker: TaskTracker::new(),
@@ -22,7 +22,7 @@ impl Tasks {
         }
     }
 
-    /// Cancelled when the client ends, or by its holder.
+    /// Returns a token that is cancelled by its holder or when the client closes.
     pub(crate) fn child_token(&self) -> CancellationToken {
         self.stop.child_token()
     }
@@ -43,7 +43,7 @@ impl Tasks {
         drop(self.tracker.spawn_on(task, &self.handle));
     }
 
-    /// Runs what would hold up a runtime thread. `None` if it panicked or the runtime ends.
+    /// Runs blocking work off the runtime's threads. Returns `None` if it panics or the runtime shuts down.
     pub(crate) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

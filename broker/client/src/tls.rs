@@ -1,4 +1,4 @@
-//! TLS to the brokers: whom to trust, who we are, and what went wrong in words.
+//! Client TLS: trusted CAs, client certificates and error classification.
 
 use std::fmt;
 use std::io;
@@ -19,17 +19,17 @@ use tokio_rustls::rustls::{
 
 use crate::error::{Error, Result};
 
-/// TLS to the brokers; 1.2 and 1.3. The broker's certificate must be good and name the host that is connected
-/// to: there is no switch to do without.
+/// Settings for TLS 1.2 and 1.3. The broker's certificate must be valid and match the host name; verification
+/// cannot be disabled.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsConfig {
-    /// Certificates of the authorities that brokers are checked by, PEM. None: those of the system
+    /// The CA certificates for verifying brokers, in PEM. Defaults to the system's
     /// (`ssl.truststore.location`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// Certificate of this client and those between it and the authority's, PEM; for brokers that ask
-    /// for one (`ssl.keystore.certificate.chain`).
+    /// The client certificate and its intermediates, in PEM, for brokers that request one
+    /// (`ssl.keystore.certificate.chain`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_file: Option<PathBuf>,
     /// Its private key, PEM, not encrypted (`ssl.keystore.key`).
@@ -37,23 +37,23 @@ pub struct TlsConfig {
     pub key_file: Option<PathBuf>,
 }
 
-/// What is wrong between the two ends of TLS.
+/// The cause of a TLS failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TlsFault {
-    /// The broker's certificate was good until some time ago.
+    /// The broker's certificate has expired.
     Expired,
-    /// The broker's certificate will be good at some later time.
+    /// The broker's certificate is not valid yet.
     NotYetValid,
-    /// Nobody who is trusted here signed the broker's certificate.
+    /// The broker's certificate is not signed by a trusted CA.
     Untrusted,
-    /// The broker's certificate names other hosts.
+    /// The broker's certificate does not match its host name.
     WrongName,
-    /// The broker wants a certificate of this client, or another one.
+    /// The client certificate is missing or was rejected.
     ClientCertificate,
-    /// The other side speaks something else.
+    /// The peer does not speak TLS.
     NotTls,
-    /// The other side closed the connection in the handshake, as one that speaks something else does.
+    /// The peer closed the connection during the handshake, as a non-TLS listener does.
     Closed,
     /// Anything else; see the cause.
     Other,
@@ -77,7 +77,7 @@ impl fmt::Display for TlsFault {
 }
 
 impl TlsFault {
-    /// What an operator can do.
+    /// Returns advice for the operator.
     pub(crate) const fn remedy(self) -> &'static str {
         match self {
             Self::Expired | Self::NotYetValid => {
@@ -102,7 +102,7 @@ impl TlsFault {
         }
     }
 
-    /// What TLS found, if it was TLS that failed.
+    /// Classifies an I/O error, if TLS caused it.
     pub(crate) fn of(error: &io::Error) -> Option<Self> {
         let found = error.get_ref()?.downcast_ref::<RustlsError>()?;
         Some(
@@ -232,7 +232,7 @@ fn certificates(field: &'static str, path: &Path) -> Result<Vec<CertificateDer<'
     Ok(found)
 }
 
-/// Without what stands in the file.
+/// Describes a PEM error without revealing the file's contents.
 fn pem_fault(error: &pem::Error, wanted: &str) -> String {
     if matches!(error, pem::Error::NoItemsFound) {
         return format!("it contains no {wanted}");
@@ -251,7 +251,7 @@ fn invalid(field: &'static str, problem: String) -> Error {
     Error::InvalidConfig { field, problem }
 }
 
-/// Speaks TLS over an open connection; the broker must prove that it is `host`.
+/// Performs the TLS handshake on an open connection and verifies that the broker is `host`.
 pub(crate) async fn handshake(
     connector: &TlsConnector,
     address: &Arc<str>,

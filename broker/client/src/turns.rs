@@ -1,4 +1,4 @@
-//! Callers that want the same of a broker: one asks, the others wait for what comes of it.
+//! Request coalescing: one caller contacts the broker, and the others wait for the outcome.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,18 +6,19 @@ use tokio::sync::Mutex;
 
 use crate::error::{Error, Result};
 
-/// Lets one caller at a time ask. A failure is that of everybody who waited for it: else each would begin anew in its turn, and
-/// the last of many would wait for a broker that is gone as often as there are callers.
+/// Lets one caller at a time make a request, and shares a failure with all callers that waited for it. With a
+/// plain lock, each would try the same dead broker in turn, and the last would wait one timeout per caller.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     failures: AtomicU64,
-    /// What the last one to ask failed with.
+    /// The error of the last attempt.
     failed: Mutex<Option<Error>>,
 }
 
 impl Turns {
-    /// Asks when it is this caller's turn, unless somebody failed while it waited. `ask` looks first whether somebody has
-    /// succeeded. Cancel safe if `ask` is: dropped, it lets the next one ask.
+    /// Runs `ask` in this caller's turn, unless another caller failed in the meantime. `ask` should first
+    /// check whether another caller has succeeded. Cancel safe if `ask` is: on drop, the next caller
+    /// proceeds.
     pub(crate) async fn take<T>(&self, ask: impl Future<Output = Result<T>>) -> Result<T> {
         let failures = self.failures.load(Ordering::Relaxed);
         let mut failed = self.failed.lock().await;

@@ -1,4 +1,4 @@
-//! Which version of each API a broker offers, and the choice among them.
+//! API version negotiation.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 /// Every version this client's codec knows.
 pub(crate) const ANY: RangeInclusive<i16> = 0..=i16::MAX;
 
-/// The answer to the handshake of one connection.
+/// The API versions that a broker reported in one connection's handshake.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Versions {
     address: Arc<str>,

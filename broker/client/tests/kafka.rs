@@ -40,7 +40,7 @@ async fn connect() -> Client {
     Client::connect(config(kafka())).await.unwrap()
 }
 
-/// A topic made by the client under test.
+/// Creates a topic with the client under test.
 async fn new_topic(client: &Client, partitions: i32, configs: &[(&str, &str)]) -> TopicName {
     let topic = TopicName::new(random_topic("client")).unwrap();
     client
@@ -58,7 +58,7 @@ async fn end_of(client: &Client, topic: &TopicName, isolation: IsolationLevel) -
     ends.remove(&0).unwrap().unwrap().offset
 }
 
-/// The values of the data in a range, and the kind of each record, whatever batches its producer made.
+/// Returns the data values in a range and the kind of each record, regardless of batching.
 async fn read(range: &mut RangeFetch) -> (Vec<String>, Vec<BatchKind>) {
     let (mut values, mut kinds) = (Vec::new(), Vec::new());
     while let Some(batch) = range.next().await.unwrap() {
@@ -207,7 +207,7 @@ async fn transactions_are_told_apart_and_open_ones_are_not_passed() {
     assert!(!kinds.contains(&Aborted), "{kinds:?}");
 }
 
-/// Has a broker of its own: an open transaction has to be abandoned.
+/// Uses a dedicated broker, because it abandons an open transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn open_transaction_holds_committed_readers_back() {
     let own = Kafka::start(&KafkaOptions::default()).unwrap();
@@ -406,7 +406,7 @@ async fn group_offsets_are_committed_and_read_back() {
 async fn topics_are_made_described_grown_and_deleted() {
     let client = connect().await;
     let topic = new_topic(&client, 2, &[("retention.ms", "12345")]).await;
-    // Apache Kafka answers a creation before every broker's metadata has the topic.
+    // Apache Kafka acknowledges a topic creation before every broker's metadata has the topic.
     let described = async {
         loop {
             let described = client.topics(Some(std::slice::from_ref(&topic))).await;
@@ -476,7 +476,7 @@ async fn topics_are_made_described_grown_and_deleted() {
     assert!(matches!(error, Error::UnknownTopic { .. }), "{error:?}");
 }
 
-/// A broker of its own behind a proxy that cuts connections all the time.
+/// Uses a dedicated broker and a proxy that keeps cutting connections.
 #[tokio::test(flavor = "multi_thread")]
 async fn cut_connections_neither_lose_nor_double() {
     const COUNT: usize = 3000;
@@ -498,7 +498,7 @@ async fn cut_connections_neither_lose_nor_double() {
     let topic = TopicName::new("cut").unwrap();
     client.create_topic(&topic, 1, 1, &[]).await.unwrap();
 
-    // Answers to Produce have about 60 bytes.
+    // A Produce response is about 60 bytes.
     proxy.set(Fault::CutAnswersAfter(2_000));
     let producer = client
         .producer(ProducerConfig {
@@ -535,7 +535,8 @@ async fn cut_connections_neither_lose_nor_double() {
     );
 }
 
-/// A broker of its own that is restarted in order after the answers to five batches were lost: it remembers the last of them only.
+/// Uses a dedicated broker that restarts cleanly after the responses to five batches were lost. It remembers
+/// only the last batch.
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_that_a_restarted_broker_no_longer_knows_are_not_doubled() {
     let options = KafkaOptions {
@@ -583,7 +584,7 @@ async fn batches_that_a_restarted_broker_no_longer_knows_are_not_doubled() {
     assert_eq!(read_all(&client, &topic).await, expected);
 }
 
-/// Three brokers of its own: the leader is killed while records are produced and read.
+/// Uses three dedicated brokers. The leader is killed while records are produced and read.
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_leader_is_replaced_without_loss() {
     const COUNT: usize = 2000;
@@ -652,7 +653,7 @@ async fn killed_leader_is_replaced_without_loss() {
     );
 }
 
-/// How far a group is in a topic's one partition.
+/// Returns a group's position in a single-partition topic.
 async fn position_of(client: &Client, group: &str, topic: &TopicName) -> Option<CommittedOffset> {
     let isolation = IsolationLevel::ReadCommitted;
     let committed = client.committed(group, topic, &[0], isolation);

@@ -1,4 +1,4 @@
-//! The client against an Apache Kafka that wants TLS, certificates, names and passwords.
+//! Tests the client against Apache Kafka with TLS, client certificates and SASL.
 
 #![expect(
     clippy::unwrap_used,
@@ -20,7 +20,7 @@ use test_support::{Authority, Identity, Kafka, KafkaOptions, free_ports, random_
 const USER: &str = "alice";
 const PASSWORD: &str = "alice-secret";
 
-/// One broker with a listener of each protocol; `SSL` requires certificates of clients.
+/// A broker with one listener per protocol; `SSL` requires client certificates.
 struct Secured {
     kafka: Kafka,
     ports: Vec<u16>,
@@ -166,12 +166,12 @@ async fn round_trip(config: ClientConfig) {
     assert_eq!(read.value.unwrap(), value.as_bytes());
 }
 
-/// One test, since a broker of its own is some seconds and some hundred megabytes.
+/// A single test, because a dedicated broker costs several seconds and hundreds of megabytes.
 #[tokio::test(flavor = "multi_thread")]
 async fn apache_kafka_lets_the_client_in_and_its_refusals_are_understood() {
     let secured = tokio::task::spawn_blocking(Secured::start).await.unwrap();
 
-    // --- let in
+    // --- authenticated
     for (protocol, mechanism) in [
         ("SASL_SSL", Mechanism::Plain),
         ("SASL_SSL", Mechanism::ScramSha256),
@@ -186,7 +186,7 @@ async fn apache_kafka_lets_the_client_in_and_its_refusals_are_understood() {
     config.tls = Some(secured.with_certificate());
     round_trip(config).await;
 
-    // --- not let in
+    // --- rejected
     for mechanism in Mechanism::ALL {
         let mut config = secured.config("SASL_SSL");
         config.sasl = login(mechanism, "guess");

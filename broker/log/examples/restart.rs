@@ -1,12 +1,12 @@
-//! How long a log directory takes to open after a kill: many partitions, many segments, a tail beyond the recovery point.
+//! Measures the time to open a log directory after a kill, with many partitions, many segments and a tail
+//! beyond the recovery point.
 //!
 //! ```text
 //! cargo run --release -p broker-log --example restart -- DIRECTORY [partitions] [segments] [segment bytes] [tail bytes]
 //! ```
-//! Makes the directory (1,000 partitions, 5,000 segments of 1 MiB in all, 64 KiB of tail in each partition, unless told
-//! otherwise), drops it as a kill does, opens it with its pages dropped from the cache, then again with them cached, and
-//! removes it. Prints seconds, bytes whose checksums were computed, bytes over which headers were read, and bytes that
-//! were read from files.
+//! Creates the directory (by default 1,000 partitions, 5,000 segments of 1 MiB in total, and a 64 KiB tail
+//! per partition) and drops it without a clean shutdown. Opens it with a cold and then a warm page cache, and
+//! removes it. Prints the seconds taken and the bytes checksummed, walked by header, and read from files.
 
 use std::error::Error;
 use std::fs::{self, File};
@@ -18,7 +18,7 @@ use broker_log::{LogConfig, LogDir, LogDirConfig, Opened, TopicPartition};
 use broker_protocol::TopicName;
 use broker_protocol::record::{BatchBuilder, Compression, RecordBatch};
 
-/// Bytes of the value of a batch's one record.
+/// The value size of each batch's single record.
 const VALUE_BYTES: usize = 8_000;
 
 struct Size {
@@ -50,7 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     ))?;
     drop_pages(path)?;
     open("after a kill, cold", path, &size)?;
-    // The first open has written its recovery points: wind them back, so that the second finds the same.
+    // The first open advanced the recovery points. Restore them so that the second open does the same work.
     fs::copy(
         path.join("before"),
         path.join("recovery-point-offset-checkpoint"),

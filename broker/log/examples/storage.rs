@@ -1,12 +1,13 @@
-//! What a message of 200 bytes costs on the disk beside its 200 bytes, by how many share a batch.
+//! Measures the disk overhead of a 200-byte message for different batch sizes.
 //!
 //! ```text
 //! cargo run --release -p broker-log --example storage -- DIRECTORY [messages]
 //! ```
-//! Makes the directory, appends 200,000 messages (unless told otherwise) without key and headers for each size of batch and
-//! of segment, sums up the files, and removes it. Kafka's paper (Kreps et al., "Kafka: a Distributed Messaging System for Log
-//! Processing", 2011) reports 9 bytes a message for the Kafka of that time and 144 for `ActiveMQ`. The batch format of
-//! today has a header of 61 bytes, and every record 7 to 9 bytes of lengths, flags and deltas.
+//! Creates the directory, appends 200,000 messages (by default) without keys or headers for each batch and
+//! segment size, sums the file sizes, and removes it. The Kafka paper (Kreps et al., "Kafka: a Distributed
+//! Messaging System for Log Processing", 2011) reports 9 bytes per message for the Kafka of that time and 144
+//! for `ActiveMQ`. The current format has a 61-byte batch header and 7 to 9 bytes of lengths, flags and
+//! deltas per record.
 
 use std::error::Error;
 use std::fs;

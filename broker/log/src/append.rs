@@ -1,11 +1,13 @@
-//! Appending: judge each batch, stamp a copy of its header, write all that was accepted in one vectored write.
+//! The append path: validates each batch, stamps a copy of its header, and writes all accepted batches in one
+//! vectored write.
 //!
 //! ```text
 //! batches ──judge──► Rejected (CRC, counts, size, sequence)        nothing written
 //!    │    └────────► duplicate of one of the last five             nothing written, old offsets answered
 //!    └─ stage: [61 stamped bytes][the batch's own bytes from 61 on] ──pwritev──► segment ──► indexes ──► publish
 //! ```
-//! The batches are not copied or changed. Indexes come after the log, and only the log can make an append fail.
+//! Batches are neither copied nor modified. Offset and time indexes are written after the log and cannot fail
+//! an append.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -23,22 +25,22 @@ use crate::segment::{NewEntries, Segment, SegmentState};
 use crate::transactions::Ended;
 use crate::unstated_times::lacks_max_timestamp;
 
-/// Where a batch is in the log.
+/// The position of a batch in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of its first record.
     pub base_offset: i64,
     /// Behind its last record.
     pub end_offset: i64,
-    /// The time the broker stamped in milliseconds; -1 if the producer's time counts.
+    /// The broker's timestamp in milliseconds; -1 if the producer's timestamps apply.
     pub log_append_time_ms: i64,
     /// First offset in the log at the time of the append.
     pub log_start_offset: i64,
-    /// True if it had been appended before and has not been appended again.
+    /// True if the batch is a duplicate and was not appended again.
     pub duplicate: bool,
 }
 
-/// Attribute bit of a batch that has the broker's time.
+/// The attribute bit for log append time.
 const LOG_APPEND_TIME: i16 = 0x08;
 
 /// A batch about to be written: its own header, then the rest of its bytes.
@@ -47,13 +49,13 @@ pub(crate) struct Staged<'a> {
     pub(crate) header: BatchHeader,
     pub(crate) head: [u8; BatchHeader::LEN],
     pub(crate) body: &'a [u8],
-    /// What a control batch says.
+    /// The control record, for a control batch.
     pub(crate) control: Option<ControlRecord>,
     /// The transaction that it ends.
     pub(crate) ended: Option<Ended>,
 }
 
-/// What an append has changed so far, to be undone if a write fails.
+/// The state needed to roll back an append if a write fails.
 #[derive(Debug)]
 pub(crate) struct Undo {
     segments: usize,
@@ -64,15 +66,16 @@ pub(crate) struct Undo {
 }
 
 impl PartitionLog {
-    /// Appends batches as the partition's leader. Each is judged alone: it gets the next offset, or is refused, or is
-    /// recognised as a repetition. All accepted ones are written with one vectored write (one per segment, if a new
-    /// one is begun). Nothing is synced; readers see them when this returns.
+    /// Appends batches as the partition's leader. Each batch is independently assigned the next offset,
+    /// rejected, or recognised as a duplicate. Accepted batches are written with one vectored write per
+    /// segment. Nothing is fsynced; readers see the batches when this returns.
     ///
     /// Checked per batch: CRC-32C, record format 2, record count against offsets, that uncompressed records fill it,
     /// `max.message.bytes`, no control batch, producer epoch and sequence. `now_ms` is the broker's clock, for log append time and the age of segments.
     ///
     /// # Errors
-    /// [`Error::Offline`]; [`Error::DiskFull`] or [`Error::Io`] from writing: none of the batches is in the log then.
+    /// [`Error::Offline`]; [`Error::DiskFull`] or [`Error::Io`] if the write fails, in which case no batch is
+    /// appended.
     pub fn append(
         &mut self,
         batches: &[RecordBatch],
@@ -91,7 +94,7 @@ impl PartitionLog {
                     let stage = self.stage(batch, next_offset, leader_epoch, now_ms);
                     undo.producers
                         .push(self.producers.save(stage.header.producer_id));
-                    // Producers write no control batches, so that nothing ends.
+                    // Producers cannot write control batches, so no transaction ends here.
                     self.producers.record(&stage.header, None, now_ms);
                     next_offset = end_offset_of(&stage.header);
                     staged.push(stage);
@@ -110,7 +113,7 @@ impl PartitionLog {
         Ok(outcomes)
     }
 
-    /// [`PartitionLog::append`] of one batch.
+    /// Like [`PartitionLog::append`], for one batch.
     ///
     /// # Errors
     /// As [`PartitionLog::append`], and [`Error::Rejected`].
@@ -157,7 +160,7 @@ impl PartitionLog {
         }
     }
 
-    /// Checks a producer's batch, cheap things first.
+    /// Validates a producer's batch, cheapest checks first.
     fn judge(&self, batch: &RecordBatch, next_offset: i64) -> Result<Judgement, Rejected> {
         let header = batch.header();
         let size = batch.bytes().len();
@@ -199,7 +202,7 @@ impl PartitionLog {
         batch
             .check_crc()
             .map_err(|source| Rejected::BadCrc { source })?;
-        // While its bytes are still in the processor's cache.
+        // Check the records while they are still in the CPU cache.
         if matches!(header.compression(), Ok(Compression::None)) && !batch.is_filled() {
             let reason = "the records do not fill the batch";
             return Err(Rejected::Malformed { reason });
@@ -312,7 +315,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// How many of the batches go into the active segment; at least one.
+    /// Returns the number of batches that fit in the active segment; at least one.
     fn fitting(
         &self,
         mut state: SegmentState,
@@ -373,7 +376,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Takes back whatever a failed append has written.
+    /// Rolls back the writes of a failed append.
     fn undo(&mut self, undo: Undo) -> Result<()> {
         for saved in undo.producers.into_iter().rev() {
             self.producers.restore(saved);
@@ -399,7 +402,7 @@ impl PartitionLog {
     }
 }
 
-/// A batch's header bytes, copied, and the rest of it.
+/// Splits a batch into a copy of its header and the remaining bytes.
 pub(crate) fn split(batch: &RecordBatch) -> ([u8; BatchHeader::LEN], &[u8]) {
     let bytes: &[u8] = batch.bytes();
     match bytes.split_first_chunk::<{ BatchHeader::LEN }>() {

@@ -23,18 +23,19 @@ use crate::topic_partition::TopicPartition;
 
 /// Recovery points, per log directory.
 pub(crate) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
-/// Log start offsets, per log directory. Kafka leaves out those that are their first segment's base, and reads them.
+/// Log start offsets, per log directory. Kafka omits entries that equal the first segment's base offset, but
+/// accepts them when reading.
 pub(crate) const LOG_STARTS: &str = "log-start-offset-checkpoint";
-/// Behind what has been compacted, per log directory.
+/// The end offsets of the compacted ranges, per log directory.
 pub(crate) const CLEANED_TO: &str = "cleaner-offset-checkpoint";
 /// Leader epochs, per partition.
 pub(crate) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 /// Topic id, per partition.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
-/// There only between a clean shutdown and the next start.
+/// A marker that exists only between a clean shutdown and the next startup.
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
-/// Longest of these files that is read, in bytes: a million partitions with long names.
+/// The size limit for reading these files, enough for a million partitions with long names.
 const MAX_BYTES: usize = 300 << 20;
 const VERSION: &str = "0";
 

@@ -1,4 +1,4 @@
-//! What a log directory remembers of all its partitions: four tables, a file each.
+//! The per-partition checkpoints of a log directory: four tables, each in its own file.
 //!
 //! | file | offset | written |
 //! |---|---|---|
@@ -7,8 +7,9 @@
 //! | `cleaner-offset-checkpoint` | below it the log is compacted; only of partitions that have been | after each compaction |
 //! | `max-timestamp-offset-checkpoint` | below it every batch states its largest time | from time to time |
 //!
-//! A line that outlives its partition would be believed of the next one of that name. So every table knows what its file
-//! may still hold, and a partition is made only when no file speaks of its name.
+//! An entry that outlived its partition would apply to the next partition with that name: the new log would
+//! count as compacted, and deleted keys would reappear. Each table therefore tracks the entries that its file
+//! may still hold, and a partition is created only when no file mentions its name.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,7 +35,8 @@ pub(crate) struct Checkpoints {
 #[derive(Debug)]
 struct Tables {
     recovery: Table,
-    /// Written before anything below it is removed, so that a first segment that begins above it is a lost one.
+    /// Written before any data below it is removed, so a first segment that begins above it indicates data
+    /// loss.
     log_start: Table,
     cleaned: Table,
     stated: Table,
@@ -44,7 +46,7 @@ struct Tables {
 #[derive(Debug)]
 struct Table {
     offsets: Offsets,
-    /// As the file has them. `None` if it cannot be read, or since a write of it failed.
+    /// The file's contents. `None` if it is unreadable or the last write failed.
     written: Option<Offsets>,
 }
 
@@ -77,7 +79,7 @@ impl Table {
         self.written.as_ref() == Some(&self.offsets)
     }
 
-    /// Whether the file may say something of a partition.
+    /// Returns true if the file may have an entry for the partition.
     fn may_speak_of(&self, id: &TopicPartition) -> bool {
         let written = self.written.as_ref();
         written.is_none_or(|written| written.contains_key(id))
@@ -85,8 +87,8 @@ impl Table {
 }
 
 impl Checkpoints {
-    /// Reads the files. What is malformed is told in `warnings` and counts as empty, which costs time (everything is
-    /// scanned) or shows deleted records again, but loses nothing.
+    /// Reads the files. A malformed file is reported in `warnings` and treated as empty. This may force a
+    /// full scan or expose deleted records again, but loses no data.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -122,7 +124,7 @@ impl Checkpoints {
         (recovery_point.unwrap_or(0), log_start)
     }
 
-    /// Remembers a partition's points for the next write.
+    /// Records a partition's recovery point and log start for the next write.
     pub(crate) fn note(&self, id: &TopicPartition, recovery_point: i64, log_start: Option<i64>) {
         let mut tables = self.tables();
         tables.recovery.offsets.insert(id.clone(), recovery_point);
@@ -132,7 +134,7 @@ impl Checkpoints {
         };
     }
 
-    /// The offset below which every batch of a partition states its largest time.
+    /// Returns the offset below which every batch header of a partition has its max timestamp set.
     pub(crate) fn stated_to(&self, id: &TopicPartition) -> i64 {
         self.tables().stated.offsets.get(id).copied().unwrap_or(0)
     }
@@ -147,7 +149,7 @@ impl Checkpoints {
         }
     }
 
-    /// Forgets a partition; the files do with the next write.
+    /// Removes a partition from the tables. The next write updates the files.
     pub(crate) fn forget(&self, id: &TopicPartition) {
         let mut tables = self.tables();
         for which in [RECOVERY, LOG_START, CLEANED, STATED] {
@@ -155,7 +157,7 @@ impl Checkpoints {
         }
     }
 
-    /// Forgets a partition; no file speaks of it when this returns.
+    /// Removes a partition from the tables and from all files before returning.
     ///
     /// # Errors
     /// As [`Self::write_all`].
@@ -167,8 +169,8 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// How far a partition of which there is a log up to `log_end` has been compacted: not beyond that, and not again when
-    /// it has grown.
+    /// Returns the end of a partition's compacted range, clamped to `log_end`. The clamp remains when the log
+    /// grows again.
     pub(crate) fn cleaned_to(&self, id: &TopicPartition, log_end: i64) -> i64 {
         let mut tables = self.tables();
         let Some(cleaned_to) = tables.cleaned.offsets.get_mut(id) else {
@@ -178,7 +180,7 @@ impl Checkpoints {
         *cleaned_to
     }
 
-    /// Notes how far a partition has been compacted, durably.
+    /// Durably records the end of a partition's compacted range.
     pub(crate) fn write_cleaned(&self, id: &TopicPartition, cleaned_to: i64) -> Result<()> {
         let mut tables = self.tables();
         tables.cleaned.offsets.insert(id.clone(), cleaned_to);
@@ -186,15 +188,15 @@ impl Checkpoints {
         self.write_if(CLEANED, |table| !table.is_written())
     }
 
-    /// The recovery point that a crash would find, or a lower one.
+    /// Returns a lower bound on the recovery point that is on disk.
     pub(crate) fn written_recovery_point(&self, id: &TopicPartition) -> i64 {
         let tables = self.tables();
         let written = tables.recovery.written.as_ref();
         written.and_then(|w| w.get(id)).copied().unwrap_or(0)
     }
 
-    /// Replaces the file of recovery points. Its time tells the next start when a broker was alive, so it is written also if
-    /// nothing has changed.
+    /// Replaces the recovery point file, even if nothing has changed: the next startup uses its modification
+    /// time to learn when a broker last ran.
     pub(crate) fn write_recovery_points(&self) -> Result<()> {
         self.write_if(RECOVERY, |_| true)
     }
@@ -203,10 +205,10 @@ impl Checkpoints {
         self.write_if(LOG_START, |table| !table.is_written())
     }
 
-    /// Writes what has changed, and the recovery points.
+    /// Writes the recovery points and every changed table.
     ///
     /// # Errors
-    /// [`Error::DiskFull`], [`Error::Io`]; each file is as before or as it is to be.
+    /// [`Error::DiskFull`], [`Error::Io`]; each file has either its old or its new contents.
     pub(crate) fn write_all(&self) -> Result<()> {
         self.write_recovery_points()?;
         self.write_log_starts()?;
@@ -222,7 +224,7 @@ impl Checkpoints {
             return Ok(());
         }
         let offsets = table.offsets.clone();
-        // What a failure leaves is not known.
+        // After a failure, the file's contents are unknown.
         table.written = None;
         drop(tables);
         let path = self.dir.join(which.file);
@@ -236,10 +238,11 @@ impl Checkpoints {
         self.writing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes a small file of somebody else's; if the disk is full, once more in the room that is kept for checkpoints.
+    /// Writes a small file for the caller. If the disk is full, retries using the space reserved for
+    /// checkpoints.
     ///
     /// # Errors
-    /// Those of `write`.
+    /// Returns the error from `write`.
     pub(crate) fn write_in_reserve<E>(
         &self,
         write: impl Fn() -> Result<(), E>,
@@ -258,14 +261,14 @@ impl Checkpoints {
         if written.as_ref().is_err_and(is_full) && reserve.release(&*self.disk) {
             written = write();
         }
-        // A line of a checkpoint, and what the broker may have to write of a partition in this room.
+        // Per partition: one checkpoint line, plus an allowance for the broker's own writes to the reserve.
         let line = |id: &TopicPartition| id.topic.as_str().len() as u64 + 32 + 512;
         let bytes = self.tables().recovery.offsets.keys().map(line).sum();
         reserve.fill(&*self.disk, bytes);
         written
     }
 
-    /// Writes the marker that spares the next start the recovery.
+    /// Writes the marker that lets the next startup skip recovery.
     pub(crate) fn write_clean_shutdown(&self, broker_epoch: i64) -> Result<()> {
         let marker = self.dir.join(CLEAN_SHUTDOWN);
         let write = || checkpoint::write_clean_shutdown(&*self.disk, &marker, broker_epoch);
@@ -330,7 +333,7 @@ mod tests {
             (read.points(&id(topic)), read.cleaned_to(&id(topic), 99))
         };
         assert_eq!(known("gone"), ((7, Some(3)), 5));
-        // A deletion whose write of the files failed has forgotten it in memory alone.
+        // If a deletion fails to write the files, it removes the partition only from memory.
         checkpoints.forget(&id("gone"));
         checkpoints.forget_for_good(&id("gone")).unwrap();
         assert_eq!(known("gone"), ((0, None), 0));

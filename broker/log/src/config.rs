@@ -1,4 +1,4 @@
-//! What an operator may choose about logs.
+//! Log configuration.
 
 use std::sync::Arc;
 
@@ -18,34 +18,35 @@ pub struct LogConfig {
     pub index_interval_bytes: u64,
     /// Largest batch a producer may append, header included, in bytes (`max.message.bytes`, 1 MiB + 12).
     pub max_batch_bytes: usize,
-    /// Whose clock counts (`message.timestamp.type`).
+    /// The source of record timestamps (`message.timestamp.type`).
     pub timestamp_type: TimestampType,
-    /// How far a record's time may lie behind the broker's clock, in milliseconds
-    /// (`message.timestamp.before.max.ms`, no limit). The server refuses what lies further.
+    /// The maximum age of a record's timestamp by the broker's clock, in milliseconds
+    /// (`message.timestamp.before.max.ms`, no limit). The server rejects older records.
     pub timestamp_before_max_ms: i64,
-    /// How far it may lie ahead (`message.timestamp.after.max.ms`, 1 hour). Retention does not believe what lies
-    /// further ahead than this, or than a day.
+    /// The maximum time that a timestamp may be in the future (`message.timestamp.after.max.ms`, 1 hour).
+    /// Retention distrusts timestamps that are further ahead than this, or than a day.
     pub timestamp_after_max_ms: i64,
-    /// Whether old segments go by age and size (`cleanup.policy` has `delete`).
+    /// True if old segments are deleted by age and size (`cleanup.policy` has `delete`).
     pub deletes: bool,
-    /// Whether only the last record of each key stays (`cleanup.policy` has `compact`).
+    /// True if only the last record of each key is kept (`cleanup.policy` has `compact`).
     pub compacted: bool,
-    /// Age above which a segment goes, in milliseconds (`retention.ms`, 7 days); `None` for never.
+    /// The age at which a segment is deleted, in milliseconds (`retention.ms`, 7 days); `None` for never.
     pub retention_ms: Option<i64>,
-    /// Size of the partition above which its oldest segments go, in bytes (`retention.bytes`); `None` for no limit.
+    /// The partition size above which the oldest segments are deleted, in bytes (`retention.bytes`); `None`
+    /// for no limit.
     pub retention_bytes: Option<u64>,
-    /// How compaction works, where `compacted`.
+    /// The compaction settings, used if `compacted` is set.
     pub compaction: CompactionConfig,
-    /// Unflushed records at which an append owes a flush (`flush.messages`, no limit).
+    /// The number of unflushed records at which an append requires a flush (`flush.messages`, no limit).
     pub flush_messages: i64,
     /// Age of the oldest unflushed record at which a flush is due, in milliseconds (`flush.ms`, no limit).
     pub flush_ms: i64,
-    /// When consumers see a record (`logferry.visibility`).
+    /// The point at which consumers see a record (`logferry.visibility`).
     pub visibility: Visibility,
-    /// A producer id that has been idle for so long is forgotten, in milliseconds (`producer.id.expiration.ms`, 1 day).
+    /// The idle time after which a producer id expires, in milliseconds (`producer.id.expiration.ms`, 1 day).
     pub producer_id_expiration_ms: i64,
-    /// Bound on the memory that looking up a timestamp inside one compressed batch may take, in bytes (128 MiB). A
-    /// batch above it is answered by its first offset.
+    /// The memory limit for a timestamp lookup inside one compressed batch, in bytes (128 MiB). For a larger
+    /// batch, the lookup returns the batch's first offset.
     pub max_decompressed_bytes: usize,
 }
 
@@ -73,24 +74,24 @@ impl Default for LogConfig {
     }
 }
 
-/// When consumers see a record.
+/// The point at which consumers see a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Visibility {
     /// Once all in-sync replicas have it, flushed or not: Kafka's rule.
     #[default]
     Committed,
-    /// Once it has been flushed too: the rule of the paper that introduced Kafka. What a consumer has seen survives
-    /// a crash of the machine.
+    /// Once it has also been flushed, as in the original Kafka paper. Every record that a consumer has seen
+    /// survives a machine crash.
     Flushed,
 }
 
 /// Settings of compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CompactionConfig {
-    /// Part of the log that is not compacted yet above which compacting is worth while, in millionths
-    /// (`min.cleanable.dirty.ratio`, 0.5).
+    /// The dirty fraction of the log above which compaction runs, in millionths (`min.cleanable.dirty.ratio`,
+    /// 0.5).
     pub min_dirty_millionths: u32,
-    /// Time that a record stays uncompacted at least, in milliseconds (`min.compaction.lag.ms`, 0).
+    /// The minimum time that a record stays uncompacted, in milliseconds (`min.compaction.lag.ms`, 0).
     pub min_lag_ms: i64,
     /// Time after which a record must be compacted, in milliseconds (`max.compaction.lag.ms`, no limit).
     pub max_lag_ms: i64,
@@ -112,11 +113,11 @@ impl Default for CompactionConfig {
 /// Settings of a log directory.
 #[derive(Debug, Clone)]
 pub struct LogDirConfig {
-    /// For the partitions found when the directory is opened; the owner may set others with
+    /// The initial settings of existing partitions. The owner may override them with
     /// [`crate::PartitionLog::set_config`].
     pub log: LogConfig,
-    /// Files kept open by all partitions together; beyond it the least recently used is closed. By default half of
-    /// what the process may open, at most 65,536.
+    /// The limit on open files across all partitions; beyond it, the least recently used file is closed.
+    /// Defaults to half the process limit, at most 65,536.
     pub max_open_files: usize,
     /// The file system.
     pub disk: Arc<dyn Disk>,

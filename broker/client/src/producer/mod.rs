@@ -1,4 +1,4 @@
-//! Producing: records are gathered per partition, sent in batches, and confirmed one by one.
+//! The producer: records are batched per partition and acknowledged individually.
 //!
 //! ```text
 //!  send ─► partitioner ─► queue (per partition) ─► sender task ─► window ─► Produce ─► broker
@@ -34,8 +34,8 @@ use crate::metadata::CachedTopic;
 pub use self::record::{Delivery, DeliveryHandle, ProducerRecord};
 pub use self::transaction::{TransactionalWriter, Written};
 
-/// Sends records. Clones are the same producer; the last one dropped gives up on what is not yet
-/// confirmed, so [`flush`](Self::flush) before.
+/// Sends records. Clones share one producer. Dropping the last clone abandons unacknowledged records, so call
+/// [`flush`](Self::flush) first.
 #[derive(Debug, Clone)]
 pub struct Producer {
     inner: Arc<Inner>,
@@ -64,7 +64,7 @@ impl Drop for Inner {
 }
 
 impl Client {
-    /// Makes a producer. Nothing is sent before the first record.
+    /// Creates a producer. It sends nothing before the first record.
     ///
     /// # Errors
     /// [`Error::InvalidConfig`].
@@ -85,19 +85,18 @@ impl Client {
 }
 
 impl Producer {
-    /// Puts a record into its partition's queue, after waiting for room in the buffer. The handle
-    /// tells when and where it was appended; dropping it does not recall the record. Records sent
-    /// one after the other to one partition are appended in that order.
+    /// Waits for buffer space, then queues a record for its partition. The handle resolves to the record's
+    /// position and timestamp; dropping it does not cancel the send. Records sent to one partition are
+    /// appended in order.
     ///
-    /// Cancel safe: dropped before it returns, it has sent nothing.
+    /// Cancel safe: if the future is dropped before it completes, nothing is sent.
     ///
     /// # Errors
-    /// [`Error::RecordTooLarge`], [`Error::UnknownTopic`], [`Error::UnknownPartition`],
-    /// [`Error::Timeout`] if the topic's metadata cannot be had, [`Error::Closed`] after
-    /// [`Client::close`]. What happens later is told by the handle: also [`Error::UnsupportedApi`] if
-    /// the broker knows no idempotent producers, [`Error::RecordTooLarge`] if the broker says so,
-    /// [`Error::Timeout`] after the delivery timeout, [`Error::OutcomeUnknown`] if the record may be in
-    /// the log and the broker cannot tell any more.
+    /// [`Error::RecordTooLarge`], [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::Timeout`] if
+    /// the topic's metadata is unavailable, [`Error::Closed`] after [`Client::close`]. The handle returns
+    /// later errors, including [`Error::UnsupportedApi`] if the broker does not support idempotence,
+    /// [`Error::RecordTooLarge`] from the broker, [`Error::Timeout`] after the delivery timeout, and
+    /// [`Error::OutcomeUnknown`] if the broker no longer knows whether it has the record.
     pub async fn send(&self, record: ProducerRecord) -> Result<DeliveryHandle> {
         let Inner { config, buffer, .. } = &*self.inner;
         let size = record.size();
@@ -114,7 +113,7 @@ impl Producer {
         let permit = match Arc::clone(buffer).try_acquire_many_owned(permits) {
             Ok(permit) => permit,
             Err(_) => {
-                // The buffer is full: lingering batches are what fills it.
+                // The buffer is full, so send the lingering batches that fill it.
                 self.hurry();
                 let acquired = Arc::clone(buffer).acquire_many_owned(permits).await;
                 acquired.map_err(|_| Error::Closed)?
@@ -138,8 +137,8 @@ impl Producer {
         })
     }
 
-    /// Sends everything at once and waits until all records sent before are confirmed or have
-    /// failed. Cancel safe.
+    /// Sends all queued records immediately and waits until each has been acknowledged or has failed. Cancel
+    /// safe.
     ///
     /// # Errors
     /// The first failure of a record since the last flush, whether its handle was kept or not;
@@ -167,7 +166,7 @@ impl Producer {
             .collect()
     }
 
-    /// The record's topic; asked for anew if it lacks the partition named.
+    /// Returns the record's topic, refreshing the metadata if it lacks the requested partition.
     async fn topic(&self, record: &ProducerRecord) -> Result<Arc<CachedTopic>> {
         let Inner { client, .. } = &*self.inner;
         let name = &record.topic;
@@ -208,7 +207,7 @@ impl Producer {
         .await
     }
 
-    /// Chooses the partition and gives its queue; the first time also starts its sender.
+    /// Chooses the partition and returns its queue, starting its sender on first use.
     fn queue_for(
         &self,
         record: &ProducerRecord,
@@ -260,7 +259,8 @@ impl Producer {
         Ok(queue)
     }
 
-    /// By key over all partitions, as the Java client; without key over those that have a leader.
+    /// Hashes a key over all partitions, like the Java client. A record without a key goes to a partition
+    /// that has a leader.
     fn choose(
         &self,
         state: &mut State,

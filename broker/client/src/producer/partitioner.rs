@@ -1,4 +1,4 @@
-//! Which partition a record goes to.
+//! Partition selection for records.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 
@@ -6,7 +6,8 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 /// over time every partition gets the same share.
 #[derive(Debug)]
 pub(crate) struct StickyPartitioner {
-    /// Counts the moves; starts anywhere so that many producers do not begin with the same one.
+    /// The number of partition switches. It starts at random, so that producers do not all begin with the
+    /// same partition.
     turn: usize,
     current: Option<i32>,
     bytes: usize,

@@ -1,4 +1,4 @@
-//! The records of one partition that are not yet sent, gathered into batches.
+//! The unsent records of one partition, grouped into batches.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::record::Delivery;
 use crate::error::{Error, Result};
 
-/// What of a record goes on the wire.
+/// The parts of a record that go on the wire.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordData {
     pub(crate) timestamp_ms: i64,
@@ -20,7 +20,7 @@ pub(crate) struct RecordData {
     pub(crate) headers: Vec<(String, Option<Bytes>)>,
 }
 
-/// Who waits for a record, and the buffer it takes.
+/// A record's reply channel and its share of the buffer.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) confirmed: oneshot::Sender<Result<Delivery>>,
@@ -36,14 +36,14 @@ pub(crate) struct Batch {
     pub(crate) created: Instant,
 }
 
-/// When a batch leaves the queue.
+/// The thresholds at which a batch leaves the queue.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BatchLimits {
     pub(crate) batch_bytes: usize,
     pub(crate) linger: Duration,
 }
 
-/// Whether the oldest batch may leave.
+/// The readiness of the oldest batch for sending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Readiness {
     Empty,
@@ -54,20 +54,20 @@ enum Readiness {
 #[derive(Debug, Default)]
 struct State {
     batches: VecDeque<Batch>,
-    /// Records ever put in.
+    /// The total number of records enqueued.
     enqueued: u64,
-    /// Records ever taken out.
+    /// The total number of records dequeued.
     taken: u64,
     /// Records up to this count do not linger.
     urgent: u64,
     /// First failure since the last flush.
     failed: Option<Error>,
-    /// Nobody takes batches any more.
+    /// The sender has stopped taking batches.
     closed: bool,
 }
 
 impl State {
-    /// Returns whether the owner of the queue has to look at it again.
+    /// Returns true if the sender must be woken.
     fn push(
         &mut self,
         record: RecordData,
@@ -158,7 +158,7 @@ impl PartitionQueue {
         Ok(())
     }
 
-    /// Ends every wait for records that are not confirmed, and refuses later ones.
+    /// Fails all waits for unacknowledged records and rejects further records.
     pub(crate) fn close(&self) {
         let mut state = self.state();
         state.closed = true;
@@ -166,14 +166,14 @@ impl PartitionQueue {
         if *self.completed.borrow() < enqueued {
             state.failed.get_or_insert(Error::Closed);
         }
-        // Their handles learn of it by the drop.
+        // Dropping the batches notifies their delivery handles.
         let unsent = std::mem::take(&mut state.batches);
         drop(state);
         drop(unsent);
         self.completed.send_replace(enqueued);
     }
 
-    /// Lets everything in the queue go now; returns how many records there ever were.
+    /// Makes all queued batches ready. Returns the total number of records enqueued.
     pub(crate) fn hurry(&self) -> u64 {
         let mut state = self.state();
         state.urgent = state.enqueued;
@@ -183,7 +183,7 @@ impl PartitionQueue {
         enqueued
     }
 
-    /// Waits until [`take`](Self::take) has something. For one waiter; cancel safe.
+    /// Waits until [`take`](Self::take) has a batch. Supports one waiter; cancel safe.
     pub(crate) async fn ready(&self) {
         loop {
             let readiness = self.state().readiness(self.limits, Instant::now());
@@ -191,7 +191,7 @@ impl PartitionQueue {
                 Readiness::Ready => return,
                 Readiness::Empty => self.wake.notified().await,
                 Readiness::At(time) => {
-                    // Either way it is looked at again.
+                    // Check again after either a wakeup or the timeout.
                     let _elapsed = tokio::time::timeout_at(time, self.wake.notified()).await;
                 }
             }
@@ -202,7 +202,7 @@ impl PartitionQueue {
         self.state().take(self.limits, Instant::now())
     }
 
-    /// Counts records as done, well or badly.
+    /// Counts records as completed, successfully or not.
     pub(crate) fn complete(&self, records: usize, error: Option<&Error>) {
         if let Some(error) = error {
             self.state().failed.get_or_insert_with(|| error.clone());

@@ -1,4 +1,4 @@
-//! What goes into a producer and what comes back.
+//! Producer records and their delivery results.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -12,14 +12,14 @@ use crate::error::{Error, Result};
 /// A record to be produced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerRecord {
-    /// Where to.
+    /// The destination topic.
     pub topic: TopicName,
-    /// The partition; chosen by the key if none, and without a key the producer sticks to one for a
-    /// batch.
+    /// The partition. If `None`, the key determines it; without a key, the producer sticks to one partition
+    /// per batch.
     pub partition: Option<i32>,
     /// The key.
     pub key: Option<Bytes>,
-    /// The value; none is a tombstone.
+    /// The value; `None` is a tombstone.
     pub value: Option<Bytes>,
     /// Headers in order; names may repeat.
     pub headers: Vec<(String, Option<Bytes>)>,
@@ -79,7 +79,7 @@ impl ProducerRecord {
 
     /// An upper bound of the record's size in a batch, before compression.
     pub(crate) fn size(&self) -> usize {
-        /// Length, attributes, two deltas, three lengths or counts: at most this as varints.
+        /// The maximum encoded size of the length, attributes, two deltas, and three lengths or counts.
         const FIXED: usize = 40;
         /// Two lengths as varints.
         const PER_HEADER: usize = 10;
@@ -92,7 +92,7 @@ impl ProducerRecord {
     }
 }
 
-/// Where a record came to lie.
+/// The position of an appended record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delivery {
     /// Its partition.
@@ -103,7 +103,7 @@ pub struct Delivery {
     pub timestamp_ms: i64,
 }
 
-/// The confirmation of a record, to be awaited or dropped; dropping it does not recall the record.
+/// A future for a record's acknowledgement. Dropping it does not cancel the send.
 #[derive(Debug)]
 pub struct DeliveryHandle {
     pub(crate) confirmed: oneshot::Receiver<Result<Delivery>>,

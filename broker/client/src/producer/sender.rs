@@ -1,5 +1,5 @@
-//! The task of one partition: takes batches from its queue, sends them in order, and does what the
-//! window says.
+//! The per-partition task that takes batches from the queue, sends them in order, and applies the window's
+//! decisions.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -31,7 +31,7 @@ use crate::metadata::Leader;
 use crate::pool::Purpose;
 use crate::turns::Turns;
 
-/// On top of the time the broker is given for the replicas' confirmation.
+/// Extra time to wait beyond the broker's timeout for replica acknowledgements.
 pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(5);
 
 /// Batches above this size are encoded off the runtime's threads.
@@ -44,7 +44,7 @@ type Outcome = Result<Appended>;
 pub(crate) struct Identities {
     client: Client,
     first: OnceLock<Identity>,
-    /// Of the partitions that want it first.
+    /// Serializes the partitions that request the initial id.
     turns: Turns,
 }
 
@@ -109,7 +109,7 @@ impl Identities {
     }
 }
 
-/// Where the batches of this round go: one connection, so that they arrive in order.
+/// The destination of this round's batches. A single connection keeps them in order.
 struct Route {
     connection: Arc<Connection>,
     leader: Leader,
@@ -124,7 +124,7 @@ pub(crate) struct Sender {
     queue: Arc<PartitionQueue>,
     window: Window,
     in_flight: FuturesOrdered<BoxFuture<'static, Outcome>>,
-    /// A batch of this round could not be sent, so none behind it may be.
+    /// A batch of this round could not be sent, so no later batch may be sent.
     blocked: bool,
     /// Outcomes of this round from the first failure on.
     outcomes: Vec<Outcome>,
@@ -133,7 +133,7 @@ pub(crate) struct Sender {
     telling: Telling,
 }
 
-/// However the task ends, by a stop or a panic, nobody waits for it any longer.
+/// Releases all waiters, whether the task was stopped or panicked.
 impl Drop for Sender {
     fn drop(&mut self) {
         self.queue.close();
@@ -203,7 +203,7 @@ impl Sender {
             && self.in_flight.len() < self.window.limit(self.config.max_in_flight)
     }
 
-    /// Sends what may be sent: first what is to be sent again, then from the queue.
+    /// Sends as many batches as allowed: retries first, then new batches from the queue.
     async fn fill(&mut self) {
         while self.has_room() {
             let index = self.in_flight.len();
@@ -236,7 +236,7 @@ impl Sender {
             .route
             .as_ref()
             .is_some_and(|route| route.connection.is_healthy());
-        // What is in flight decides the connection; a broken one fails the round.
+        // Keep the connection while batches are in flight; if it is broken, the round fails.
         if self.route.is_none() || (self.in_flight.is_empty() && !healthy) {
             let leader = self.client.leader(&self.topic, self.partition).await?;
             let purpose = Purpose::produce(self.partition);
@@ -262,7 +262,7 @@ impl Sender {
         };
         let limit = self.client.inner.config.request_timeout;
         let request = self.request(encoded, limit);
-        // Version 13 knows topics by id only.
+        // Version 13 requires topic ids.
         let sent = Arc::clone(connection).send(&(3..=12), limit + ANSWER_GRACE, |_| request);
         let answer = sent.await?;
         let (client, topic, partition) = (self.client.clone(), self.topic.clone(), self.partition);
@@ -336,7 +336,7 @@ impl Sender {
         }
     }
 
-    /// After a failure, once nothing is in flight any more.
+    /// Resolves a failed round once nothing is in flight.
     async fn settle(&mut self) {
         self.route = None;
         self.blocked = false;
@@ -367,7 +367,7 @@ impl Sender {
         }
     }
 
-    /// Tells the records of a batch what became of them.
+    /// Delivers a batch's outcome to the handles of its records.
     fn tell(&self, settled: Settled) {
         let Settled {
             records,
@@ -389,14 +389,14 @@ impl Sender {
                     time => time,
                 },
             });
-            // Nobody may care.
+            // The handle may have been dropped.
             let _dropped = reply.confirmed.send(delivery);
         }
         self.queue.complete(count, failed.as_ref());
     }
 }
 
-/// What the answer says about the one batch of a request.
+/// Reads the result for the request's single batch.
 pub(super) fn appended(
     topic: &TopicName,
     partition: i32,

@@ -1,14 +1,14 @@
-//! Whole batches for one partition, and a group's offset in it, written in one transaction: both count, or neither.
+//! Writes whole batches to one partition and commits a group's offset for it, atomically in one transaction.
 //!
 //! ```text
 //!  transactional_writer ─► InitProducerId: who held the transactional id before is fenced, what it left open is aborted
 //!  commit ─► AddPartitionsToTxn ─► Produce, Produce … ─► AddOffsetsToTxn ─► TxnOffsetCommit ─► EndTxn
 //! ```
-//! For copies: the offset is the one that the copy has come to in its source. After an error nobody knows whether the transaction
-//! counts, so a writer that has failed writes no more; the next one for the same id decides, and
-//! [`Client::committed`] tells then how far the copy is.
+//! Mirrors use the offset to store their position in the source. After an error the transaction's outcome is
+//! unknown, so a failed writer stops writing. The next writer with the same id resolves the transaction, and
+//! [`Client::committed`] then returns the position.
 //!
-//! Versions are those of before KIP-890, which all brokers since 0.11 have.
+//! The writer uses the request versions from before KIP-890, which all brokers since 0.11 support.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -40,21 +40,21 @@ use crate::metadata::Leader;
 use crate::pool::Purpose;
 use crate::versions::ANY;
 
-/// Brokers keep order and sequences of so many batches of a producer.
+/// The number of batches per producer for which brokers track order and sequences.
 const IN_FLIGHT: usize = 5;
-/// Produce by topic names, into partitions that have been added to the transaction before.
+/// Produce versions that use topic names and expect the partition to have been added to the transaction.
 const PRODUCE: RangeInclusive<i16> = 3..=11;
-/// Between two tries while the markers of the transaction before are being written.
+/// The retry delay while the previous transaction's markers are being written.
 const MARKERS: Duration = Duration::from_millis(5);
-/// After how long without a word from its producer a transaction is aborted.
+/// The time after which the coordinator aborts the transaction of a silent producer.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A batch that has been written, in other words where both sides are behind it.
+/// The source and target end offsets of a written batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Written {
-    /// Offset behind the batch as it was given.
+    /// The offset after the source batch.
     pub source_end: i64,
-    /// Offset behind its last record in this partition.
+    /// The offset after its last record in this partition.
     pub end: i64,
 }
 
@@ -70,9 +70,10 @@ pub struct TransactionalWriter {
 }
 
 impl Client {
-    /// Takes a transactional id over for one partition. Whoever wrote by it before is fenced, and what was left open is aborted.
+    /// Takes over a transactional id for one partition. This fences the previous writer and aborts its open
+    /// transaction.
     ///
-    /// Cancel safe, but whether it was taken over is then unknown.
+    /// Cancel safe, but the takeover may or may not have happened.
     ///
     /// # Errors
     /// [`Error::Kafka`], such as `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`; [`Error::UnsupportedApi`]; [`Error::Timeout`].
@@ -112,15 +113,16 @@ impl Client {
 }
 
 impl TransactionalWriter {
-    /// Writes the records of the batches from offset `from` on, in order, and what `committed` says as the offset of `group` in this
-    /// partition: it is told where the batches are. Control batches are left out. Holds up to five batches beside those given.
+    /// Writes the batches' records from offset `from` on, in order, and commits an offset for `group` in this
+    /// partition. `committed` computes that offset from the positions of the written batches. Skips control
+    /// batches. Holds up to five batches in addition to the input.
     ///
-    /// Not cancel safe: see the module.
+    /// Not cancel safe: see the module documentation.
     ///
     /// # Errors
-    /// [`Error::CorruptBatch`] names a batch that fails its checksum or cannot be written anew; [`Error::Kafka`] with
-    /// `PRODUCER_FENCED` or `INVALID_PRODUCER_EPOCH` if another writer has the transactional id now, or the transaction took too
-    /// long; others of Produce and of coordinators.
+    /// [`Error::CorruptBatch`] if a batch fails its checksum or cannot be re-encoded; [`Error::Kafka`] with
+    /// `PRODUCER_FENCED` or `INVALID_PRODUCER_EPOCH` if another writer took over the transactional id or the
+    /// transaction timed out; other Produce and coordinator errors.
     pub async fn commit(
         &mut self,
         batches: &[RecordBatch],
@@ -174,7 +176,7 @@ impl TransactionalWriter {
         Ok(())
     }
 
-    /// Sends each batch by itself, as brokers want them: several on their way, in order.
+    /// Sends one batch per request, as brokers require, in order and with several in flight.
     async fn produce(
         &mut self,
         leader: &Leader,
@@ -202,7 +204,7 @@ impl TransactionalWriter {
             let (topic, partition, address) = (self.topic.clone(), self.partition, &leader.address);
             answers.push_back(async move {
                 let appended = appended(&topic, partition, address, &answer.await?)?;
-                // A batch that had been appended before does not say where.
+                // The response for a duplicate batch has no offset.
                 let end = appended.base_offset.saturating_add(records);
                 Ok::<_, Error>((appended.base_offset >= 0).then_some(Written { source_end, end }))
             });
@@ -213,7 +215,7 @@ impl TransactionalWriter {
         Ok(written)
     }
 
-    /// The batch as this writer sends it.
+    /// Re-encodes a batch for this writer.
     fn next(
         &mut self,
         batch: &RecordBatch,
@@ -299,7 +301,7 @@ impl TransactionalWriter {
         Ok(())
     }
 
-    /// Asks a coordinator, again and again while the transaction before is being finished.
+    /// Sends a request to a coordinator, retrying while the previous transaction completes.
     async fn ask<R: Request>(
         &self,
         of: Coordinated<'_>,
@@ -310,7 +312,7 @@ impl TransactionalWriter {
         let read = |response: R::Response| {
             let code = code(&response);
             if ErrorCode::from_i16(code) == ErrorCode::UnknownTopicOrPartition {
-                // Not waited for: the next one of the name is another topic.
+                // Do not wait for the topic: a new topic with this name would be a different one.
                 return Err(Error::UnknownTopic {
                     topic: self.topic.clone(),
                 });

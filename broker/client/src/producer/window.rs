@@ -1,16 +1,15 @@
-//! The batches of one partition between leaving the queue and being confirmed: their sequence
-//! numbers, and what follows from each answer. No I/O.
+//! Tracks one partition's batches from dequeueing to acknowledgement: assigns sequence numbers and decides
+//! how to handle each response. No I/O.
 //!
-//! Batches are sent in order, several at a time. When one fails, nothing more is sent until all
-//! those in flight have been answered; then [`Window::settle`] decides about each, and what remains
-//! is sent again in order with the same sequence numbers, so that the broker recognises what it
-//! has.
+//! Batches are sent in order, several at a time. When one fails, sending stops until all batches in flight
+//! have an outcome. [`Window::settle`] then decides on each, and the remaining batches are resent in order
+//! with the same sequence numbers, so that the broker can detect duplicates.
 //!
-//! Of some it has, it says that they are out of order: over a clean restart Apache Kafka remembers
-//! no more than a producer's last batch. But it appends in order only, so what lies before a batch
-//! that it knows is in the log too. Batches get new numbers, under a new producer id, if they are
-//! certainly not in the log: no try may have appended them, or one before them was given up and the
-//! broker knows none of them. Otherwise their records are told that nobody knows.
+//! `OUT_OF_ORDER_SEQUENCE_NUMBER` does not prove that a batch is absent: across a clean restart, Apache Kafka
+//! remembers only a producer's last batch. But it appends strictly in order, so every batch before one that
+//! it recognises is also in the log. Batches are renumbered under a new producer id only if they are
+//! certainly absent: either no attempt can have appended them, or an earlier batch was abandoned and the
+//! broker recognises none of them. Otherwise their records fail with [`Error::OutcomeUnknown`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,42 +23,42 @@ use tokio::time::Instant;
 use super::queue::{Batch, RecordData, Reply};
 use crate::error::{Error, ErrorKind};
 
-/// What the broker knows an idempotent producer by.
+/// The id and epoch of an idempotent producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
 }
 
-/// The sequence number `records` further on: after the largest comes 0.
+/// Advances a sequence number by `records`, wrapping to 0.
 pub(crate) fn advance(sequence: i32, records: usize) -> i32 {
     let next = (i64::from(sequence) + i64::try_from(records).unwrap_or(0)) % (1 << 31);
     i32::try_from(next).unwrap_or(0)
 }
 
-/// Where a batch was appended.
+/// The position of an appended batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Appended {
     /// -1 if the broker has it but no longer knows where.
     pub(crate) base_offset: i64,
-    /// -1 if the records keep their own time.
+    /// -1 if the records keep their own timestamps.
     pub(crate) log_append_time_ms: i64,
 }
 
 impl Appended {
-    /// Where the broker no longer knows.
+    /// A batch that is in the log at an unknown offset.
     pub(crate) const SOMEWHERE: Self = Self {
         base_offset: -1,
         log_append_time_ms: -1,
     };
 }
 
-/// Whether an earlier try has appended a batch.
+/// The producer's knowledge of whether an earlier attempt appended a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum InLog {
     No,
     Maybe,
-    /// Its answer was lost, but the broker has a later one.
+    /// The response was lost, but the broker has a later batch.
     Yes,
 }
 
@@ -72,8 +71,9 @@ pub(crate) struct OpenBatch {
     created: Instant,
     base_sequence: i32,
     in_log: InLog,
-    /// A broker refused this batch as no leader and then took a later one. It may have forgotten
-    /// the producer and accepted any number, so later batches prove nothing about this one.
+    /// A broker rejected this batch because it was not the leader, then accepted a later one. It may have
+    /// forgotten the producer and accepted any sequence number, so later batches prove nothing about this
+    /// one.
     overtaken: bool,
     encoded: Option<Bytes>,
 }
@@ -117,7 +117,7 @@ impl OpenBatch {
     }
 }
 
-/// A batch that is done, and what its records are to be told.
+/// A completed batch and the outcome for its records.
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) records: Arc<Vec<RecordData>>,
@@ -125,24 +125,24 @@ pub(crate) struct Settled {
     pub(crate) outcome: Result<Appended, Error>,
 }
 
-/// What to do after settling.
+/// The actions to take after settling.
 #[derive(Debug, Default)]
 pub(crate) struct Settlement {
     pub(crate) done: Vec<Settled>,
-    /// What remains is not in the log and needs a new producer id.
+    /// The remaining batches are not in the log and need a new producer id.
     pub(crate) renew: bool,
-    /// Why something is sent again.
+    /// The error that caused a retry.
     pub(crate) retry: Option<Error>,
 }
 
-/// When to give up on a batch.
+/// The timeouts after which a batch fails.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Patience {
     pub(crate) delivery_timeout: std::time::Duration,
     pub(crate) unknown_topic_grace: std::time::Duration,
 }
 
-/// See the module.
+/// The unacknowledged batches of one partition; see the module documentation.
 #[derive(Debug)]
 pub(crate) struct Window {
     topic: TopicName,
@@ -152,9 +152,9 @@ pub(crate) struct Window {
     next_sequence: i32,
     /// The broker has confirmed a batch of this identity.
     confirmed: bool,
-    /// A batch was given up, and the broker has confirmed none behind it.
+    /// A batch was abandoned, and the broker has acknowledged no later one.
     has_gap: bool,
-    /// Why the last try failed, if that may pass.
+    /// The last retriable error.
     trouble: Option<Error>,
     patience: Patience,
 }
@@ -189,8 +189,8 @@ impl Window {
         self.identity
     }
 
-    /// How many may be in flight. A broker that knows nothing of a producer takes any sequence
-    /// number, so the first batch of an identity goes alone; without identity all do.
+    /// Returns the number of batches allowed in flight. A broker accepts any sequence number from an unknown
+    /// producer, so an identity's first batch is sent alone. Without an identity, every batch is.
     pub(crate) fn limit(&self, max_in_flight: usize) -> usize {
         if self.identity.is_some() && self.confirmed {
             max_in_flight
@@ -199,7 +199,7 @@ impl Window {
         }
     }
 
-    /// Starts numbering anew; all open batches get numbers of the new identity.
+    /// Restarts the sequence under a new identity and renumbers all open batches.
     pub(crate) fn renew(&mut self, identity: Identity) {
         self.identity = Some(identity);
         self.confirmed = false;
@@ -214,7 +214,7 @@ impl Window {
         }
     }
 
-    /// Takes a batch in, unless it has waited too long: then it comes back, given up.
+    /// Adds a batch, or returns it as failed if it has expired.
     pub(crate) fn push(&mut self, batch: Batch, now: Instant) -> Option<Settled> {
         let batch = OpenBatch {
             records: Arc::new(batch.records),
@@ -235,7 +235,7 @@ impl Window {
         None
     }
 
-    /// The encoded batch, if that is done.
+    /// Returns the batch's bytes if it has been encoded.
     pub(crate) fn encoded(&self, index: usize) -> Option<Bytes> {
         self.batches.get(index)?.encoded.clone()
     }
@@ -246,7 +246,7 @@ impl Window {
         }
     }
 
-    /// What encodes a batch, away from here.
+    /// Returns an encoder for a batch that can run on another thread.
     pub(crate) fn encoder(&self, index: usize, compression: Compression) -> Option<Encoder> {
         let batch = self.batches.get(index)?;
         let records = Arc::clone(&batch.records);
@@ -259,28 +259,28 @@ impl Window {
         })
     }
 
-    /// Takes the oldest batch out, confirmed.
+    /// Removes the oldest batch as acknowledged.
     pub(crate) fn confirm_oldest(&mut self, appended: Appended) -> Option<Settled> {
         self.found();
         let oldest = self.batches.pop_front()?;
         Some(oldest.settled(Ok(appended)))
     }
 
-    /// The broker has a batch of this identity, and so it has those before it.
+    /// Records that the broker has a batch of this identity, and therefore all earlier ones.
     fn found(&mut self) {
         self.confirmed = true;
         self.has_gap = false;
         self.trouble = None;
     }
 
-    /// Gives up on everything.
+    /// Fails all batches.
     pub(crate) fn fail_all(&mut self, error: &Error) -> Vec<Settled> {
         self.has_gap = true;
         let failed = |batch: OpenBatch| batch.settled(Err(error.clone()));
         self.batches.drain(..).map(failed).collect()
     }
 
-    /// Decides about the first batches of the window by the outcomes of sending them, in order.
+    /// Resolves the first batches of the window, given their send outcomes in order.
     pub(crate) fn settle(
         &mut self,
         outcomes: Vec<Result<Appended, Error>>,
@@ -318,7 +318,7 @@ impl Window {
         settlement
     }
 
-    /// Keeps what the outcomes of a round say about what is in the log.
+    /// Updates each batch's `in_log` state from the outcomes of a round.
     fn learn(&mut self, outcomes: &[Result<Appended, Error>]) {
         let found = outcomes.iter().rposition(Result::is_ok);
         let open = self.batches.iter_mut().zip(outcomes);
@@ -341,8 +341,8 @@ impl Window {
         }
     }
 
-    /// How many batches lie before the last one that may be in the log and was not refused in this
-    /// round: the broker may yet know that one.
+    /// Counts the batches before the last one that may be in the log and was not rejected in this round. The
+    /// broker may still recognise that one.
     fn undecided(&self, outcomes: &[Result<Appended, Error>]) -> usize {
         let is_refused = |index: usize| {
             let outcome = outcomes.get(index);
@@ -354,7 +354,8 @@ impl Window {
             .map_or(0, |(index, _)| index)
     }
 
-    /// `is_early`: what became of other batches decides about this one, and is not known yet.
+    /// Decides how to handle one batch. `is_early` means that this depends on other batches whose outcome is
+    /// still unknown.
     fn judge(
         &self,
         batch: &OpenBatch,
@@ -429,7 +430,8 @@ impl Window {
     }
 }
 
-/// Whether the broker does not accept the producer's numbers: nothing was appended by this try.
+/// Returns true if the broker rejected the producer's id, epoch or sequence, so this attempt appended
+/// nothing.
 fn is_about_identity(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -440,8 +442,8 @@ fn is_about_identity(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether the broker says that it does not lead the partition. Kafka also answers so when it appended
-/// the batch and lost the partition while it waited for the replicas.
+/// Returns true if the broker reports that it is not the leader. Kafka also reports this when it appended the
+/// batch and then lost leadership while waiting for the replicas.
 fn is_not_leader(error: &Error) -> bool {
     matches!(
         error,
@@ -452,7 +454,7 @@ fn is_not_leader(error: &Error) -> bool {
     )
 }
 
-/// Whether a failed try may have appended the batch all the same.
+/// Returns true if a failed attempt may still have appended the batch.
 fn is_outcome_unknown(error: &Error) -> bool {
     if let Error::Kafka { code, .. } = error {
         return is_not_leader(error)

@@ -1,4 +1,4 @@
-//! One connection and a peer that cuts, garbles, delays or exaggerates.
+//! Tests a connection against truncated, garbled, delayed and oversized responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

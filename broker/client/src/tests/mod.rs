@@ -1,5 +1,4 @@
-//! Tests against a scripted peer: what a connection, a range and a producer do when the other end
-//! misbehaves.
+//! Tests connections, ranges and producers against a scripted, misbehaving peer.
 
 mod connection;
 mod outage;

@@ -1,4 +1,4 @@
-//! Many callers and a broker that does not answer: they wait for it together, not one after the other.
+//! Tests that many callers wait for an unresponsive broker concurrently, not one after another.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use super::peer::{Peer, Reaction, topic};
 use crate::pool::Purpose;
 use crate::{Client, ClientConfig};
 
-/// How long one caller waits for the broker.
+/// The timeout of one caller.
 const LIMIT: Duration = Duration::from_millis(300);
 const CALLERS: usize = 10;
 

@@ -1,4 +1,4 @@
-//! A peer in this process that answers as a test tells it to.
+//! An in-process peer with scripted responses.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,19 +29,19 @@ use uuid::Uuid;
 use crate::ClientConfig;
 use crate::protocol::TopicName;
 
-/// What the peer does about a request.
+/// The peer's reaction to a request.
 pub(super) enum Reaction {
     /// Writes these bytes, then goes on.
     Write(Bytes),
     /// Writes these bytes, then closes.
     WriteAndClose(Bytes),
-    /// Answers later.
+    /// Responds after a delay.
     Later(Duration, Bytes),
-    /// Reads on without an answer.
+    /// Keeps reading without responding.
     Ignore,
 }
 
-/// A request as it came.
+/// A received request.
 pub(super) struct Incoming {
     pub(super) header: RequestHeader,
     pub(super) body: Bytes,
@@ -74,7 +74,7 @@ impl Incoming {
     }
 }
 
-/// Decides about a request; `None`: the peer answers as a broker would, if it can.
+/// Chooses the reaction to a request. With `None`, the peer responds like a broker if it can.
 type Script = dyn Fn(&Incoming) -> Option<Reaction> + Send + Sync;
 
 /// Listens until it is dropped.
@@ -183,7 +183,7 @@ impl Peer {
         self.connections.load(Ordering::SeqCst)
     }
 
-    /// Settings with short times.
+    /// Returns settings with short timeouts.
     pub(super) fn config(&self) -> ClientConfig {
         ClientConfig {
             connect_timeout: Duration::from_secs(5),
@@ -329,7 +329,7 @@ pub(super) fn batch(base_offset: i64, count: usize, size: usize) -> Bytes {
     bytes.into()
 }
 
-/// What a fetch asks for: position and size.
+/// Returns the offset and size that a fetch requests.
 pub(super) fn asked(incoming: &Incoming) -> (i64, usize) {
     let request: FetchRequest = incoming.decode();
     let partition = &request.topics[0].partitions[0];

@@ -1,4 +1,4 @@
-//! Producers and a peer that loses answers, refuses or knows nothing of idempotence.
+//! Tests producers against a peer that loses responses, rejects batches or lacks idempotence.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,11 +12,11 @@ use super::peer::{Incoming, Peer, Reaction, World, topic};
 use crate::error::Error;
 use crate::{Acks, Client, Producer, ProducerConfig, ProducerRecord};
 
-/// A log that keeps what a broker keeps of an idempotent producer.
+/// A log with a broker's idempotent producer state.
 #[derive(Default)]
 struct Log {
     values: Vec<String>,
-    /// Next sequence number and the batches (sequence, offset) there are, per producer id.
+    /// The next sequence number and the stored batches (sequence, offset), per producer id.
     producers: std::collections::BTreeMap<i64, (i32, Vec<(i32, i64)>)>,
     duplicates: usize,
 }
@@ -72,7 +72,7 @@ fn produced(incoming: &Incoming, (error_code, base_offset): (i16, i64)) -> bytes
     })
 }
 
-/// A peer whose reaction to the nth Produce request is the script's.
+/// Starts a peer that passes the nth Produce request to the script.
 async fn producing(
     world: World,
     script: impl Fn(&Incoming, usize) -> Reaction + Send + Sync + 'static,
@@ -101,7 +101,7 @@ async fn producer(peer: &Peer, config: ProducerConfig) -> Producer {
         .unwrap()
 }
 
-/// One record a batch.
+/// One record per batch.
 fn small_batches() -> ProducerConfig {
     ProducerConfig {
         batch_bytes: 1,
@@ -131,7 +131,7 @@ async fn lost_answers_neither_lose_nor_double_nor_reorder() {
         }
         // Lost before it is appended.
         4 => Reaction::WriteAndClose(bytes::Bytes::new()),
-        // Refused for now.
+        // Rejected with a retriable error.
         5 => Reaction::Write(produced(incoming, (6, -1))),
         _ => Reaction::Write(produced(incoming, broker.lock().unwrap().append(incoming))),
     })

@@ -1,4 +1,4 @@
-//! Ranges and a peer that serves them badly.
+//! Tests ranges against a misbehaving peer.
 
 #![expect(
     clippy::single_range_in_vec_init,
@@ -68,7 +68,7 @@ async fn offsets(range: &mut RangeFetch) -> (Vec<Range<i64>>, Option<Error>) {
     )
 }
 
-/// Ten offsets a batch, one batch a fetch, up to 1000.
+/// Ten offsets per batch, one batch per fetch, up to 1000.
 fn tens(incoming: &Incoming) -> FetchResponse {
     let (position, _) = asked(incoming);
     let base = position / 10 * 10;
@@ -536,7 +536,7 @@ async fn prefetch_stops_at_its_bound_and_with_the_range() {
     };
     // A fetch of 100 kB starts while at most 300 kB are held: 6 batches, and one more.
     reaches(7).await;
-    // What the consumer has gone beyond no longer counts; what it has at hand does.
+    // Consumed responses no longer count toward the limit; the current one does.
     range.next().await.unwrap();
     reaches(7).await;
     range.next().await.unwrap();
@@ -604,7 +604,7 @@ async fn partition_that_does_not_exist_is_named() {
 
 #[tokio::test]
 async fn log_that_changes_while_it_is_asked_for_has_no_reversed_range() {
-    // What the second question finds, and the range that follows.
+    // The log bounds at the second request, and the expected range.
     for (then, expected) in [((50, 60), 10..60), ((0, 5), 10..10)] {
         let world = World::default();
         *world.offsets.lock().unwrap() = (10, 20);

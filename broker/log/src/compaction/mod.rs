@@ -1,4 +1,4 @@
-//! Compaction: of each key only the last record stays, at its offset.
+//! Log compaction: keeps only the last record of each key, at its original offset.
 //!
 //! ```text
 //!  compacted before        dirty: its keys go into the map          not yet
@@ -10,21 +10,23 @@
 //!  owner  prepare_compaction ─────────────────────► swap_in ─► … ─► finish_compaction
 //!  pool          └─► index ─► next_segment ─► …  ──────┘
 //! ```
-//! - Only what has been flushed is compacted: a crash must not take the record that made others superfluous. And only what
-//!   lies below the last stable offset: no record of a transaction that is open, or aborted, makes another superfluous.
-//! - The records of aborted transactions go. The control batches that end transactions stay for good, so that none goes
-//!   before the data of its transaction, and with them the entries of the index.
-//! - The owner's lock is held for looking and for renaming only; reading and writing happen without it. A truncation or
-//!   a deletion meanwhile makes what was written void.
+//! - Only flushed data is compacted, so that a crash cannot lose a record that superseded others. Compaction
+//!   also stops at the last stable offset: a record of an open or aborted transaction never supersedes
+//!   another.
+//! - Records of aborted transactions are removed. Transaction markers and their index entries are kept
+//!   forever, so that no marker is removed before its data.
+//! - The owner's lock is held only to inspect the log and rename files, not to read or write. A concurrent
+//!   truncation or deletion invalidates the output.
 //! - Memory is bounded by [`CompactionLimits`]; a log with more keys than fit is compacted in several passes.
-//! - Offsets, order and the bounds of batches stay. A batch without records stays as an empty one if it holds a
-//!   producer's last sequence, or is the last of its segment, so that segments stay contiguous.
-//! - Tombstones stay for `delete.retention.ms` after the first compaction that met them (KIP-534: the time stands in the
-//!   batch), and go with the next compaction after that.
+//! - Offsets, order and batch boundaries are preserved. An emptied batch is kept if it holds a producer's
+//!   last sequence, or if it is the last of its segment, which keeps segments contiguous.
+//! - Tombstones are kept for `delete.retention.ms` after their first compaction (KIP-534 stores the time in
+//!   the batch). The next compaction after that removes them.
 //!
-//! Deviations from Apache Kafka: control batches stay, where Kafka removes them `delete.retention.ms` after the last of their
-//! transaction's records has gone; a batch that decompresses to more than is allowed is kept whole
-//! instead of stopping the compaction; not only the last batch of a pass but of every segment is kept; groups of segments are merged by what is left of them.
+//! Differences from Apache Kafka: control batches are kept, whereas Kafka removes them `delete.retention.ms`
+//! after their transaction's last record; a batch that exceeds the decompression limit is kept unchanged
+//! instead of stopping compaction; the last batch of every segment is kept, not just of each pass; and
+//! segments are grouped by their compacted size.
 
 mod offset_map;
 mod output;
@@ -46,10 +48,10 @@ use crate::file_pool::remove_if_there;
 use crate::partition_log::PartitionLog;
 use crate::segment::{Segment, SegmentState, file_name};
 
-/// Bounds of one compaction.
+/// The limits of one compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CompactionLimits {
-    /// Memory for the keys, in bytes; 32 a key (`log.cleaner.dedupe.buffer.size`, 128 MiB).
+    /// Memory for the offset map, at 32 bytes per key (`log.cleaner.dedupe.buffer.size`, 128 MiB).
     pub map_bytes: usize,
 }
 
@@ -61,40 +63,40 @@ impl Default for CompactionLimits {
     }
 }
 
-/// How much of a partition waits for compaction.
+/// The amount of a partition that awaits compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Dirtiness {
     /// Bytes that can be compacted and have not been.
     pub dirty_bytes: u64,
-    /// Their part of all that can be compacted, in millionths.
+    /// The dirty fraction of all cleanable bytes, in millionths.
     pub millionths: u32,
     /// True if compacting is worth while, or `max.compaction.lag.ms` demands it.
     pub is_due: bool,
 }
 
-/// What a compaction did.
+/// The statistics of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CompactionReport {
-    /// Bytes of the segments that were looked at.
+    /// The size of the examined segments before compaction.
     pub bytes_before: u64,
-    /// Bytes that are left of them.
+    /// Their size after compaction.
     pub bytes_after: u64,
-    /// Records that went.
+    /// The number of records removed.
     pub records_removed: u64,
-    /// Those among them that had no key.
+    /// The number of removed records that had no key.
     pub records_without_key: u64,
-    /// Batches that could not be taken apart.
+    /// The number of batches that could not be decoded.
     pub batches_kept_whole: u64,
-    /// Offset of the first of those.
+    /// The offset of the first such batch.
     pub first_kept_whole: Option<i64>,
     /// False if the map was too small for all keys: another pass is due.
     pub is_complete: bool,
 }
 
-/// A segment that may be compacted, and its state: it gets no more appends.
+/// A closed, cleanable segment and its state.
 type Source = (Arc<Segment>, SegmentState);
 
-/// A segment that has been written aside, for [`PartitionLog::swap_in`]. Dropped, its files are removed.
+/// A compacted segment, ready for [`PartitionLog::swap_in`]. Dropping it removes its files.
 #[derive(Debug)]
 pub struct CompactedSegment {
     sources: Vec<Arc<Segment>>,
@@ -103,11 +105,11 @@ pub struct CompactedSegment {
 }
 
 impl PartitionLog {
-    /// How much waits for compaction; `None` if the topic is not compacted or nothing does. `now_ms` is a clock that does
-    /// not jump ahead.
+    /// Returns the amount that awaits compaction; `None` if there is none or the topic is not compacted.
+    /// `now_ms` must come from a clock that does not jump ahead.
     ///
     /// # Errors
-    /// [`Error::Io`] from looking at a file's time.
+    /// [`Error::Io`] from reading a file's modification time.
     pub fn dirtiness(&self, now_ms: i64) -> Result<Option<Dirtiness>> {
         if !self.config.compacted || self.is_offline() {
             return Ok(None);
@@ -156,11 +158,11 @@ impl PartitionLog {
             .is_some_and(|active| self.recovery_point < active.base_offset())
     }
 
-    /// Where the dirty part begins, and the segments that may be compacted: flushed, committed and old enough.
+    /// Returns the first dirty offset and the cleanable segments: flushed, committed and old enough.
     fn cleanable(&self, now_ms: i64) -> Result<(i64, Vec<Source>)> {
         let min_lag_ms = self.config.compaction.min_lag_ms;
         let active = self.segments.len().saturating_sub(1);
-        // What makes an older record superfluous must outlive a crash, and the marker that decides so.
+        // A record that supersedes an older one must survive a crash, and so must the marker that commits it.
         let synced = self.recovery_point.min(self.decided_synced);
         let end = self.last_stable_offset().min(synced);
         let mut cleanable = Vec::new();
@@ -175,7 +177,7 @@ impl PartitionLog {
         Ok((self.cleaned_to.max(self.log_start), cleanable))
     }
 
-    /// Begins a compaction; `None` if there is nothing to compact. At most one at a time a partition.
+    /// Begins a compaction; `None` if there is nothing to compact. At most one may run per partition.
     ///
     /// # Errors
     /// [`Error::Offline`], [`Error::Io`].
@@ -209,19 +211,19 @@ impl PartitionLog {
         }))
     }
 
-    /// Puts a compacted segment in the place of those it was made from, durably. False if the log has been changed
-    /// meanwhile (truncated, or its head deleted): then nothing is done, and the compaction must be given up.
+    /// Durably replaces the source segments with a compacted one. Returns false and does nothing if the log
+    /// was truncated or its head deleted in the meantime; the caller must then abandon the compaction.
     ///
     /// # Errors
-    /// [`Error::Offline`]; [`Error::DiskFull`] or [`Error::Io`] leave the log as it was, or take it off line once the
-    /// swap has been decided: it is finished when the log is opened again.
+    /// [`Error::Offline`]; [`Error::DiskFull`] or [`Error::Io`] leave the log unchanged or, once the swap is
+    /// committed, take it offline. Reopening the log then completes the swap.
     pub fn swap_in(&mut self, mut compacted: CompactedSegment) -> Result<bool> {
         self.check_online()?;
         let Some(at) = self.place_of(&compacted) else {
             return Ok(false);
         };
         for segment in &compacted.sources {
-            // Readers that look at the old segments go on with the old files, whatever has their names.
+            // Readers of the old segments keep using the old files, even after their names are reused.
             segment.pin()?;
         }
         self.decide(&mut compacted.output)?;
@@ -246,7 +248,7 @@ impl PartitionLog {
         (same && is_inactive && compacted.truncations == self.truncations).then_some(at)
     }
 
-    /// Renames what was written aside so that it will replace the sources, durably.
+    /// Commits the swap by durably renaming the output files.
     fn decide(&mut self, output: &mut Output) -> Result<()> {
         let disk = self.pool.disk();
         let base_offset = output.base_offset();
@@ -256,7 +258,7 @@ impl PartitionLog {
             output.keep();
             return Ok(());
         };
-        // The log first: its name decides.
+        // Revert the log file first, because its name commits the swap.
         let taken_back = SUFFIXES
             .iter()
             .rev()
@@ -293,7 +295,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Takes note of a compaction whose segments have all been swapped in, durably.
+    /// Durably records a compaction whose segments have all been swapped in.
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::Io`] from the checkpoint: the next start compacts again.
@@ -312,7 +314,7 @@ impl PartitionLog {
         Ok(report)
     }
 
-    /// Everything below has been compacted.
+    /// Returns the offset below which the log has been compacted.
     #[must_use]
     pub fn cleaned_to(&self) -> i64 {
         self.cleaned_to

@@ -1,27 +1,27 @@
 //! The last offset of each key in the part of the log that is being compacted, in a table of fixed size.
 //!
-//! Keys are held as 16 bytes of hash, as in Kafka's `SkimpyOffsetMap`; two keys with the same hash would be taken for
-//! one. Kafka uses MD5; here it is twice `SipHash` under keys that are drawn for each map, so that nobody can make keys
-//! collide on purpose.
+//! Keys are stored as 16-byte hashes, as in Kafka's `SkimpyOffsetMap`, so colliding keys would be treated as
+//! one. Kafka uses MD5. This map uses two `SipHash` values, randomly keyed per map, so that a producer cannot
+//! craft collisions.
 
 use std::hash::{BuildHasher, RandomState};
 
 /// Two words of hash and the offset plus one; 0 marks an empty slot.
 type Slot = [u64; 3];
 
-/// Slots per entry: three of four are used at most.
+/// The maximum load factor.
 const LOAD: (usize, usize) = (3, 4);
 
 #[derive(Debug)]
 pub(super) struct OffsetMap {
-    /// Zeroed memory, which the system gives page by page as it is touched.
+    /// Zeroed memory, which the operating system allocates page by page on first use.
     slots: Vec<Slot>,
     hashers: [RandomState; 2],
     len: usize,
 }
 
 impl OffsetMap {
-    /// Room for `entries` keys: 32 bytes each.
+    /// Creates a map for `entries` keys, at 32 bytes each.
     pub(super) fn new(entries: usize) -> Self {
         let slots = entries.saturating_mul(LOAD.1) / LOAD.0 + 1;
         Self {
@@ -31,17 +31,17 @@ impl OffsetMap {
         }
     }
 
-    /// Entries that fit into so many bytes.
+    /// Returns the number of entries that fit in `bytes`.
     pub(super) fn entries_in(bytes: usize) -> usize {
         bytes / size_of::<Slot>() / LOAD.1 * LOAD.0
     }
 
-    /// Keys in it.
+    /// Returns the number of keys.
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    /// Keys that fit.
+    /// Returns the maximum number of keys.
     pub(super) fn capacity(&self) -> usize {
         self.slots.len() * LOAD.0 / LOAD.1
     }
@@ -52,7 +52,7 @@ impl OffsetMap {
         let (first, second) = (first.hash_one(key), second.hash_one(key));
         let slots = self.slots.len();
         let mut at = usize::try_from(first % slots as u64).unwrap_or(0);
-        // There are always empty slots: nobody puts more than the capacity.
+        // An empty slot always exists, because the map never exceeds its capacity.
         for _ in 0..slots {
             let slot = self.slots.get(at).copied().unwrap_or_default();
             if slot == [0; 3] || (slot.first() == Some(&first) && slot.get(1) == Some(&second)) {
@@ -63,7 +63,7 @@ impl OffsetMap {
         (slots, [first, second, 0])
     }
 
-    /// Sets the offset of a key; offsets come in their order. Beyond the capacity it is not kept.
+    /// Sets a key's offset. Offsets must arrive in order. Keys beyond the capacity are dropped.
     pub(super) fn put(&mut self, key: &[u8], offset: i64) {
         let (at, [first, second, before]) = self.find(key);
         if before == 0 && self.len >= self.capacity() {

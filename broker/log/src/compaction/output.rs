@@ -19,7 +19,7 @@ use crate::segment::{
 };
 use crate::transactions::{self, AbortedTransaction, TXN_INDEX_SUFFIX};
 
-/// Bytes collected before they are written.
+/// The write buffer size.
 const BUFFER: usize = 1 << 20;
 
 /// Removes its files when it is dropped, unless they have been [renamed](Output::keep).
@@ -35,7 +35,7 @@ pub(super) struct Output {
     written: u64,
     state: SegmentState,
     entries: NewEntries,
-    /// Those whose markers are in the sources, all of which stay.
+    /// The aborted transactions whose markers are in the sources. All markers are kept.
     aborted: Vec<AbortedTransaction>,
     /// The last batch, if it has been left out.
     left_out: Option<BatchHeader>,
@@ -98,7 +98,7 @@ impl Output {
         self.aborted.extend(aborted);
     }
 
-    /// How many aborted transactions its index names.
+    /// Returns the number of entries in the transaction index.
     pub(super) fn aborted(&self) -> u64 {
         self.aborted.len() as u64
     }
@@ -145,7 +145,7 @@ impl Output {
         Ok(())
     }
 
-    /// Ends with the last batch of the sources, empty if it must be, so that the segment ends where the next one
+    /// Writes the sources' last batch, emptied if necessary, so that the segment ends where the next one
     /// begins. Returns the size.
     pub(super) fn end(&mut self) -> Result<u64> {
         if let Some(header) = self.left_out.take() {
@@ -164,7 +164,8 @@ impl Output {
         Ok(self.state.size)
     }
 
-    /// Writes the indexes and makes everything durable but the names. `modified_ms` becomes the time of the log.
+    /// Writes the indexes and fsyncs the files, but not the directory. Sets the log file's modification time
+    /// to `modified_ms`.
     pub(super) fn sync(&mut self, first_ms: Option<i64>, modified_ms: Option<i64>) -> Result<()> {
         self.write_buffer()?;
         self.state.first_ms = first_ms;
@@ -197,18 +198,18 @@ impl Output {
         Ok(())
     }
 
-    /// What the segment is once its files have their names.
+    /// Returns the state that the segment will have after the swap.
     pub(super) fn state(&self) -> (SegmentState, &[OffsetEntry], &[TimeEntry]) {
         (self.state, &self.entries.offsets, &self.entries.times)
     }
 
-    /// Leaves the files alone from now on.
+    /// Disables the removal of the files on drop.
     pub(super) fn keep(&mut self) {
         self.is_kept = true;
     }
 }
 
-/// Writes those entries that the format has room for; they are returned.
+/// Writes and returns the entries that the format can represent.
 fn write_index<E: Entry>(output: &Output, suffix: &str, entries: &[E]) -> Result<Vec<E>> {
     let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
     let mut fitting = Vec::with_capacity(entries.len());

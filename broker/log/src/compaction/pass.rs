@@ -1,4 +1,4 @@
-//! One pass over a partition: first the keys, then the segments anew.
+//! One compaction pass over a partition: builds the offset map, then rewrites the segments.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -32,13 +32,13 @@ pub struct Compaction {
     pub(super) config: LogConfig,
     pub(super) limits: CompactionLimits,
     pub(super) now_ms: i64,
-    /// Those that may be compacted, from the first segment of the log on.
+    /// The cleanable segments, starting with the log's first.
     pub(super) sources: Vec<Source>,
-    /// All of the log: the markers of transactions may lie behind their records.
+    /// All segments of the log, because a transaction's marker may be in a later segment than its records.
     pub(super) segments: Vec<Arc<Segment>>,
-    /// The first that has not been written anew.
+    /// The index of the next source to rewrite.
     pub(super) next: usize,
-    /// The first offset whose key is not known to be the last before it.
+    /// The first offset that has not been compacted.
     pub(super) first_dirty: i64,
     /// Behind the last batch of each producer.
     pub(super) producer_ends: HashMap<i64, i64>,
@@ -49,25 +49,25 @@ pub struct Compaction {
     pub(super) report: CompactionReport,
 }
 
-/// What is left of a batch.
+/// The part of a batch that compaction retains.
 enum Left {
     All,
     Some {
         keep: Vec<bool>,
-        /// Tombstones are among what is kept.
+        /// True if the retained records include tombstones.
         tombstones: bool,
     },
     None,
 }
 
 impl Compaction {
-    /// Reads the keys of what has not been compacted yet, as far as the map holds them: the rest is for the next pass.
-    /// Blocks for as long as it takes to read and decompress that part of the log; before each segment `goes_on` is asked.
-    /// False if it was not to go on: then there is nothing to write.
+    /// Reads the keys of the dirty range until the map is full, leaving the rest for the next pass. Blocks
+    /// while it reads and decompresses that range. Calls `goes_on` before each segment and returns false if
+    /// it does; there is then nothing to write.
     ///
-    /// Memory: [`CompactionLimits::map_bytes`], a batch and its records within
-    /// [`LogConfig::max_decompressed_bytes`]. A single batch with more keys than fit makes the map larger by 32 bytes a
-    /// record of it.
+    /// Memory: [`CompactionLimits::map_bytes`], plus one batch and its records within
+    /// [`LogConfig::max_decompressed_bytes`]. If a single batch has more keys than fit, the map grows by 32
+    /// bytes per record of that batch.
     ///
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Io`].
@@ -125,7 +125,7 @@ impl Compaction {
         Ok(true)
     }
 
-    /// What of a segment belongs to aborted transactions.
+    /// Returns the aborted transactions that have data in a segment.
     fn aborted_in(&self, segment: &Arc<Segment>) -> Result<AbortedData> {
         let (from, to) = (segment.base_offset(), segment.state().end_offset);
         let here = |other: &&Arc<Segment>| other.base_offset() < from;
@@ -134,8 +134,7 @@ impl Compaction {
         Ok(AbortedData::new(&overlapping(segments, from, to)?))
     }
 
-    /// The records of a batch that can be taken apart: none of those that are malformed or decompress to more than is
-    /// allowed.
+    /// Decodes a batch's records. Returns `None` if it is malformed or exceeds the decompression limit.
     fn decode(&self, batch: &RecordBatch) -> Option<Records> {
         let records = batch.records(self.config.max_decompressed_bytes).ok()?;
         records
@@ -144,11 +143,11 @@ impl Compaction {
             .then_some(records)
     }
 
-    /// Writes the next segment anew, merged with those behind it as long as they fit into one; `None` when all have been
-    /// written. Segments in which nothing changes are passed over. Blocks for as long as it takes to read and write them.
+    /// Rewrites the next segment, merging in the following ones while they fit. Skips segments that would not
+    /// change, and returns `None` when all are done. Blocks while it reads and writes.
     ///
     /// # Errors
-    /// [`Error::DiskFull`], [`Error::Io`], [`Error::Corrupt`]. What was written aside is removed.
+    /// [`Error::DiskFull`], [`Error::Io`], [`Error::Corrupt`]. The partial output is removed.
     pub fn next_segment(&mut self) -> Result<Option<CompactedSegment>> {
         while let Some((first, _)) = self.source(self.next) {
             let begin = self.next;
@@ -191,7 +190,7 @@ impl Compaction {
         Ok(None)
     }
 
-    /// The segment at an index, if it holds anything that the map knows about.
+    /// Returns the source at an index, if it begins below the end of the mapped range.
     fn source(&self, at: usize) -> Option<Source> {
         let (segment, state) = self.sources.get(at)?;
         (segment.base_offset() < self.map_end).then(|| (Arc::clone(segment), *state))
@@ -216,7 +215,7 @@ impl Compaction {
         Ok(info.map(|info| info.modified_ms))
     }
 
-    /// Writes what is left of a segment; true if that is every batch as it was.
+    /// Writes the retained data of a segment. Returns true if every batch is unchanged.
     fn rewrite(&mut self, segment: &Arc<Segment>, output: &mut Output) -> Result<bool> {
         let aborted = self.aborted_in(segment)?;
         let mut batches = Batches::new(segment, self.config.max_decompressed_bytes)?;
@@ -276,7 +275,7 @@ impl Compaction {
             .saturating_add(self.config.compaction.delete_retention_ms);
         let bytes = retain_records(header, &records, &keep, tombstones.then_some(horizon))
             .map_err(malformed)?;
-        // Compressed anew a batch may grow; all that is still to come must fit behind it.
+        // Recompression may enlarge a batch, and the rest of the segment must still fit after it.
         let end = output.size() + bytes.len() as u64 + bytes_left;
         if bytes.len() as u64 > size_of(header) && end > MAX_SEGMENT_BYTES {
             output.append(header, batch.bytes())?;
@@ -287,13 +286,14 @@ impl Compaction {
         Ok(false)
     }
 
-    /// Lets the records of an aborted transaction go.
+    /// Drops the records of an aborted transaction.
     fn drop_aborted(&mut self, header: &BatchHeader, output: &mut Output) -> Result<bool> {
         self.report.records_removed += u64::try_from(header.records_count).unwrap_or(0);
         self.leave_out(header, output)
     }
 
-    /// Leaves a batch out, but for the last one of a producer, which stays without records. True if it had none.
+    /// Drops a batch, except that a producer's last batch is kept empty. Returns true if it was already
+    /// empty.
     fn leave_out(&self, header: &BatchHeader, output: &mut Output) -> Result<bool> {
         let is_last = self.producer_ends.get(&header.producer_id) == Some(&header.next_offset());
         if is_last && header.has_producer_id() {
@@ -307,10 +307,10 @@ impl Compaction {
         Ok(header.records_count == 0)
     }
 
-    /// What stays of a batch, by Kafka's rules (`Cleaner.shouldRetainRecord`).
+    /// Selects the records to retain, by Kafka's rules (`Cleaner.shouldRetainRecord`).
     fn judge(&mut self, batch: &RecordBatch, records: &Records) -> Left {
         let horizon = batch.header().delete_horizon_ms();
-        // An older record of a key may be in a batch that cannot be taken apart: then the tombstone must stay.
+        // An undecodable batch may hold an older record of the key, so the tombstone must stay.
         let keeps_tombstones = self.report.batches_kept_whole > 0
             || horizon.is_none_or(|horizon| self.now_ms < horizon);
         let mut keep = Vec::with_capacity(records.len());
@@ -339,7 +339,7 @@ impl Compaction {
         }
     }
 
-    /// What it has done so far.
+    /// Returns the statistics so far.
     #[must_use]
     pub fn report(&self) -> &CompactionReport {
         &self.report

@@ -1,4 +1,4 @@
-//! The batches of a segment in order, whole and with their checksums checked.
+//! Reads a segment's batches in order and verifies their checksums.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ const CHUNK: usize = 1 << 20;
 /// One batch of a segment.
 #[derive(Debug)]
 pub(super) enum Item {
-    /// In memory.
+    /// A batch in memory.
     Batch(RecordBatch),
-    /// Too large for that: its place only.
+    /// The position of a batch that is too large to load.
     Large { header: BatchHeader, position: u64 },
 }
 

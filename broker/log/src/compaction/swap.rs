@@ -1,4 +1,5 @@
-//! Putting a compacted segment in the place of those it was made from, so that a crash at any point leaves either.
+//! Replaces source segments with a compacted one, so that a crash at any point leaves either the old or the
+//! new data.
 //!
 //! ```text
 //! written aside        decided             old ones gone         in place
@@ -6,9 +7,10 @@
 //! 00.log  40.log       00.log  40.log      00.log.swap
 //!         crash: .cleaned is removed       crash: the rest is done when the log is opened
 //! ```
-//! The directory is synced at each arrow, so that no step is seen without those before it, and before the log's renames if there
-//! are aborted transactions: unlike the other indexes theirs is not made anew when it is missing. `.cleaned` and `.swap` are
-//! Kafka's suffixes with Kafka's meaning: either broker finishes what the other began.
+//! The directory is fsynced at each arrow, so that no step becomes durable before the earlier ones. If there
+//! are aborted transactions, it is also fsynced before each rename of the log file: unlike the other indexes,
+//! a missing transaction index is not rebuilt. `.cleaned` and `.swap` mean the same as in Kafka, so either
+//! broker can finish the other's swap.
 
 use std::path::Path;
 
@@ -24,11 +26,12 @@ use crate::segment::{
 };
 use crate::transactions::TXN_INDEX_SUFFIX;
 
-/// Of files that are being written.
+/// The suffix of files that are being written.
 pub(super) const CLEANED: &str = ".cleaned";
-/// Of files that are to replace others.
+/// The suffix of files that will replace others.
 pub(super) const SWAP: &str = ".swap";
-/// The files of a segment; the log last, because its name decides. Not each has aborted transactions.
+/// The files of a segment. The log file is last, because its name commits the swap. The transaction index is
+/// optional.
 pub(super) const SUFFIXES: [&str; 4] = [
     TIME_INDEX_SUFFIX,
     OFFSET_INDEX_SUFFIX,
@@ -36,10 +39,10 @@ pub(super) const SUFFIXES: [&str; 4] = [
     LOG_SUFFIX,
 ];
 
-/// Finishes or forgets what compactions had begun when the process ended.
+/// Completes or discards the swaps that were in progress when the process ended.
 ///
 /// # Errors
-/// [`Error::Io`], [`Error::DiskFull`]; it can be called again.
+/// [`Error::Io`], [`Error::DiskFull`]; safe to retry.
 pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> Result<()> {
     let io = |operation, source| Error::io(operation, dir, source);
     let files = disk.list(dir).map_err(|source| io("list", source))?;
@@ -62,7 +65,7 @@ pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> Result<()> {
         put_in_place(disk, dir, base_offset)?;
         info!(dir = %dir.display(), base_offset, end_offset, "finished the swap of a compacted segment");
     }
-    // Indexes whose log was never decided on, or has its name already: they are rebuilt.
+    // Remove indexes whose log file was never committed or already has its final name. They are rebuilt.
     let files = disk.list(dir).map_err(|source| io("list", source))?;
     for file in files.iter().filter(|file| file.name.ends_with(SWAP)) {
         remove_if_there(disk, &dir.join(&file.name))?;
@@ -70,8 +73,8 @@ pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> Result<()> {
     disk.sync_dir(dir).map_err(|source| io("sync", source))
 }
 
-/// Where the log in a file ends. It has been synced before it got its name; should it be damaged since, what lies
-/// before the damage counts, and what it was to replace behind stays.
+/// Returns the end offset of a swap file. The file was fsynced before its rename. If it has been corrupted
+/// since, only the data before the corruption counts, and the later source segments are kept.
 fn end_of(disk: &dyn Disk, path: &Path) -> Result<i64> {
     let io = |source| Error::io("read", path, source);
     let file = disk
@@ -108,12 +111,13 @@ fn remove_replaced(
     Ok(())
 }
 
-/// Gives the files of a segment their final names, the log last, durably. Those that have them already stay.
+/// Durably gives a segment's files their final names, the log file last. Skips files that are already
+/// renamed.
 pub(super) fn put_in_place(disk: &dyn Disk, dir: &Path, base_offset: i64) -> Result<()> {
     rename_all(disk, dir, base_offset, (SWAP, ""))
 }
 
-/// Gives the files of a segment, as far as they are there, another ending of their names; the log last, durably.
+/// Durably changes the suffix of a segment's existing files, the log file last.
 pub(super) fn rename_all(
     disk: &dyn Disk,
     dir: &Path,

@@ -181,8 +181,8 @@ fn refused_batch_fails_and_those_behind_it_get_new_numbers_only_when_proven_abse
     assert_eq!(sent(&window), [(8, 0, 2), (8, 2, 3)]);
 }
 
-/// Apache Kafka keeps only a producer's last batch over a clean restart, so that it refuses those before it, though they are
-/// in the log.
+/// Apache Kafka remembers only a producer's last batch across a clean restart, so it rejects earlier batches
+/// even though they are in the log.
 #[test]
 fn batches_before_one_that_the_broker_knows_are_in_the_log() {
     let mut window = window(&[1, 2, 3]);
