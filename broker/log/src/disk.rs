@@ -1,4 +1,4 @@
-//! The only door to the file system: [`Disk`] and [`DiskFile`], with the real implementation.
+//! The crate's only interface to the file system: [`Disk`] and [`DiskFile`], with the real implementation.
 //!
 //! Everything in this crate reads, writes, syncs and renames through these two traits, so that tests can lose
 //! unsynced bytes, fill the disk or fail a sync (module `faulty`). Paths are never interpreted here. All calls
@@ -12,23 +12,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-/// Bytes between two looks into the page cache.
+/// The distance in bytes between page cache probes.
 const PROBE_STEP: usize = 128 << 10;
-/// Bytes of the smallest page.
+/// The smallest page size, in bytes.
 const PAGE: u64 = 4 << 10;
 
-/// How [`Disk::open`] treats a file that is or is not there. Files are always opened for reading and writing.
+/// The way that [`Disk::open`] treats an existing or missing file. Files are always opened for reading and
+/// writing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenMode {
-    /// The file must be there.
+    /// The file must exist.
     Existing,
-    /// Made if missing, kept as it is otherwise.
+    /// Creates the file if it is missing, and keeps its contents otherwise.
     Create,
-    /// Made if missing, emptied otherwise.
+    /// Creates the file if it is missing, and truncates it otherwise.
     CreateEmpty,
 }
 
-/// What [`Disk::info`] and [`Disk::list`] say about a path.
+/// File metadata returned by [`Disk::info`] and [`Disk::list`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileInfo {
     /// The last component of the path; bytes that are not UTF-8 are replaced.
@@ -37,15 +38,15 @@ pub struct FileInfo {
     pub is_dir: bool,
     /// Length in bytes.
     pub len: u64,
-    /// Time of the last change of the content, in milliseconds since 1970.
+    /// The modification time, in milliseconds since 1970.
     pub modified_ms: i64,
 }
 
-/// A file system as this crate needs it.
+/// The file system operations that this crate needs.
 ///
 /// # Durability
-/// Content is durable after [`DiskFile::sync`]; a name (creation, rename, removal) after [`Disk::sync_dir`] of the
-/// directory that holds it. Nothing else promises anything.
+/// Contents are durable after [`DiskFile::sync`]. A creation, rename or removal is durable after
+/// [`Disk::sync_dir`] on the parent directory. No other call guarantees durability.
 pub trait Disk: Debug + Send + Sync {
     /// Opens a file for reading and writing.
     ///
@@ -53,20 +54,19 @@ pub trait Disk: Debug + Send + Sync {
     /// As the operating system says; `NotFound` for a missing file with [`OpenMode::Existing`].
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// What is at `path`, or `None`.
+    /// Returns the metadata of `path`, or `None` if it does not exist.
     ///
     /// # Errors
     /// Any failure other than absence.
     fn info(&self, path: &Path) -> io::Result<Option<FileInfo>>;
 
-    /// The direct children of a directory, sorted by name. A symbolic link that leads nowhere is an empty file, and not
-    /// one that is absent.
+    /// Lists a directory's entries, sorted by name. A dangling symbolic link appears as an empty file.
     ///
     /// # Errors
     /// As the operating system says.
     fn list(&self, dir: &Path) -> io::Result<Vec<FileInfo>>;
 
-    /// Makes one directory; its parent must be there.
+    /// Creates a directory. Its parent must exist.
     ///
     /// # Errors
     /// `AlreadyExists`, or as the operating system says.
@@ -84,7 +84,7 @@ pub trait Disk: Debug + Send + Sync {
     /// `NotFound`, or as the operating system says.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a directory and what is in it.
+    /// Removes a directory and its contents.
     ///
     /// # Errors
     /// `NotFound`, or as the operating system says.
@@ -114,7 +114,7 @@ pub trait DiskFile: Debug + Send + Sync {
     /// One vectored write at `position`; returns how much was written, which may be less than given.
     ///
     /// # Errors
-    /// As the operating system says; nothing was written then.
+    /// Any operating system error, in which case nothing was written.
     fn pwritev(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
 
     /// Makes content and length durable.
@@ -147,20 +147,20 @@ pub trait DiskFile: Debug + Send + Sync {
     /// The operating system's file, for `sendfile` and locks.
     fn file(&self) -> &File;
 
-    /// Whether reading these bytes will not wait for the disk, as far as samples tell. False where the system cannot
-    /// tell.
+    /// Returns true if sampling finds these bytes in the page cache; false if the system does not support the
+    /// check.
     fn is_cached(&self, position: u64, len: usize) -> bool {
         probes(position, len).all(|position| is_byte_cached(self.file(), position))
     }
 }
 
-/// Most slices one `pwritev` takes on Linux (`IOV_MAX`).
+/// The maximum number of slices per `pwritev` on Linux (`IOV_MAX`).
 const MAX_SLICES: usize = 1024;
 
 /// Writes all of `bufs` at `position`, in as few vectored writes as the system allows. Consumes the slices.
 ///
 /// # Errors
-/// The first failure; an unknown part of the bytes has been written then.
+/// The first failure, after which an unknown part of the bytes has been written.
 pub fn write_all_vectored(
     file: &dyn DiskFile,
     mut bufs: &mut [IoSlice<'_>],
@@ -185,7 +185,7 @@ pub fn write_all_vectored(
 /// Fills `buf` from `position`.
 ///
 /// # Errors
-/// `UnexpectedEof` if the file ends before.
+/// `UnexpectedEof` if the file is too short.
 pub fn read_exact_at(file: &dyn DiskFile, buf: &mut [u8], position: u64) -> io::Result<()> {
     if file.pread(buf, position)? == buf.len() {
         Ok(())
@@ -213,11 +213,11 @@ pub fn read_small(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result<Vec<
     Ok(content)
 }
 
-/// Replaces a small file durably: writes aside, syncs, renames over it, syncs the directory. After a crash the old
-/// or the new content is there, whole.
+/// Replaces a small file atomically and durably: writes a temporary file, fsyncs it, renames it and fsyncs
+/// the directory.
 ///
 /// # Errors
-/// The first failure; the old content is still in place then, unless it was the sync of the directory that failed.
+/// The first failure. The old contents remain, unless only the directory fsync failed.
 pub fn replace_small(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let mut aside = path.as_os_str().to_owned();
     aside.push(".tmp");
@@ -227,7 +227,7 @@ pub fn replace_small(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result
         file.sync()
     });
     if let Err(error) = written.and_then(|()| disk.rename(aside, path)) {
-        // It would take up room. What cannot be removed now is written over by the next one.
+        // Free the space. If this fails, the next write overwrites the file.
         drop(disk.remove_file(aside));
         return Err(error);
     }
@@ -277,7 +277,7 @@ impl Disk for RealDisk {
             match fs::metadata(entry.path()) {
                 Ok(metadata) => entries.push(file_info(name, &metadata)),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    // Removed since the directory was read, or a link to what is not there now.
+                    // The entry was removed since the directory was read, or is a dangling link.
                     entries.extend(dangling(&entry.path(), name));
                 }
                 Err(error) => return Err(error),
@@ -352,11 +352,11 @@ impl DiskFile for RealFile {
     }
 }
 
-/// Where to look whether a range is in the page cache: at its ends and at each step of the kernel's read-ahead.
+/// Returns the positions at which to probe the page cache: both ends of the range and each read-ahead step.
 fn probes(position: u64, len: usize) -> impl Iterator<Item = u64> {
     let last = (len as u64).saturating_sub(1);
     let steps = (0..len as u64).step_by(PROBE_STEP);
-    // Within a page of the last step it would be told the same again.
+    // A probe within a page of the last step would be redundant.
     let end = Some(last).filter(|last| last % PROBE_STEP as u64 >= PAGE);
     steps.chain(end).map(move |offset| position + offset)
 }
@@ -368,7 +368,7 @@ fn is_byte_cached(file: &File, position: u64) -> bool {
     rustix::io::preadv2(file, &mut bufs, position, flags).is_ok_and(|read| read == 1)
 }
 
-/// A link that leads nowhere, as an empty file: whoever needs what it should lead to fails to open it.
+/// Represents a dangling link as an empty file, so that a caller that needs its target fails to open it.
 fn dangling(path: &Path, name: String) -> Option<FileInfo> {
     let metadata = fs::symlink_metadata(path).ok()?;
     let link = FileInfo {

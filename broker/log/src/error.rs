@@ -1,4 +1,4 @@
-//! What can go wrong, by what the caller can do about it.
+//! Log errors, classified by how the caller can react.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,12 +8,13 @@ use broker_protocol::{ErrorCode, TopicName, record};
 /// The result of an operation on a log.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Who has to act on an [`Error`].
+/// The class of an [`Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// The same call may succeed later without anybody repairing the log (space freed, a lock released).
+    /// The same call may succeed later without a repair, for example once space is freed or a lock is
+    /// released.
     Retriable,
-    /// The log or the disk is damaged, or the log is off line until it is opened again.
+    /// The log or the disk is corrupt, or the log is offline until it is reopened.
     Fatal,
     /// The request was wrong.
     Caller,
@@ -32,7 +33,7 @@ pub enum Error {
         topic: TopicName,
         /// The partition.
         partition: i32,
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
         /// First offset in the log.
         log_start_offset: i64,
@@ -59,7 +60,7 @@ pub enum Error {
         topic: TopicName,
         /// The partition.
         partition: i32,
-        /// The offset that was looked for, or the first one of the damaged place where known.
+        /// The requested offset, or the first offset of the corrupt region if known.
         offset: i64,
         /// The segment.
         path: PathBuf,
@@ -78,7 +79,7 @@ pub enum Error {
         /// The operating system's answer.
         source: io::Error,
     },
-    /// This process has as many files open as it may. Nothing is wrong with the disk, and later it may work.
+    /// The process has reached its open file limit. The disk is healthy, and a retry may succeed.
     #[error("cannot {operation} {}: too many open files; raise the limit (LimitNOFILE, ulimit -n)", path.display())]
     TooManyFiles {
         /// What was tried.
@@ -98,8 +99,8 @@ pub enum Error {
         /// The operating system's answer.
         source: io::Error,
     },
-    /// An earlier failure (of a sync, or of taking back a failed write) left it open what is on disk. Reads of what
-    /// was published still work; writes do until the log has been opened again, which recovers it.
+    /// A failed fsync or rollback left the on-disk state unknown. Published data is still readable, but
+    /// writes fail until the log is reopened, which recovers it.
     #[error(
         "{topic}-{partition} is read-only after an I/O failure; restart the broker to recover it"
     )]
@@ -123,7 +124,7 @@ pub enum Error {
         /// The log directory.
         path: PathBuf,
     },
-    /// The partition's directory is there already.
+    /// The partition's directory already exists.
     #[error("{topic}-{partition} already exists in {}", path.display())]
     PartitionExists {
         /// The topic.
@@ -133,7 +134,7 @@ pub enum Error {
         /// The log directory.
         path: PathBuf,
     },
-    /// A small text file (checkpoint, metadata) is not in the format it must have.
+    /// A checkpoint or metadata file is malformed.
     #[error("{} is malformed at line {line}: {reason}", path.display())]
     MalformedFile {
         /// The file.
@@ -143,8 +144,8 @@ pub enum Error {
         /// What is wrong.
         reason: &'static str,
     },
-    /// A clean shutdown was asked for while a partition was still open elsewhere, or had failed to open; what was
-    /// given has been flushed, the marker has not been written.
+    /// A clean shutdown was requested while a partition was still open elsewhere or had failed to open. The
+    /// given logs were flushed, but the marker was not written.
     #[error("unclean shutdown: {topic}-{partition} was not closed cleanly")]
     NotClosed {
         /// The topic.
@@ -155,7 +156,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Wraps an I/O error, telling a full disk and a lack of descriptors from the rest.
+    /// Wraps an I/O error, distinguishing a full disk and descriptor exhaustion from other errors.
     pub(crate) fn io(operation: &'static str, path: &Path, source: io::Error) -> Self {
         let path = path.to_owned();
         if has_no_room(&source) {
@@ -184,7 +185,7 @@ impl Error {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 
-    /// Who has to act.
+    /// Returns the class of this error.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         match self {
@@ -223,7 +224,7 @@ impl Error {
     }
 }
 
-/// Whether the disk, a quota or the limit of a file's size (`ulimit -f`) has no room for more bytes.
+/// Returns true for a full disk, an exceeded quota, or the file size limit (`ulimit -f`).
 pub(crate) fn has_no_room(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -239,14 +240,14 @@ fn is_out_of_files(error: &io::Error) -> bool {
     )
 }
 
-/// Why a batch was not appended. The log is unchanged.
+/// The reason that a batch was not appended. The log is unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rejected {
-    /// The checksum does not fit the bytes.
+    /// The checksum does not match.
     #[error("the batch fails its checksum")]
     BadCrc {
-        /// The reader's finding.
+        /// The decoder's error.
         source: record::Error,
     },
     /// The header contradicts itself.
@@ -258,10 +259,10 @@ pub enum Rejected {
     /// Not a record batch of version 2.
     #[error("message format {magic} is not supported; the client must write format 2")]
     UnsupportedMagic {
-        /// What the batch says.
+        /// The batch's magic byte.
         magic: i8,
     },
-    /// Larger than the partition takes.
+    /// The batch exceeds the partition's size limit.
     #[error("a batch of {size} bytes exceeds the limit of {limit} (max.message.bytes)")]
     TooLarge {
         /// Bytes of the batch.
@@ -272,7 +273,7 @@ pub enum Rejected {
     /// A producer sent a control batch.
     #[error("producers may not write control batches")]
     ControlBatch,
-    /// A producer sent a batch that claims to have the broker's time.
+    /// A producer sent a batch marked with log append time.
     #[error("producers may not set the timestamp type to log append time")]
     TimestampType,
     /// A replicated batch does not continue the log.
@@ -280,7 +281,7 @@ pub enum Rejected {
     OffsetBehindLogEnd {
         /// The batch's first offset.
         base_offset: i64,
-        /// Where the log ends.
+        /// The log end offset.
         log_end_offset: i64,
     },
     /// The log cannot hold offsets this high.
@@ -299,7 +300,7 @@ pub enum Rejected {
         producer_id: i64,
         /// Its epoch.
         producer_epoch: i16,
-        /// Sequence that would continue.
+        /// The expected sequence.
         expected: i32,
         /// Sequence sent.
         got: i32,

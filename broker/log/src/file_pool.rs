@@ -1,8 +1,8 @@
 //! Files opened on demand and closed again when too many are open.
 //!
-//! A log directory may hold far more segments than a process may have descriptors (KAFKA-6343), so a segment keeps
-//! [`PooledFile`]s, which are names; the pool keeps the least recently used ones open, up to a bound. Lock order:
-//! the pool's lock is a leaf, nothing is called under it.
+//! A log directory may hold far more segments than a process has descriptors (KAFKA-6343). A segment
+//! therefore holds [`PooledFile`]s, which are only paths, and the pool keeps a bounded number of the most
+//! recently used files open. Lock order: the pool's lock is a leaf; nothing is called while it is held.
 
 use std::collections::HashMap;
 use std::io;
@@ -42,7 +42,7 @@ impl FilePool {
         &*self.disk
     }
 
-    /// A name in this pool; the file is not touched.
+    /// Returns a handle for a path without touching the file.
     pub(crate) fn file(self: &Arc<Self>, path: PathBuf) -> PooledFile {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         PooledFile {
@@ -107,13 +107,13 @@ pub(crate) struct PooledFile {
     pool: Arc<FilePool>,
     id: u64,
     path: PathBuf,
-    /// The file from before its name went to another.
+    /// The original file, kept open in case its name is reused.
     pinned: OnceLock<Arc<dyn DiskFile>>,
 }
 
 impl PooledFile {
-    /// Keeps the file that has this name now open for good, so that whoever uses this goes on with it when the name
-    /// is given to another file.
+    /// Keeps the current file open permanently, so that this handle still refers to it after another file
+    /// takes its name.
     pub(crate) fn pin(&self) -> Result<()> {
         if self.pinned.get().is_none() {
             let file = self.open()?;
@@ -136,7 +136,7 @@ impl PooledFile {
             .map_err(|source| Error::io("open", &self.path, source))
     }
 
-    /// The file, made if missing.
+    /// Opens the file, creating it if it is missing.
     pub(crate) fn create(&self) -> Result<Arc<dyn DiskFile>> {
         self.open_mode(OpenMode::Create)
             .map_err(|source| Error::io("create", &self.path, source))
@@ -151,7 +151,7 @@ impl PooledFile {
         }
         let opened = self.pool.disk.open(&self.path, mode);
         if let Some(file) = self.pinned.get() {
-            // What was opened may be the other file.
+            // The open may have raced with the rename and found the replacement file.
             return Ok(Arc::clone(file));
         }
         let file = opened?;
@@ -159,12 +159,12 @@ impl PooledFile {
         Ok(file)
     }
 
-    /// Closes the file (as soon as nobody uses it): its name is opened anew when it is used again.
+    /// Closes the file once it is no longer in use. The next use reopens it by name.
     pub(crate) fn close(&self) {
         self.pool.remove(self.id);
     }
 
-    /// Closes the file (as soon as nobody uses it) and removes its name; absence is no error.
+    /// Removes the file and closes it once it is no longer in use. A missing file is not an error.
     pub(crate) fn remove(&self) -> Result<()> {
         self.close();
         remove_if_there(self.pool.disk(), &self.path)
@@ -177,7 +177,7 @@ impl Drop for PooledFile {
     }
 }
 
-/// Removes a file; absence is no error.
+/// Removes a file. A missing file is not an error.
 pub(crate) fn remove_if_there(disk: &dyn Disk, path: &Path) -> Result<()> {
     match disk.remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {

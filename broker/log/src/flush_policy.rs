@@ -1,4 +1,4 @@
-//! When a log is flushed, and what a flush shows to consumers.
+//! The flush policy and its effect on consumer visibility.
 //!
 //! ```text
 //!              recovery_point                 log_end
@@ -6,8 +6,8 @@
 //!      flushed      │    unflushed_records()     │
 //!                   └─ visibility `flushed`      └─ visibility `committed`: the high watermark of one replica
 //! ```
-//! The log counts; who owns it waits and schedules. Several appends that owe a flush share one: whoever comes first
-//! flushes everything up to the log end of that moment.
+//! The log only counts; its owner schedules flushes and waits for them. Appends that require a flush share
+//! one: the first flushes everything up to the current log end.
 
 use crate::config::Visibility;
 use crate::error::Result;
@@ -20,15 +20,16 @@ impl PartitionLog {
         self.log_end - self.recovery_point
     }
 
-    /// True if `flush.messages` records wait for a flush: the append that made them so many is answered after it.
+    /// Returns true if `flush.messages` records are unflushed. The append that reached the limit is
+    /// acknowledged only after a flush.
     #[must_use]
     pub fn owes_flush(&self) -> bool {
         let unflushed = self.unflushed_records();
         unflushed > 0 && unflushed >= self.config.flush_messages
     }
 
-    /// [`PartitionLog::prepare_flush`] for a log that still takes writes. After a failed sync another one may
-    /// succeed without having written anything, so it must not be believed.
+    /// Like [`PartitionLog::prepare_flush`], but fails if the log is offline. After a failed fsync, the next
+    /// one may succeed without writing anything, so it cannot be trusted.
     ///
     /// # Errors
     /// [`crate::Error::Offline`].

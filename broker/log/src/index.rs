@@ -4,12 +4,12 @@
 //! .index       8 bytes an entry:  last offset of a batch - base offset (i32), position of that batch (i32)
 //! .timeindex  12 bytes an entry:  largest timestamp so far (i64), last offset of its batch - base offset (i32)
 //! ```
-//! All big endian. Entries grow; an entry is added per `index.interval.bytes` of log. The files are not preallocated
-//! and are read with positioned reads, so an open segment costs no memory but for the newest entries: up to 64 wait
-//! until they are worth a write, and are lost in a crash, which an index may be. Entries that cannot be written wait on and
-//! are tried again with later ones and with each flush; beyond 4096 of them every second one is given up. A lookup that
-//! leads to a place in the log where no fitting batch begins is answered by a walk from the segment's start (see
-//! `segment.rs`).
+//! All fields are big-endian. Entries are in ascending order, one per `index.interval.bytes` of log. The
+//! files are not preallocated and are read with positioned reads, so an open segment holds only its newest
+//! entries in memory. Up to 64 are buffered per write; losing them in a crash is harmless. Entries that
+//! cannot be written stay pending and are retried with later ones and on each flush; above 4096, every second
+//! one is dropped. If an entry does not point to a matching batch, the lookup scans from the start of the
+//! segment (see `segment.rs`).
 
 use std::io::IoSlice;
 #[cfg(test)]
@@ -26,7 +26,7 @@ pub(crate) trait Entry: Copy + std::fmt::Debug + PartialEq {
     const SIZE: usize;
     /// `None` if a field does not fit.
     fn encode(self, base_offset: i64, out: &mut Vec<u8>) -> Option<()>;
-    /// `None` if `bytes` has another length than [`Entry::SIZE`].
+    /// Returns `None` unless `bytes` is [`Entry::SIZE`] long.
     fn decode(base_offset: i64, bytes: &[u8]) -> Option<Self>;
     /// True if `self` may directly follow `previous`.
     fn follows(self, previous: Self) -> bool;
@@ -34,12 +34,12 @@ pub(crate) trait Entry: Copy + std::fmt::Debug + PartialEq {
     fn within(self, base_offset: i64, end_offset: i64, size: u64) -> bool;
 }
 
-/// Where a batch is.
+/// The position of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OffsetEntry {
     /// Last offset of the batch.
     pub(crate) offset: i64,
-    /// Where it begins, in bytes from the segment's start.
+    /// The batch's byte position in the segment.
     pub(crate) position: u64,
 }
 
@@ -69,7 +69,7 @@ impl Entry for OffsetEntry {
 
     fn decode(base_offset: i64, bytes: &[u8]) -> Option<Self> {
         let relative = i32_at(bytes, 0)?;
-        // A negative position is a damaged one: out of every bound.
+        // A negative position is corrupt, so map it to a value that fails every bounds check.
         let position = u64::try_from(i32_at(bytes, 4)?).unwrap_or(u64::MAX);
         Some(Self {
             offset: base_offset.checked_add(relative.into())?,
@@ -113,18 +113,18 @@ impl Entry for TimeEntry {
     }
 }
 
-/// One index file. Written by the partition's owner, read by anybody.
+/// One index file. The partition's owner writes it, and any thread may read it.
 #[derive(Debug)]
 pub(crate) struct Index<E> {
     base_offset: i64,
     file: PooledFile,
-    /// What may be read. The lock is a leaf and never held over I/O.
+    /// The readable entries. The lock is a leaf and is never held across I/O.
     published: Mutex<Published<E>>,
     /// Held while entries are written: by the owner, or by a flush of a segment that is closed.
     writing: Mutex<()>,
 }
 
-/// The entries of an index: those in the file, then those that wait to be written.
+/// The entries of an index: the ones in the file, followed by the pending ones.
 #[derive(Debug, Clone)]
 struct Published<E> {
     in_file: u64,
@@ -132,8 +132,8 @@ struct Published<E> {
     last: Option<E>,
 }
 
-/// The number of entries by a file's length; `None` if it has half an entry, or is longer than the index of a segment of
-/// `size` bytes can be (no batch is shorter than 61 bytes).
+/// Derives the entry count from a file's length. Returns `None` if the file ends in a partial entry or is too
+/// long for a segment of `size` bytes (a batch is at least 61 bytes).
 fn plausible_entries<E: Entry>(len: u64, size: u64) -> Option<u64> {
     let entries = len / E::SIZE as u64;
     let plausible = len.is_multiple_of(E::SIZE as u64) && entries <= size / 61 + 1;
@@ -143,14 +143,14 @@ fn plausible_entries<E: Entry>(len: u64, size: u64) -> Option<u64> {
 /// Entries read at once at the end of a binary search.
 const BLOCK_ENTRIES: u64 = 256;
 
-/// Entries that wait in memory until they are written together: a write costs as much as that of a small batch.
+/// The number of entries buffered per write. An index write costs as much as writing a small batch.
 const WORTH_A_WRITE: usize = 64;
 
-/// Entries that wait at most where they cannot be written; beyond it the index becomes sparser.
+/// The limit on pending entries while writes fail. Beyond it, the index becomes sparser.
 const MAX_WAITING: usize = 4096;
 
 impl<E: Entry> Index<E> {
-    /// An index whose content, if the file is there, is not looked at; see [`Index::load`] and [`Index::replace`].
+    /// Creates an index without reading its file; see [`Index::load`] and [`Index::replace`].
     pub(crate) fn new(base_offset: i64, file: PooledFile) -> Self {
         Self {
             base_offset,
@@ -175,7 +175,7 @@ impl<E: Entry> Index<E> {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Publishes what is in the file, all of it.
+    /// Publishes all entries in the file.
     fn publish(&self, in_file: u64, last: Option<E>) {
         *self.published() = Published {
             in_file,
@@ -198,9 +198,9 @@ impl<E: Entry> Index<E> {
         Error::io(operation, self.file.path(), source)
     }
 
-    /// Reads the whole file if it is sane: there, a whole number of entries, growing, in the bounds of the segment.
-    /// `None` if it is not. Nothing is published. Takes memory in proportion to the file, which is rejected unread
-    /// if it is longer than an index of a segment of `size` bytes can be.
+    /// Reads the whole file without publishing it. Returns `None` unless it exists and holds whole, ascending
+    /// entries within the segment's bounds. Memory use is proportional to the file, which is rejected unread
+    /// if it is too long for a segment of `size` bytes.
     pub(crate) fn load(&self, end_offset: i64, size: u64) -> Result<Option<Vec<E>>> {
         let file = match self.file.open() {
             Ok(file) => file,
@@ -233,8 +233,8 @@ impl<E: Entry> Index<E> {
         Ok(Some(entries))
     }
 
-    /// Publishes the file by its length, `None` if it is missing, and its last entry; no more is looked at. False, and
-    /// nothing published, if they cannot be right.
+    /// Publishes the file after checking only its length (`None` if it is missing) and its last entry.
+    /// Returns false and publishes nothing if either is invalid.
     pub(crate) fn adopt_unread(
         &self,
         len: Option<u64>,
@@ -255,15 +255,15 @@ impl<E: Entry> Index<E> {
         Ok(plausible)
     }
 
-    /// Publishes what [`Index::load`] read.
+    /// Publishes the entries that [`Index::load`] returned.
     pub(crate) fn adopt(&self, entries: &[E]) {
         self.publish(entries.len() as u64, entries.last().copied());
     }
 
-    /// Makes `entries` the index, and the content of the file.
+    /// Replaces the index and its file with `entries`.
     ///
     /// # Errors
-    /// From writing the file: the entries wait to be written then.
+    /// Fails if the file cannot be written; the entries then stay pending.
     pub(crate) fn replace(&self, entries: &[E]) -> Result<()> {
         self.publish(0, None);
         self.push(entries);
@@ -276,11 +276,11 @@ impl<E: Entry> Index<E> {
         Ok(())
     }
 
-    /// Appends entries; those that do not fit the format are left out (the index is sparse anyway). They are written
-    /// once there are some.
+    /// Appends entries, buffering the writes. Entries that the format cannot represent are dropped, since the
+    /// index is sparse anyway.
     ///
     /// # Errors
-    /// From writing the file: the entries wait to be written then.
+    /// Fails if the file cannot be written; the entries then stay pending.
     pub(crate) fn append(&self, entries: &[E]) -> Result<()> {
         if self.push(entries) {
             self.write_waiting()
@@ -289,7 +289,7 @@ impl<E: Entry> Index<E> {
         }
     }
 
-    /// Adds entries to those that wait. True if it is time to write them.
+    /// Adds pending entries. Returns true if it is time to write them.
     fn push(&self, entries: &[E]) -> bool {
         let mut published = self.published();
         let before = published.waiting.len() / WORTH_A_WRITE;
@@ -303,7 +303,7 @@ impl<E: Entry> Index<E> {
         published.waiting.len() / WORTH_A_WRITE > before
     }
 
-    /// Writes the entries that wait. After an error they wait on.
+    /// Writes the pending entries. After an error they stay pending.
     pub(crate) fn write_waiting(&self) -> Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let published = self.published().clone();
@@ -312,13 +312,13 @@ impl<E: Entry> Index<E> {
         }
         let mut bytes = Vec::with_capacity(published.waiting.len() * E::SIZE);
         for entry in &published.waiting {
-            // Each was encoded when it came.
+            // Each entry was checked to be encodable when it was added.
             let _fits = entry.encode(self.base_offset, &mut bytes);
         }
         let position = published.in_file * E::SIZE as u64;
         let written = self.file.create().and_then(|file| {
             if position == 0 {
-                // What is there is not believed.
+                // The existing contents are not trusted.
                 file.truncate(0)
                     .map_err(|source| self.io("truncate", source))?;
             }
@@ -371,7 +371,7 @@ impl<E: Entry> Index<E> {
         Ok(())
     }
 
-    /// The last of the leading entries for which `holds` does.
+    /// Returns the last of the leading entries that satisfy `holds`.
     pub(crate) fn last_where(&self, holds: impl Fn(E) -> bool) -> Result<Option<E>> {
         let published = self.published();
         if let Some(last) = published.last.filter(|last| holds(*last)) {
@@ -389,7 +389,7 @@ impl<E: Entry> Index<E> {
         }
     }
 
-    /// The entry at this place, counted from 0 over those in the file and those that wait.
+    /// Returns the entry at a zero-based index, counting both written and pending entries.
     pub(crate) fn get(&self, at: u64) -> Result<Option<E>> {
         let published = self.published();
         if let Some(waits) = at.checked_sub(published.in_file) {
@@ -400,7 +400,7 @@ impl<E: Entry> Index<E> {
         self.read(at).map(Some)
     }
 
-    /// Number of leading entries for which `holds` does.
+    /// Counts the leading entries that satisfy `holds`.
     pub(crate) fn count_where(&self, holds: impl Fn(E) -> bool) -> Result<u64> {
         let published = self.published();
         let waiting = published.waiting.partition_point(|entry| holds(*entry));
@@ -412,7 +412,7 @@ impl<E: Entry> Index<E> {
         self.partition_point(in_file, &holds)
     }
 
-    /// Number of leading entries in the file for which `holds` does.
+    /// Counts the leading entries in the file that satisfy `holds`.
     fn partition_point(&self, count: u64, holds: &impl Fn(E) -> bool) -> Result<u64> {
         let (mut low, mut high) = (0, count);
         while high - low > BLOCK_ENTRIES {
@@ -449,7 +449,7 @@ impl<E: Entry> Index<E> {
             .collect())
     }
 
-    /// Writes the entries that wait; the file is to be synced with [`Index::sync`].
+    /// Writes the pending entries and returns the file to pass to [`Index::sync`].
     pub(crate) fn written(&self) -> Result<Arc<dyn DiskFile>> {
         self.write_waiting()?;
         self.file.create()
@@ -470,7 +470,7 @@ impl<E: Entry> Index<E> {
     }
 }
 
-/// Gives up every second entry, or more, until there are no more than may wait. The last one stays.
+/// Drops every second entry, or more, until the pending entries are within the limit. Keeps the last one.
 fn thin<E>(waiting: &mut Vec<E>) {
     let step = waiting.len().div_ceil(MAX_WAITING).max(1);
     let mut behind = waiting.len();

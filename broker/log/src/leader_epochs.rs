@@ -1,4 +1,4 @@
-//! Which leader epoch wrote which offsets (KIP-101), kept in `leader-epoch-checkpoint`.
+//! The offset range of each leader epoch (KIP-101), stored in `leader-epoch-checkpoint`.
 //!
 //! An entry `(epoch, start_offset)` says that the epoch's first record is at or after `start_offset`; it ends where
 //! the next one starts. Epochs and start offsets both grow.
@@ -12,12 +12,12 @@ use crate::disk::Disk;
 use crate::error::Result;
 use crate::topic_partition::TopicPartition;
 
-/// The answer to "where does this leader epoch end?".
+/// The end of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
     /// The largest epoch not above the one asked for that the log knows; -1 if unknown.
     pub leader_epoch: i32,
-    /// Where it ends, exclusive; -1 if unknown.
+    /// The epoch's end offset (exclusive); -1 if unknown.
     pub end_offset: i64,
 }
 
@@ -33,12 +33,12 @@ impl EpochEnd {
 pub(crate) struct LeaderEpochs {
     path: PathBuf,
     entries: Vec<(i32, i64)>,
-    /// True if `entries` is not what the file holds.
+    /// True if `entries` differs from the file.
     dirty: bool,
 }
 
 impl LeaderEpochs {
-    /// Without entries, until some are assigned.
+    /// Creates an empty cache.
     pub(crate) fn empty(path: PathBuf) -> Self {
         Self {
             path,
@@ -47,7 +47,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Without entries, in place of a file that holds something else.
+    /// Creates an empty cache that must overwrite the existing file.
     pub(crate) fn empty_and_dirty(path: PathBuf) -> Self {
         Self {
             path,
@@ -56,7 +56,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Reads the file; `Ok(None)` if what it holds does not grow.
+    /// Reads the file. Returns `Ok(None)` if its entries are not ascending.
     pub(crate) fn load(disk: &dyn Disk, path: PathBuf) -> Result<Option<Self>> {
         let entries = checkpoint::read_epochs(disk, &path)?;
         let grows = entries.windows(2).all(|pair| match pair {
@@ -87,7 +87,7 @@ impl LeaderEpochs {
         is_new
     }
 
-    /// Assigns what `other` knows and is newer.
+    /// Assigns the newer epochs of `other`.
     pub(crate) fn assign_all(&mut self, other: &Self) {
         for (epoch, start) in &other.entries {
             self.assign(*epoch, *start);
@@ -101,7 +101,7 @@ impl LeaderEpochs {
         self.dirty |= before != self.entries.len();
     }
 
-    /// Forgets what lies before `start_offset`; the epoch that covers it starts there from now on.
+    /// Removes the entries before `start_offset`. The epoch that covers it then starts there.
     pub(crate) fn advance_start(&mut self, start_offset: i64) {
         let covering = self
             .entries
@@ -122,13 +122,13 @@ impl LeaderEpochs {
         self.entries.clear();
     }
 
-    /// True if the file is behind.
+    /// Returns true if the file is stale.
     pub(crate) fn is_dirty(&self) -> bool {
         self.dirty
     }
 
-    /// Writes the file if it is behind. What it would forget an open forgets too, so that this may be put off until the
-    /// next append.
+    /// Writes the file if it is stale. Opening the log drops the same entries, so the write may be deferred
+    /// until the next append.
     pub(crate) fn write_if_dirty(&mut self, disk: &dyn Disk) -> Result<()> {
         if self.dirty {
             checkpoint::write_epochs(disk, &self.path, &self.entries)?;
@@ -137,14 +137,14 @@ impl LeaderEpochs {
         Ok(())
     }
 
-    /// The epoch that wrote what is at `offset`, if the log says so.
+    /// Returns the epoch that wrote `offset`, if known.
     pub(crate) fn at(&self, offset: i64) -> Option<i32> {
         let begun = self.entries.partition_point(|(_, start)| *start <= offset);
         let (epoch, _) = self.entries.get(begun.checked_sub(1)?)?;
         Some(*epoch)
     }
 
-    /// Where an epoch ends, by Kafka's rules (`LeaderEpochFileCache.endOffsetFor`).
+    /// Returns the end of an epoch, by Kafka's rules (`LeaderEpochFileCache.endOffsetFor`).
     pub(crate) fn end_offset_for(&self, leader_epoch: i32, log_end_offset: i64) -> EpochEnd {
         if leader_epoch < 0 {
             return EpochEnd::UNKNOWN;
@@ -172,7 +172,7 @@ impl LeaderEpochs {
     }
 }
 
-/// Writes the file if it is behind. A failure is logged, and it is tried again with the next append or flush.
+/// Writes the file if it is stale. A failure is logged and retried on the next append or flush.
 pub(crate) fn write_or_warn(epochs: &mut LeaderEpochs, disk: &dyn Disk, id: &TopicPartition) {
     if let Err(error) = epochs.write_if_dirty(disk) {
         warn!(

@@ -8,14 +8,15 @@
 //!                                                                 │ .index .timeindex (derived)
 //!                                  flush ──► fsync ──► recovery point ──► checkpoint files
 //! ```
-//! - [`LogDir`]: the directory, its lock, checkpoints, clean shutdown; makes and deletes partitions.
+//! - [`LogDir`]: the directory, its lock, checkpoints, clean shutdown; creates and deletes partitions.
 //! - [`PartitionLog`]: append (as leader, or replicated at given offsets), truncate, advance the log start, roll, flush.
 //! - [`PartitionReader`]: whole batches from an offset, offsets by timestamp, ends of leader epochs.
-//! - [`RecoveryReport`]: what an open after a crash cut off, and why.
-//! - [`disk`]: the only door to the file system.
+//! - [`RecoveryReport`]: the data that crash recovery truncated, and the reason.
+//! - [`disk`]: the only interface to the file system.
 //!
-//! Batches go in and out as the bytes they came as; only base offset and leader epoch (and, for log append time, the
-//! timestamp) are stamped. Nothing here waits, spawns (but for [`LogDir::open`]), or reads a clock.
+//! Batches are stored and returned byte for byte; only the base offset, the leader epoch and, for log append
+//! time, the timestamp are stamped. This crate does not wait, read a clock, or spawn threads (except in
+//! [`LogDir`]).
 
 mod append;
 mod checkpoint;

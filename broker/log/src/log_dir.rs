@@ -42,13 +42,13 @@ pub struct LogDir {
     config: LogDirConfig,
     pool: Arc<FilePool>,
     checkpoints: Arc<Checkpoints>,
-    /// Partitions that exist; with false those that failed to open.
+    /// The existing partitions; false for any that failed to open.
     partitions: Mutex<BTreeMap<TopicPartition, bool>>,
     /// Locked as long as it is open.
     locks: [File; 2],
 }
 
-/// What [`LogDir::open`] found.
+/// The result of [`LogDir::open`].
 #[derive(Debug)]
 pub struct Opened {
     /// The directory.
@@ -59,18 +59,20 @@ pub struct Opened {
     pub failed: Vec<(TopicPartition, Error)>,
     /// True if it had been shut down cleanly.
     pub clean: bool,
-    /// When the checkpoints were written last, in milliseconds since 1970 by the file system's clock; `None` for a
-    /// new directory. A time at which a broker was alive, for who wants to know how far the clock has moved since.
+    /// The time of the last checkpoint write, in milliseconds since 1970 by the file system's clock; `None`
+    /// for a new directory. A broker was running at that time, so callers can see how far the clock has moved
+    /// since.
     pub last_written_ms: Option<i64>,
-    /// What an operator should know: checkpoints that could not be read, directories that are no partitions.
+    /// Warnings for the operator, such as unreadable checkpoints and directories that are not partitions.
     pub warnings: Vec<String>,
 }
 
 impl LogDir {
-    /// Writes a small file of somebody else's on the same disk: if that is full, once more in the room that is kept for checkpoints.
+    /// Writes a small file for the caller on the same disk. If the disk is full, retries using the space
+    /// reserved for checkpoints.
     ///
     /// # Errors
-    /// Those of `write`.
+    /// Returns the error from `write`.
     pub fn write_in_reserve<E>(
         &self,
         write: impl Fn() -> Result<(), E>,
@@ -79,9 +81,9 @@ impl LogDir {
         self.checkpoints.write_in_reserve(write, is_full)
     }
 
-    /// Opens a directory, making it if it is missing, and every partition in it, on as many threads as there are
-    /// processors. What was being deleted is removed. After anything but a clean shutdown the partitions are recovered
-    /// from their recovery points on.
+    /// Opens a directory, creating it if necessary, and opens all its partitions using one thread per
+    /// processor. Completes interrupted deletions. After an unclean shutdown, recovers each partition from
+    /// its recovery point.
     ///
     /// # Errors
     /// [`Error::InUse`] if another process (or this one) has it open; [`Error::Io`], [`Error::DiskFull`] for the directory
@@ -115,7 +117,7 @@ impl LogDir {
             warnings,
         };
         opened.open_partitions(&ids);
-        // Those of partitions that are not there stay: they may come back, with the disk they are on.
+        // Keep the checkpoints of partitions that are merely missing: their disk may come back.
         for id in deleted.difference(&ids.iter().cloned().collect()) {
             opened.dir.checkpoints.forget(id);
         }
@@ -133,13 +135,13 @@ impl LogDir {
         Ok(opened)
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Bytes the broker may still write there.
+    /// Returns the free space available to the broker, in bytes.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -182,7 +184,7 @@ impl LogDir {
         .open()
     }
 
-    /// Makes a partition, durably.
+    /// Creates a partition durably.
     ///
     /// # Errors
     /// [`Error::PartitionExists`], [`Error::DiskFull`], [`Error::Io`]. After the latter two there is no such partition.
@@ -200,11 +202,11 @@ impl LogDir {
         Ok(log)
     }
 
-    /// [`LogDir::create_partition`] for many: several at a time, since each waits for the disk a few times. In the order of
-    /// `ids`; all or none.
+    /// Like [`LogDir::create_partition`], for many partitions: either all are created or none. Runs in
+    /// parallel, since each waits for the disk several times. Results are in the order of `ids`.
     ///
     /// # Errors
-    /// As there, the first.
+    /// The first error; see [`LogDir::create_partition`].
     pub fn create_partitions(
         &self,
         ids: &[TopicPartition],
@@ -228,13 +230,13 @@ impl LogDir {
         Ok(logs)
     }
 
-    /// Makes what was created, renamed or removed in the directory itself durable.
+    /// Fsyncs the directory, making creations, renames and removals in it durable.
     fn sync_names(&self) -> Result<()> {
         let synced = self.config.disk.sync_dir(&self.path);
         synced.map_err(|source| self.io("sync", source))
     }
 
-    /// Removes partitions that nobody will hear of.
+    /// Removes the partitions of a failed creation.
     fn give_up(&self, made: Vec<PartitionLog>) {
         if let Err(error) = self.delete_partitions(made) {
             warn!(
@@ -244,7 +246,7 @@ impl LogDir {
         }
     }
 
-    /// Makes a partition whose name is not durable yet.
+    /// Creates a partition without fsyncing the parent directory.
     fn make_partition(
         &self,
         id: TopicPartition,
@@ -265,7 +267,7 @@ impl LogDir {
             }
             Err(error) => return Err(Error::io("create", &dir, error)),
         }
-        // Of one with this name whose directory is gone.
+        // Remove the checkpoints of any earlier partition with this name.
         let forgotten = self.checkpoints.forget_for_good(&id);
         let log = forgotten
             .and_then(|()| self.fill_partition(&id, topic_id, config))
@@ -282,7 +284,7 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Makes the files of a partition whose directory has just been made.
+    /// Creates the files in a new partition directory.
     fn fill_partition(
         &self,
         id: &TopicPartition,
@@ -301,16 +303,17 @@ impl LogDir {
     /// Deletes a partition: renames its directory, durably, and removes it. Readers get [`Error::Deleted`] from now on.
     ///
     /// # Errors
-    /// [`Error::Io`]. The partition is gone for this process and for the next start in any case but one: when the
-    /// rename itself failed it is there again after a restart.
+    /// [`Error::Io`]. The partition is deleted regardless, except that it reappears after a restart if the
+    /// rename itself failed.
     pub fn delete_partition(&self, log: PartitionLog) -> Result<()> {
         self.delete_partitions(vec![log])
     }
 
-    /// [`LogDir::delete_partition`] for many, which wait for the disk together. One that fails leaves the others to go.
+    /// Like [`LogDir::delete_partition`], for many partitions, which share their fsyncs. One failure does not
+    /// stop the other deletions.
     ///
     /// # Errors
-    /// As there, the first.
+    /// The first error; see [`LogDir::delete_partition`].
     #[expect(clippy::needless_pass_by_value, reason = "deletion consumes the logs")]
     pub fn delete_partitions(&self, logs: Vec<PartitionLog>) -> Result<()> {
         for log in &logs {
@@ -319,11 +322,11 @@ impl LogDir {
         self.remove_directories(logs.iter().map(PartitionLog::id))
     }
 
-    /// Deletes the directory of a partition that is not open, as [`LogDir::delete_partition`] does. None of that name is
-    /// fine.
+    /// Like [`LogDir::delete_partition`], for a partition that is not open. A missing directory is not an
+    /// error.
     ///
     /// # Errors
-    /// As there.
+    /// See [`LogDir::delete_partition`].
     pub fn delete_unopened(&self, id: &TopicPartition) -> Result<()> {
         let dir = self.partition_dir(id);
         let there = self.config.disk.info(&dir);
@@ -363,18 +366,18 @@ impl LogDir {
         failed
     }
 
-    /// Writes what the directory remembers of all partitions. After a crash only what lies beyond the recovery points
-    /// written last is scanned, so call it after flushes, every minute or so.
+    /// Writes the checkpoints of all partitions. Crash recovery scans only beyond the last written recovery
+    /// points, so call this after flushes, about once a minute.
     ///
     /// # Errors
-    /// [`Error::DiskFull`], [`Error::Io`]; each file is as before or as it is to be.
+    /// [`Error::DiskFull`], [`Error::Io`]; each file has either its old or its new contents.
     pub fn write_checkpoints(&self) -> Result<()> {
         self.checkpoints.write_all()
     }
 
-    /// Shuts down cleanly: flushes every partition, writes the checkpoints and then, only if everything succeeded and
-    /// every partition of the directory was given, the marker that spares the next start the recovery (KAFKA-13773). The
-    /// lock is released in any case.
+    /// Shuts down cleanly: flushes every partition and writes the checkpoints. Only if that succeeds and
+    /// `logs` holds every partition does it write the marker that lets the next startup skip recovery
+    /// (KAFKA-13773). Always releases the lock.
     ///
     /// # Errors
     /// The first failure; [`Error::NotClosed`] if a partition is missing or had failed to open.
@@ -435,10 +438,10 @@ impl Opened {
     }
 }
 
-/// Partitions that are made at a time: they wait for the disk, which writes what several wait for at once.
+/// The number of partitions created in parallel. They wait for the disk, which can combine concurrent fsyncs.
 const MAKERS: usize = 8;
 
-/// What `work` makes of each, on so many threads; in their order.
+/// Applies `work` to each item on the given number of threads, preserving order.
 fn in_parallel<T: Send>(
     ids: &[TopicPartition],
     threads: usize,
@@ -464,7 +467,7 @@ fn in_parallel<T: Send>(
     results.into_iter().map(|(_, result)| result).collect()
 }
 
-/// Makes the directory and its parents.
+/// Creates the directory and its parents.
 fn create_dirs(disk: &dyn Disk, path: &Path) -> Result<()> {
     if disk
         .info(path)
@@ -496,7 +499,7 @@ fn create_dirs(disk: &dyn Disk, path: &Path) -> Result<()> {
     }
 }
 
-/// Locks `.lock`, as Apache Kafka does, and the directory itself: somebody may delete the file.
+/// Locks `.lock`, as Apache Kafka does, and also the directory itself, in case the file is deleted.
 fn lock(disk: &dyn Disk, path: &Path) -> Result<[File; 2]> {
     let lock_path = path.join(".lock");
     let io = |source| Error::io("lock", &lock_path, source);
@@ -509,12 +512,12 @@ fn lock(disk: &dyn Disk, path: &Path) -> Result<[File; 2]> {
             Err(Error::InUse { path })
         }
         (Err(TryLockError::Error(source)), _) => Err(io(source)),
-        // There are network file systems that lock no directories.
+        // Some network file systems cannot lock directories.
         (Ok(()), Ok(()) | Err(TryLockError::Error(_))) => Ok([file, dir]),
     }
 }
 
-/// True if the marker of a clean shutdown was there; it is gone, durably, when this returns.
+/// Durably removes the clean shutdown marker. Returns true if it existed.
 fn take_marker(disk: &dyn Disk, path: &Path) -> Result<bool> {
     let marker = path.join(CLEAN_SHUTDOWN);
     let found = disk
@@ -529,7 +532,7 @@ fn take_marker(disk: &dyn Disk, path: &Path) -> Result<bool> {
     Ok(true)
 }
 
-/// The partitions by name, and those whose deletion this has finished.
+/// Lists the partitions by name. Also completes interrupted deletions and returns those partitions.
 fn list_partitions(
     disk: &dyn Disk,
     path: &Path,
@@ -562,7 +565,7 @@ fn list_partitions(
     Ok((ids, deleted))
 }
 
-/// True for a link that leads nowhere: a partition that is on a disk which is missing.
+/// Returns true for a dangling link, which indicates a partition on a missing disk.
 fn is_dangling(disk: &dyn Disk, listed: &Path) -> Result<bool> {
     let there = disk
         .info(listed)

@@ -16,14 +16,15 @@
 //! All ranges are half open. A new segment's base offset is the log end at that moment, so segments are contiguous; a
 //! hole between two is the trace of a crash and is dealt with in `recovery.rs`.
 //!
-//! What may fail: the records count, everything else can be made anew from them. Records that cannot be written are an
-//! append's error, and taken back. A failed sync takes the log off line, since nobody knows what is on disk then; so does a
-//! change of the records that cannot be carried through or taken back. **Derived data never does**: index entries, producer
-//! snapshots and leader epochs that cannot be written are logged, stay in memory and are tried again with the next flush; an
-//! open does the same, and so succeeds on a full disk. Only an append waits for the leader epochs.
+//! Failure policy: the records are the source of truth, and everything else can be rebuilt from them. A
+//! failed record write fails the append and is rolled back. A failed fsync takes the log offline, because the
+//! on-disk state is then unknown; so does a change to the records that can be neither completed nor rolled
+//! back. **Derived data never does**: if index entries, producer snapshots or leader epochs cannot be
+//! written, the failure is logged, the data stays in memory, and the next flush retries. Opening a log does
+//! the same, so it succeeds on a full disk. Only an append requires the leader epochs to be written.
 //!
-//! One owner holds the [`PartitionLog`] and calls it with `&mut`; any number of [`PartitionReader`]s read meanwhile. What
-//! must not happen here: waiting, threads, the wall clock (times come in as arguments).
+//! One owner holds the [`PartitionLog`] mutably while any number of [`PartitionReader`]s read. This module
+//! must not wait, spawn threads or read the wall clock; times are passed as arguments.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -49,13 +50,13 @@ use crate::topic_partition::TopicPartition;
 /// Bytes read at once while walking over a whole segment's headers.
 pub(crate) const WALK_WINDOW: usize = 32 << 10;
 
-/// How much is appended between two producer snapshots at least (but for rolls), and read by an open that has to go back
-/// to one: a sixteenth of a segment, at most 16 MiB.
+/// Returns the minimum bytes between producer snapshots (except at rolls), which recovery may have to reread:
+/// a sixteenth of a segment, at most 16 MiB.
 pub(crate) fn snapshot_due_bytes(config: &LogConfig) -> u64 {
     (config.segment_bytes / 16).min(16 << 20)
 }
 
-/// A partition's log, for its one owner. See the module for the picture of its offsets.
+/// A partition's log, with a single owner. The module documentation has a diagram of its offsets.
 ///
 /// Every method blocks on the file system. Dropping it loses nothing that was appended, but without
 /// [`crate::LogDir::shutdown`] the next open has to recover.
@@ -77,21 +78,21 @@ pub struct PartitionLog {
     pub(crate) high_watermark: i64,
     pub(crate) log_end: i64,
     pub(crate) recovery_point: i64,
-    /// Everything below has been compacted.
+    /// The offset below which the log has been compacted.
     pub(crate) cleaned_to: i64,
     /// Transactions whose markers lie at or above the high watermark: offset of the marker, first offset.
     pub(crate) ending: BTreeMap<i64, i64>,
-    /// Below it everything is decided by markers that have been synced.
+    /// The offset below which every transaction is decided by an fsynced marker.
     pub(crate) decided_synced: i64,
-    /// Counts changes of names in the directory; those up to `names_synced` survive a crash.
+    /// Counts directory entry changes. Changes up to `names_synced` survive a crash.
     pub(crate) names_changed: u64,
     pub(crate) names_synced: u64,
-    /// Counts cuts of the tail, so that a flush that ran meanwhile proves nothing.
+    /// Counts truncations, each of which invalidates a concurrent flush.
     pub(crate) truncations: u64,
 }
 
 impl PartitionLog {
-    /// Which partition this is.
+    /// Returns the topic and partition.
     #[must_use]
     pub fn id(&self) -> &TopicPartition {
         &self.id
@@ -109,7 +110,7 @@ impl PartitionLog {
         self.topic_id
     }
 
-    /// Gives a partition that has no topic id one, durably. One that is there is not replaced.
+    /// Durably sets the topic id, unless the partition already has one.
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::Io`].
@@ -131,7 +132,7 @@ impl PartitionLog {
         &self.config
     }
 
-    /// Changes the settings for what is appended from now on (the decompression bound excepted, which stays).
+    /// Changes the settings for future appends. The decompression limit does not change.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
     }
@@ -154,7 +155,7 @@ impl PartitionLog {
         self.log_end
     }
 
-    /// All four.
+    /// Returns the log start, last stable offset, high watermark and log end.
     #[must_use]
     pub fn offsets(&self) -> Offsets {
         Offsets {
@@ -182,7 +183,7 @@ impl PartitionLog {
         PartitionReader::new(&self.shared)
     }
 
-    /// Below it everything has been synced.
+    /// Returns the offset below which everything has been fsynced.
     #[must_use]
     pub fn recovery_point(&self) -> i64 {
         self.recovery_point
@@ -203,7 +204,7 @@ impl PartitionLog {
         self.segments.len()
     }
 
-    /// Bytes that the next flush has to sync at most: all of the segments that reach behind the recovery point.
+    /// Returns an upper bound on unflushed bytes: the size of all segments that end past the recovery point.
     #[must_use]
     pub fn unflushed_bytes(&self) -> u64 {
         let states = self.segments.iter().map(|segment| segment.state());
@@ -217,13 +218,13 @@ impl PartitionLog {
         self.epochs.latest()
     }
 
-    /// Where the largest leader epoch that is not above `leader_epoch` ends, by Kafka's rules.
+    /// Returns the end of the largest leader epoch at or below `leader_epoch`, by Kafka's rules.
     #[must_use]
     pub fn end_offset_for_leader_epoch(&self, leader_epoch: i32) -> EpochEnd {
         self.epochs.end_offset_for(leader_epoch, self.log_end)
     }
 
-    /// The idempotent producers that are remembered, in no order; about 32 bytes each.
+    /// Returns the tracked idempotent producers, unordered; about 32 bytes each.
     #[must_use]
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
         self.producers.active()
@@ -269,7 +270,7 @@ impl PartitionLog {
         self.shared.offline.load(Ordering::Acquire)
     }
 
-    /// Shows readers the present segments and offsets.
+    /// Publishes the current segments and offsets to readers.
     pub(crate) fn publish(&self) {
         let segments = Arc::new(self.segments.clone());
         let epochs = Arc::new(self.epochs.clone());
@@ -293,8 +294,8 @@ impl PartitionLog {
         let suspect = self.shared.suspect.first().unwrap_or(i64::MAX);
         self.checkpoints
             .note_stated(&self.id, suspect.min(self.recovery_point));
-        // An open believes the indexes of segments that end at or below the recovery point. Those of a segment that was
-        // closed while it was being synced need the next flush.
+        // Recovery trusts the indexes of segments that end at or below the recovery point. The indexes of a
+        // segment that was closed during a flush need another flush.
         let unsynced = self
             .sealed()
             .iter()
@@ -311,8 +312,8 @@ impl PartitionLog {
         self.segments.split_last().map_or(&[], |(_, sealed)| sealed)
     }
 
-    /// Closes the active segment if its first batch is older than [`LogConfig::segment_ms`], so that retention can take
-    /// it even when nothing is written any more (KAFKA-15047). Returns true if it did.
+    /// Rolls the active segment if its first batch is older than [`LogConfig::segment_ms`], so that retention
+    /// can delete it even if the partition is idle (KAFKA-15047). Returns true if it rolled.
     ///
     /// # Errors
     /// [`Error::Offline`], [`Error::DiskFull`], [`Error::Io`]; the log is unchanged.
@@ -328,7 +329,7 @@ impl PartitionLog {
     }
 
     pub(crate) fn is_aged(&self, first_ms: Option<i64>, now_ms: i64) -> bool {
-        // A clock that went back gives a negative age, which is no age.
+        // If the clock went back, the age is negative and the segment is not due.
         first_ms.is_some_and(|first| now_ms.saturating_sub(first) > self.config.segment_ms)
     }
 
@@ -337,12 +338,13 @@ impl PartitionLog {
         self.config.segment_bytes.min(MAX_SEGMENT_BYTES)
     }
 
-    /// Makes a new, empty active segment at the log end. Not published. After an error the log is unchanged. `unwritten`
-    /// are the states that producers had before batches which have been recorded but not written yet, oldest first.
+    /// Creates an empty active segment at the log end, without publishing it. An error leaves the log
+    /// unchanged. `unwritten` holds the producer states from before each recorded but unwritten batch, oldest
+    /// first.
     pub(crate) fn roll(&mut self, unwritten: &[SavedProducer]) -> Result<()> {
         self.active()?.seal();
         if self.recovery_point >= self.log_end {
-            // No flush will come back to it.
+            // No later flush will cover this segment.
             self.active()?
                 .sync(true)
                 .inspect_err(|error| self.go_offline(error))?;
@@ -366,12 +368,13 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Makes an empty active segment at `offset`, which lies behind the log end, and moves the log end there, durably.
-    /// Everything must have been flushed. An active segment that is empty makes way for it.
+    /// Durably moves the log end forward to `offset` and creates an empty active segment there, replacing the
+    /// active segment if it is empty. The log must be fully flushed.
     pub(crate) fn begin_segment_at(&mut self, offset: i64) -> Result<()> {
         let before = (self.log_end, self.recovery_point);
         let empty = self.segments.pop_if(|active| active.state().size == 0);
-        // Before the roll: it writes the indexes of what is flushed through, and without them an open would not believe in the hole.
+        // Set these before the roll, which writes the indexes of a fully flushed segment. Without those
+        // indexes, recovery would not accept the gap.
         (self.log_end, self.recovery_point) = (offset, offset);
         if let Err(error) = self.roll(&[]) {
             (self.log_end, self.recovery_point) = before;
@@ -388,7 +391,7 @@ impl PartitionLog {
         self.checkpoints.write_recovery_points()
     }
 
-    /// Makes everything durable that has been appended: [`PartitionLog::prepare_flush`], run here.
+    /// Makes all appended data durable by running [`PartitionLog::prepare_flush`] on this thread.
     ///
     /// # Errors
     /// As [`Flush::run`].
@@ -397,8 +400,8 @@ impl PartitionLog {
         Ok(self.finish_flush(&flushed))
     }
 
-    /// What has to be synced now, to be run on another thread while appends go on. From time to time that includes a
-    /// snapshot of the producers, which is written here.
+    /// Returns the pending fsync work, to be run on another thread while appends continue. Also writes a
+    /// producer snapshot if one is due.
     pub fn prepare_flush(&mut self) -> Flush {
         self.write_epochs();
         let due = self.snapshots.bytes_since() > snapshot_due_bytes(&self.config);
@@ -412,7 +415,7 @@ impl PartitionLog {
         let mut segments = Vec::new();
         for (at, segment) in self.segments.iter().enumerate() {
             let sealed = at < active;
-            // A snapshot stands for index entries below it too.
+            // A snapshot implies that the index entries below it are durable.
             let indexes = sealed || unsynced.is_some();
             if segment.state().end_offset > self.recovery_point
                 || (indexes && segment.indexes_unsynced())
@@ -436,7 +439,7 @@ impl PartitionLog {
         }
     }
 
-    /// Takes note of a flush that succeeded; returns the new recovery point.
+    /// Records a successful flush and returns the new recovery point.
     pub fn finish_flush(&mut self, flushed: &Flushed) -> i64 {
         self.names_synced = self.names_synced.max(flushed.names);
         if flushed.truncations == self.truncations {
@@ -460,8 +463,8 @@ impl PartitionLog {
         self.recovery_point
     }
 
-    /// Cuts the tail: afterwards the log ends with the last batch that ends at or before `offset`, durably.
-    /// No-op if the log ends before.
+    /// Durably truncates the log after the last batch that ends at or before `offset`. Does nothing if the
+    /// log is shorter.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] below the log start; [`Error::Offline`]; other errors take the log off line.
@@ -491,7 +494,7 @@ impl PartitionLog {
         let size = found.map_or_else(|| active.state().size, |found| found.position);
         let log_end = active.end_of_last_batch(size)?;
         if log_end < self.log_start {
-            // The log start is inside the batch that goes: there is nothing left.
+            // The log start is inside the removed batch, so nothing remains.
             return self.start_anew(self.log_start);
         }
         self.lower_recovery_point(log_end)?;
@@ -499,7 +502,7 @@ impl PartitionLog {
         self.log_end = log_end;
         self.high_watermark = self.high_watermark.min(self.log_end);
         self.epochs.truncate_to(self.log_end);
-        // Readers first, so that none finds the end of a file it still believes to be longer.
+        // Publish first, so that no reader expects a file to be longer than it is.
         self.shared.publish(|view| {
             view.segments = Arc::new(self.segments.clone());
             view.active_size = size;
@@ -527,11 +530,11 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Makes sure that no crash finds a recovery point above `offset`: bytes written there later are not synced.
+    /// Ensures that the on-disk recovery point is at most `offset`, since later writes there are unsynced.
     fn lower_recovery_point(&mut self, offset: i64) -> Result<()> {
         self.truncations += 1;
         if self.cleaned_to > offset {
-            // What comes there later has not been compacted.
+            // Records written there later have not been compacted.
             self.cleaned_to = offset;
             self.checkpoints.write_cleaned(&self.id, offset)?;
         }
@@ -551,25 +554,25 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Builds the producers' state anew from the newest snapshot and the headers behind it.
+    /// Rebuilds the producer state from the newest snapshot and the headers after it.
     fn rebuild_producers(&mut self) -> Result<()> {
         let disk = self.pool.disk();
-        // The caller's log end says what is left, so what a bad snapshot says does not matter.
+        // The caller has set the log end, so bad snapshots need not be reported.
         let newest = self.snapshots.newest(disk, self.log_end, |_, _| ())?;
         let (from, producers) = newest.unwrap_or_default();
         self.producers = producers;
         let producers = &mut self.producers;
         for segment in &self.segments {
             walk_headers(segment, from, |header, control| {
-                // Aborted ones are in their index.
+                // Aborted transactions are already in the transaction index.
                 producers.record(header, control, header.max_timestamp);
             })?;
         }
         Ok(())
     }
 
-    /// Forgets everything and begins again, empty, at `offset`: for a follower or mirror whose end is not in the
-    /// source's log any more. The log start, high watermark and log end are `offset` afterwards, durably.
+    /// Deletes all data and restarts the log at `offset`, for a follower or mirror whose end is no longer in
+    /// the source's log. Durably sets the log start, high watermark and log end to `offset`.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if negative; [`Error::Offline`]; other errors take the log off line.
@@ -586,8 +589,8 @@ impl PartitionLog {
 
     fn start_anew(&mut self, offset: i64) -> Result<()> {
         self.lower_recovery_point(offset.min(self.log_start))?;
-        // Segments that a crash leaves below the new log start go at the next open. Down there it would take those
-        // above for a hole, so that for the time being it is told nothing.
+        // Recovery removes any segments that a crash leaves below the new log start. If the start moves down,
+        // recovery would report a hole below the old segments, so no start is checkpointed for now.
         let announced = Some(offset).filter(|offset| *offset >= self.log_start);
         self.checkpoints
             .note(&self.id, self.recovery_point, announced);
@@ -615,13 +618,13 @@ impl PartitionLog {
         self.checkpoints.write_log_starts()
     }
 
-    /// Cuts the head: records below `offset` are not readable any more, durably; segments that lie wholly below it are
-    /// removed. Returns the log start, which never goes back.
+    /// Durably makes the records below `offset` unreadable and removes the segments that lie entirely below
+    /// it. Returns the log start, which never decreases.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] above the high watermark; [`Error::Offline`]; [`Error::DiskFull`] or [`Error::Io`]
-    /// from the checkpoint (nothing has changed then) or from removing files (the log start has moved; the files go at
-    /// the next start).
+    /// [`Error::OffsetOutOfRange`] above the high watermark; [`Error::Offline`]; [`Error::DiskFull`] or
+    /// [`Error::Io`] from the checkpoint (nothing has changed) or from removing files (the log start has
+    /// moved, and the next startup removes the files).
     pub fn advance_log_start(&mut self, offset: i64) -> Result<i64> {
         self.check_online()?;
         if offset > self.high_watermark {
@@ -641,7 +644,7 @@ impl PartitionLog {
         }
         self.epochs.advance_start(offset);
         if offset == self.log_end && self.active()?.state().size > 0 {
-            // So that the space of the last segment becomes free too.
+            // Roll, so that the last segment's space is freed too.
             self.roll(&[]).unwrap_or_else(|error| {
                 warn!(
                     topic = %self.id.topic, partition = self.id.partition,
@@ -673,7 +676,7 @@ impl PartitionLog {
         Ok(self.log_start)
     }
 
-    /// Forgets all idempotent producers, durably: their ids may be given out again.
+    /// Durably forgets all idempotent producers, so that their ids can be reused.
     ///
     /// # Errors
     /// As [`Flush::run`]; [`Error::DiskFull`], [`Error::Io`] from the checkpoint.
@@ -682,13 +685,13 @@ impl PartitionLog {
         self.flush()?;
         self.producers.clear();
         let disk = self.pool.disk();
-        // The one that the flush may have taken has them.
+        // The flush may have written a snapshot that still contains the producers.
         self.snapshots.remove_behind(disk, self.log_end - 1)?;
         self.snapshots.take(disk, self.log_end, &self.producers);
         self.snapshots.sync(disk)?;
         self.sync_names()?;
         self.note_points();
-        // An open goes back to the snapshot at the recovery point.
+        // Recovery starts from the snapshot at the recovery point.
         self.checkpoints.write_recovery_points()
     }
 
@@ -715,7 +718,7 @@ impl PartitionLog {
 #[derive(Debug)]
 #[must_use = "a flush does nothing unless it is run"]
 pub struct Flush {
-    /// With true for those whose indexes have to be synced too.
+    /// The segments to fsync; true if their indexes must be fsynced too.
     segments: Vec<(Arc<Segment>, bool)>,
     snapshot: Option<PathBuf>,
     dir: Option<PathBuf>,
@@ -747,11 +750,11 @@ impl Flush {
         self.flushed.end_offset
     }
 
-    /// Syncs.
+    /// Fsyncs the files.
     ///
     /// # Errors
-    /// [`Error::Io`], [`Error::DiskFull`]. The log is off line then: after a failed sync nobody knows what is on disk. Not so
-    /// after [`Error::TooManyFiles`]: the next flush does it all.
+    /// [`Error::Io`] and [`Error::DiskFull`] take the log offline, because the on-disk state is unknown after
+    /// a failed fsync. [`Error::TooManyFiles`] does not; the next flush repeats the work.
     pub fn run(self) -> Result<Flushed> {
         self.sync().inspect_err(|error| {
             if matches!(error, Error::TooManyFiles { .. }) {

@@ -1,9 +1,10 @@
-//! What idempotent producers wrote last: duplicates, gaps and fenced epochs are told from their sequences.
+//! Idempotent producer state, used to detect duplicates, sequence gaps and fenced epochs.
 //!
-//! Per producer id the newest epoch and its last five batches are kept, as Kafka does: a producer has at most five
-//! requests in flight, so a repeated batch is one of them and is answered with its first offset. When the log is opened,
-//! state comes from the newest snapshot (`snapshots.rs`) and the batch headers behind it. Memory: about 200 bytes per
-//! producer id that wrote within `producer_id_expiration_ms`, or whose transaction is open.
+//! Like Kafka, the log keeps the newest epoch and the last five batches per producer id. A producer has at
+//! most five requests in flight, so a retried batch is one of them and is acknowledged with its original
+//! offset. On open, the state is rebuilt from the newest snapshot (`snapshots.rs`) and the batch headers
+//! after it. Memory: about 200 bytes per producer id that wrote within `producer_id_expiration_ms` or has an
+//! open transaction.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -32,7 +33,7 @@ struct SentBatch {
 struct Producer {
     epoch: i16,
     batches: VecDeque<SentBatch>,
-    /// The broker's time of the last append; of a rebuilt state the batch's own time.
+    /// The broker's time of the last append; an estimate if the state was rebuilt.
     seen_ms: i64,
     /// First offset of its open transaction.
     transaction: Option<i64>,
@@ -40,7 +41,7 @@ struct Producer {
     coordinator_epoch: i32,
 }
 
-/// What to do with an idempotent batch.
+/// The decision on an idempotent batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Judgement {
     /// It is new.
@@ -72,7 +73,8 @@ pub struct ActiveProducer {
     pub producer_epoch: i16,
     /// Sequence of its last record under that epoch, if it wrote one.
     pub last_sequence: Option<i32>,
-    /// The largest timestamp of its last batch in milliseconds since 1970; when it was seen, if it wrote none.
+    /// The max timestamp of its last batch or, if it has none, the time it was last seen. In milliseconds
+    /// since 1970.
     pub last_timestamp_ms: i64,
     /// First offset of its open transaction.
     pub transaction_start: Option<i64>,
@@ -87,7 +89,7 @@ fn add_sequence(sequence: i32, records: i32) -> i32 {
 }
 
 impl ProducerStates {
-    /// Judges a batch by what was recorded. Batches of producers without an id are always new.
+    /// Checks a batch against the recorded state. Batches without a producer id are always new.
     pub(crate) fn judge(&self, header: &BatchHeader) -> Result<Judgement, Rejected> {
         let Some(producer) = self.producers.get(&header.producer_id) else {
             return Ok(Judgement::Append);
@@ -136,8 +138,8 @@ impl ProducerStates {
         }
     }
 
-    /// Records a batch that is in the log at `header.base_offset`; `control` is what a control batch says. The transaction
-    /// that it ends, if it ends one.
+    /// Records a batch at `header.base_offset`; `control` is its control record, if any. Returns the
+    /// transaction that it ends, if any.
     pub(crate) fn record(
         &mut self,
         header: &BatchHeader,
@@ -221,7 +223,7 @@ impl ProducerStates {
         }
     }
 
-    /// Undoes what was recorded for a producer since [`ProducerStates::save`].
+    /// Restores a producer's state from [`ProducerStates::save`].
     pub(crate) fn restore(&mut self, saved: SavedProducer) {
         let id = saved.producer_id;
         if let Some(first) = self.producers.get(&id).and_then(|now| now.transaction) {
@@ -247,7 +249,7 @@ impl ProducerStates {
         ends.collect()
     }
 
-    /// Every producer that is not forgotten, in no order.
+    /// Returns all tracked producers, unordered.
     pub(crate) fn active(&self) -> Vec<ActiveProducer> {
         let producers = self.producers.iter();
         let active = producers.map(|(&producer_id, producer)| {
@@ -264,7 +266,7 @@ impl ProducerStates {
         active.collect()
     }
 
-    /// Forgets producers that have been idle since before `since_ms`, but for those whose transaction is open.
+    /// Forgets producers that have been idle since before `since_ms`, unless they have an open transaction.
     pub(crate) fn expire(&mut self, since_ms: i64) {
         self.producers
             .retain(|_, producer| producer.seen_ms >= since_ms || producer.transaction.is_some());

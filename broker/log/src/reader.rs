@@ -1,9 +1,9 @@
 //! Reading, concurrently with the owner's appends.
 //!
-//! The owner publishes a [`View`] after each change; a reader copies it (a few words and two reference counts under a
-//! lock that is never held over I/O) and works on the copy. So a reader sees whole appends only, and the bytes below
-//! its view never change, unless the owner truncates: what a reader got from above the high watermark may be
-//! overwritten, as in Kafka.
+//! The owner publishes a [`View`] after each change. A reader works on a copy, which costs a few words and
+//! two reference counts under a lock that is never held across I/O. A reader therefore sees only complete
+//! appends, and the bytes in its view never change unless the owner truncates: as in Kafka, data above the
+//! high watermark may be overwritten.
 
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ use crate::topic_partition::TopicPartition;
 use crate::transactions::{AbortedTransaction, overlapping};
 use crate::unstated_times::{Survey, Suspect};
 
-/// Bytes read at once only to have them in the page cache.
+/// The read size for warming the page cache.
 const WARM_STEP: usize = 64 << 10;
 
 /// The offsets of a partition at one moment; see [`crate::PartitionLog`] for the picture.
@@ -30,28 +30,28 @@ const WARM_STEP: usize = 64 << 10;
 pub struct Offsets {
     /// First offset that may be read.
     pub log_start: i64,
-    /// Behind the last record of which it is decided whether it is committed: the high watermark, unless a transaction
-    /// is open.
+    /// The last stable offset: the high watermark, unless a transaction is open.
     pub last_stable: i64,
     /// Behind the last record that all in-sync replicas have.
     pub high_watermark: i64,
-    /// Behind the last record; the offset the next one gets.
+    /// The offset that the next record will get.
     pub log_end: i64,
 }
 
 /// Bounds of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// No more than this many bytes, batches being whole.
+    /// The size limit. Only whole batches are returned.
     pub max_bytes: usize,
-    /// The first batch is returned whole even above `max_bytes` (KIP-74), so that a consumer always gets on.
+    /// Returns the first batch even if it exceeds `max_bytes` (KIP-74), so that a consumer always makes
+    /// progress.
     pub min_one_batch: bool,
     /// Nothing at or behind this offset; `i64::MAX` for the end of the log. Pass the high watermark or the last
     /// stable offset for consumers.
     pub up_to_offset: i64,
 }
 
-/// The record a timestamp leads to.
+/// The result of a timestamp lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampedOffset {
     /// The record's offset.
@@ -103,7 +103,7 @@ impl LogSlice {
         self.base_offset
     }
 
-    /// Where to read on: behind the last batch; the offset asked for if empty.
+    /// Returns the next offset to read: the end of the last batch, or the requested offset if empty.
     #[must_use]
     pub fn end_offset(&self) -> i64 {
         self.end_offset
@@ -121,7 +121,7 @@ impl LogSlice {
         self.segment.as_ref().map(|(_, file)| file.file())
     }
 
-    /// Whether reading it will not wait for the disk, as far as samples tell. Costs some system calls a megabyte.
+    /// Returns true if sampling finds the slice in the page cache. Costs a few system calls per megabyte.
     #[must_use]
     pub fn is_cached(&self) -> bool {
         let Some((_, file)) = &self.segment else {
@@ -165,7 +165,7 @@ impl LogSlice {
     }
 }
 
-/// What readers see.
+/// The state that readers see.
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     pub(crate) segments: Arc<Vec<Arc<Segment>>>,
@@ -205,12 +205,12 @@ impl View {
     }
 }
 
-/// What the owner and the readers of a partition share.
+/// The state shared by a partition's owner and readers.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) id: Arc<TopicPartition>,
     pub(crate) view: RwLock<View>,
-    /// Set for good when it is not known what is on disk.
+    /// Set permanently once the on-disk state is unknown.
     pub(crate) offline: AtomicBool,
     pub(crate) max_decompressed_bytes: usize,
     pub(crate) suspect: Suspect,
@@ -261,13 +261,13 @@ impl PartitionReader {
         }
     }
 
-    /// Which partition this is.
+    /// Returns the topic and partition.
     #[must_use]
     pub fn id(&self) -> &TopicPartition {
         &self.shared.id
     }
 
-    /// The offsets, all of the same moment.
+    /// Returns a consistent snapshot of the offsets.
     #[must_use]
     pub fn offsets(&self) -> Offsets {
         let view = self
@@ -301,13 +301,13 @@ impl PartitionReader {
         self.shared.view().epochs.latest()
     }
 
-    /// The leader epoch under which the record at `offset` was written, if the log says so.
+    /// Returns the leader epoch of the record at `offset`, if known.
     #[must_use]
     pub fn leader_epoch_at(&self, offset: i64) -> Option<i32> {
         self.shared.view().epochs.at(offset)
     }
 
-    /// Where the largest leader epoch that is not above `leader_epoch` ends, by Kafka's rules.
+    /// Returns the end of the largest leader epoch at or below `leader_epoch`, by Kafka's rules.
     #[must_use]
     pub fn end_offset_for_leader_epoch(&self, leader_epoch: i32) -> EpochEnd {
         let view = self.shared.view();
@@ -316,9 +316,8 @@ impl PartitionReader {
 
     /// Finds the batches from the one that contains `offset` on, within the limits and within one segment.
     ///
-    /// Empty if `offset` is at the log end or at or behind `up_to_offset`, or if the batch that contains it reaches
-    /// behind `up_to_offset`, or if it is larger than `max_bytes` and `min_one_batch` is false. Never empty
-    /// otherwise.
+    /// The slice is empty only if `offset` is at the log end or at or past `up_to_offset`, if its batch
+    /// extends past `up_to_offset`, or if its batch exceeds `max_bytes` and `min_one_batch` is false.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] outside `[log start, log end]`, [`Error::Deleted`], [`Error::Corrupt`] where no batch is
@@ -343,8 +342,11 @@ impl PartitionReader {
         segments.any(|segment| segment.transactions().len() > 0)
     }
 
-    /// The aborted transactions with an offset in `[from, to)`, in the order of their markers. Complete for a `to` up to the
-    /// last stable offset. To be asked after the batches have been found: where those have gone since, it says so.
+    /// Returns the aborted transactions that overlap `[from, to)`, in marker order. The list is complete if
+    /// `to` is at most the last stable offset.
+    ///
+    /// Call this after locating the batches. It fails if retention has deleted them since, because their
+    /// abort markers may have been deleted too.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if `from` is below the log start, [`Error::Deleted`], [`Error::Io`].
@@ -413,7 +415,7 @@ impl PartitionReader {
         }
         let last = view.segments.last();
         if last.is_some_and(|last| view.active_size == 0 && last.base_offset() > offset) {
-            // A hole that reaches to the log end: the next batch will be the one behind it.
+            // The hole extends to the log end; the next batch will be appended after it.
             return Ok(LogSlice::empty(offset));
         }
         let segment = view.segments.get(first_index);
@@ -493,10 +495,10 @@ impl PartitionReader {
         largest.map(|largest| largest.timestamp_ms).max()
     }
 
-    /// The first record whose timestamp is at or after `timestamp_ms`, in the order of offsets; `None` if there is
-    /// none. Decompresses one batch at a time, within [`crate::LogConfig::max_decompressed_bytes`]; a batch that
-    /// cannot be decoded is answered by its first offset. Up to the log end: the caller compares the answer with the
-    /// high watermark.
+    /// Returns the first record, in offset order, whose timestamp is at or after `timestamp_ms`. Decompresses
+    /// one batch at a time, within [`crate::LogConfig::max_decompressed_bytes`], and returns the first offset
+    /// of a batch that cannot be decoded. Searches to the log end, so the caller must compare the result with
+    /// the high watermark.
     ///
     /// # Errors
     /// [`Error::Deleted`], [`Error::Corrupt`], [`Error::Io`].
@@ -567,7 +569,7 @@ impl PartitionReader {
             })
         };
         let batch_start = header.base_offset.max(log_start);
-        // Log append time: the header has the time of all of them.
+        // With log append time, the header's timestamp applies to all records.
         if header.attributes & 0x08 != 0 {
             return Ok(answer(batch_start, header.max_timestamp));
         }
@@ -608,8 +610,8 @@ impl PartitionReader {
     }
 }
 
-/// Refuses a batch that ends behind the log: its checksum does not cover its offset, and a consumer would wait there for
-/// ever, or be told such an offset.
+/// Rejects a batch that ends past the log end. The checksum does not cover the base offset, and a consumer
+/// given a corrupt offset would wait there forever.
 fn check_end(view: &View, segment: &Segment, found: &Found) -> Result<()> {
     let (end, log_end) = (end_offset_of(&found.header), view.log_end);
     if end <= log_end {

@@ -1,4 +1,4 @@
-//! Opening a partition: what has been synced is believed, and only the rest is read.
+//! Partition recovery: trusts fsynced data and validates only the rest.
 //!
 //! ```text
 //!                        snapshot     recovery point
@@ -8,23 +8,26 @@
 //! ──────────┴──────────┴─────┴─────────────┴─────────────────────✗·········   later segments
 //!  segments that were synced   the segment that was written, and later ones
 //! ```
-//! - **Segments at or below the recovery point**, and all after a clean shutdown: their indexes by length and last entry, and
-//!   the batches from that entry on (`load.rs`). An index that cannot be right is made anew from all headers of its segment;
-//!   what is wrong inside one is noticed by the lookup that meets it, since each verifies the entry it takes. A flipped bit in
-//!   the middle of such a segment is noticed by who reads it.
-//! - **The segment with the recovery point**: its headers from the newest producer snapshot on, since that stands for synced
-//!   index entries too (`snapshots.rs`), or from its start; and every CRC from the recovery point on. The log is cut at the
-//!   first place that is no whole batch: a torn tail, zeros, a flipped bit, a hole between segments.
-//! - Segments behind a cut are removed; those that begin with a sound batch are only renamed (`….log.<uuid>.cut`).
-//! - **Producers** come from the newest snapshot at or below the recovery point and the headers behind it, and so do their
-//!   transactions (`transactions.rs`); leader epochs from their file, which is written before any batch of a new
-//!   epoch. Without either, all headers are read.
-//! - **Holes**: a segment that was synced ends before the next one begins, the log ends before the recovery point, or it
-//!   begins above the log start, which is durable before anything is removed. That is
-//!   lost data and reported as such ([`RecoveryReport::holes`]); reads go on at the next batch there is. Whether
-//!   they are compaction's, who knows the topics says.
-//! - A bad header in what had been synced is damage, not a torn write: it is stepped over and reported (`damage.rs`); reads
-//!   there fail with [`Error::Corrupt`]. Nothing below the recovery point is removed, and no append goes there.
+//! - **Segments at or below the recovery point**, and all segments after a clean shutdown: recovery checks
+//!   each index's length and last entry, and the batches from that entry on (`load.rs`). An implausible index
+//!   is rebuilt from the segment's headers. Corruption inside an index is caught by lookups, which verify
+//!   each entry they use. A flipped bit in the middle of such a segment is detected only when it is read.
+//! - **The segment with the recovery point**: recovery reads its headers from the newest producer snapshot,
+//!   below which index entries are durable (`snapshots.rs`), or else from its start. It verifies every CRC
+//!   from the recovery point on and truncates the log at the first invalid batch: a torn tail, zeros, a
+//!   flipped bit, or a hole between segments.
+//! - Segments after the truncation point are removed, or renamed to `….log.<uuid>.cut` if they begin with a
+//!   valid batch.
+//! - **Producers** and their transactions (`transactions.rs`) are rebuilt from the newest snapshot at or
+//!   below the recovery point and the headers after it. Leader epochs come from their file, which is written
+//!   before any batch of a new epoch. If either is missing, all headers are read.
+//! - **Holes** are lost data: an fsynced segment ends before the next begins, the log ends before the
+//!   recovery point, or it begins above the log start, which is made durable before anything is removed. They
+//!   are reported in [`RecoveryReport::holes`], and reads skip to the next batch. The caller, which knows the
+//!   topic's settings, decides whether compaction explains them.
+//! - A bad header in fsynced data is corruption, not a torn write. Recovery skips and reports it
+//!   (`damage.rs`), and reads there fail with [`Error::Corrupt`]. Nothing below the recovery point is removed
+//!   or overwritten by appends.
 
 mod damage;
 mod headers;
@@ -67,10 +70,10 @@ use crate::topic_partition::TopicPartition;
 use crate::transactions::{Ended, TXN_INDEX_SUFFIX};
 use crate::unstated_times::Suspect;
 
-/// Segments of one partition that are scanned at the same time, beside those of other partitions.
+/// The number of segments per partition that are scanned in parallel.
 const PARALLEL_SEGMENTS: usize = 4;
 
-/// Where a partition is and what the log directory knows about it.
+/// A partition's location and checkpointed state.
 #[derive(Debug)]
 pub(crate) struct OpenPartition {
     pub(crate) id: TopicPartition,
@@ -81,23 +84,23 @@ pub(crate) struct OpenPartition {
     /// True after a clean shutdown, and for a new partition.
     pub(crate) clean: bool,
     pub(crate) recovery_point: i64,
-    /// From the checkpoint, if it is there.
+    /// The checkpointed log start, if any.
     pub(crate) log_start: Option<i64>,
 }
 
 impl OpenPartition {
-    /// Opens the log, recovering it as far as it needs it.
+    /// Opens the log, recovering it if necessary.
     ///
     /// # Errors
-    /// [`Error::Io`], [`Error::DiskFull`], [`Error::MalformedFile`] for the topic's id. Bad segments and indexes are no
-    /// error.
+    /// [`Error::Io`], [`Error::DiskFull`], [`Error::MalformedFile`] for the topic id. Bad segments and
+    /// indexes are not errors.
     pub(crate) fn open(mut self) -> Result<(PartitionLog, RecoveryReport)> {
         let topic_id = read_topic_id(self.pool.disk(), &self.dir.join(PARTITION_METADATA))?;
         finish_swaps(self.pool.disk(), &self.dir)?;
         let before = self.recovery_point;
         let mut recovery = self.load()?;
         if self.clean && before > 0 && recovery.end_offset() > before {
-            // It was elsewhere when the directory was shut down cleanly.
+            // The log extends past its checkpoint, so it was not part of the clean shutdown.
             let first = recovery.report;
             self.clean = false;
             recovery = self.load()?;
@@ -120,7 +123,7 @@ impl OpenPartition {
     }
 }
 
-/// Opening in progress.
+/// The state of a recovery in progress.
 #[derive(Debug)]
 struct Recovery<'a> {
     params: &'a OpenPartition,
@@ -128,13 +131,13 @@ struct Recovery<'a> {
     segments: Vec<Arc<Segment>>,
     snapshots: Snapshots,
     report: RecoveryReport,
-    /// True if there is damage behind the last batch, where no other may be appended.
+    /// True if corrupt bytes follow the last batch, so its segment cannot take appends.
     ends_damaged: bool,
 }
 
 impl<'a> Recovery<'a> {
-    /// Lists the directory; begins with its segments, in order. Removes what a crash left half done: indexes without a
-    /// log, files marked deleted.
+    /// Lists the partition's segments in order. Removes the leftovers of a crash: orphaned indexes and files
+    /// marked as deleted.
     fn begin(params: &'a OpenPartition) -> Result<(Self, Vec<FoundSegment>)> {
         let OpenPartition { id, dir, pool, .. } = params;
         let disk = pool.disk();
@@ -156,7 +159,7 @@ impl<'a> Recovery<'a> {
                 time_index_len: len_of(base_offset, TIME_INDEX_SUFFIX),
             })
         };
-        // Names have 20 digits, so their order is that of the offsets.
+        // Names have 20 digits, so they sort by offset.
         let found: Vec<FoundSegment> = files.iter().filter_map(segment_of).collect();
         for file in &files {
             let index_of = base_offset_of(&file.name, OFFSET_INDEX_SUFFIX)
@@ -191,7 +194,7 @@ impl<'a> Recovery<'a> {
         Error::io(operation, &self.params.dir, source)
     }
 
-    /// The newest snapshot at or below `at_most`, offset 0 without one; those that are bad go into the report.
+    /// Returns the newest snapshot at or below `at_most`, or an empty one at offset 0. Reports bad snapshots.
     fn newest_snapshot(&mut self, at_most: i64) -> Result<(i64, ProducerStates)> {
         let disk = self.params.pool.disk();
         let bad = &mut self.report.bad_snapshots;
@@ -201,7 +204,8 @@ impl<'a> Recovery<'a> {
         Ok(newest.unwrap_or_default())
     }
 
-    /// Loads the segments, those that have to be checked a few at a time; ends the log at the first bad place.
+    /// Loads the segments, validating untrusted ones in parallel, and truncates the log at the first invalid
+    /// batch.
     fn load_segments(&mut self, found: &[FoundSegment], indexed: i64) -> Result<()> {
         let bases: Vec<i64> = found.iter().map(|segment| segment.base_offset).collect();
         let mut at = 0;
@@ -227,7 +231,8 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// True if the segment that ends at `next_base`, the last one without, has been synced with its indexes.
+    /// Returns true if the segment that ends at `next_base` (`None` for the last) was fsynced with its
+    /// indexes.
     fn is_believed(&self, next_base: Option<&i64>) -> bool {
         // The last segment may get appends, so its end must be certain.
         self.params.clean || next_base.is_some_and(|next| *next <= self.params.recovery_point)
@@ -255,15 +260,15 @@ impl<'a> Recovery<'a> {
         Loading::new(segment, found, next_base, belief, recovery_point, interval)
     }
 
-    /// Adds a loaded segment to the log. Returns the place to cut at, if there is one.
+    /// Adds a loaded segment to the log. Returns the truncation point, if any.
     fn settle(&mut self, mut loading: Loading) -> Result<Option<BadBatch>> {
         if let Some(next) = loading.next_base.filter(|_| loading.bad.is_none()) {
-            // One that begins below the recovery point is a loss and no torn write.
+            // A hole that begins below the recovery point is data loss, not a torn write.
             let torn = loading.is_checked() && loading.state.end_offset >= loading.synced_to;
             if torn && loading.end == End::WithABatch {
                 loading.bad = hole_before(next, &loading.state);
             } else {
-                // Damage or a compacted tail: the next segment says where this one ends.
+                // The tail may be corrupt or compacted, so the next segment's base offset defines the end.
                 let end = std::mem::replace(&mut loading.state.end_offset, next);
                 if end < next && !loading.is_damaged() {
                     self.report.holes.push(end..next);
@@ -277,7 +282,7 @@ impl<'a> Recovery<'a> {
         Ok(bad)
     }
 
-    /// Ends the log in the segment loaded last.
+    /// Truncates the log in the most recently loaded segment.
     fn cut(&mut self, bad: BadBatch, found: FoundSegment, later: &[FoundSegment]) -> Result<()> {
         let Some(segment) = self.segments.last() else {
             return Ok(());
@@ -303,7 +308,7 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// Removes a segment behind the cut, or renames it if it begins with a sound batch.
+    /// Removes a segment after the truncation point, or renames it if it begins with a valid batch.
     fn put_away(&mut self, found: FoundSegment) -> Result<()> {
         let OpenPartition { pool, dir, .. } = self.params;
         let segment = Segment::new(&self.id, pool, dir, found.base_offset);
@@ -326,7 +331,7 @@ impl<'a> Recovery<'a> {
         segment.remove()
     }
 
-    /// Removes segments below the log start; begins a new log if there is nothing behind it.
+    /// Removes the segments below the log start, and starts a new log if none remain.
     fn fit_to_log_start(&mut self) -> Result<()> {
         let log_start = self.params.log_start.unwrap_or(0);
         let ends_before = self
@@ -348,9 +353,9 @@ impl<'a> Recovery<'a> {
         }
         if self.segments.is_empty() {
             let OpenPartition { pool, dir, .. } = self.params;
-            // What producers sent last is lost: they may go on wherever they are.
+            // The producers' last batches are lost, so accept any sequence from them.
             self.snapshots.remove_below(pool.disk(), i64::MAX)?;
-            // No offset is given out twice.
+            // Never assign an offset twice.
             let base = log_start.max(self.params.recovery_point);
             let segment = Segment::new(&self.id, pool, dir, base);
             segment.create()?;
@@ -359,8 +364,8 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// The producers' state and the leader epochs at the log end: from the newest snapshot and the epochs' file, and the
-    /// headers behind the snapshot. Without a sound file of epochs all headers are read.
+    /// Rebuilds the producer state and leader epochs from the newest snapshot, the epoch file and the headers
+    /// after the snapshot. Without a valid epoch file, it reads all headers.
     fn producers_and_epochs(&mut self, log_end: i64) -> Result<(ProducerStates, LeaderEpochs)> {
         let OpenPartition { pool, dir, .. } = self.params;
         let believed = if self.params.clean {
@@ -390,7 +395,7 @@ impl<'a> Recovery<'a> {
                     .take(pool.disk(), segment.base_offset(), &producers);
             }
             let mut aborted = Vec::new();
-            // A record's own time may be long past when it is appended.
+            // Use the file's modification time: a record's timestamp may be much older than its append.
             let info = pool.disk().info(segment.path());
             let info = info.map_err(|source| segment.io("stat", source))?;
             let written_ms = info.map(|file| file.modified_ms);
@@ -400,7 +405,7 @@ impl<'a> Recovery<'a> {
                     let ended = producers.record(header, control, seen_ms);
                     aborted.extend(ended.and_then(Ended::aborted));
                 }
-                // That of a damaged batch may be anywhere.
+                // A corrupt batch may have any base offset.
                 if header.base_offset < log_end {
                     walked_epochs.assign(header.partition_leader_epoch, header.base_offset);
                 }
@@ -435,7 +440,7 @@ impl<'a> Recovery<'a> {
             .remove_behind(self.params.pool.disk(), believed)
     }
 
-    /// The file of leader epochs; `None` if there is none, or none that is sound.
+    /// Loads the leader epoch file. Returns `None` if it is missing or invalid.
     fn load_epochs(&self, path: &Path) -> Result<Option<LeaderEpochs>> {
         let disk = self.params.pool.disk();
         let there = disk
@@ -459,8 +464,8 @@ impl<'a> Recovery<'a> {
         Ok(loaded.filter(|_| there.is_some() || is_empty))
     }
 
-    /// Begins a segment at the recovery point if the log ends before, or where the last one cannot be appended to: no offset
-    /// is given out twice.
+    /// Starts a new segment if the log ends before the recovery point or its last segment cannot take
+    /// appends, so that no offset is assigned twice.
     fn end_at_recovery_point(&mut self) -> Result<()> {
         let OpenPartition { pool, dir, .. } = self.params;
         let (end, known) = (self.end_offset(), self.params.recovery_point);
@@ -503,7 +508,7 @@ impl<'a> Recovery<'a> {
         let (producers, epochs) = self.producers_and_epochs(self.end_offset())?;
         self.end_at_recovery_point()?;
         if let Some(known) = self.params.log_start.filter(|known| *known < base) {
-            // Nothing is removed before the log start that makes it superfluous is durable.
+            // Segments are removed only after the new log start is durable, so this range was lost.
             self.report.lose(known..base);
         }
         let base = self
@@ -520,7 +525,7 @@ impl<'a> Recovery<'a> {
         let disk = self.params.pool.disk();
         self.snapshots.remove_below(disk, base)?;
         if self.snapshots.bytes_since() > snapshot_due_bytes(&self.params.config) {
-            // So that the next open need not read as much.
+            // Take a snapshot, so that the next recovery reads less.
             self.snapshots.take(disk, log_end, &producers);
         }
         self.snapshots.sync(disk)?;
@@ -564,7 +569,7 @@ impl<'a> Recovery<'a> {
             log_end,
             ending: BTreeMap::new(),
             decided_synced: decided_end,
-            // What was scanned has been synced since.
+            // Recovery has fsynced everything that it scanned.
             recovery_point: log_end,
             names_changed: 0,
             names_synced: 0,
@@ -575,7 +580,7 @@ impl<'a> Recovery<'a> {
     }
 }
 
-/// Finds out what the segments hold, each on a thread of its own.
+/// Loads the segments, one thread each.
 fn run_all(loadings: &mut [Loading]) -> Result<()> {
     if let [loading] = loadings {
         return loading.run();

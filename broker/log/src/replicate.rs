@@ -1,12 +1,12 @@
-//! Appending as a follower or a mirror does: batches that have their offsets already keep them, gaps and all.
+//! Appends for a follower or mirror: batches keep their offsets, including any gaps.
 //!
 //! ```text
-//!             gap (compacted at the source)         leap: further than an index can say
+//!             gap (compacted at the source)         leap: too far for an index entry
 //! ──[0, 10)──────────[30, 40)──► same segment   ──► flush, new segment at the batch's own offset
 //! ```
-//! Checksums are checked, sequences recorded but not judged: the leader has judged them. Control batches are taken, and end
-//! transactions (`transactions`). A batch's
-//! leader epoch stays, or is raised to that of the batch before it: epochs never go down along a log.
+//! Checksums are verified. Sequences are recorded but not validated, since the leader has done that. Control
+//! batches are accepted and end transactions (`transactions`). A batch keeps its leader epoch unless the
+//! previous batch's is higher, so epochs never decrease along a log.
 
 use broker_protocol::record::{RecordBatch, stamp};
 
@@ -16,9 +16,11 @@ use crate::partition_log::PartitionLog;
 use crate::scan::end_offset_of;
 
 impl PartitionLog {
-    /// Appends batches at their own offsets: they must begin at or behind the log end, in order. Gaps are kept. All or
-    /// nothing, but for leaps: what lies before one further than 2³¹ offsets is kept when what lies behind it fails. Returns
-    /// where the whole of them is, `None` if there were none.
+    /// Appends batches at their own offsets, preserving gaps. They must be in order and begin at or after the
+    /// log end. Returns the appended range, or `None` for no batches.
+    ///
+    /// The append is atomic except across a leap (a gap of more than 2³¹ offsets): batches before a leap are
+    /// kept if later ones fail. After an error, the caller must therefore resume from the log end.
     ///
     /// # Errors
     /// [`Error::Rejected`](crate::Error::Rejected) for the first bad batch, and then nothing is written; otherwise as
@@ -30,7 +32,7 @@ impl PartitionLog {
     ) -> Result<Option<Appended>> {
         self.check_online()?;
         let mut end = self.log_end;
-        // Records of before there were leader epochs get the first one, so that every log with records has one.
+        // Records that predate leader epochs get epoch 0, so that every non-empty log has an epoch.
         let mut epoch = self.epochs.latest().unwrap_or(0);
         let mut staged = Vec::with_capacity(batches.len());
         for batch in batches {
@@ -61,11 +63,13 @@ impl PartitionLog {
         }))
     }
 
-    /// Goes on at `offset`, behind records that this log will never get: its source has deleted them too early. Transactions that are
-    /// open are aborted, since their ends may be among those. Durable.
+    /// Durably moves the log end to `offset`, skipping records that the source deleted before they were
+    /// copied. Aborts open transactions: their markers may be in the gap, and `read_committed` consumers
+    /// would wait for them forever.
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the log ends behind `offset`, or would by the markers; as [`PartitionLog::append_replicated`].
+    /// [`Error::Rejected`] if the log, including the abort markers, would end after `offset`; otherwise see
+    /// [`PartitionLog::append_replicated`].
     pub fn skip_to(&mut self, offset: i64, now_ms: i64) -> Result<()> {
         self.check_online()?;
         let markers = i64::try_from(self.open_transactions().len()).unwrap_or(i64::MAX);
@@ -93,8 +97,8 @@ impl PartitionLog {
         self.commit(staged, undo, now_ms)
     }
 
-    /// Moves the log end to `offset` and begins a segment there. Everything before is synced first, so that the next open
-    /// takes the hole between the segments for what it is.
+    /// Moves the log end to `offset` and starts a segment there. Flushes first, so that recovery does not
+    /// mistake the gap for a torn write.
     fn leap_to(&mut self, offset: i64) -> Result<()> {
         if self.size_in_bytes() == 0 {
             return self.truncate_fully_and_start_at(offset);
@@ -115,7 +119,8 @@ fn stage<'a>(batch: &'a RecordBatch, log_end: i64, epoch: i32) -> Result<Staged<
     batch
         .check_crc()
         .map_err(|source| Rejected::BadCrc { source })?;
-    // One that compaction has emptied at the source ends nothing: of its transaction nothing is left.
+    // A control batch emptied by compaction at the source ends nothing, because its transaction has no
+    // records left.
     let control = batch.control_record().map_err(|_| {
         let reason = "a control batch has no valid control record";
         Rejected::Malformed { reason }
@@ -136,12 +141,12 @@ fn stage<'a>(batch: &'a RecordBatch, log_end: i64, epoch: i32) -> Result<Staged<
     })
 }
 
-/// Whether a batch ends further behind the log end than a segment that begins there can say.
+/// Returns true if a batch ends too far past the log end for a segment based there to index it.
 fn is_leap(log_end: i64, stage: &Staged<'_>) -> bool {
     stage.header.last_offset() - log_end > i64::from(i32::MAX)
 }
 
-/// How many batches from the first on follow each other without a leap.
+/// Returns the number of leading batches before the next leap.
 fn before_leap(staged: &[Staged<'_>]) -> usize {
     let pairs = staged.iter().zip(staged.iter().skip(1));
     let near = pairs.take_while(|(last, next)| !is_leap(end_offset_of(&last.header), next));

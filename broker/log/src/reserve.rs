@@ -1,8 +1,8 @@
-//! Room for checkpoints on a full disk.
+//! Reserved space for writing checkpoints on a full disk.
 //!
-//! Deleting records needs a checkpoint first, and so a few free bytes before any become free. A file of them is kept in
-//! the log directory and removed when a checkpoint finds no space. The next write fills it up again: the checkpoint that
-//! was replaced has left as much as the new one took.
+//! Deleting records requires a checkpoint write first, so freeing space needs some free space. The log
+//! directory keeps a reserve file and removes it when a checkpoint write finds the disk full. The next write
+//! restores the reserve, since the replaced checkpoint freed as much as the new one used.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -14,11 +14,11 @@ use crate::error::has_no_room;
 use crate::file_pool::remove_if_there;
 
 const NAME: &str = ".reserve";
-/// Bytes kept at least.
+/// The minimum size of the reserve.
 const MIN_BYTES: u64 = 64 << 10;
 const BLOCK: usize = 4 << 10;
 
-/// The file, by how much of it is there.
+/// The reserve file and its current size.
 #[derive(Debug)]
 pub(crate) struct Reserve {
     path: PathBuf,
@@ -26,7 +26,7 @@ pub(crate) struct Reserve {
 }
 
 impl Reserve {
-    /// Names the file; [`Reserve::fill`] looks at it.
+    /// Creates the handle. The file is not touched until [`Reserve::fill`].
     pub(crate) fn new(dir: &Path) -> Self {
         Self {
             path: dir.join(NAME),
@@ -34,7 +34,7 @@ impl Reserve {
         }
     }
 
-    /// Makes it as long as two checkpoints of `checkpoint_bytes`, or as there is room for.
+    /// Grows the file to twice `checkpoint_bytes`, or as far as space allows.
     pub(crate) fn fill(&mut self, disk: &dyn Disk, checkpoint_bytes: u64) {
         let wanted = (2 * checkpoint_bytes).max(MIN_BYTES);
         if self.bytes < wanted {
@@ -56,7 +56,7 @@ impl Reserve {
             return Ok(());
         }
         let extended = self.write(&*file, wanted);
-        // Some file systems find room for what was written only now.
+        // Some file systems allocate space only on fsync.
         file.sync().and(extended)
     }
 
@@ -69,7 +69,7 @@ impl Reserve {
         Ok(())
     }
 
-    /// Gives the room away. False if there is none.
+    /// Frees the reserved space. Returns false if there is none.
     pub(crate) fn release(&mut self, disk: &dyn Disk) -> bool {
         let there = matches!(disk.info(&self.path), Ok(Some(file)) if file.len > 0);
         self.bytes = 0;
@@ -77,7 +77,7 @@ impl Reserve {
     }
 }
 
-/// Bytes that no file system stores in less room.
+/// Returns incompressible bytes.
 fn noise() -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut bytes = Vec::with_capacity(BLOCK);

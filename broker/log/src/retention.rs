@@ -1,4 +1,4 @@
-//! Retention: whole segments go from the head, by age and by size.
+//! Retention: deletes the oldest segments by age and by size.
 //!
 //! ```text
 //!   older than retention.ms     over retention.bytes      stays
@@ -7,13 +7,14 @@
 //! └──────────┴───────────────┴──────────────────────┴──────────────┴────────┘
 //!                                                   └─ the log start afterwards
 //! ```
-//! - A segment's age counts from its largest timestamp. Where that is absurd (there is none, or it lies in the future) it
-//!   counts from the last change of its file, so that one wrong stamp does not keep a partition for ever (KAFKA-20609).
-//! - Age ends at the first segment that is young enough, also if older ones follow: the log has no holes.
-//! - The active segment goes like any other; a new, empty one takes its place.
-//! - The files go at once: readers that have them open read on (there is no `file.delete.delay.ms`).
+//! - A segment's age is based on its largest timestamp. If that is missing or in the future, the file's
+//!   modification time is used, so that one bad timestamp cannot block retention forever (KAFKA-20609).
+//! - Deletion by age stops at the first unexpired segment, even if older ones follow, so it leaves no holes.
+//! - The active segment can be deleted too; a new, empty one replaces it.
+//! - Files are removed immediately (there is no `file.delete.delay.ms`). Readers that have them open are
+//!   unaffected.
 //!
-//! The time comes in as an argument. It must not jump ahead: deleting cannot be taken back.
+//! The caller supplies the time. It must not jump ahead, because deletion is irreversible.
 
 use tracing::info;
 
@@ -21,20 +22,20 @@ use crate::error::Result;
 use crate::partition_log::PartitionLog;
 use crate::segment::Segment;
 
-/// A stamp further ahead of the clock than this is not believed, whatever the topic allows.
+/// A timestamp further in the future than this is not trusted, regardless of the topic's settings.
 const MAX_AHEAD_MS: i64 = 24 * 3_600_000;
 
-/// Why a segment was deleted.
+/// The reason that a segment was deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expiry {
     /// Its newest record was older than `retention.ms`.
     Age {
-        /// How old, in milliseconds.
+        /// The record's age in milliseconds.
         age_ms: i64,
     },
     /// The partition was larger than `retention.bytes`.
     Size {
-        /// Its size before the segment went, in bytes.
+        /// The partition's size before the deletion, in bytes.
         log_bytes: u64,
     },
 }
@@ -48,7 +49,7 @@ pub struct DeletedSegment {
     pub end_offset: i64,
     /// Bytes of its log.
     pub bytes: u64,
-    /// Why.
+    /// The reason for the deletion.
     pub expiry: Expiry,
 }
 
@@ -108,7 +109,7 @@ impl PartitionLog {
             if let Some(retention_ms) = by_age {
                 let age_ms = self.age_ms(segment, now_ms, retention_ms)?;
                 expiry = (age_ms > retention_ms).then_some(Expiry::Age { age_ms });
-                // Younger than it may be: those behind it are not older in the order of the log.
+                // Stop deleting by age at the first unexpired segment.
                 by_age = by_age.filter(|_| expiry.is_some());
             }
             let over = |limit| log_bytes.saturating_sub(state.size) >= limit;
@@ -141,7 +142,7 @@ impl PartitionLog {
             None => {
                 let info = self.pool.disk().info(segment.path());
                 let info = info.map_err(|source| segment.io("stat", source))?;
-                // A missing file is somebody's fault that deleting more would not mend.
+                // Treat a missing file as new: deleting more would not repair the log.
                 Ok(info.map_or(now_ms, |info| info.modified_ms))
             }
         }

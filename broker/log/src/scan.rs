@@ -9,13 +9,13 @@ use broker_protocol::record::BatchHeader;
 
 use crate::disk::DiskFile;
 
-/// Where the bytes begin that the CRC covers.
+/// The position of the first byte that the CRC covers.
 const CRC_FROM: u64 = 21;
 
-/// Where a header has its format version.
+/// The position of the format version in a header.
 const MAGIC_AT: usize = 16;
 
-/// Why a walk stopped before its end.
+/// The reason that a walk stopped early.
 #[derive(Debug)]
 pub(crate) enum Stop {
     /// Reading failed.
@@ -140,8 +140,8 @@ impl<'a> HeaderWalk<'a> {
     }
 }
 
-/// The first sound batch at or behind `from` whose header `accept` takes: its position. Reads through a window, and the
-/// whole batch only of those that `accept` takes.
+/// Returns the position of the first valid batch at or after `from` whose header satisfies `accept`. Reads
+/// through a window, and reads a whole batch only if its header is accepted.
 pub(crate) fn find_sound(
     file: &dyn DiskFile,
     from: u64,
@@ -170,7 +170,7 @@ pub(crate) fn find_sound(
     }
 }
 
-/// True if a sound batch begins at `position` that `accept` takes.
+/// Returns true if a valid batch that satisfies `accept` begins at `position`.
 pub(crate) fn is_sound(
     file: &dyn DiskFile,
     position: u64,

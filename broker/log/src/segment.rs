@@ -1,7 +1,7 @@
 //! One segment: `<base offset, 20 digits>.log`, its two indexes, and its aborted transactions.
 //!
-//! A segment is shared between the partition's owner, who appends to the last one, and its readers, who never look
-//! behind the size their view of the partition publishes.
+//! A segment is shared by the partition's owner, which appends to the last one, and its readers, which never
+//! read past the size published in their view.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -58,7 +58,7 @@ pub(crate) struct Segment {
     indexes_unsynced: AtomicBool,
 }
 
-/// What the owner knows about a segment.
+/// The owner's state for a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SegmentState {
     /// Bytes of whole batches.
@@ -91,7 +91,8 @@ impl SegmentState {
         }
     }
 
-    /// Of a segment up to the batch an index entry points to; `largest` is the largest timestamp up to and with that.
+    /// Returns a segment's state just before an indexed batch. `largest` is the largest timestamp up to and
+    /// including that batch.
     pub(crate) fn before_entry(
         position: u64,
         base_offset: i64,
@@ -106,7 +107,7 @@ impl SegmentState {
         }
     }
 
-    /// Has the next batch get an index entry: lookups cannot walk to it.
+    /// Forces an index entry for the next batch, because lookups cannot walk to it.
     pub(crate) fn index_next(&mut self) {
         self.since_index_entry = u64::MAX;
     }
@@ -151,7 +152,7 @@ pub(crate) struct Found {
 }
 
 impl Segment {
-    /// Names the files; touches none.
+    /// Creates the handle without touching any file.
     pub(crate) fn new(
         id: &Arc<TopicPartition>,
         pool: &Arc<FilePool>,
@@ -173,7 +174,7 @@ impl Segment {
         }
     }
 
-    /// Makes the files, empty. Their names are durable after the directory has been synced.
+    /// Creates the empty files. Their names are durable once the directory has been fsynced.
     pub(crate) fn create(&self) -> Result<()> {
         let log = self.log.create()?;
         log.truncate(0)
@@ -182,7 +183,7 @@ impl Segment {
         self.transactions.remove()
     }
 
-    /// Makes these the entries of the indexes, where given. A failure is logged: what cannot be written waits.
+    /// Replaces each index for which entries are given. A failure is logged, and the entries stay pending.
     pub(crate) fn replace_indexes(
         &self,
         offsets: Option<&[OffsetEntry]>,
@@ -196,7 +197,8 @@ impl Segment {
         }
     }
 
-    /// Cuts the indexes to what is in the first `size` bytes, up to `end_offset`. A failure is logged and costs speed.
+    /// Truncates the indexes to the first `size` bytes of log, up to `end_offset`. A failure is logged and
+    /// only slows lookups.
     pub(crate) fn truncate_indexes(&self, size: u64, end_offset: i64) {
         self.indexes_unsynced.store(true, Ordering::Release);
         let offsets = self
@@ -229,7 +231,8 @@ impl Segment {
         &self.transactions
     }
 
-    /// Adds aborted transactions whose markers are in this segment. True if that has made a file.
+    /// Adds aborted transactions whose markers are in this segment. Returns true if this created the index
+    /// file.
     pub(crate) fn add_aborted(&self, aborted: &[AbortedTransaction]) -> Result<bool> {
         if !aborted.is_empty() {
             self.indexes_unsynced.store(true, Ordering::Release);
@@ -281,7 +284,7 @@ impl Segment {
         }
     }
 
-    /// Adds entries to the indexes. A failure is logged: what cannot be written waits.
+    /// Adds entries to the indexes. A failure is logged, and the entries stay pending.
     pub(crate) fn add_entries(&self, new: &NewEntries) {
         let offsets = || {
             if new.offsets.is_empty() {
@@ -327,8 +330,8 @@ impl Segment {
         self.warn_of_index(written.and_then(|()| self.time_index.write_waiting()));
     }
 
-    /// Makes the log durable, and the indexes too when `with_indexes`. Indexes that cannot be written are no failure:
-    /// they stay unsynced.
+    /// Fsyncs the log file, and the indexes if `with_indexes` is set. An index that cannot be written is not
+    /// an error; it stays unsynced.
     pub(crate) fn sync(&self, with_indexes: bool) -> Result<()> {
         let result = self.sync_files(with_indexes);
         // Removed while it was being synced: there is nothing left to lose.
@@ -361,7 +364,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Keeps the files as they are now for those that look at this segment: their names may go to others.
+    /// Pins the current files for this segment's readers, because their names may be reused.
     pub(crate) fn pin(&self) -> Result<()> {
         self.log.pin()?;
         self.offset_index.pin()?;
@@ -369,12 +372,12 @@ impl Segment {
         self.transactions.pin()
     }
 
-    /// Notes that the names of its files are another segment's now.
+    /// Records that another segment has taken over this segment's file names.
     pub(crate) fn retire(&self) {
         self.removed.store(true, Ordering::Release);
     }
 
-    /// True if a crash may find the indexes shorter than they are.
+    /// Returns true if a crash could lose index entries.
     pub(crate) fn indexes_unsynced(&self) -> bool {
         self.indexes_unsynced.load(Ordering::Acquire)
     }
@@ -388,8 +391,8 @@ impl Segment {
         self.transactions.remove()
     }
 
-    /// The first batch in the first `size` bytes that ends behind `offset`. Damage in front of it is stepped over with the
-    /// help of the index, but not to a batch behind `offset`.
+    /// Finds the first batch within `size` bytes that ends after `offset`. Uses the index to skip earlier
+    /// corruption, but never to a batch past `offset`.
     pub(crate) fn find(&self, offset: i64, size: u64) -> Result<Option<Found>> {
         let entry = self
             .offset_index
@@ -419,7 +422,7 @@ impl Segment {
         }
     }
 
-    /// Refuses a batch behind `offset` whose offsets the next one in the index contradicts.
+    /// Rejects a batch past `offset` if its offsets conflict with the next indexed batch.
     fn check_gap(&self, offset: i64, position: u64, header: &BatchHeader, size: u64) -> Result<()> {
         match self.resync(position, size)? {
             Some((_, next)) if next.base_offset < end_offset_of(header) => {
@@ -453,8 +456,8 @@ impl Segment {
         HeaderWalk::new(file, 0, size, LOOKUP_WINDOW)
     }
 
-    /// Where the last batch ends that begins at or behind `first`, ends at or before byte `limit` and before or at
-    /// `up_to_offset`: its end position and end offset. `first` itself is always taken.
+    /// Returns the end position and end offset of the run of batches from `first` that stays within byte
+    /// `limit` and `up_to_offset`. Always includes `first`.
     pub(crate) fn end_of_batches(
         &self,
         first: &Found,
@@ -480,15 +483,15 @@ impl Segment {
             Some(_) | None => end.0,
         };
         if start > end.0 {
-            // The batch an entry points to may itself be the one too many: the end before it is not known, so the
-            // entry before is needed then. Its offset is: batches are contiguous.
+            // The indexed batch may itself exceed the limits, so first find the end just before it. Batches
+            // are contiguous, so that end follows from the batch itself.
             end = self.end_before(&*file, start, size, end)?;
         }
         let mut walk = HeaderWalk::new(&*file, end.0, size, LOOKUP_WINDOW);
         loop {
             let header = match walk.next() {
                 Ok(Some((_, header))) => header,
-                // Whoever wants more meets the damage there.
+                // The next read will report the corruption.
                 Ok(None) | Err(Stop::Bad(_)) => break,
                 Err(Stop::Io(source)) => return Err(self.io("read", source)),
             };
@@ -500,8 +503,8 @@ impl Segment {
         Ok(end)
     }
 
-    /// The end before the batch at `position`: offsets between two batches, if any, belong to neither, so the base
-    /// offset of the batch serves.
+    /// Returns the end of the data before the batch at `position`. Offsets in a gap belong to neither batch,
+    /// so this batch's base offset serves as the end offset.
     fn end_before(
         &self,
         file: &dyn DiskFile,
@@ -607,7 +610,7 @@ impl Segment {
         }
     }
 
-    /// The first batch behind a place in the first `size` bytes that the index leads to.
+    /// Returns the first indexed batch after `position`, within `size` bytes.
     pub(crate) fn resync(&self, position: u64, size: u64) -> Result<Option<(u64, BatchHeader)>> {
         let index = &self.offset_index;
         let file = self.file()?;
@@ -623,7 +626,8 @@ impl Segment {
         Ok(None)
     }
 
-    /// Cuts the log at `size` bytes, where a batch ends at `end_offset`, durably, and the indexes with it.
+    /// Durably truncates the log file to `size` bytes, where a batch ends at `end_offset`, along with its
+    /// indexes.
     pub(crate) fn truncate(&self, size: u64, end_offset: i64) -> Result<()> {
         let file = self.file()?;
         file.truncate(size)

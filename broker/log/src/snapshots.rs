@@ -6,14 +6,16 @@
 //!                    1042.snapshot                  2100.snapshot   2700.snapshot
 //!                    with the roll                  with the roll   with a flush, or at a clean shutdown
 //! ```
-//! - Written with every roll, with a flush when enough has been appended since the last one, and at a clean shutdown; aside
-//!   and renamed, so that an older one is never spoilt. A flush syncs the newest, not the roll, which would make an append
-//!   wait for the disk. A torn one is told by its CRC and an older one is taken.
-//! - Before the recovery point is at or behind the offset of a snapshot, the index entries of all batches below that offset
-//!   are durable. So an open after a crash takes the newest one at or below the recovery point, and
-//!   believes the indexes up to there.
-//! - Kept: one for each segment, and all that an open may need, which are those from the newest at or below the recovery
-//!   point on disk on. Removed with the segments below the log start, and whatever lies behind a cut.
+//! - A snapshot is written on every roll, on a flush if enough has been appended since the last one, and on a
+//!   clean shutdown. It is written to a temporary file and renamed, so it never corrupts an older one. The
+//!   next flush fsyncs the newest snapshot; doing so in the roll would block an append. A torn snapshot fails
+//!   its CRC, and an older one is used.
+//! - The index entries of all batches below a snapshot are durable before the recovery point reaches its
+//!   offset. Crash recovery therefore uses the newest snapshot at or below the recovery point and trusts the
+//!   indexes up to there.
+//! - The log keeps one snapshot per segment, plus all that recovery may need: the newest at or below the
+//!   on-disk recovery point and every later one. Snapshots are removed with the segments below the log start,
+//!   and past a truncation point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
@@ -30,7 +32,7 @@ use crate::segment::{Segment, base_offset_of, file_name};
 
 pub(crate) const SNAPSHOT_SUFFIX: &str = ".snapshot";
 
-/// Longest snapshot that is read, in bytes: of a million producers.
+/// The size limit for reading a snapshot, enough for a million producers.
 const MAX_BYTES: usize = 256 << 20;
 
 #[derive(Debug)]
@@ -43,7 +45,7 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    /// Those among the files of the partition's directory.
+    /// Finds the snapshots among the files of a partition directory.
     pub(crate) fn found(dir: &Path, files: &[FileInfo]) -> Self {
         let offsets = files
             .iter()
@@ -68,8 +70,8 @@ impl Snapshots {
         self.bytes_since
     }
 
-    /// Writes the state below `offset`, unless it is there. Not synced: see [`Snapshots::unsynced`]. A failure is logged
-    /// and costs time at the next open only.
+    /// Writes a snapshot at `offset` unless one exists. Does not fsync: see [`Snapshots::unsynced`]. A
+    /// failure is logged and only slows the next recovery.
     pub(crate) fn take(&mut self, disk: &dyn Disk, offset: i64, producers: &ProducerStates) {
         if self.files.contains_key(&offset) {
             self.bytes_since = 0;
@@ -90,20 +92,21 @@ impl Snapshots {
         }
     }
 
-    /// The newest one, if it has to be synced, and the directory with it. Older ones are only read if it is damaged.
+    /// Returns the newest snapshot if it, and the directory, need an fsync. Older ones are read only if it is
+    /// corrupt.
     pub(crate) fn unsynced(&self) -> Option<i64> {
         let (offset, synced) = self.files.last_key_value()?;
         (!*synced).then_some(*offset)
     }
 
-    /// Notes that this one has been synced.
+    /// Marks a snapshot as fsynced.
     pub(crate) fn synced(&mut self, offset: i64) {
         if let Some(synced) = self.files.get_mut(&offset) {
             *synced = true;
         }
     }
 
-    /// Syncs what has to be; the directory is left to the caller.
+    /// Fsyncs the newest snapshot if necessary. The caller must fsync the directory.
     pub(crate) fn sync(&mut self, disk: &dyn Disk) -> Result<()> {
         if let Some(offset) = self.unsynced() {
             sync(disk, &self.path(offset))?;
@@ -112,13 +115,14 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Those behind `offset`.
+    /// Returns the snapshots above `offset`.
     pub(crate) fn behind(&self, offset: i64) -> Vec<PathBuf> {
         let offsets = self.files.keys().filter(|at| **at > offset);
         offsets.map(|at| self.path(*at)).collect()
     }
 
-    /// Removes those behind `offset`. The directory has to be synced before bytes behind it may count as durable.
+    /// Removes the snapshots above `offset`. The directory must be fsynced before later data counts as
+    /// durable.
     pub(crate) fn remove_behind(&mut self, disk: &dyn Disk, offset: i64) -> Result<()> {
         let behind = match offset.checked_add(1) {
             Some(first) => self.files.split_off(&first),
@@ -127,15 +131,15 @@ impl Snapshots {
         self.remove_files(disk, behind.keys().copied())
     }
 
-    /// Removes those below `offset`.
+    /// Removes the snapshots below `offset`.
     pub(crate) fn remove_below(&mut self, disk: &dyn Disk, offset: i64) -> Result<()> {
         let kept = self.files.split_off(&offset);
         let below = std::mem::replace(&mut self.files, kept);
         self.remove_files(disk, below.keys().copied())
     }
 
-    /// Removes those that no open will need: neither at the beginning of a segment nor at or behind the newest one that
-    /// is not behind `recovery_point`, which must be on disk.
+    /// Removes the snapshots that recovery cannot need. Keeps any at a segment's base offset, the newest at
+    /// or below `recovery_point`, and all later ones. `recovery_point` must already be on disk.
     pub(crate) fn prune(
         &mut self,
         disk: &dyn Disk,
@@ -169,11 +173,11 @@ impl Snapshots {
         Ok(())
     }
 
-    /// The newest sound one that is not behind `at_most`: its offset and content. Those that are not sound are
-    /// removed and passed to `refused` with what is wrong.
+    /// Returns the offset and contents of the newest valid snapshot at or below `at_most`. Invalid snapshots
+    /// are removed and passed to `refused` with the reason.
     ///
     /// # Errors
-    /// [`Error::Io`] if one cannot be read for another reason than what is in it.
+    /// [`Error::Io`] if a snapshot cannot be read for a reason other than its contents.
     pub(crate) fn newest(
         &mut self,
         disk: &dyn Disk,
@@ -219,12 +223,12 @@ fn write(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     drop(file);
     let renamed = written.and_then(|()| disk.rename(aside, path));
     renamed.inspect_err(|_| {
-        // What cannot be removed now is removed by the next open.
+        // If this fails, the next recovery removes the file.
         drop(disk.remove_file(aside));
     })
 }
 
-/// Makes a snapshot durable, but for its name. One that has been removed meanwhile is none to care for.
+/// Fsyncs a snapshot, but not its directory. Ignores a snapshot that has since been removed.
 pub(crate) fn sync(disk: &dyn Disk, path: &Path) -> Result<()> {
     let synced = disk
         .open(path, OpenMode::Existing)

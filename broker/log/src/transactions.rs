@@ -1,4 +1,4 @@
-//! Transactions: which are open, which were aborted, and up to where everything is decided.
+//! Transaction state: open transactions, aborted transactions and the last stable offset.
 //!
 //! ```text
 //!  producer 7   [data]──────────[data]──ABORT
@@ -8,12 +8,13 @@
 //!
 //!  append, recovery ─► producer_state ─► Ended ─► .txnindex of the segment with the marker ─► who reads, compaction
 //! ```
-//! A transaction opens with its producer's first transactional batch and ends with a control batch; the batches between, of
-//! whatever producers, lie where they came. Consumers leave out what was aborted: they are told of the transactions that
-//! overlap what they read. Producer snapshots hold what is open (`producer_state`), so an open finds it without reading all.
+//! A transaction opens with its producer's first transactional batch and ends with a control batch. Batches
+//! of different producers interleave in arrival order. Consumers filter out aborted records using the list of
+//! aborted transactions that overlap their fetch. Producer snapshots record open transactions
+//! (`producer_state`), so recovery need not read the whole log.
 //!
-//! A marker decides only once it is below the high watermark: until then its transaction counts as open. A transaction that
-//! began below the log start holds the last stable offset there and no further down.
+//! A marker takes effect only once it is below the high watermark; until then its transaction counts as open.
+//! A transaction that began below the log start holds the last stable offset at the log start.
 
 mod index;
 
@@ -37,13 +38,13 @@ use crate::segment::Segment;
 /// A transaction that was aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Whose it was.
+    /// The producer id.
     pub producer_id: i64,
     /// Its first offset.
     pub first_offset: i64,
     /// Offset of the marker that ended it.
     pub last_offset: i64,
-    /// Up to where all was decided when it ended: no transaction that ended later began before.
+    /// The last stable offset when it ended: no transaction that ended later began below this.
     pub last_stable_offset: i64,
 }
 
@@ -52,14 +53,14 @@ pub struct AbortedTransaction {
 pub(crate) struct Ended {
     pub(crate) producer_id: i64,
     pub(crate) first_offset: i64,
-    /// Of the marker.
+    /// The marker's offset.
     pub(crate) last_offset: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) is_aborted: bool,
 }
 
 impl Ended {
-    /// As the index holds it, if it was aborted.
+    /// Returns the index entry, if the transaction was aborted.
     pub(crate) fn aborted(self) -> Option<AbortedTransaction> {
         self.is_aborted.then_some(AbortedTransaction {
             producer_id: self.producer_id,
@@ -70,10 +71,11 @@ impl Ended {
     }
 }
 
-/// Most bytes of a control batch that is read.
+/// The size limit for reading a control batch.
 const MAX_MARKER_BYTES: u64 = 64 << 10;
 
-/// What the control batch at a position says. `None` if it is damaged, or has been emptied: it ends nothing then.
+/// Reads the control record of the batch at a position. Returns `None` for a corrupt or emptied batch, which
+/// ends no transaction.
 pub(crate) fn control_at(
     file: &dyn DiskFile,
     position: u64,
@@ -89,8 +91,8 @@ pub(crate) fn control_at(
     Ok(batch.and_then(|batch| batch.control_record().ok().flatten()))
 }
 
-/// Adds the aborted transactions with an offset in `[from, to)` of which markers in these segments tell, in the order of
-/// their markers. The first segment is the one that holds `from`.
+/// Collects the aborted transactions that overlap `[from, to)` and have markers in these segments, in marker
+/// order. The first segment must hold `from`.
 pub(crate) fn overlapping(
     segments: &[Arc<Segment>],
     from: i64,
@@ -105,7 +107,7 @@ pub(crate) fn overlapping(
     Ok(found)
 }
 
-/// Aborted transactions by producer: says of a batch whether it holds records of one. A marker does not.
+/// Aborted transactions by producer, used to test whether a batch holds aborted records. A marker never does.
 #[derive(Debug, Default)]
 pub(crate) struct AbortedData {
     by_producer: HashMap<i64, Vec<(i64, i64)>>,
@@ -127,7 +129,7 @@ impl AbortedData {
         let Some(transactions) = its.filter(|_| is_data) else {
             return false;
         };
-        // A producer's transactions follow each other.
+        // A producer's transactions do not overlap.
         let at = transactions.partition_point(|(_, last)| *last < header.base_offset);
         let first = transactions.get(at).map(|(first, _)| *first);
         first.is_some_and(|first| first <= header.base_offset)
@@ -135,11 +137,11 @@ impl AbortedData {
 }
 
 impl PartitionLog {
-    /// Behind the last record that is decided: below it every transaction is committed or aborted, durably as far as the
-    /// high watermark is.
+    /// Returns the offset below which every transaction is committed or aborted. It is as durable as the high
+    /// watermark.
     #[must_use]
     pub fn last_stable_offset(&self) -> i64 {
-        // By the markers that do not count yet, and the transactions without one.
+        // Both markers above the high watermark and open transactions hold it back.
         let ending = self.ending.values().copied().min();
         let first = ending.into_iter().chain(self.producers.first_open()).min();
         first.map_or(self.high_watermark, |first| {
@@ -147,13 +149,13 @@ impl PartitionLog {
         })
     }
 
-    /// Whether a transaction is open, be it of records that are not in the log any more.
+    /// Returns true if a transaction is open, even if its records are no longer in the log.
     #[must_use]
     pub fn has_open_transaction(&self) -> bool {
         self.producers.first_open().is_some()
     }
 
-    /// Up to where everything in the log is decided, whatever the high watermark.
+    /// Returns the offset below which all transactions are decided, ignoring the high watermark.
     pub(crate) fn decided_end(&self) -> i64 {
         self.producers.first_open().unwrap_or(self.log_end)
     }
@@ -165,8 +167,8 @@ impl PartitionLog {
         open
     }
 
-    /// Aborts the open transactions as a coordinator does, by a marker for each at the log end; how many they were. For a
-    /// log that has no coordinator any more.
+    /// Aborts the open transactions by appending a marker for each, and returns their number. Used for a log
+    /// that no longer has a coordinator.
     ///
     /// # Errors
     /// As [`PartitionLog::append_replicated`].

@@ -1,4 +1,4 @@
-//! Times of records that the header of their batch does not state.
+//! Record timestamps that the batch header does not reflect.
 //!
 //! Some producers send -1 as a batch's max timestamp. The server corrects that on arrival, but earlier builds stored such
 //! batches, and a mirror copies them unchanged. The time index misses their records, so lookups by time and retention

@@ -1,10 +1,10 @@
-//! A file system that forgets what was not synced, fills up, and fails on demand. For tests.
+//! A test file system that loses unsynced data, fills up, and fails on demand.
 //!
-//! [`FaultyDisk`] works on a real directory (so `sendfile` and locks work) and remembers what would survive a power
-//! failure: per file the content at its last sync, per directory the changes of names since its last sync.
-//! [`FaultyDisk::crash`] then makes the directory what such a failure may leave: any prefix of the unsynced bytes,
-//! possibly followed by zeros or garbage up to some length; names lost, renames and removals undone. Removed files
-//! wait in a graveyard beside the root. A full disk has room again for what is removed or cut off.
+//! [`FaultyDisk`] uses a real directory, so `sendfile` and locks work. It tracks the state that would survive
+//! a power failure: each file's contents at its last fsync, and each directory's changes since its last
+//! fsync. [`FaultyDisk::crash`] then simulates such a failure: it keeps any prefix of the unsynced bytes,
+//! possibly followed by zeros or garbage, and may undo creations, renames and removals. Removed files are
+//! kept in a graveyard directory. Removing or truncating a file frees space on a full disk.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -14,10 +14,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{Disk, DiskFile, FileInfo, OpenMode, RealDisk};
 
-/// What a [`Fault`] hits.
+/// The operation that a [`Fault`] affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// Opening or making a file.
+    /// Opening or creating a file.
     Open,
     /// A positioned read.
     Read,
@@ -35,22 +35,22 @@ pub enum Operation {
     SyncDir,
 }
 
-/// A failure to come.
+/// A failure to inject.
 #[derive(Debug, Clone)]
 pub struct Fault {
-    /// Which operation fails.
+    /// The operation that fails.
     pub operation: Operation,
-    /// Only on paths that end so.
+    /// Restricts the fault to paths with this suffix.
     pub path_ends_with: String,
-    /// After so many successes.
+    /// The number of successes before the first failure.
     pub after: usize,
-    /// How often; `usize::MAX` for ever.
+    /// The number of failures; `usize::MAX` for unlimited.
     pub times: usize,
     /// The kind of the error.
     pub kind: io::ErrorKind,
-    /// The system's number for it, where the kind does not say enough.
+    /// The errno, if the kind is not specific enough.
     pub errno: Option<rustix::io::Errno>,
-    /// For writes: bytes that are written before the failure shows (in a short write first).
+    /// The size of a short write that precedes a write failure.
     pub partial_bytes: usize,
 }
 
@@ -70,7 +70,7 @@ impl Fault {
     }
 }
 
-/// See the module. A clone is the same disk.
+/// A fault-injecting disk; see the module documentation. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct FaultyDisk {
     state: Arc<Mutex<State>>,
@@ -80,11 +80,11 @@ pub struct FaultyDisk {
 struct State {
     graveyard: PathBuf,
     next_id: u64,
-    /// Files that have been opened, by where they are now.
+    /// The ids of opened files, by current path.
     files: HashMap<PathBuf, u64>,
     /// Content at the last sync.
     durable: HashMap<u64, Vec<u8>>,
-    /// Since a sync that failed: where the part begins that the system takes for written, though it is not.
+    /// The start of the range that the kernel wrongly considers written after a failed fsync.
     forgotten: HashMap<u64, usize>,
     /// Changes of names that have not been synced, oldest first.
     names: Vec<NameChange>,
@@ -118,10 +118,10 @@ impl NameChange {
 }
 
 impl FaultyDisk {
-    /// A disk over directories in `root`, which must exist; what is there already counts as synced.
+    /// Creates a disk in `root`, which must exist. Existing files count as synced.
     ///
     /// # Errors
-    /// If the graveyard `<root>/.graveyard` cannot be made.
+    /// Fails if the graveyard `<root>/.graveyard` cannot be created.
     pub fn new(root: &Path) -> io::Result<Self> {
         let graveyard = root.join(".graveyard");
         fs::create_dir_all(&graveyard)?;
@@ -137,19 +137,19 @@ impl FaultyDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a failure to come.
+    /// Schedules a failure.
     pub fn inject(&self, fault: Fault) {
         self.state().faults.push(fault);
     }
 
-    /// Takes all failures back.
+    /// Clears all injected failures.
     pub fn heal(&self) {
         let mut state = self.state();
         state.faults.clear();
         state.space = None;
     }
 
-    /// Files can grow by so many more bytes, then the disk is full. What is removed or cut off makes room again.
+    /// Sets the free space in bytes. Removing or truncating files frees space.
     pub fn set_space(&self, bytes: u64) {
         self.state().space = Some(bytes);
     }
@@ -160,8 +160,8 @@ impl FaultyDisk {
         self.state().syncs
     }
 
-    /// Loses power: leaves one of the states that the syncs so far allow. `choose(n)` picks a number below `n`. All
-    /// files must have been closed; whatever is there afterwards counts as synced.
+    /// Simulates a power failure, leaving one of the states that the fsyncs so far allow. `choose(n)` picks a
+    /// number below `n`. All files must be closed. The resulting state counts as synced.
     ///
     /// # Errors
     /// If the real file system fails.
@@ -201,7 +201,7 @@ impl FaultyDisk {
         Ok(())
     }
 
-    /// Fails if a fault says so; returns the bytes that a write may write first.
+    /// Fails if an injected fault matches the operation.
     fn check(&self, operation: Operation, path: &Path) -> io::Result<()> {
         let mut state = self.state();
         let name = path.to_string_lossy().into_owned();
@@ -245,7 +245,7 @@ impl State {
         Ok(id)
     }
 
-    /// What is written is to be written again, if a failed sync had it forgotten. From the front only.
+    /// Marks rewritten bytes as dirty again after a failed fsync. Handles only the front of the lost range.
     fn remember(&mut self, id: u64, position: u64, len: usize) {
         let position = usize::try_from(position).unwrap_or(usize::MAX);
         if let Some(from) = self.forgotten.get_mut(&id)
@@ -266,7 +266,7 @@ impl State {
         }
     }
 
-    /// Files at or below `from` are at or below `to` now.
+    /// Updates the paths of the files at or below `from` after a rename to `to`.
     fn moved(&mut self, from: &Path, to: &Path) {
         let files = std::mem::take(&mut self.files);
         self.files = files
@@ -288,7 +288,7 @@ impl State {
     }
 }
 
-/// How many bytes two contents begin with alike.
+/// Returns the length of the common prefix.
 fn same_bytes(durable: Option<&Vec<u8>>, content: &[u8]) -> usize {
     let pairs = durable.into_iter().flatten().zip(content);
     pairs.take_while(|(one, other)| one == other).count()
@@ -306,7 +306,7 @@ fn bytes_in(path: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// Makes a file one of the things it may be after a power failure.
+/// Puts a file in one of the states that a power failure can leave.
 fn tear(path: &Path, durable: &[u8], choose: &mut dyn FnMut(usize) -> usize) -> io::Result<()> {
     let Ok(mut current) = fs::read(path) else {
         return Ok(());
@@ -452,7 +452,7 @@ struct FaultyFile {
 }
 
 impl FaultyFile {
-    /// How many of `wanted` bytes from `position` on the injected faults and the free space let through.
+    /// Returns how many of the `wanted` bytes at `position` the injected faults and the free space allow.
     fn allowed(&self, wanted: usize, position: u64) -> io::Result<usize> {
         let len = self.real.len()?;
         let mut state = self.disk.state();
@@ -470,7 +470,7 @@ impl FaultyFile {
         let Some(space) = &mut state.space else {
             return Ok(wanted);
         };
-        // What lies inside the file has its place.
+        // Overwriting existing bytes needs no space.
         let inside = len.saturating_sub(position);
         let room = usize::try_from(*space + inside).unwrap_or(usize::MAX);
         let allowed = room.min(wanted);

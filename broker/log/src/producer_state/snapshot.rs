@@ -1,4 +1,4 @@
-//! The bytes of a producer snapshot: Apache Kafka's format, and behind it what Kafka does not keep.
+//! The producer snapshot format: Apache Kafka's, followed by an extension.
 //!
 //! ```text
 //! 0   version (i16): 1
@@ -10,17 +10,18 @@
 //!       last seen (i64), number of batches (u8), and for each, oldest first:
 //!       first sequence (i32), last sequence (i32), base offset (i64), end offset (i64), timestamp (i64)
 //! ```
-//! Big endian. Kafka's snapshot knows the last batch of a producer only, so that after a restart a repetition of an
-//! earlier one of the five in flight would be refused as out of order. Kafka's reader checks the CRC over the whole file,
-//! takes the producers it knows the number of, and looks no further: the window fits behind them. One file and one CRC, so
-//! that the two parts cannot disagree. A snapshot that Kafka has written has no second part and gives windows of one batch.
+//! All fields are big-endian. Kafka's snapshot holds only a producer's last batch, so after a restart a retry
+//! of an earlier in-flight batch would be rejected as out of order. Kafka's reader checks the CRC over the
+//! whole file, reads the declared number of producers and ignores the rest, so the full window can follow
+//! them. A single file and CRC keep the two parts consistent. A snapshot written by Kafka has no extension
+//! and yields windows of one batch.
 
 use std::collections::VecDeque;
 
 use super::{Producer, ProducerStates, SentBatch, WINDOW, add_sequence};
 
 const VERSION: i16 = 1;
-/// Where the bytes begin that the CRC covers.
+/// The position of the first byte that the CRC covers.
 const CRC_FROM: usize = 6;
 /// Bytes of one producer in Kafka's part.
 const ENTRY_LEN: usize = 46;
@@ -31,7 +32,7 @@ impl ProducerStates {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut producers: Vec<(&i64, &Producer)> = self.producers.iter().collect();
         producers.sort_unstable_by_key(|(id, _)| **id);
-        // More than two thousand million producers do not fit into memory.
+        // More than two billion producers would not fit in memory.
         let count = i32::try_from(producers.len()).unwrap_or(i32::MAX);
         let mut body = count.to_be_bytes().to_vec();
         for (id, producer) in &producers {
@@ -64,7 +65,7 @@ impl ProducerStates {
         snapshot
     }
 
-    /// Reads a snapshot, ours or Kafka's. What is wrong with it, otherwise.
+    /// Decodes a snapshot written by logferry or Kafka, or returns the reason that it is invalid.
     pub(crate) fn decode(snapshot: &[u8]) -> Result<Self, String> {
         let mut fields = Fields(snapshot);
         let version = fields.i16().ok_or("it is too short")?;
@@ -108,7 +109,7 @@ impl SentBatch {
         i32::try_from(self.end_offset - 1 - self.base_offset).unwrap_or(i32::MAX)
     }
 
-    /// This batch, if there can be one with these offsets.
+    /// Returns the batch if its offsets are valid.
     fn possible(self) -> Option<Self> {
         let records = self.end_offset.checked_sub(self.base_offset)?;
         let possible = self.base_offset >= 0 && (1..=i64::from(i32::MAX) + 1).contains(&records);

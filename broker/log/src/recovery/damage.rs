@@ -1,18 +1,18 @@
-//! Damage in what had been synced: stepped over, never cut away.
+//! Handling of corruption in fsynced data, which is skipped and never discarded.
 //!
 //! ```text
-//!  sound   damaged                 sound           recovery point
+//!  valid   corrupt                 valid           recovery point
 //! ├──────┬─────────────────────────┬─────────────┬───────────────► offset
-//!        │ the next one, as far as its length is right, or else the next sound batch there is
-//!        └ blamed: the batch that is none, or the one before, if its checksum is wrong or its offsets do not fit
+//!        │ resume: where the length field points, or else at the next valid batch
+//!        └ blamed: the invalid batch, or the previous one if its checksum is wrong or its offsets do not fit
 //! ```
-//! - The next sound batch has a right checksum and offsets between the last good one and the end that is known. It gets an
-//!   index entry, since no walk leads to it.
-//! - If there is none, and no later segment, the rest goes to a file of its own (`….log.<uuid>.cut`) before it is cut off,
-//!   or stays where it is if that cannot be written. The log goes on at the recovery point (`recovery.rs`).
+//! - The next valid batch has a correct checksum and offsets between the last good batch and the known end.
+//!   It gets an index entry, because a sequential walk cannot reach it.
+//! - If there is no such batch and no later segment, the rest is copied to `….log.<uuid>.cut` and then
+//!   truncated. It stays in place if the copy fails. The log continues at the recovery point (`recovery.rs`).
 //!
-//! What lies at or above the recovery point is a torn write and is cut. If there are sound batches behind it, which a power
-//! cut may have written first, the rest is set aside, too.
+//! An invalid batch at or above the recovery point is a torn write and is truncated. Valid batches after it
+//! may have reached the disk first in a power failure; if there are any, the rest is also set aside.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -30,22 +30,22 @@ use crate::segment::{LOG_SUFFIX, SegmentState, file_name};
 
 /// Bytes copied at once.
 pub(super) const COPY_WINDOW: usize = 256 << 10;
-/// Where a header has the length of what follows it, and where that begins.
+/// The positions of a header's length field and of the first byte that it counts.
 const LENGTH_AT: u64 = 8;
 const LENGTH_FROM: u64 = 12;
 
-/// How a segment ends.
+/// The state of a segment's tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
-    /// With a whole batch, or with a torn write that is cut.
+    /// A complete batch, or a torn write that is truncated.
     WithABatch,
-    /// With damage that is set aside before it is cut.
+    /// Corrupt bytes that are set aside and then truncated.
     SetAside,
-    /// With damage that stays.
+    /// Corrupt bytes that stay in place.
     Damaged,
 }
 
-/// What makes it impossible to go on.
+/// The reason that a walk cannot continue.
 #[derive(Debug)]
 pub(super) enum Trouble {
     /// No batch begins here.
@@ -54,7 +54,7 @@ pub(super) enum Trouble {
     GoesBack(BadBatch, i64),
 }
 
-/// The batch taken last: what was before it.
+/// The state from before the most recently accepted batch.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Newest {
     pub(super) before: SegmentState,
@@ -69,7 +69,7 @@ impl Loading {
         self.is_checked() || self.next_base.is_none()
     }
 
-    /// What is wrong with a batch that begins below the end of the one before.
+    /// Detects a batch that begins below the end of the previous one.
     pub(super) fn goes_back(&self, position: u64, header: &BatchHeader) -> Option<Trouble> {
         let (base_offset, end_offset) = (header.base_offset, self.state.end_offset);
         (base_offset < end_offset && self.may_end_here()).then(|| {
@@ -78,7 +78,7 @@ impl Loading {
         })
     }
 
-    /// Goes on behind a damaged place. False if there is nothing to go on with: the segment ends here.
+    /// Resumes after a corrupt region. Returns false if the segment ends here.
     pub(super) fn step_over(&mut self, trouble: Trouble) -> Result<bool> {
         let bad = self.blame(trouble)?;
         if self.is_torn() {
@@ -106,12 +106,12 @@ impl Loading {
         Ok(false)
     }
 
-    /// Whether what follows had not been synced, so that it may be a torn write.
+    /// Returns true if the following bytes were not fsynced and may be a torn write.
     fn is_torn(&self) -> bool {
         self.may_end_here() && self.state.end_offset >= self.synced_to
     }
 
-    /// The damaged place: this one, or the batch before it, which is given up then.
+    /// Locates the corruption: either here or in the previous batch, which is then discarded.
     fn blame(&mut self, trouble: Trouble) -> Result<BadBatch> {
         let (bad, base_offset) = match trouble {
             Trouble::NoBatch(bad) => (bad, None),
@@ -142,7 +142,7 @@ impl Loading {
         Ok(bad)
     }
 
-    /// Where the next sound batch begins behind a damaged one, with a first offset of `up_to` or below.
+    /// Finds the next valid batch after a corrupt one, with a base offset of at most `up_to`.
     fn next_sound(&self, position: u64, up_to: i64) -> Result<Option<u64>> {
         let base = self.found.base_offset;
         let first = if self.may_end_here() {
@@ -158,7 +158,7 @@ impl Loading {
         };
         let (file, len) = (&*self.file, self.found.len);
         let io = |source| self.segment.io("read", source);
-        // What is inside a batch may look like another.
+        // Try the length field first, because a batch's payload may look like another batch.
         let mut length = [0; 4];
         let read = file.pread(&mut length, position + LENGTH_AT).map_err(io)?;
         let next = position + LENGTH_FROM + u64::from(u32::from_be_bytes(length));
@@ -168,7 +168,8 @@ impl Loading {
         find_sound(file, position + 1, len, accept).map_err(io)
     }
 
-    /// Copies what is to be cut off to a file of its own, durably. Where that fails, damage in what had been synced stays.
+    /// Durably copies the bytes to be truncated to a separate file. If that fails, corrupt fsynced data stays
+    /// in place.
     pub(super) fn set_aside(&mut self, dir: &Path, report: &mut RecoveryReport) {
         if self.end != End::SetAside {
             return;
@@ -183,7 +184,7 @@ impl Loading {
                     path = %aside.display(), error = &error as &dyn std::error::Error,
                     "cannot set corrupt bytes aside"
                 );
-                // What cannot be removed has a name that says what it is.
+                // If this fails, the leftover file is recognisable by its name.
                 drop(self.segment.disk().remove_file(&aside));
                 if self.is_torn() {
                     return;

@@ -1,4 +1,4 @@
-//! Walking over headers of what is believed, and over what control batches say.
+//! Walks the batch headers and control records of trusted data.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,18 +12,17 @@ use crate::scan::{HeaderWalk, Stop, end_offset_of};
 use crate::segment::Segment;
 use crate::transactions::control_at;
 
-/// What a walk over a segment's headers came across.
+/// The result of walking a segment's headers.
 #[derive(Debug, Default)]
 pub(crate) struct Walked {
     /// Bytes walked over.
     pub(crate) bytes: u64,
-    /// Places where no batch begins: segment, byte, reason.
+    /// Corrupt regions: segment, byte position, reason.
     pub(crate) damaged: Vec<(PathBuf, u64, String)>,
 }
 
-/// Passes the headers of a segment's batches that end behind `from` to `take`, with what they say if they are control
-/// batches. Steps over a damaged place with the help
-/// of the index, or else to the end of the segment.
+/// Passes `take` the header and any control record of each batch that ends after `from`. Uses the index to
+/// skip a corrupt region, or else skips the rest of the segment.
 pub(crate) fn walk_headers(
     segment: &Arc<Segment>,
     from: i64,
@@ -39,7 +38,7 @@ pub(crate) fn walk_headers(
     } else {
         match segment.find(from, state.size) {
             Ok(found) => found.map_or(state.size, |found| found.position),
-            // The damage is before the place looked for.
+            // The corruption precedes the requested offset.
             Err(Error::Corrupt { .. }) => 0,
             Err(error) => return Err(error),
         }

@@ -1,6 +1,7 @@
-//! Loading one segment: what it holds, by its index where that is believed, by its batches where not.
+//! Loads one segment, from its indexes where they are trusted and from its batches otherwise.
 //!
-//! [`Loading::run`] only reads, so segments may be loaded in any order; [`Loading::settle`] then writes what has to change.
+//! [`Loading::run`] only reads, so segments may be loaded in any order. [`Loading::settle`] then writes the
+//! repairs.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -37,7 +38,7 @@ impl FoundSegment {
     }
 }
 
-/// How much of a segment is believed.
+/// The trusted part of a segment.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Belief {
     /// All of it: it has been synced, with its indexes.
@@ -51,7 +52,7 @@ pub(super) enum Belief {
 pub(super) struct Loading {
     pub(super) segment: Arc<Segment>,
     pub(super) found: FoundSegment,
-    /// Where the next segment begins; `None` for the last one.
+    /// The next segment's base offset; `None` for the last segment.
     pub(super) next_base: Option<i64>,
     belief: Belief,
     /// Offsets below have been synced.
@@ -59,19 +60,19 @@ pub(super) struct Loading {
     index_interval: u64,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) state: SegmentState,
-    /// Where the log has to be cut.
+    /// The point at which the log must be truncated.
     pub(super) bad: Option<BadBatch>,
-    /// How the segment ends, if not with its last batch.
+    /// The state of the segment's tail.
     pub(super) end: End,
-    /// Places in what is believed where no batch begins.
+    /// The corrupt regions in trusted data.
     pub(super) damaged: Vec<BadBatch>,
-    /// The batch taken last, to be given up if the next one shows that it is damaged.
+    /// The last accepted batch, which is discarded if the next one shows it to be corrupt.
     pub(super) newest: Option<Newest>,
-    /// Entries as they should be, of the batches looked at.
+    /// The correct index entries for the batches examined so far.
     pub(super) made: NewEntries,
     pub(super) offsets: Claims<OffsetEntry>,
     pub(super) times: Claims<TimeEntry>,
-    /// Where the part begins of which it is not known whether it has been synced.
+    /// The position from which data may not have been fsynced.
     unsynced_from: Option<u64>,
     bytes_scanned: u64,
     batches_scanned: u64,
@@ -84,7 +85,7 @@ pub(super) struct Loading {
 pub(super) struct Claims<E> {
     entries: Vec<E>,
     pub(super) confirmed: usize,
-    /// True if the file has to be written anew.
+    /// True if the file must be rebuilt.
     anew: bool,
 }
 
@@ -102,8 +103,8 @@ impl<E: Copy> Claims<E> {
         self.entries.get(self.confirmed).copied()
     }
 
-    /// True if all entries are true. There may be fewer than there should be: the newest wait in memory, and a crash
-    /// loses them.
+    /// Returns true if all entries were confirmed. Missing entries are fine: the newest are buffered in
+    /// memory and lost in a crash.
     fn hold(&self) -> bool {
         self.confirmed == self.entries.len()
     }
@@ -120,7 +121,7 @@ impl Loading {
     ) -> Result<Self> {
         let synced_to = match belief {
             Belief::Below { .. } => recovery_point,
-            // Without a recovery point a clean shutdown does not say how far.
+            // After a clean shutdown without a recovery point, the fsynced extent is unknown.
             Belief::Whole => next_base.unwrap_or(if recovery_point > 0 {
                 recovery_point
             } else {
@@ -151,7 +152,7 @@ impl Loading {
         })
     }
 
-    /// Finds out what the segment holds. Writes nothing.
+    /// Reads the segment's state. Writes nothing.
     pub(super) fn run(&mut self) -> Result<()> {
         match self.belief {
             Belief::Whole => self.believe()?,
@@ -166,7 +167,7 @@ impl Loading {
         Ok(())
     }
 
-    /// True if something in it is not believed.
+    /// Returns true if part of the segment is untrusted.
     pub(super) fn is_checked(&self) -> bool {
         matches!(self.belief, Belief::Below { .. })
     }
@@ -179,8 +180,8 @@ impl Loading {
         self.next_base.unwrap_or(i64::MAX)
     }
 
-    /// Takes a segment by the last entries of its indexes and the batches from there on, or by all its headers if the
-    /// indexes cannot be right or a batch there is damaged.
+    /// Loads a trusted segment from its last index entries and the batches after them. Reads all headers if
+    /// an index is implausible or one of those batches is corrupt.
     fn believe(&mut self) -> Result<()> {
         let (end, found) = (self.end_bound(), self.found);
         let (offset_index, time_index) = (self.segment.offset_index(), self.segment.time_index());
@@ -197,7 +198,8 @@ impl Loading {
         }
         let from_start = entry.is_none();
         let points = self.walk(i64::MAX, entry)?;
-        // What lies before the entry is unknown, and the log ends there if the batches behind are damaged.
+        // The data before the entry has not been read, and the log would end there if the later batches are
+        // corrupt.
         let points = points && (from_start || (self.bad.is_none() && !self.is_damaged()));
         let entries = self.segment.offset_index().len();
         let offsets = offsets && points && self.made.offsets.len() as u64 <= entries;
@@ -211,7 +213,7 @@ impl Loading {
         Ok(())
     }
 
-    /// True if the last time entry is of a batch there is, or missing because no batch has a timestamp.
+    /// Returns true if the last time entry matches a batch, or is absent because no batch has a timestamp.
     fn times_hold(&self, last: Option<TimeEntry>) -> bool {
         match last {
             Some(_) => self.times.confirmed == self.times.entries.len(),
@@ -219,7 +221,7 @@ impl Loading {
         }
     }
 
-    /// Forgets what has been found and walks over all headers.
+    /// Resets the state and walks all headers.
     fn walk_anew(&mut self) -> Result<()> {
         self.state = SegmentState::empty(self.found.base_offset);
         self.made = NewEntries::default();
@@ -231,7 +233,7 @@ impl Loading {
         Ok(())
     }
 
-    /// Takes what is believed by its headers, from the last index entry that is believed on, and checks the rest.
+    /// Walks the trusted headers from the last trusted index entry on, and validates the rest.
     fn check(&mut self, recovery_point: i64, indexed: i64) -> Result<()> {
         let (end, len) = (self.end_bound(), self.found.len);
         let (offset_index, time_index) = (self.segment.offset_index(), self.segment.time_index());
@@ -250,7 +252,7 @@ impl Loading {
         Ok(())
     }
 
-    /// Begins at the last index entry below `indexed`, if it is true.
+    /// Starts at the last index entry below `indexed`, if it is correct.
     fn begin_at_index(&mut self, indexed: i64) -> Result<()> {
         let len = self.found.len;
         let believed = self.offsets.entries.iter();
@@ -270,7 +272,7 @@ impl Loading {
             .checked_sub(1)
             .and_then(|last| self.times.entries.get(last))
             .copied();
-        // Its own lookups go by the entries that are believed.
+        // The lookup below must use only trusted entries.
         self.segment
             .offset_index()
             .adopt(self.offsets.entries.get(..confirmed).unwrap_or_default());
@@ -290,8 +292,8 @@ impl Loading {
         Ok(())
     }
 
-    /// Takes the batches that end at or below `below`, by their headers. False, and nothing taken, if the first is not
-    /// the one that the index entry `first` points to.
+    /// Accepts the batches that end at or below `below`, reading only headers. Returns false and accepts
+    /// nothing if the first batch does not match the index entry `first`.
     fn walk(&mut self, below: i64, mut first: Option<OffsetEntry>) -> Result<bool> {
         let file = Arc::clone(&self.file);
         let (begin, len) = (self.state.size, self.found.len);
@@ -329,8 +331,8 @@ impl Loading {
         Ok(true)
     }
 
-    /// Refuses a batch that ends further behind the start of the segment than any is appended to it. Its checksum does not
-    /// cover its offset, and a log that ended there would take no more.
+    /// Rejects a batch that ends further from the segment's base offset than an append allows. The checksum
+    /// does not cover the offset, and a log that ended there could take no more appends.
     fn within_reach(
         &self,
         next: Option<(u64, BatchHeader)>,
@@ -348,8 +350,7 @@ impl Loading {
         Ok(next)
     }
 
-    /// Takes the rest of the segment, checking everything, up to the first bad place that is not damage in what had been
-    /// synced.
+    /// Validates the rest of the segment up to the first invalid batch, skipping corruption in fsynced data.
     fn scan(&mut self) -> Result<()> {
         let file = Arc::clone(&self.file);
         let (start, len) = (self.state.size, self.found.len);
@@ -379,7 +380,7 @@ impl Loading {
         Ok(())
     }
 
-    /// Takes the batch at the present end of the segment.
+    /// Accepts the batch at the current end of the segment.
     fn take(&mut self, header: &BatchHeader) {
         let entry = OffsetEntry {
             offset: end_offset_of(header) - 1,
@@ -401,7 +402,7 @@ impl Loading {
         }
     }
 
-    /// Settles the segment's length, indexes and state, and adds to the report.
+    /// Finalizes the segment's length, indexes and state, and updates the report.
     pub(super) fn settle(mut self, report: &mut RecoveryReport) -> Result<Arc<Segment>> {
         let segment = self.segment;
         let cut = self.bad.is_some() && self.state.size < self.found.len;
@@ -428,7 +429,7 @@ impl Loading {
         if self.times.anew {
             self.made.times.clear();
         }
-        // Those behind the last one there: a crash, or a write that failed, has left the end without.
+        // Add the trailing entries that a crash or a failed write left out.
         segment.add_entries(&self.made);
         self.state.first_ms = first_ms(self.first_timestamp_ms, self.found.modified_ms)
             .filter(|_| self.state.size > 0);
@@ -439,7 +440,8 @@ impl Loading {
         if let Some(from) = self.unsynced_from {
             write_again(&*self.file, from, self.state.size)
                 .map_err(|source| segment.io("write", source))?;
-            // It says how old records are that have no time of their own; at worst they are kept longer.
+            // Restore the modification time, which dates records without timestamps. At worst they are kept
+            // longer.
             drop(self.file.file().set_modified(self.found.modified()));
         }
         if checked || cut || rebuilt > 0 || segment.indexes_unsynced() {
@@ -461,9 +463,9 @@ impl Loading {
     }
 }
 
-/// Writes a part of a file over itself. After a sync has failed the system may take those bytes for written, so that the next
-/// sync succeeds without them; what can be read may be the only copy. A full disk has no room for that where files are never
-/// changed in place; then it is left to the sync.
+/// Rewrites part of a file in place. After a failed fsync, the kernel may mark the pages clean, so the next
+/// fsync succeeds without writing them and the page cache holds the only copy. A full copy-on-write file
+/// system has no space for the rewrite; the fsync alone must then suffice.
 fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> io::Result<()> {
     let mut buffer = vec![0; COPY_WINDOW];
     let mut at = from;
@@ -487,8 +489,9 @@ fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> io::Result<()> {
 /// Bytes read at once from the last index entry on.
 const TAIL_WINDOW: usize = 8 << 10;
 
-/// When the first batch was appended is not stored. Its own time serves unless it is in the file's future; the file's time
-/// alone would make a segment young again with every restart.
+/// Estimates the append time of the first batch, which is not stored. Uses its timestamp, unless that is
+/// later than the file's modification time. The modification time alone would reset the segment's age on
+/// every restart.
 fn first_ms(timestamp_ms: Option<i64>, modified_ms: i64) -> Option<i64> {
     timestamp_ms.map(|timestamp_ms| {
         if (1..=modified_ms).contains(&timestamp_ms) {

@@ -1,4 +1,4 @@
-//! What opening a partition found and did.
+//! The report of a partition's recovery.
 
 use std::fmt;
 use std::ops::Range;
@@ -6,14 +6,15 @@ use std::path::PathBuf;
 
 use crate::topic_partition::TopicPartition;
 
-/// Where and why the end of a log was cut off.
+/// The position and cause of a truncation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cut {
-    /// Behind the last batch before it; the log goes on there, or at the recovery point if that is behind it.
+    /// The end of the last retained batch. The log continues there, or at the recovery point if that is
+    /// higher.
     pub at_offset: i64,
     /// Bytes that are not in the log any more, later segments included.
     pub bytes: u64,
-    /// The segment that ends at the cut.
+    /// The truncated segment.
     pub path: PathBuf,
     /// Bytes from its start.
     pub position: u64,
@@ -21,7 +22,7 @@ pub struct Cut {
     pub reason: String,
 }
 
-/// What opening a partition found and did.
+/// The findings and repairs from opening a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// The partition.
@@ -36,23 +37,24 @@ pub struct RecoveryReport {
     pub bytes_walked: u64,
     /// Batches whose checksums were right.
     pub batches_scanned: u64,
-    /// What was cut off the end.
+    /// The truncation, if any.
     pub cut: Option<Cut>,
-    /// Segments behind the cut that hold batches, under their new names, and files of damaged bytes that had been synced.
+    /// The files that preserve removed data: renamed segments after the truncation point, and copies of
+    /// corrupt fsynced bytes.
     pub set_aside: Vec<PathBuf>,
-    /// Segments behind the cut, or before the log start, that are gone.
+    /// The number of segments removed after the truncation point or before the log start.
     pub removed_segments: usize,
-    /// Index files that were missing or untrue and have been written anew.
+    /// The number of missing or incorrect index files that were rebuilt.
     pub rebuilt_indexes: usize,
-    /// Damaged places in what had been synced: segment, byte, reason. They have been left alone. Only what is looked at
-    /// can be noticed: the end of each segment, and the headers that are walked over.
+    /// Corrupt regions in fsynced data, left in place: segment, byte position, reason. Recovery detects
+    /// corruption only at the end of each segment and in the headers that it walks.
     pub damaged: Vec<(PathBuf, u64, String)>,
-    /// Offsets that had been synced and are not there, in whole segments (the first ones too) or at the end of one; reads go on behind
-    /// them. Compaction leaves such holes too: see [`RecoveryReport::excuse_gaps`].
+    /// Fsynced offsets that are missing, as whole segments (including leading ones) or at the end of a
+    /// segment. Reads skip them. Compaction also leaves such holes: see [`RecoveryReport::excuse_gaps`].
     pub holes: Vec<Range<i64>>,
-    /// Those of the holes that neither compaction nor its source can have made.
+    /// The holes that cannot result from compaction, here or at a mirror's source.
     pub(super) lost: Vec<Range<i64>>,
-    /// Producer snapshots that could not be used, with what is wrong. They are gone; more headers were read instead.
+    /// Unusable producer snapshots, with the reason. Recovery removed them and read more headers instead.
     pub bad_snapshots: Vec<(PathBuf, String)>,
     /// First offset.
     pub log_start_offset: i64,
@@ -82,20 +84,21 @@ impl RecoveryReport {
         }
     }
 
-    /// Drops the holes that say nothing where offsets may be missing, as in a compacted topic. One at the log's start or
-    /// end stays: neither compaction nor a source that was compacted takes the last records away, or moves the log start.
+    /// Drops the holes that are expected in a log with offset gaps, such as a compacted topic. Holes at the
+    /// log's start or end remain: compaction, here or at a source, never removes the last records or moves
+    /// the log start.
     pub fn excuse_gaps(&mut self) {
         self.holes.retain(|hole| self.lost.contains(hole));
     }
 
-    /// Takes over what an open did that has to be done again.
+    /// Merges in the repairs of a first recovery attempt that had to be repeated.
     pub(super) fn carry_over(&mut self, first: Self) {
         self.cut = self.cut.take().or(first.cut);
         self.set_aside.extend(first.set_aside);
         self.rebuilt_indexes += first.rebuilt_indexes;
     }
 
-    /// Notes offsets that nothing excuses the absence of.
+    /// Records offsets as definitely lost.
     pub(super) fn lose(&mut self, offsets: Range<i64>) {
         self.holes.push(offsets.clone());
         self.lost.push(offsets);

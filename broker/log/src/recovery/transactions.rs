@@ -1,4 +1,4 @@
-//! Aborted transactions at an open: what of their indexes is believed, and what is made anew.
+//! Recovery of the transaction indexes: trusted entries are kept and the rest rebuilt.
 //!
 //! ```text
 //!                                snapshot
@@ -6,7 +6,7 @@
 //!    believed, if all entries       │  cut off, and made anew from the control batches,
 //!    can be right                   │  as the producers are
 //! ```
-//! An index with an entry that cannot be right is made anew from the newest snapshot before its segment on.
+//! An index with an invalid entry is rebuilt, starting from the newest snapshot before its segment.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::error::Result;
 use crate::transactions::Ended;
 
 impl Recovery<'_> {
-    /// Takes over the entries of markers below the snapshot that recovery goes by.
+    /// Adopts the entries for markers below the snapshot that recovery starts from.
     pub(super) fn adopt_aborted(&mut self, snapshot: i64) -> Result<()> {
         for at in 0..self.segments.len() {
             let Some(segment) = self.segments.get(at).map(Arc::clone) else {
@@ -36,7 +36,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Makes the index of a segment anew, for markers below `end`.
+    /// Rebuilds a segment's transaction index for markers below `end`.
     fn rebuild_aborted(&mut self, at: usize, end: i64) -> Result<()> {
         let Some(segment) = self.segments.get(at).map(Arc::clone) else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What compaction keeps, and what it leaves when it fails.
+//! Tests of the records that compaction retains, and of its failures.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -56,7 +56,7 @@ fn roll(log: &mut PartitionLog) {
 
 const LIMITS: CompactionLimits = CompactionLimits { map_bytes: 1 << 20 };
 
-/// One pass as the server makes it; `None` if there is nothing to do.
+/// Runs one pass as the server does; `None` if there is nothing to do.
 fn compact_at(
     log: &mut PartitionLog,
     now_ms: i64,
@@ -142,14 +142,14 @@ fn the_last_record_of_each_key_stays_at_its_offset_and_the_active_segment_is_lef
         row(7, "a", "5"),
     ];
     assert_eq!(seen(&log), expected);
-    // The two small segments are one now.
+    // The two small segments have been merged.
     assert_eq!((log.segments(), log.cleaned_to()), (2, 6));
     assert_eq!(log.dirtiness(NOW_MS).unwrap(), None);
     assert!(leftovers(&fixture).is_empty());
     let (log, report) = fixture.shutdown_and_reopen(log);
     assert_eq!((report.cut, report.rebuilt_indexes), (None, 0));
     assert_eq!(seen(&log), expected);
-    // Known over the restart.
+    // The checkpoint survives the restart.
     assert_eq!(log.cleaned_to(), 6);
     assert!(compact_at(&mut { log }, NOW_MS, LIMITS).unwrap().is_none());
 }
@@ -532,7 +532,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The log beside all records that were appended and not cut off.
+/// The log and a model of all appended, untruncated records.
 struct World {
     fixture: Fixture,
     log: Option<PartitionLog>,
@@ -586,7 +586,7 @@ impl World {
                 log.advance_log_start(offset).unwrap();
             }
             Step::Truncate { at } => {
-                // What has been committed is never cut, and no more is compacted.
+                // Committed data is never truncated, and only committed data is compacted.
                 let cleanable_end = self.cleanable_end;
                 let log = self.log();
                 let start = log.log_start_offset().max(cleanable_end);

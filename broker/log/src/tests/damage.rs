@@ -1,4 +1,4 @@
-//! Damage in any file of a directory, disks that are full or read-only, producers that fall silent.
+//! Tests of corruption in any file, full or read-only disks, and idle producers.
 
 use std::fs;
 use std::io;
@@ -7,11 +7,11 @@ use super::*;
 use crate::disk::faulty::{Fault, Operation};
 use crate::{Error, ErrorKind};
 
-/// Where the bytes begin that a batch's checksum covers.
+/// The position of the first byte that a batch's checksum covers.
 const CRC_FROM: usize = 21;
 
-/// A log of 24 batches, some of them of idempotent producers, with everything beside it that a log can have; closed
-/// in order, or killed behind a checkpoint.
+/// Builds a log of 24 batches, some idempotent, with every kind of auxiliary file. It is shut down cleanly or
+/// killed after a checkpoint.
 fn filled(clean: bool) -> Fixture {
     let mut fixture = Fixture::small_segments();
     let mut log = fixture.create();
@@ -82,7 +82,7 @@ fn a_flipped_bit_in_any_file_never_gives_another_record() {
         drop(log);
         fixture.opened = None;
         assert_eq!(expected.len(), 24);
-        // Offset, length and leader epoch are before what the checksum covers, as Kafka has it.
+        // The checksum does not cover the offset, length or leader epoch, as in Kafka.
         let covered: Vec<&[u8]> = expected
             .iter()
             .map(|(_, batch)| &batch[CRC_FROM..])
@@ -101,7 +101,7 @@ fn a_flipped_bit_in_any_file_never_gives_another_record() {
                 let what = format!("byte {at} of {}, clean: {clean}", victim.display());
                 let opened = fixture.open();
                 let Some((log, _)) = opened.partitions.pop() else {
-                    // Only what says which topic this is may keep a partition from being opened.
+                    // Only a corrupt topic id file may prevent a partition from opening.
                     assert!(victim.ends_with("partition.metadata"), "{what}");
                     continue;
                 };
@@ -192,7 +192,7 @@ fn a_producer_is_known_until_it_was_silent_for_its_time() {
         .map(|p| p.producer_id)
         .collect();
     assert_eq!(known, [8]);
-    // Who is not known may begin with any sequence.
+    // An unknown producer may start with any sequence.
     log.append_one(&sequenced(7, 0, 44, 2), 0, 11_500).unwrap();
 }
 
@@ -228,7 +228,7 @@ fn an_offset_that_no_segment_reaches_is_cut_off_the_end_and_the_log_goes_on() {
             bytes[at..at + 8].copy_from_slice(&offset.to_be_bytes());
             fs::write(&segment, bytes).unwrap();
             let (mut log, report) = fixture.reopen();
-            // What had been synced is set aside, and its offsets are not given out again.
+            // Fsynced data is set aside, and its offsets are not reused.
             let end = if clean { 96 } else { last.header().base_offset };
             assert_eq!(log.log_end_offset(), end, "{clean} {offset}: {report}");
             assert_eq!(report.set_aside.len(), usize::from(clean));

@@ -1,4 +1,4 @@
-//! What owes a flush, and what a flush shows.
+//! Tests of flush triggers and of visibility after a flush.
 
 use std::io;
 
@@ -37,7 +37,7 @@ fn the_high_watermark_follows_the_flush_where_the_topic_wants_it() {
     log.flush().unwrap();
     assert!(log.advance_high_watermark());
     assert_eq!(log.high_watermark(), 2);
-    // What was visible stays so when the rule changes.
+    // Visible records stay visible when the setting changes.
     log.set_config(LogConfig::default());
     log.append_one(&batch(2), 0, 0).unwrap();
     assert!(log.advance_high_watermark());

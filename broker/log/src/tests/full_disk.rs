@@ -1,4 +1,4 @@
-//! A full disk refuses records and nothing else: what is derived from them waits until there is room.
+//! Tests that a full disk rejects only records: derived data stays pending until there is space.
 
 use std::fs;
 use std::io;
@@ -110,7 +110,7 @@ fn a_start_on_a_full_disk_opens_the_log_and_makes_up_for_it_later() {
         for path in derived(&fixture).into_iter().filter(|_| lost) {
             fs::remove_file(path).unwrap();
         }
-        // A torn tail has to go on a full disk too.
+        // A torn tail must be truncated even on a full disk.
         let last = files(&fixture.partition_dir(), ".log").pop().unwrap();
         let mut bytes = fs::read(&last).unwrap();
         bytes.extend_from_slice(&[7; 100]);

@@ -1,4 +1,4 @@
-//! Appending, reading, cutting at both ends.
+//! Tests of appends, reads, and truncation at both ends.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -562,7 +562,7 @@ fn a_flush_without_descriptors_fails_and_the_next_does_it_all() {
     let mut log = fixture.create();
     log.append_one(&batch(1), 0, 0).unwrap();
     let flush = log.prepare_flush();
-    // It is opened anew to be synced.
+    // The file is reopened for the fsync.
     fixture.disk.inject(Fault {
         errno: Some(rustix::io::Errno::MFILE),
         ..Fault::once(Operation::Sync, ".log", io::ErrorKind::Other)
@@ -710,7 +710,7 @@ fn a_segment_that_cannot_be_made_leaves_nothing_behind() {
         "{error:?}"
     );
     assert_eq!(files(&fixture.partition_dir(), ".log").len(), 1);
-    // The first segment grows past the offset at which the second one could not be made.
+    // The first segment grows past the offset at which the roll failed.
     log.append_one(&batch(1), 0, 0).unwrap();
     log.append_one(&batch(30), 0, 0).unwrap();
     drop(log);

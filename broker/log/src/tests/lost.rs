@@ -1,4 +1,4 @@
-//! Segments, directories and disks that are gone: an open tells, and not after what was meant to go.
+//! Tests that recovery reports lost segments, directories and disks, but not intentional deletions.
 
 use std::fs;
 use std::io;
@@ -183,7 +183,7 @@ fn what_was_known_of_a_deleted_partition_is_forgotten() {
     fixture.opened = None;
     fs::remove_dir_all(fixture.partition_dir()).unwrap();
     fixture.open();
-    // Made again without its directory having come back, it is new.
+    // A partition recreated while its directory is still missing starts fresh.
     let mut log = fixture.create();
     assert_eq!(log.append_one(&batch(1), 0, 0).unwrap().base_offset, 0);
     drop(log);

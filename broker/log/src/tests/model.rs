@@ -1,8 +1,8 @@
 //! Random operations and crashes against a `Vec` of batches.
 //!
-//! A crash may lose everything behind the last flush and nothing before it: the log must be a prefix of the model that
-//! reaches at least to what was flushed, whatever the file system kept of the rest. What idempotent producers have sent
-//! is known as far as it is in the log: each of a producer's last five batches is recognised, a gap is refused.
+//! A crash may lose anything after the last flush and nothing before it: the log must be a prefix of the
+//! model that includes all flushed data. The producer state must match the log: each of a producer's last
+//! five batches is recognised as a duplicate, and a sequence gap is rejected.
 
 use proptest::prelude::*;
 
@@ -102,7 +102,7 @@ impl Model {
             .filter(|kept| kept.end_offset > self.log_start)
     }
 
-    /// Where a producer goes on.
+    /// Returns a producer's next sequence.
     fn next_sequence(&self, producer_id: i64) -> i32 {
         let last = self
             .batches
@@ -111,7 +111,7 @@ impl Model {
         last.map_or(0, |last| last.sequence + last.records())
     }
 
-    /// Repetitions of what is in the log are recognised, gaps are refused.
+    /// Checks that duplicates are recognised and gaps are rejected.
     fn check_producers(&self, log: &mut PartitionLog) {
         for producer_id in 1..3 {
             let of_it = self
@@ -191,7 +191,7 @@ impl Model {
     }
 }
 
-/// The log under test beside what it should hold.
+/// The log under test and its model.
 struct Pair {
     fixture: Fixture,
     /// `None` only while it is being opened again.
@@ -317,7 +317,7 @@ impl Pair {
         let offset = model.offset(at);
         let spanning = model.batches.iter().find(|kept| kept.end_offset > offset);
         let end = spanning.map_or(model.log_end, |kept| kept.base_offset);
-        // Where the log start is inside the batch that goes, nothing is left.
+        // If the log start is inside the removed batch, nothing remains.
         let end = end.max(model.log_start);
         model.cut(end);
         self.log().truncate_to(offset).unwrap();

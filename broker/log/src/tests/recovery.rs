@@ -1,4 +1,4 @@
-//! What an open finds after each way to stop badly.
+//! Tests of recovery after each kind of unclean shutdown.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -53,7 +53,7 @@ fn len(path: &Path) -> u64 {
     fs::metadata(path).unwrap().len()
 }
 
-/// The log goes on at its end.
+/// Checks that the log accepts appends at its end.
 fn goes_on(mut log: PartitionLog, at: i64) {
     assert_eq!(log.log_end_offset(), at);
     assert_eq!(log.append_one(&batch(2), 3, 0).unwrap().base_offset, at);
@@ -252,7 +252,8 @@ fn damage_in_what_was_synced_is_left_alone_and_reported() {
             .base_offset(),
         base_of(&all[2])
     );
-    // What an open looks at is reported by it: here the last batch, and all of them once the index is gone.
+    // Recovery reports corruption in the batches it reads: the last one here, and all of them once the index
+    // is gone.
     drop((log, reader));
     fs::remove_file(all[1].with_extension("index")).unwrap();
     flip(&all[2], 2 * size + 9);
@@ -267,7 +268,7 @@ fn damage_in_what_was_synced_is_left_alone_and_reported() {
     assert_eq!((len(&all[1]), log.log_end_offset()), (before, 300));
 }
 
-/// Damages an index file, given what it should hold.
+/// Corrupts an index file, given its correct contents.
 type Spoil = fn(&Path, &[u8]);
 
 /// A closed log of 40 batches of 10 records with growing timestamps, and its index files.
@@ -298,7 +299,7 @@ fn indexed() -> (Fixture, Vec<PathBuf>, Vec<Vec<u8>>) {
     (fixture, indexes, good)
 }
 
-/// Every offset and every timestamp leads to where it should.
+/// Checks the lookup of every offset and timestamp.
 fn lookups_are_right(log: &PartitionLog, name: &str) {
     let expected: Vec<i64> = (0..40).map(|i| i * 10).collect();
     let reader = log.reader();
@@ -342,7 +343,7 @@ fn missing_and_wrong_indexes_are_rebuilt_byte_for_byte() {
         }
         let (log, report) = fixture.reopen();
         assert_eq!((report.clean, &report.cut), (clean, &None));
-        // An index that says nothing says nothing untrue: where the batches are walked anyway it is filled up.
+        // An empty index is not incorrect. Recovery fills it in where it walks the batches anyway.
         let filled = if name == "empty" && !clean { 2 } else { 0 };
         assert_eq!(report.rebuilt_indexes, indexes.len() - filled, "{name}");
         assert_eq!(report.bytes_scanned, 0, "{name}");

@@ -1,4 +1,4 @@
-//! Batches with offsets of their own: gaps, leaps, leader epochs, and what a crash leaves of them.
+//! Tests of replicated appends: gaps, leaps, leader epochs and crashes.
 
 use broker_protocol::record::{RecordBatch, stamp};
 use bytes::BytesMut;
@@ -13,7 +13,7 @@ fn placed(base_offset: i64, epoch: i32) -> RecordBatch {
     RecordBatch::parse(bytes.freeze()).unwrap()
 }
 
-/// What a consumer reads from the start: the first offset of each batch.
+/// Returns the base offset of each batch that a consumer reads from the start.
 fn all(log: &PartitionLog) -> Vec<i64> {
     base_offsets(&log.reader(), log.log_start_offset())
 }

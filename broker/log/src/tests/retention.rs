@@ -1,4 +1,4 @@
-//! Which segments retention takes, and that they stay gone.
+//! Tests that retention deletes the right segments, permanently.
 
 use std::fs::File;
 use std::time::{Duration, UNIX_EPOCH};
@@ -83,7 +83,7 @@ fn absurd_timestamps_give_way_to_the_time_of_the_file() {
             "{absurd}"
         );
     }
-    // An hour ahead is what the topic takes.
+    // The topic accepts timestamps up to an hour ahead.
     let fixture = keeping(Some(HOUR_MS), None);
     let mut log = log_of(&fixture, &[NOW_MS + HOUR_MS, NOW_MS]);
     touch(&fixture, 0, 0);
@@ -157,7 +157,7 @@ fn what_was_deleted_stays_gone_over_any_crash() {
         log.flush().unwrap();
         fixture.log_dir().write_checkpoints().unwrap();
         assert_eq!(log.delete_old_segments(NOW_MS).unwrap().len(), 2);
-        // Another partition's change writes what is noted of this one.
+        // A change to another partition also writes this partition's checkpoint.
         fixture.log_dir().write_checkpoints().unwrap();
         drop(log);
         fixture.opened = None;

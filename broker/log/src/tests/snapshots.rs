@@ -1,4 +1,4 @@
-//! Producer snapshots, holes, and how little an open reads.
+//! Tests of producer snapshots, holes, and the amount that recovery reads.
 
 use std::fs;
 use std::io;
@@ -44,7 +44,7 @@ fn send(log: &mut PartitionLog, i: i32) {
     );
 }
 
-/// Each producer's last five batches are known of a log that holds `batches`, and it goes on.
+/// Checks that a log of `batches` batches recognises each producer's last five and accepts the next.
 fn producers_are_known(log: &mut PartitionLog, batches: i32) {
     for i in (batches - 10).max(0)..batches {
         let repeated = log.append_one(&nth(i), 0, 0).unwrap();
@@ -168,7 +168,7 @@ fn a_bad_or_missing_snapshot_costs_reading_only() {
     fixture.opened = None;
     let all = snapshots(&fixture);
     let newest = all.iter().rposition(|path| offset_of(path) <= 600).unwrap();
-    // Each time one older is what is left.
+    // Each round falls back to the next older snapshot.
     let mut walked = 0;
     for (path, how) in all[..=newest].iter().rev().zip(0..) {
         match how % 4 {
@@ -199,7 +199,7 @@ fn a_bad_or_missing_snapshot_costs_reading_only() {
         assert_eq!(old.error_code(), ErrorCode::OutOfOrderSequenceNumber);
         drop(log);
         fixture.opened = None;
-        // As they were, but for the spoilt one, which is gone for good.
+        // Restore the snapshots, except for the corrupted one.
         for path in snapshots(&fixture) {
             fs::remove_file(path).unwrap();
         }
@@ -282,7 +282,7 @@ fn a_group_that_rolls_in_the_middle_is_in_no_snapshot_before_it_is_in_the_log() 
     let mut excused = report.clone();
     excused.excuse_gaps();
     assert_eq!(excused.holes, report.holes, "nothing takes the end away");
-    // Those of the batches that are there, and offsets that have not been given out.
+    // The producer state matches the remaining batches, and offsets are not reused.
     let batches = i32::try_from(second / 10).unwrap();
     let repeated = log.append_one(&nth(batches - 1), 0, 0).unwrap();
     assert!(repeated.duplicate);
@@ -321,7 +321,7 @@ fn offsets_that_had_been_synced_and_are_gone_are_reported() {
                 assert_eq!(slice.base_offset(), hole.end, "reads go on behind it");
             }
         }
-        // The same in a compacted topic is no news.
+        // The same holes are expected in a compacted topic.
         let mut excused = report.clone();
         excused.excuse_gaps();
         assert_eq!(excused.holes, []);
@@ -360,7 +360,7 @@ fn a_flipped_bit_in_the_recovery_points_costs_no_record() {
             let mut bytes = good.clone();
             bytes[at] ^= 1 << bit;
             fs::write(&path, bytes).unwrap();
-            // What an open with a higher one has begun.
+            // Remove the segments that recovery created for a higher recovery point.
             for path in files(&fixture.partition_dir(), ".log") {
                 if !segments.contains(&path) {
                     fs::remove_file(path).unwrap();
@@ -368,7 +368,7 @@ fn a_flipped_bit_in_the_recovery_points_costs_no_record() {
             }
             let (mut log, report) = fixture.reopen();
             assert_eq!(report.cut, None);
-            // Or further on, where the bit says that more had been synced.
+            // The log ends later if the flipped bit raised the recovery point.
             assert_eq!(report.log_end_offset, report.recovery_point.max(600));
             let repeated = log.append_one(&nth(55), 0, 0).unwrap();
             assert!(repeated.duplicate, "{at} {bit}");

@@ -1,4 +1,4 @@
-//! Damage in what had been synced takes nothing else with it.
+//! Tests that corruption in fsynced data does not affect other batches.
 
 use std::fs;
 
@@ -18,7 +18,8 @@ fn one(value: &[u8]) -> RecordBatch {
     RecordBatch::parse(builder.build().unwrap()).unwrap()
 }
 
-/// 14 batches of one record, flushed up to `synced`; stopped in order or not. And where each begins.
+/// Builds 14 single-record batches, flushed up to `synced`, with a clean or unclean shutdown. Also returns
+/// their positions.
 fn stopped(clean: bool, synced: i64) -> (Fixture, PathBuf, Vec<usize>) {
     let fixture = Fixture::new(LogConfig {
         index_interval_bytes: 500,
@@ -47,7 +48,7 @@ fn stopped(clean: bool, synced: i64) -> (Fixture, PathBuf, Vec<usize>) {
     (fixture, segment, positions)
 }
 
-/// The value of the first record of the batch that answers a read at `offset`, if it is whole.
+/// Returns the first value of the batch read at `offset`, if the batch is intact.
 fn read_at(reader: &PartitionReader, offset: i64) -> Option<Vec<u8>> {
     let slice = reader.slice(offset, NO_LIMIT).ok()?;
     let batch = batches(slice.read().ok()?).next()?.ok()?;
@@ -138,7 +139,7 @@ fn damage_in_the_batch_of_the_last_index_entry_leaves_what_lies_before_it() {
         for from in 0..batches - 1 {
             let (mut fixture, segment, positions) = stopped(clean, BATCHES);
             let mut bytes = fs::read(&segment).unwrap();
-            // Its header is sound, so that only the next one shows that it is not.
+            // Its header is valid, so only the next batch reveals the corruption.
             bytes[positions[from] + 70] ^= 1;
             for at in &positions[from + 1..batches] {
                 bytes[at + 16] ^= 1;
@@ -243,7 +244,7 @@ fn a_partition_that_was_elsewhere_at_a_clean_stop_is_recovered() {
     fixture.opened = None;
     fs::rename(&away, fixture.partition_dir()).unwrap();
     let mut bytes = fs::read(&segment).unwrap();
-    // Not in a header: who believes does not see it.
+    // The corruption is outside the header, so recovery of a trusted segment misses it.
     bytes[positions[12] + 80] ^= 1;
     fs::write(&segment, &bytes).unwrap();
     assert!(fixture.open().clean);
@@ -270,7 +271,7 @@ fn the_false_offset_of_a_damaged_batch_ends_no_leader_epoch_behind_the_log() {
     fixture.opened = None;
     let segment = files(&fixture.partition_dir(), ".log").remove(0);
     let mut bytes = fs::read(&segment).unwrap();
-    // Of the first batch of the last epoch; its checksum does not cover it.
+    // Corrupt the base offset of the last epoch's first batch, which the checksum does not cover.
     bytes[one(&value(0)).bytes().len() + 6] ^= 4;
     fs::write(&segment, &bytes).unwrap();
     fs::remove_file(fixture.partition_dir().join("leader-epoch-checkpoint")).unwrap();

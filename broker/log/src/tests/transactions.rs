@@ -1,4 +1,4 @@
-//! Transactions: what is decided, what was aborted, whatever happens to the log in between.
+//! Tests of the last stable offset and aborted transactions across all log operations.
 
 use std::io;
 
@@ -15,7 +15,7 @@ use crate::{AbortedTransaction, CompactionLimits, Error, Visibility};
 const COORDINATOR: i32 = 5;
 const RECORDS: i64 = 3;
 
-/// What a batch is, and of which producer.
+/// A batch's kind and producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum What {
     Plain,
@@ -32,12 +32,12 @@ struct Written {
     end_offset: i64,
 }
 
-/// A transaction as one reads it off the source's batches.
+/// A transaction, derived from the source's batches.
 #[derive(Debug, Clone, Copy)]
 struct Transaction {
     producer_id: i64,
     first_offset: i64,
-    /// Of the marker, and whether it commits.
+    /// The marker's offset, and true for a commit.
     end: Option<(i64, bool)>,
 }
 
@@ -46,7 +46,7 @@ struct Transaction {
 struct Source {
     written: Vec<Written>,
     sequence: i32,
-    /// Where it goes on, if not behind its last batch: at a log start inside a batch that a crash has taken.
+    /// The next offset, if it is not the end of the last batch: a log start inside a batch lost in a crash.
     from: i64,
 }
 
@@ -140,7 +140,7 @@ impl Source {
             .collect()
     }
 
-    /// Where the first open transaction begins, counting what of it lies at or behind an offset.
+    /// Returns the start of the first open transaction, counting only data at or after `log_start`.
     fn open_from(&self, log_start: i64) -> Option<i64> {
         let all = self.transactions().into_iter();
         let open = all.filter(|transaction| transaction.end.is_none());
@@ -192,7 +192,7 @@ fn named(aborted: &[AbortedTransaction]) -> Vec<(i64, i64)> {
         .collect()
 }
 
-/// The log says of every range what one reads off the source.
+/// Checks that the log agrees with the source for every range.
 fn check(log: &PartitionLog, source: &Source) {
     let reader = log.reader();
     let offsets = reader.offsets();
@@ -217,7 +217,8 @@ fn check(log: &PartitionLog, source: &Source) {
     }
 }
 
-/// `7d` is data of producer 7, `7C` and `7A` its markers, `-` a batch of nobody's.
+/// Parses a script: `7d` is data of producer 7, `7C` and `7A` are its markers, and `-` is a batch without a
+/// producer.
 fn script(text: &str) -> Vec<What> {
     let what = |word: &str| {
         let Some((producer, kind)) = word.split_at_checked(1).filter(|(at, _)| *at != "-") else {
@@ -291,7 +292,7 @@ fn the_index_has_kafkas_bytes() {
         let fields = fields.map(i64::to_be_bytes).concat();
         [&[0, 0][..], &fields].concat()
     };
-    // Producer, first offset, that of the marker, last stable offset.
+    // Producer, first offset, marker offset, last stable offset.
     let expected = [entry([7, 0, 6, 3]), entry([8, 3, 7, 8])].concat();
     assert_eq!(std::fs::read(&index[0]).unwrap(), expected);
 }
@@ -351,7 +352,7 @@ fn a_transaction_that_began_below_the_log_start_holds_it_there_and_removed_segme
     assert_eq!(files(&fixture.partition_dir(), ".txnindex").len(), 1);
     let gone = log.reader().aborted_transactions(4, 6).unwrap_err();
     assert!(matches!(gone, Error::OffsetOutOfRange { .. }), "{gone:?}");
-    // Without a snapshot nothing would be known of it any more, and nothing of it would be left.
+    // Without a snapshot the transaction would be forgotten, since none of its records remain.
     log.flush().unwrap();
     fixture.log_dir().write_checkpoints().unwrap();
     drop(log);
@@ -454,7 +455,7 @@ fn open_transactions_are_aborted_where_nobody_will_end_them() {
     log.advance_high_watermark();
     assert!(!log.has_open_transaction());
     assert_eq!(log.abort_open_transactions(4, 2_000).unwrap(), 0);
-    // As if the source had done it, in the order of their beginnings.
+    // Mirror the aborts in the source model, ordered by first offset.
     for producer in [8, 9, 7] {
         source.next(What::Abort(producer));
     }
@@ -475,7 +476,8 @@ fn compaction_drops_what_was_aborted_and_touches_nothing_undecided() {
     });
     let mut log = fixture.create();
     let mut source = Source::default();
-    // Of 7 the last committed record stays, though a later one was aborted; 8's is decided in another segment.
+    // Producer 7's last committed record stays although a later one was aborted; 8's marker is in another
+    // segment.
     let text = "7d 7C 7d 7A 8d - - 8C - 7d - 7A - - 9d - - - -";
     append(&mut log, &mut source, &script(text));
     let open = log.last_stable_offset();
@@ -509,7 +511,7 @@ fn compact(log: &mut PartitionLog) {
     log.finish_compaction(&compaction).unwrap();
 }
 
-/// What is left of the source's batches, each with its number of records.
+/// Returns the surviving source batches with their record counts.
 fn left_of(log: &PartitionLog, source: &Source) -> Vec<(What, i32)> {
     let mut left = Vec::new();
     for (base_offset, bytes) in read_all(&log.reader(), log.log_start_offset()).unwrap() {
@@ -521,7 +523,8 @@ fn left_of(log: &PartitionLog, source: &Source) -> Vec<(What, i32)> {
     left
 }
 
-/// Every batch that is left is told to be aborted if it was, and the last committed record of each key is there.
+/// Checks that surviving aborted batches are reported as aborted, and that each key's last committed record
+/// remains.
 fn check_compacted(log: &PartitionLog, source: &Source) {
     let reader = log.reader();
     let (start, stable) = (log.log_start_offset(), log.last_stable_offset());
@@ -598,7 +601,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Runs the steps; a log is either cut or compacted.
+/// Runs the steps; a log is either truncated or compacted.
 fn run(steps: &[Step], is_compacted: bool) {
     let mut fixture = Fixture::new(LogConfig {
         compacted: is_compacted,

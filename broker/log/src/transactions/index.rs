@@ -4,9 +4,10 @@
 //! 34 bytes an entry: version (i16): 0, producer id (i64), first offset (i64), offset of the marker (i64),
 //!                    last stable offset when it ended (i64)
 //! ```
-//! All big endian, in the order of the markers; there is no file before the first entry. Unlike the other indexes this one may
-//! lack nothing: what it does not name is taken for committed. So an append whose entry cannot be written fails, entries are
-//! durable before the recovery point passes a snapshot behind them, and an open makes those behind its snapshot anew.
+//! Entries are big-endian and in marker order. The file is created with the first entry. Unlike the other
+//! indexes, this one must be complete, because a transaction that it omits is read as committed. Therefore an
+//! append fails if its entry cannot be written, entries are durable before the recovery point passes a later
+//! snapshot, and recovery rebuilds the entries after its snapshot.
 
 use std::io::IoSlice;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -48,7 +49,7 @@ impl AbortedTransaction {
         }
     }
 
-    /// `None` if no entry looks like that.
+    /// Returns `None` for an invalid entry.
     fn decode(entry: &[u8]) -> Option<Self> {
         let fields = entry.strip_prefix(&VERSION)?;
         let field = |at: usize| {
@@ -61,7 +62,8 @@ impl AbortedTransaction {
             last_offset: field(2)?,
             last_stable_offset: field(3)?,
         };
-        // A marker lies behind what it ends. Equal are those of an entry whose end a crash has left as zeros.
+        // A marker comes after its transaction's first offset. The two can be equal only if a crash zeroed
+        // the end of the entry.
         let possible = decoded.first_offset < decoded.last_offset
             && decoded.last_stable_offset - 1 <= decoded.last_offset;
         possible.then_some(decoded)
@@ -69,7 +71,7 @@ impl AbortedTransaction {
 }
 
 impl TransactionIndex {
-    /// One without entries, until [`TransactionIndex::adopt`] has looked at the file. Touches nothing.
+    /// Creates an index that is empty until [`TransactionIndex::adopt`] reads the file. Performs no I/O.
     pub(crate) fn new(base_offset: i64, file: PooledFile) -> Self {
         Self {
             base_offset,
@@ -94,8 +96,8 @@ impl TransactionIndex {
         self.io("read", source)
     }
 
-    /// Takes over the entries in the file, if it is there, of markers below `end_offset`; what lies behind is cut off. False,
-    /// and no entry taken, if one of them cannot be right.
+    /// Adopts the file's entries for markers below `end_offset` and truncates the rest. Returns false and
+    /// adopts nothing if an entry is invalid.
     pub(crate) fn adopt(&self, end_offset: i64) -> Result<bool> {
         let file = match self.file.open() {
             Ok(file) => file,
@@ -140,7 +142,8 @@ impl TransactionIndex {
         Ok(true)
     }
 
-    /// Cuts off what a later open must not find again, behind snapshots that are still to come.
+    /// Durably truncates the file, so that a later recovery does not trust stale entries below a future
+    /// snapshot.
     fn cut_durably(&self, file: &dyn DiskFile, entries: u64) -> Result<()> {
         self.entries.store(entries, Ordering::Release);
         file.truncate(entries * ENTRY as u64)
@@ -148,13 +151,13 @@ impl TransactionIndex {
         file.sync().map_err(|source| self.io("sync", source))
     }
 
-    /// Takes over so many entries that are in the file.
+    /// Adopts `entries` entries of the file without reading them.
     pub(crate) fn adopt_unread(&self, entries: u64) {
         self.is_there.store(entries > 0, Ordering::Release);
         self.entries.store(entries, Ordering::Release);
     }
 
-    /// Up to [`CHUNK`] entries from one on, below `end`; `None` for those that are none.
+    /// Reads up to [`CHUNK`] entries below `end`, with `None` for invalid ones.
     fn read(
         &self,
         file: &dyn DiskFile,
@@ -166,7 +169,7 @@ impl TransactionIndex {
         let read = file
             .pread(&mut bytes, from * ENTRY as u64)
             .map_err(|source| self.io("read", source))?;
-        // Shorter where it has been cut meanwhile.
+        // The read is short if the file was truncated concurrently.
         let whole = bytes.get(..read).unwrap_or_default().chunks_exact(ENTRY);
         Ok(whole.map(AbortedTransaction::decode).collect())
     }
@@ -190,10 +193,10 @@ impl TransactionIndex {
         Ok(low)
     }
 
-    /// Appends entries; their markers follow those that are there. True if that has made the file.
+    /// Appends entries whose markers follow the existing ones. Returns true if this created the file.
     ///
     /// # Errors
-    /// From writing: [`TransactionIndex::keep_below`] mends it.
+    /// Write errors; [`TransactionIndex::keep_below`] repairs the file.
     pub(crate) fn append(&self, aborted: &[AbortedTransaction]) -> Result<bool> {
         if aborted.is_empty() {
             return Ok(false);
@@ -212,7 +215,7 @@ impl TransactionIndex {
         Ok(is_new)
     }
 
-    /// Makes these the entries, durably, whatever is in the file.
+    /// Durably replaces all entries.
     pub(crate) fn replace(&self, aborted: &[AbortedTransaction]) -> Result<()> {
         self.file.close();
         replace_small(self.file.disk(), self.file.path(), &encode(aborted))
@@ -222,7 +225,7 @@ impl TransactionIndex {
         Ok(())
     }
 
-    /// Cuts off the entries of markers at or behind an offset, and whatever a failed append has left.
+    /// Removes the entries for markers at or after an offset, and any leftovers of a failed append.
     pub(crate) fn keep_below(&self, end_offset: i64) -> Result<()> {
         if !self.is_there.load(Ordering::Acquire) {
             return Ok(());
@@ -234,7 +237,7 @@ impl TransactionIndex {
             .map_err(|source| self.io("truncate", source))
     }
 
-    /// Adds the entries with an offset in `[from, to)`. True if none of a marker further on can have one.
+    /// Collects the entries that overlap `[from, to)`. Returns true if no later entry can overlap it.
     pub(crate) fn overlapping(
         &self,
         from: i64,
@@ -273,7 +276,7 @@ impl TransactionIndex {
         Ok(all)
     }
 
-    /// Makes the entries durable, but for the file's name.
+    /// Fsyncs the file, but not its directory.
     pub(crate) fn sync(&self) -> Result<()> {
         if self.is_there.load(Ordering::Acquire) {
             let file = self.file.open()?;
@@ -282,7 +285,7 @@ impl TransactionIndex {
         Ok(())
     }
 
-    /// Keeps the file as it is now for those that look at it, see [`PooledFile::pin`].
+    /// Pins the current file for its readers; see [`PooledFile::pin`].
     pub(crate) fn pin(&self) -> Result<()> {
         if self.is_there.load(Ordering::Acquire) {
             self.file.pin()?;
