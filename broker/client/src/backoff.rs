@@ -133,8 +133,8 @@ pub(crate) fn worth_retrying(policy: &RetryPolicy, error: &Error, elapsed: Durat
     }
 }
 
-/// Calls `attempt` until it succeeds, fails for good, or the deadline has passed. `attempt` is
-/// dropped at the deadline, so it must be cancel safe; so is this function.
+/// Calls `attempt` until it succeeds, fails permanently, or the deadline has passed. `attempt` is dropped at
+/// the deadline, so it must be cancel safe; so is this function.
 pub(crate) async fn retry<T, F>(
     policy: &RetryPolicy,
     subject: Subject<'_>,

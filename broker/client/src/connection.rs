@@ -229,7 +229,7 @@ impl Shared {
         }
     }
 
-    /// Hands an answer to the oldest call.
+    /// Hands a response to the oldest call.
     fn deliver(&self, frame: Bytes) -> Result<()> {
         let Some(id) = frame.first_chunk::<4>().map(|id| i32::from_be_bytes(*id)) else {
             return Err(FrameFault::Unexpected.at(&self.address));
@@ -352,7 +352,7 @@ impl Connection {
         &self.versions
     }
 
-    /// Whether calls can still succeed.
+    /// Returns true if calls can still succeed.
     pub(crate) fn is_healthy(&self) -> bool {
         self.shared.failure().is_none()
     }
@@ -362,7 +362,7 @@ impl Connection {
         matches!(&*self.shared.state(), State::Open(waiting) if waiting.is_empty())
     }
 
-    /// Sends a request in the highest common version within `wanted` and waits for its answer.
+    /// Sends a request in the highest common version within `wanted` and waits for its response.
     ///
     /// Cancel safe: a dropped call is either not sent or sent in full, and its response is discarded. A call
     /// that gets no response within `limit` poisons the connection.
@@ -417,7 +417,7 @@ impl Connection {
         })
     }
 
-    /// Sends a request in a given version; returns the answer's frame.
+    /// Sends a request in a given version; returns the response's frame.
     pub(crate) async fn exchange<R: Request>(
         &self,
         version: i16,

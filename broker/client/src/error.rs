@@ -39,7 +39,7 @@ pub enum Error {
     InvalidConfig {
         /// Name of the setting.
         field: &'static str,
-        /// What is wrong with it.
+        /// The cause.
         problem: String,
     },
     /// No connection could be opened.
@@ -47,7 +47,7 @@ pub enum Error {
     Unreachable {
         /// One address, or all that were tried.
         address: Arc<str>,
-        /// Why.
+        /// The cause.
         source: Arc<io::Error>,
     },
     /// TLS failed, during the handshake or through a later alert from the broker.
@@ -55,7 +55,7 @@ pub enum Error {
     Tls {
         /// The broker.
         address: Arc<str>,
-        /// What is wrong.
+        /// The cause.
         fault: TlsFault,
         /// The error from the TLS library or the operating system.
         source: Option<Arc<io::Error>>,
@@ -101,7 +101,7 @@ pub enum Error {
         address: Arc<str>,
         /// The configured mechanism.
         mechanism: Mechanism,
-        /// What is wrong.
+        /// The cause.
         source: sasl::Fault,
     },
     /// The broker closed a new connection on the first request after the handshake, which suggests that it
@@ -134,7 +134,7 @@ pub enum Error {
     /// An operation was retried until its deadline.
     #[error("{operation}{} did not succeed within {after:?}", At(topic.as_ref(), *partition, *offset))]
     Timeout {
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
         /// Its topic.
         topic: Option<TopicName>,
@@ -170,7 +170,7 @@ pub enum Error {
         topic: TopicName,
         /// The partition.
         partition: i32,
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
         /// First offset the broker has.
         log_start_offset: i64,
@@ -188,7 +188,7 @@ pub enum Error {
     UnknownPartition {
         /// The topic.
         topic: TopicName,
-        /// The partition asked for.
+        /// The requested partition.
         partition: i32,
     },
     /// The topic was deleted and recreated while it was being read.
@@ -205,7 +205,7 @@ pub enum Error {
         /// The partition.
         partition: i32,
     },
-    /// A batch is damaged.
+    /// A batch is corrupt.
     #[error("record batch at offset {offset} of {topic}-{partition} is corrupt")]
     CorruptBatch {
         /// The topic.
@@ -214,7 +214,7 @@ pub enum Error {
         partition: i32,
         /// Base offset of the batch, or the position it was found at.
         offset: i64,
-        /// What is wrong with it.
+        /// The cause.
         source: BatchFault,
     },
     /// A batch is larger than the client may hold.
@@ -270,7 +270,7 @@ pub enum Error {
     Protocol {
         /// The broker.
         address: Arc<str>,
-        /// What was wrong.
+        /// The cause.
         source: Cause,
     },
     /// A response was lost, and the broker no longer remembers whether it has the batch. Resending could
@@ -289,10 +289,10 @@ pub enum Error {
     Unencodable {
         /// The topic.
         topic: TopicName,
-        /// Why.
+        /// The cause.
         source: Arc<record::Error>,
     },
-    /// The client or producer was closed while the operation was under way.
+    /// The client or producer was closed while the operation was in progress.
     #[error("the client was closed while the operation was in progress")]
     Closed,
 }

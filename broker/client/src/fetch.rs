@@ -113,7 +113,7 @@ impl Question<'_> {
     }
 }
 
-/// A partition's part of an answer.
+/// A partition's part of a response.
 #[derive(Debug)]
 pub(crate) struct Answered {
     pub(crate) throttle: Duration,
@@ -133,7 +133,7 @@ impl Answered {
         self.partition.records.as_ref().map_or(0, Payload::len)
     }
 
-    /// The batches of the answer, from `position` to `end` (exclusive).
+    /// The batches of the response, from `position` to `end` (exclusive).
     pub(crate) fn batches(self, place: Place, isolation: IsolationLevel) -> AnsweredBatches {
         let aborted = match isolation {
             IsolationLevel::ReadUncommitted => AbortedTransactions::default(),

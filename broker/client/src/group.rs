@@ -155,7 +155,7 @@ impl Client {
     /// commits. Cancel safe.
     ///
     /// # Errors
-    /// As [`Client::committed_offsets`].
+    /// The same as [`Client::committed_offsets`].
     pub async fn group_offsets(
         &self,
         group: &str,
@@ -436,7 +436,7 @@ fn check(code: i16, topic: Option<&TopicName>, partition: Option<i32>) -> Result
     .check()
 }
 
-/// The partitions in an answer of either form.
+/// The partitions in a response of either form.
 fn rows(response: &OffsetFetchResponse) -> Result<Vec<Row<'_>>> {
     check(response.error_code, None, None)?;
     let mut rows = Vec::new();
@@ -472,7 +472,7 @@ fn rows(response: &OffsetFetchResponse) -> Result<Vec<Row<'_>>> {
     Ok(rows)
 }
 
-/// The offsets of a topic in an answer; a partition without one is left out.
+/// The offsets of a topic in a response; a partition without one is left out.
 fn committed(
     topic: &TopicName,
     response: &OffsetFetchResponse,

@@ -27,7 +27,7 @@ pub struct FetchPosition {
     pub topic: TopicName,
     /// The topic id, which identifies the topic in the request.
     pub topic_id: TopicId,
-    /// Its number.
+    /// The partition index.
     pub partition: i32,
     /// The expected leader epoch.
     pub leader_epoch: Option<i32>,
@@ -42,7 +42,7 @@ pub struct FetchPosition {
 pub struct FetchedPartition {
     /// Its topic.
     pub topic: TopicName,
-    /// Its number.
+    /// The partition index.
     pub partition: i32,
     /// The partition's error, if any.
     pub error: Option<ErrorCode>,

@@ -56,7 +56,7 @@ pub struct TopicMetadata {
 /// One partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionMetadata {
-    /// Its number.
+    /// The partition index.
     pub partition: i32,
     /// The leader's node id; `None` if there is no leader.
     pub leader: Option<i32>,

@@ -87,7 +87,7 @@ pub struct MirrorAppend {
     pub topic_id: TopicId,
     /// The epoch returned by [`Client::mirror_begin`].
     pub mirror_epoch: i32,
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
     /// The expected end offset of the copy.
     pub log_end_offset: i64,
@@ -134,7 +134,7 @@ pub struct MirrorMove {
     pub topic_id: TopicId,
     /// The epoch returned by [`Client::mirror_begin`].
     pub mirror_epoch: i32,
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
     /// The new log start offset.
     pub offset: i64,

@@ -68,7 +68,7 @@ impl OffsetSpec {
 /// A listed offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The offset; -1 if no record is at or after the time asked for.
+    /// The offset; -1 if no record is at or after the requested time.
     pub offset: i64,
     /// The record's timestamp in milliseconds; -1 except for a timestamp lookup.
     pub timestamp: i64,
@@ -79,7 +79,7 @@ pub struct ListedOffset {
 /// The end of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The largest epoch not above the one asked for; -1 if the broker knows none.
+    /// The largest epoch not above the requested one; -1 if the broker knows none.
     pub leader_epoch: i32,
     /// End (exclusive) of that epoch's records; -1 if the broker knows none.
     pub end_offset: i64,

@@ -63,7 +63,7 @@ pub struct RangeFetch {
 #[derive(Debug)]
 struct Chunk {
     batches: VecDeque<FetchedBatch>,
-    /// Position behind the chunk.
+    /// Position after the chunk.
     position: i64,
     /// Released with the chunk.
     _held: Option<OwnedSemaphorePermit>,

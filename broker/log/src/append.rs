@@ -30,7 +30,7 @@ use crate::unstated_times::lacks_max_timestamp;
 pub struct Appended {
     /// Offset of its first record.
     pub base_offset: i64,
-    /// Behind its last record.
+    /// The offset after its last record.
     pub end_offset: i64,
     /// The broker's timestamp in milliseconds; -1 if the producer's timestamps apply.
     pub log_append_time_ms: i64,
@@ -116,7 +116,7 @@ impl PartitionLog {
     /// Like [`PartitionLog::append`], for one batch.
     ///
     /// # Errors
-    /// As [`PartitionLog::append`], and [`Error::Rejected`].
+    /// The same as [`PartitionLog::append`], and [`Error::Rejected`].
     pub fn append_one(
         &mut self,
         batch: &RecordBatch,

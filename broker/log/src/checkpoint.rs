@@ -159,7 +159,7 @@ fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>> {
     }
 }
 
-/// Reads version, count and lines; `take` gets the fields of each and returns `None` to refuse it.
+/// Reads version, count and lines; `take` gets the fields of each and returns `None` to reject it.
 fn read_lines(
     disk: &dyn Disk,
     path: &Path,

@@ -160,7 +160,7 @@ impl Checkpoints {
     /// Removes a partition from the tables and from all files before returning.
     ///
     /// # Errors
-    /// As [`Self::write_all`].
+    /// The same as [`Self::write_all`].
     pub(crate) fn forget_for_good(&self, id: &TopicPartition) -> Result<()> {
         self.forget(id);
         for which in [RECOVERY, LOG_START, CLEANED, STATED] {

@@ -51,7 +51,7 @@ pub trait Disk: Debug + Send + Sync {
     /// Opens a file for reading and writing.
     ///
     /// # Errors
-    /// As the operating system says; `NotFound` for a missing file with [`OpenMode::Existing`].
+    /// Any operating system error; `NotFound` for a missing file with [`OpenMode::Existing`].
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Returns the metadata of `path`, or `None` if it does not exist.
@@ -63,43 +63,43 @@ pub trait Disk: Debug + Send + Sync {
     /// Lists a directory's entries, sorted by name. A dangling symbolic link appears as an empty file.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any operating system error.
     fn list(&self, dir: &Path) -> io::Result<Vec<FileInfo>>;
 
     /// Creates a directory. Its parent must exist.
     ///
     /// # Errors
-    /// `AlreadyExists`, or as the operating system says.
+    /// `AlreadyExists`, or any other operating system error.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Renames within one directory; an existing target file is replaced.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any operating system error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// `NotFound`, or as the operating system says.
+    /// `NotFound`, or any other operating system error.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
     /// Removes a directory and its contents.
     ///
     /// # Errors
-    /// `NotFound`, or as the operating system says.
+    /// `NotFound`, or any other operating system error.
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
 
     /// Makes the names in a directory durable.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any operating system error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Bytes an unprivileged process may still write to the file system that holds `path`.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any operating system error.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
 }
 
@@ -108,7 +108,7 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Reads into `buf` from `position`; fewer bytes than asked only at the end of the file.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any operating system error.
     fn pread(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
     /// One vectored write at `position`; returns how much was written, which may be less than given.
@@ -120,26 +120,26 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Makes content and length durable.
     ///
     /// # Errors
-    /// As the operating system says. After a failure the kernel may have dropped the unwritten pages: the bytes
+    /// Any operating system error. After a failure the kernel may have dropped the unwritten pages: the bytes
     /// must be treated as lost.
     fn sync(&self) -> io::Result<()>;
 
     /// Sets the length.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any operating system error.
     fn truncate(&self, len: u64) -> io::Result<()>;
 
-    /// The present length in bytes.
+    /// The current length in bytes.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any operating system error.
     fn len(&self) -> io::Result<u64>;
 
-    /// True if the length is 0.
+    /// Returns true if the length is 0.
     ///
     /// # Errors
-    /// As [`DiskFile::len`].
+    /// The same as [`DiskFile::len`].
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -197,7 +197,7 @@ pub fn read_exact_at(file: &dyn DiskFile, buf: &mut [u8], position: u64) -> io::
 /// Reads a small file whole.
 ///
 /// # Errors
-/// `NotFound`; `InvalidData` if it is longer than `limit` bytes; else as the operating system says.
+/// `NotFound`; `InvalidData` if it is longer than `limit` bytes; or any other operating system error.
 pub fn read_small(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let file = disk.open(path, OpenMode::Existing)?;
     let len = usize::try_from(file.len()?).unwrap_or(usize::MAX);

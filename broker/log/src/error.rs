@@ -24,7 +24,7 @@ pub enum ErrorKind {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The offset asked for is not in the log.
+    /// The requested offset is not in the log.
     #[error(
         "offset {offset} of {topic}-{partition} is outside [{log_start_offset}, {log_end_offset}]"
     )]
@@ -47,7 +47,7 @@ pub enum Error {
         topic: TopicName,
         /// The partition.
         partition: i32,
-        /// Why.
+        /// The cause.
         source: Rejected,
     },
     /// Bytes in the log are not a record batch.
@@ -64,39 +64,39 @@ pub enum Error {
         offset: i64,
         /// The segment.
         path: PathBuf,
-        /// Bytes from its start.
+        /// The byte position in the segment.
         position: u64,
-        /// What is wrong there.
+        /// The cause.
         reason: String,
     },
     /// The file system (or a quota on it) is full. Reads and deletes still work.
     #[error("no space left: cannot {operation} {}", path.display())]
     DiskFull {
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
-        /// On which file.
+        /// The affected file.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The process has reached its open file limit. The disk is healthy, and a retry may succeed.
     #[error("cannot {operation} {}: too many open files; raise the limit (LimitNOFILE, ulimit -n)", path.display())]
     TooManyFiles {
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
-        /// On which file.
+        /// The affected file.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// Input or output failed for another reason.
     #[error("cannot {operation} {}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
-        /// On which file.
+        /// The affected file.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// A failed fsync or rollback left the on-disk state unknown. Published data is still readable, but
@@ -141,7 +141,7 @@ pub enum Error {
         path: PathBuf,
         /// Counted from 1.
         line: usize,
-        /// What is wrong.
+        /// The cause.
         reason: &'static str,
     },
     /// A clean shutdown was requested while a partition was still open elsewhere or had failed to open. The
@@ -180,7 +180,7 @@ impl Error {
         }
     }
 
-    /// True if a file was missing.
+    /// Returns true if a file was missing.
     pub(crate) fn is_not_found(&self) -> bool {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
@@ -204,7 +204,7 @@ impl Error {
         }
     }
 
-    /// The code a client gets.
+    /// Returns the Kafka error code for clients.
     #[must_use]
     pub fn error_code(&self) -> ErrorCode {
         match self {
@@ -253,7 +253,7 @@ pub enum Rejected {
     /// The header contradicts itself.
     #[error("the batch is malformed: {reason}")]
     Malformed {
-        /// What is wrong.
+        /// The cause.
         reason: &'static str,
     },
     /// Not a record batch of version 2.
@@ -318,7 +318,7 @@ pub enum Rejected {
 }
 
 impl Rejected {
-    /// The code a client gets.
+    /// Returns the Kafka error code for clients.
     #[must_use]
     pub fn error_code(&self) -> ErrorCode {
         match self {

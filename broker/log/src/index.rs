@@ -28,9 +28,9 @@ pub(crate) trait Entry: Copy + std::fmt::Debug + PartialEq {
     fn encode(self, base_offset: i64, out: &mut Vec<u8>) -> Option<()>;
     /// Returns `None` unless `bytes` is [`Entry::SIZE`] long.
     fn decode(base_offset: i64, bytes: &[u8]) -> Option<Self>;
-    /// True if `self` may directly follow `previous`.
+    /// Returns true if `self` may directly follow `previous`.
     fn follows(self, previous: Self) -> bool;
-    /// True if it may be in the index of a segment of `[base_offset, end_offset)` with `size` bytes.
+    /// Returns true if it may be in the index of a segment of `[base_offset, end_offset)` with `size` bytes.
     fn within(self, base_offset: i64, end_offset: i64, size: u64) -> bool;
 }
 
@@ -455,7 +455,7 @@ impl<E: Entry> Index<E> {
         self.file.create()
     }
 
-    /// Syncs the file that [`Index::written`] gave.
+    /// Syncs the file that [`Index::written`] returned.
     pub(crate) fn sync(&self, file: &dyn DiskFile) -> Result<()> {
         file.sync().map_err(|source| self.io("sync", source))
     }

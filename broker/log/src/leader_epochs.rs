@@ -15,7 +15,7 @@ use crate::topic_partition::TopicPartition;
 /// The end of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The largest epoch not above the one asked for that the log knows; -1 if unknown.
+    /// The largest epoch not above the requested one that the log knows; -1 if unknown.
     pub leader_epoch: i32,
     /// The epoch's end offset (exclusive); -1 if unknown.
     pub end_offset: i64,
@@ -74,8 +74,8 @@ impl LeaderEpochs {
         self.entries.last().map(|(epoch, _)| *epoch)
     }
 
-    /// Notes that `leader_epoch` wrote from `start_offset` on. Returns true if that is new. Epochs below 0 (none) and
-    /// below the latest are ignored.
+    /// Records that `leader_epoch` wrote from `start_offset` on. Returns true if that is new. Epochs below 0
+    /// (none) and below the latest are ignored.
     pub(crate) fn assign(&mut self, leader_epoch: i32, start_offset: i64) -> bool {
         let is_new = leader_epoch >= 0 && self.latest().is_none_or(|latest| latest < leader_epoch);
         if is_new {
@@ -94,7 +94,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Forgets epochs that start at or behind `end_offset`.
+    /// Forgets epochs that start at or after `end_offset`.
     pub(crate) fn truncate_to(&mut self, end_offset: i64) {
         let before = self.entries.len();
         self.entries.retain(|(_, start)| *start < end_offset);

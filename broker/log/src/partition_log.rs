@@ -143,13 +143,13 @@ impl PartitionLog {
         self.log_start
     }
 
-    /// Behind the last record that all in-sync replicas have.
+    /// The offset after the last record that all in-sync replicas have.
     #[must_use]
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// Behind the last record.
+    /// The offset after the last record.
     #[must_use]
     pub fn log_end_offset(&self) -> i64 {
         self.log_end
@@ -264,7 +264,7 @@ impl PartitionLog {
         }
     }
 
-    /// True if a failure has taken the log off line: [`Error::Offline`] for every further write.
+    /// Returns true if a failure has taken the log offline: [`Error::Offline`] for every further write.
     #[must_use]
     pub fn is_offline(&self) -> bool {
         self.shared.offline.load(Ordering::Acquire)
@@ -289,7 +289,7 @@ impl PartitionLog {
         });
     }
 
-    /// Notes recovery point and log start for the checkpoints.
+    /// Records recovery point and log start for the checkpoints.
     pub(crate) fn note_points(&self) {
         let suspect = self.shared.suspect.first().unwrap_or(i64::MAX);
         self.checkpoints
@@ -352,7 +352,7 @@ impl PartitionLog {
         let segment = Arc::new(Segment::new(&self.id, &self.pool, &self.dir, self.log_end));
         self.names_changed += 1;
         if let Err(error) = segment.create() {
-            // An empty segment left behind would look like a hole once the present one has grown past it.
+            // An empty segment left after would look like a hole once the current one has grown past it.
             if let Err(remove_error) = segment.remove() {
                 self.go_offline(&remove_error);
             }
@@ -394,7 +394,7 @@ impl PartitionLog {
     /// Makes all appended data durable by running [`PartitionLog::prepare_flush`] on this thread.
     ///
     /// # Errors
-    /// As [`Flush::run`].
+    /// The same as [`Flush::run`].
     pub fn flush(&mut self) -> Result<i64> {
         let flushed = self.prepare_flush().run()?;
         Ok(self.finish_flush(&flushed))
@@ -467,7 +467,8 @@ impl PartitionLog {
     /// log is shorter.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] below the log start; [`Error::Offline`]; other errors take the log off line.
+    /// [`Error::OffsetOutOfRange`] below the log start; [`Error::Offline`]; other errors take the log
+    /// offline.
     pub fn truncate_to(&mut self, offset: i64) -> Result<()> {
         self.check_online()?;
         if offset >= self.log_end {
@@ -575,7 +576,7 @@ impl PartitionLog {
     /// the source's log. Durably sets the log start, high watermark and log end to `offset`.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] if negative; [`Error::Offline`]; other errors take the log off line.
+    /// [`Error::OffsetOutOfRange`] if negative; [`Error::Offline`]; other errors take the log offline.
     pub fn truncate_fully_and_start_at(&mut self, offset: i64) -> Result<()> {
         self.check_online()?;
         if offset < 0 {
@@ -679,7 +680,7 @@ impl PartitionLog {
     /// Durably forgets all idempotent producers, so that their ids can be reused.
     ///
     /// # Errors
-    /// As [`Flush::run`]; [`Error::DiskFull`], [`Error::Io`] from the checkpoint.
+    /// The same as [`Flush::run`]; [`Error::DiskFull`], [`Error::Io`] from the checkpoint.
     pub fn forget_producers(&mut self) -> Result<()> {
         self.check_online()?;
         self.flush()?;
@@ -738,7 +739,7 @@ pub struct Flushed {
 }
 
 impl Flush {
-    /// True if there is nothing to sync.
+    /// Returns true if there is nothing to sync.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.segments.is_empty() && self.snapshot.is_none() && self.dir.is_none()

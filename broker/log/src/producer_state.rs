@@ -50,7 +50,7 @@ pub(crate) enum Judgement {
     Duplicate {
         /// Its first offset.
         base_offset: i64,
-        /// Behind its last offset.
+        /// The offset after its last offset.
         end_offset: i64,
         /// The largest timestamp it was stored with.
         timestamp_ms: i64,
@@ -240,7 +240,7 @@ impl ProducerStates {
         }
     }
 
-    /// Behind the last batch of each producer.
+    /// The offset after the last batch of each producer.
     pub(crate) fn last_ends(&self) -> HashMap<i64, i64> {
         let ends = self.producers.iter().filter_map(|(id, producer)| {
             let last = producer.batches.back()?;

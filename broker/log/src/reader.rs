@@ -32,7 +32,7 @@ pub struct Offsets {
     pub log_start: i64,
     /// The last stable offset: the high watermark, unless a transaction is open.
     pub last_stable: i64,
-    /// Behind the last record that all in-sync replicas have.
+    /// The offset after the last record that all in-sync replicas have.
     pub high_watermark: i64,
     /// The offset that the next record will get.
     pub log_end: i64,
@@ -46,8 +46,8 @@ pub struct ReadLimits {
     /// Returns the first batch even if it exceeds `max_bytes` (KIP-74), so that a consumer always makes
     /// progress.
     pub min_one_batch: bool,
-    /// Nothing at or behind this offset; `i64::MAX` for the end of the log. Pass the high watermark or the last
-    /// stable offset for consumers.
+    /// Nothing at or after this offset; `i64::MAX` for the end of the log. Pass the high watermark or the
+    /// last stable offset for consumers.
     pub up_to_offset: i64,
 }
 
@@ -85,7 +85,7 @@ impl LogSlice {
         }
     }
 
-    /// True if there is nothing to read.
+    /// Returns true if there is nothing to read.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
@@ -97,7 +97,8 @@ impl LogSlice {
         self.len
     }
 
-    /// First offset of the first batch, which may be before the offset asked for; the offset asked for if empty.
+    /// First offset of the first batch, which may be before the requested offset; the requested offset if
+    /// empty.
     #[must_use]
     pub fn base_offset(&self) -> i64 {
         self.base_offset
@@ -133,7 +134,7 @@ impl LogSlice {
     /// Brings it into the page cache, so that sending it from there will not wait for the disk. Allocates 64 KiB.
     ///
     /// # Errors
-    /// As [`LogSlice::read`].
+    /// The same as [`LogSlice::read`].
     pub fn warm(&self) -> Result<()> {
         let Some((segment, file)) = &self.segment else {
             return Ok(());
@@ -289,7 +290,7 @@ impl PartitionReader {
         self.shared.view().size()
     }
 
-    /// True if a failure has taken the log off line, see [`crate::PartitionLog::is_offline`].
+    /// Returns true if a failure has taken the log offline, see [`crate::PartitionLog::is_offline`].
     #[must_use]
     pub fn is_offline(&self) -> bool {
         self.shared.offline.load(Ordering::Acquire)
@@ -329,12 +330,12 @@ impl PartitionReader {
     /// [`PartitionReader::slice`] read into memory: at most `max_bytes`, or one batch.
     ///
     /// # Errors
-    /// As [`PartitionReader::slice`].
+    /// The same as [`PartitionReader::slice`].
     pub fn read(&self, offset: i64, limits: ReadLimits) -> Result<Bytes> {
         self.slice(offset, limits)?.read()
     }
 
-    /// Whether [`PartitionReader::aborted_transactions`] from this offset on has anything to read.
+    /// Returns true if [`PartitionReader::aborted_transactions`] from this offset on has anything to read.
     #[must_use]
     pub fn may_have_aborted(&self, from: i64) -> bool {
         let view = self.shared.view();
@@ -362,7 +363,7 @@ impl PartitionReader {
         })
     }
 
-    /// Runs `read` on the present view, and once more on a newer one if a segment was removed under it.
+    /// Runs `read` on the current view, and once more on a newer one if a segment was removed under it.
     fn with_view<T>(&self, read: impl Fn(&View) -> Result<T>) -> Result<T> {
         let deleted = || Error::Deleted {
             topic: self.shared.id.topic.clone(),
@@ -547,7 +548,7 @@ impl PartitionReader {
         Ok(None)
     }
 
-    /// The first record of a batch at or after the timestamp and at or behind the log start.
+    /// The first record of a batch at or after the timestamp and at or after the log start.
     fn record_at(
         &self,
         segment: &Arc<Segment>,

@@ -184,7 +184,7 @@ impl<'a> Recovery<'a> {
         Ok((recovery, found))
     }
 
-    /// Behind the last batch; 0 without segments.
+    /// The offset after the last batch; 0 without segments.
     fn end_offset(&self) -> i64 {
         let last = self.segments.last();
         last.map_or(0, |segment| segment.state().end_offset)
@@ -427,7 +427,7 @@ impl<'a> Recovery<'a> {
         Ok((producers, epochs))
     }
 
-    /// Removes the snapshots behind `believed`. After a clean shutdown there should be none.
+    /// Removes the snapshots after `believed`. After a clean shutdown there should be none.
     fn drop_later_snapshots(&mut self, believed: i64) -> Result<()> {
         if self.params.clean {
             for path in self.snapshots.behind(believed) {

@@ -45,7 +45,7 @@ pub enum Expiry {
 pub struct DeletedSegment {
     /// Its first offset.
     pub base_offset: i64,
-    /// Behind its last offset.
+    /// The offset after its last offset.
     pub end_offset: i64,
     /// Bytes of its log.
     pub bytes: u64,
@@ -70,12 +70,12 @@ impl PartitionLog {
         Ok(age_ms)
     }
 
-    /// Deletes the segments at the head that are older than [`crate::LogConfig::retention_ms`] or that make the
-    /// partition larger than [`crate::LogConfig::retention_bytes`], and moves the log start behind them, durably. Logs
-    /// a line for each. `now_ms` is a clock that does not jump ahead.
+    /// Deletes the segments at the head that are older than [`crate::LogConfig::retention_ms`] or that make
+    /// the partition larger than [`crate::LogConfig::retention_bytes`], and moves the log start after them,
+    /// durably. Logs a line for each. `now_ms` is a clock that does not jump ahead.
     ///
     /// # Errors
-    /// As [`PartitionLog::advance_log_start`].
+    /// The same as [`PartitionLog::advance_log_start`].
     pub fn delete_old_segments(&mut self, now_ms: i64) -> Result<Vec<DeletedSegment>> {
         self.check_online()?;
         let expired = self.expired_segments(now_ms)?;

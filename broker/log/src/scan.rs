@@ -29,7 +29,7 @@ pub(crate) enum Stop {
 pub(crate) struct BadBatch {
     /// Bytes from the segment's start.
     pub(crate) position: u64,
-    /// What is wrong.
+    /// The cause.
     pub(crate) reason: String,
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn size_of(header: &BatchHeader) -> u64 {
     header.size_in_bytes() as u64
 }
 
-/// Offset behind the batch.
+/// Offset after the batch.
 pub(crate) fn end_offset_of(header: &BatchHeader) -> i64 {
     header.next_offset()
 }

@@ -63,7 +63,7 @@ pub(crate) struct Segment {
 pub(crate) struct SegmentState {
     /// Bytes of whole batches.
     pub(crate) size: u64,
-    /// Behind the last offset.
+    /// The offset after the last offset.
     pub(crate) end_offset: i64,
     /// The largest timestamp and the last offset of the first batch that has it; none without timestamps.
     pub(crate) largest: Option<TimeEntry>,
@@ -240,7 +240,7 @@ impl Segment {
         self.transactions.append(aborted)
     }
 
-    /// Forgets aborted transactions whose markers lie at or behind `end_offset`.
+    /// Forgets aborted transactions whose markers lie at or after `end_offset`.
     pub(crate) fn truncate_aborted(&self, end_offset: i64) -> Result<()> {
         self.indexes_unsynced.store(true, Ordering::Release);
         self.transactions.keep_below(end_offset)
@@ -319,7 +319,7 @@ impl Segment {
         }
     }
 
-    /// Notes the largest timestamp in the time index; called when the segment gets no more appends.
+    /// Records the largest timestamp in the time index; called when the segment gets no more appends.
     pub(crate) fn seal(&self) {
         let times = self.state().largest.into_iter().collect();
         self.add_entries(&NewEntries {
@@ -519,7 +519,7 @@ impl Segment {
         }))
     }
 
-    /// Offset behind the last batch in the first `size` bytes, which must end with a batch.
+    /// Offset after the last batch in the first `size` bytes, which must end with a batch.
     pub(crate) fn end_of_last_batch(&self, size: u64) -> Result<i64> {
         let entry = self
             .offset_index
@@ -582,7 +582,7 @@ impl Segment {
         Ok(None)
     }
 
-    /// True if the batch that ends with the entry's offset has the entry's timestamp.
+    /// Returns true if the batch that ends with the entry's offset has the entry's timestamp.
     pub(crate) fn is_true(&self, time: TimeEntry, size: u64) -> Result<bool> {
         let found = match self.find(time.offset, size) {
             Err(Error::Corrupt { .. }) => None,

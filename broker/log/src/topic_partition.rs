@@ -31,8 +31,8 @@ impl TopicPartition {
         self.to_string()
     }
 
-    /// Reads a directory name back: the part behind the last `-` is the partition (topic names may hold `-` too).
-    /// `None` for anything else, for example a partition with a sign or leading zeros.
+    /// Reads a directory name back: the part after the last `-` is the partition (topic names may hold `-`
+    /// too). `None` for anything else, for example a partition with a sign or leading zeros.
     #[must_use]
     pub fn from_directory_name(name: &str) -> Option<Self> {
         let (topic, digits) = name.rsplit_once('-')?;

@@ -171,7 +171,7 @@ impl PartitionLog {
     /// that no longer has a coordinator.
     ///
     /// # Errors
-    /// As [`PartitionLog::append_replicated`].
+    /// The same as [`PartitionLog::append_replicated`].
     pub fn abort_open_transactions(&mut self, leader_epoch: i32, now_ms: i64) -> Result<usize> {
         let mut open = self.open_transactions();
         open.sort_unstable_by_key(|producer| producer.transaction_start);

@@ -22,7 +22,7 @@ const STEP_BYTES: u64 = 1 << 20;
 /// Bytes read at once for headers.
 const WINDOW: usize = 8 << 10;
 
-/// Whether the header alone shows that its max timestamp is missing or too low.
+/// Returns true if the header alone shows that its max timestamp is missing or too low.
 #[must_use]
 pub fn lacks_max_timestamp(header: &BatchHeader) -> bool {
     header.max_timestamp < header.base_timestamp.max(0)
@@ -91,7 +91,7 @@ impl Survey {
         step.map(|(position, _)| *position)
     }
 
-    /// Extends the survey to the first `size` bytes, stepping over damage.
+    /// Extends the survey to the first `size` bytes, stepping over corruption.
     pub(crate) fn extend(
         &mut self,
         segment: &Segment,

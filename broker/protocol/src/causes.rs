@@ -1,4 +1,4 @@
-//! What an error says with all that led to it.
+//! Formats an error with its chain of causes.
 
 use std::error::Error;
 

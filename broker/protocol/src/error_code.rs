@@ -1,20 +1,20 @@
-//! Kafka's error codes: number, name, and what a client may do about them.
+//! Kafka's error codes: number, name and retry class.
 //!
-//! Numbers and names are those of Kafka's `Errors`. Whether a code is worth a retry follows from its exception class there:
-//! `Retry` rows are subclasses of `RetriableException`, `Refresh` rows of `InvalidMetadataException`, which is
-//! retriable too and asks for fresh metadata first. One row differs: `NOT_CONTROLLER` refreshes here, since
-//! the controller is part of the metadata.
+//! Numbers and names match Kafka's `Errors`, and the retry class follows the exception class there: `Retry`
+//! rows are subclasses of `RetriableException`, and `Refresh` rows of `InvalidMetadataException`, which is
+//! retriable after a metadata refresh. One row differs: `NOT_CONTROLLER` refreshes here, since the controller
+//! is part of the metadata.
 
 use std::fmt;
 
-/// What a row of the table says about its code.
+/// The retry class of a code.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Class {
     /// The same request will fail again.
     Fatal,
     /// The same request may succeed later.
     Retry,
-    /// The same request may succeed later, at a broker that fresh metadata names.
+    /// The same request may succeed after a metadata refresh.
     Refresh,
 }
 
@@ -209,7 +209,7 @@ error_codes! {
 }
 
 impl ErrorCode {
-    /// Whether the code is [`ErrorCode::None`].
+    /// Returns true if the code is [`ErrorCode::None`].
     pub const fn is_ok(self) -> bool {
         matches!(self, Self::None)
     }
@@ -222,12 +222,12 @@ impl ErrorCode {
         if self.is_ok() { Ok(()) } else { Err(self) }
     }
 
-    /// Whether the same request may succeed later. False for success and for unknown codes.
+    /// Returns true if the same request may succeed later. False for success and for unknown codes.
     pub const fn retriable(self) -> bool {
         matches!(self.class(), Class::Retry | Class::Refresh)
     }
 
-    /// Whether the client's metadata is out of date and must be fetched before the retry.
+    /// Returns true if the client's metadata is out of date and must be fetched before the retry.
     pub const fn refreshes_metadata(self) -> bool {
         matches!(self.class(), Class::Refresh)
     }

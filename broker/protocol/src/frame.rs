@@ -15,12 +15,12 @@ use crate::primitives::{
 
 /// Bytes of the length prefix.
 pub const PREFIX_LEN: usize = 4;
-/// Fewest bytes of a request: key, version, correlation id.
+/// The minimum request size: key, version and correlation id.
 pub const MIN_REQUEST_LEN: usize = 8;
-/// Fewest bytes of a response: the correlation id.
+/// The minimum response size: the correlation id.
 pub const MIN_RESPONSE_LEN: usize = 4;
 
-/// A length prefix that cannot be believed. The stream is out of step after it: close the connection.
+/// An invalid length prefix. The stream is out of sync after it, so close the connection.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -38,7 +38,7 @@ pub enum Error {
         /// Bytes of the shortest header.
         min: usize,
     },
-    /// Longer than the reader takes.
+    /// Longer than the reader's limit.
     #[error("frame of {length} bytes exceeds the limit of {limit}")]
     TooLarge {
         /// Bytes announced.
@@ -64,11 +64,11 @@ pub fn parse_length(prefix: [u8; PREFIX_LEN], min: usize, limit: usize) -> Resul
     Ok(length)
 }
 
-/// Takes one frame, without its prefix, off the front of `buf`; `None` while it is not all there, in which
-/// case room for the rest has been reserved (at most `limit` bytes).
+/// Removes one frame from the front of `buf` and returns it without its prefix. If the frame is incomplete,
+/// reserves space for the rest (at most `limit` bytes) and returns `None`.
 ///
 /// # Errors
-/// As [`parse_length`]; `buf` is unchanged then.
+/// See [`parse_length`]. `buf` is left unchanged.
 pub fn take_frame(buf: &mut BytesMut, min: usize, limit: usize) -> Result<Option<Bytes>, Error> {
     let Some(prefix) = buf.first_chunk::<PREFIX_LEN>() else {
         return Ok(None);
@@ -84,22 +84,22 @@ pub fn take_frame(buf: &mut BytesMut, min: usize, limit: usize) -> Result<Option
     Ok(Some(frame))
 }
 
-/// What precedes every request.
+/// The header of every request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// Number of the API.
+    /// The API key.
     pub api_key: i16,
     /// Version of request and response.
     pub api_version: i16,
-    /// Comes back in the response.
+    /// The id that the response echoes.
     pub correlation_id: i32,
     /// Name of the client, for logs and quotas.
     pub client_id: Option<ByteString>,
 }
 
 impl RequestHeader {
-    /// Reads a header and leaves the request in `buf`. A version outside the table is no error here, so that
-    /// the broker can answer it.
+    /// Reads a header and leaves the request in `buf`. An unsupported version is not an error here, so that
+    /// the broker can respond to it.
     ///
     /// # Errors
     /// [`DecodeFault::UnknownApi`] for a key outside the table, whose header layout is unknown; or malformed
@@ -156,20 +156,20 @@ impl RequestHeader {
     }
 }
 
-/// Whether the request header has tagged fields (version 2 instead of 1). False for unknown keys.
+/// Returns true if the request header has tagged fields (version 2 instead of 1). False for unknown keys.
 pub fn request_header_flexible(api_key: i16, api_version: i16) -> bool {
     ApiKey::from_i16(api_key).is_some_and(|api| api_version >= api.first_flexible_version())
 }
 
-/// Whether the response header has tagged fields (version 1 instead of 0). Never for `ApiVersions`.
+/// Returns true if the response header has tagged fields (version 1 instead of 0). Never for `ApiVersions`.
 pub fn response_header_flexible(api_key: i16, api_version: i16) -> bool {
     api_key != ApiKey::ApiVersions.code() && request_header_flexible(api_key, api_version)
 }
 
-/// What precedes every response.
+/// The header of every response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ResponseHeader {
-    /// The request's.
+    /// The request's correlation id.
     pub correlation_id: i32,
 }
 
@@ -207,10 +207,10 @@ fn skip_tagged_fields(buf: &mut Bytes) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// Appends a whole frame with a request: prefix, header, message. On an error `out` is as before.
+/// Appends a whole frame with a request: prefix, header, message. On error, `out` is unchanged.
 ///
 /// # Errors
-/// As [`Message::encode`] and [`RequestHeader::encode`]; or the frame would exceed 2 GiB.
+/// The same as [`Message::encode`] and [`RequestHeader::encode`]; or the frame would exceed 2 GiB.
 pub fn encode_request<R: Request>(
     out: &mut BytesMut,
     request: &R,
@@ -230,10 +230,10 @@ pub fn encode_request<R: Request>(
     })
 }
 
-/// Appends a whole frame with a response: prefix, header, message. On an error `out` is as before.
+/// Appends a whole frame with a response: prefix, header, message. On error, `out` is unchanged.
 ///
 /// # Errors
-/// As [`Message::encode`]; or the frame would exceed 2 GiB.
+/// The same as [`Message::encode`]; or the frame would exceed 2 GiB.
 pub fn encode_response<M: Message>(
     out: &mut BytesMut,
     response: &M,
@@ -246,11 +246,11 @@ pub fn encode_response<M: Message>(
     })
 }
 
-/// Adds `missing` bytes to the length that the one frame in `frame` announces: those of its holes, which are sent from
-/// elsewhere.
+/// Adds `missing` bytes to the length prefix of the single frame in `frame`, to cover payloads that are sent
+/// separately.
 ///
 /// # Errors
-/// The frame would exceed 2 GiB; it is as before then.
+/// Fails, leaving the frame unchanged, if it would exceed 2 GiB.
 pub fn lengthen(frame: &mut BytesMut, missing: usize) -> Result<(), EncodeError> {
     let length = frame.len().saturating_sub(PREFIX_LEN) + missing;
     put_prefix(frame, 0, length)
@@ -286,7 +286,7 @@ fn encode_frame(
 /// Reads a response frame (without prefix): its correlation id and its message, which must fill it.
 ///
 /// # Errors
-/// As [`Message::decode`], or [`DecodeFault::TrailingBytes`].
+/// The same as [`Message::decode`], or [`DecodeFault::TrailingBytes`].
 pub fn decode_response<M: Message>(
     mut frame: Bytes,
     api_version: i16,
@@ -307,7 +307,7 @@ mod tests {
     use super::*;
     use crate::messages::{ApiVersionsResponse, MetadataRequest, MetadataResponse, TABLE};
 
-    /// What the reference crate knows of the table.
+    /// Returns the APIs that the reference crate also supports.
     fn kafkas() -> impl Iterator<Item = &'static (ApiKey, i16, i16, i16)> {
         TABLE.iter().filter(|(api, ..)| !api.is_ours())
     }

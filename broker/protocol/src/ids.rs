@@ -1,6 +1,6 @@
-//! Everybody's vocabulary: names and ids that are more than a number.
+//! Shared types for topic names and ids.
 //!
-//! Offsets are `i64`, partitions, leader epochs and node ids `i32`, under names that say so.
+//! Offsets are plain `i64`; partitions, leader epochs and node ids are plain `i32`.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -15,7 +15,7 @@ use uuid::Uuid;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicName(ByteString);
 
-/// A text that is no topic name.
+/// An invalid topic name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{name:?} is not a topic name: use 1 to {} of a-z, A-Z, 0-9, '.', '_' and '-', and neither \".\" nor \"..\"",
@@ -33,7 +33,7 @@ impl TopicName {
     /// Checks a name.
     ///
     /// # Errors
-    /// [`InvalidTopicName`] when Kafka would refuse it.
+    /// [`InvalidTopicName`] when Kafka would reject it.
     pub fn new(name: impl Into<String>) -> Result<Self, InvalidTopicName> {
         Self::try_from(ByteString::from(name.into()))
     }
@@ -103,13 +103,13 @@ impl fmt::Display for TopicName {
     }
 }
 
-/// A topic's id: it changes when a topic is deleted and made again under the same name.
+/// A topic's id, which changes when the topic is deleted and recreated under the same name.
 ///
 /// Printed and parsed as Kafka does: the url-safe base64 of its 16 bytes without padding, 22 characters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct TopicId(pub Uuid);
 
-/// A text that is no topic id.
+/// An invalid topic id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a topic id: expected 22 characters of URL-safe base64")]
 pub struct InvalidTopicId {
@@ -123,7 +123,7 @@ impl TopicId {
     /// The id that stands for "none" on the wire.
     pub const ZERO: Self = Self(Uuid::nil());
 
-    /// Whether this is [`Self::ZERO`].
+    /// Returns true if this is [`Self::ZERO`].
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }

@@ -7,21 +7,21 @@
 //!                                       record::batches ──► RecordBatch ──► Records ──► Record
 //! ```
 //!
-//! Nothing here knows sockets, clocks or files. Every decoder takes hostile input: it never panics, checks
-//! every length against the bytes that remain before it allocates, and hands out slices of its input.
+//! This crate uses no sockets, clocks or files. Every decoder is safe for hostile input: it never panics,
+//! checks every length against the remaining bytes before allocating, and returns slices of its input.
 //!
-//! - [`ids`]: everybody's vocabulary.
+//! - [`ids`]: topic names and ids.
 //! - [`primitives`]: integers, varints, strings as Kafka writes them.
 //! - [`frame`]: length prefix, request and response headers.
 //! - [`messages`]: one file per API, each a table of fields with their versions.
 //! - [`record`]: record batches, version 2.
-//! - [`sasl`]: the tokens of PLAIN and SCRAM, both sides of them.
-//! - [`error_code`]: Kafka's error codes, and which of them are worth a retry.
+//! - [`sasl`]: PLAIN and SCRAM, for client and server.
+//! - [`error_code`]: Kafka's error codes and their retry classes.
 //! - [`partitioning`]: the Java client's choice of a partition for a key.
 //! - [`topic_settings`]: names of settings that only logferry has.
-//! - [`causes`]: an error in one line, with all that led to it.
-//! - [`quantity`]: durations and sizes as text, for every configuration of ours.
-//! - [`saved_text`]: byte-order marks and PEM text as people save them.
+//! - [`causes`]: an error and its causes on one line.
+//! - [`quantity`]: parsing of durations and sizes in configuration.
+//! - [`saved_text`]: byte-order marks and PEM normalisation.
 
 pub mod causes;
 pub mod error_code;

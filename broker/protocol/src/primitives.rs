@@ -8,10 +8,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
 use uuid::Uuid;
 
-/// Bytes of the longest string.
+/// The maximum string length, in bytes.
 pub const MAX_STRING: usize = 0x7fff;
 
-/// Why bytes could not be read as the message they should be, and in which field.
+/// A decoding failure and the field in which it occurred.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode {message}{}{field}: {fault}", if field.is_empty() { "" } else { "." })]
 pub struct DecodeError {
@@ -20,7 +20,7 @@ pub struct DecodeError {
     fault: DecodeFault,
 }
 
-/// What was wrong with the bytes.
+/// The cause of a decoding failure.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeFault {
@@ -38,7 +38,7 @@ pub enum DecodeFault {
         /// The length as read.
         length: i64,
     },
-    /// An array that cannot fit into what is left, whatever its elements are.
+    /// An array whose declared length cannot fit in the remaining bytes.
     #[error("{count} elements announced, {remaining} bytes remain")]
     TooManyElements {
         /// Elements announced.
@@ -52,7 +52,7 @@ pub enum DecodeFault {
     /// A string that is not UTF-8.
     #[error("string is not UTF-8")]
     Utf8,
-    /// A string longer than Kafka's strings are. A compact length could say more.
+    /// A string above Kafka's length limit, which a compact length can exceed.
     #[error("string of {length} bytes is longer than {max}", max = MAX_STRING)]
     LongString {
         /// Bytes announced.
@@ -79,7 +79,7 @@ pub enum DecodeFault {
     /// A version this crate has no table for.
     #[error("version {version} is outside {min}..={max}")]
     UnsupportedVersion {
-        /// The version asked for.
+        /// The requested version.
         version: i16,
         /// Lowest version known.
         min: i16,
@@ -117,12 +117,12 @@ impl DecodeError {
         self.field
     }
 
-    /// What was wrong.
+    /// The cause.
     pub fn fault(&self) -> &DecodeFault {
         &self.fault
     }
 
-    /// Names the place, unless an inner one has been named.
+    /// Sets the error's location, unless an inner one is already set.
     #[cold]
     #[must_use]
     pub(crate) fn at(mut self, message: &'static str, field: &'static str) -> Self {
@@ -134,7 +134,7 @@ impl DecodeError {
     }
 }
 
-/// Why a message could not be written in a version, and because of which field.
+/// An encoding failure and the field that caused it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot encode {message}{}{field}: {fault}", if field.is_empty() { "" } else { "." })]
 pub struct EncodeError {
@@ -143,23 +143,23 @@ pub struct EncodeError {
     fault: EncodeFault,
 }
 
-/// What stands against writing the value.
+/// The cause of an encoding failure.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EncodeFault {
     /// The field has a value other than its default, and this version has no place for it.
     #[error("version {version} has no such field, and the value is not the default")]
     FieldNotInVersion {
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// Null in a version whose schema does not allow it.
     #[error("null is not allowed in version {version}")]
     Null {
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
-    /// A string, byte string or array longer than its length field can say.
+    /// A string, byte string or array that is too long for its length field.
     #[error("length {length} is above {max}")]
     TooLong {
         /// Length of the value.
@@ -170,7 +170,7 @@ pub enum EncodeFault {
     /// A version this crate has no table for.
     #[error("version {version} is outside {min}..={max}")]
     UnsupportedVersion {
-        /// The version asked for.
+        /// The requested version.
         version: i16,
         /// Lowest version known.
         min: i16,
@@ -200,12 +200,12 @@ impl EncodeError {
         self.field
     }
 
-    /// What stands against it.
+    /// Returns the cause.
     pub fn fault(&self) -> &EncodeFault {
         &self.fault
     }
 
-    /// Names the place, unless an inner one has been named.
+    /// Sets the error's location, unless an inner one is already set.
     #[cold]
     #[must_use]
     pub(crate) fn at(mut self, message: &'static str, field: &'static str) -> Self {
@@ -345,7 +345,7 @@ fn varint_width(value: u64) -> usize {
     bits.div_ceil(7) as usize
 }
 
-/// Which of the two layouts a length has.
+/// The encoding of a length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LengthForm {
     /// `int16`, −1 for null: strings before flexible versions.
@@ -415,7 +415,7 @@ pub fn put_length(
 /// Reads a byte string as a slice of the input; `None` is null.
 ///
 /// # Errors
-/// As [`get_length`] and [`take`].
+/// The same as [`get_length`] and [`take`].
 #[inline]
 pub fn get_bytes(buf: &mut Bytes, form: LengthForm) -> Result<Option<Bytes>, DecodeError> {
     get_length(buf, form)?
@@ -423,11 +423,11 @@ pub fn get_bytes(buf: &mut Bytes, form: LengthForm) -> Result<Option<Bytes>, Dec
         .transpose()
 }
 
-/// Reads a string as a slice of the input; `None` is null. As Kafka does, it takes no more than [`MAX_STRING`] bytes
-/// in any form, so that what came in one version can be said in every other.
+/// Reads a string as a slice of the input; `None` is null. Like Kafka, it accepts at most [`MAX_STRING`]
+/// bytes in any form, so that a string received in one version can be encoded in every other.
 ///
 /// # Errors
-/// As [`get_bytes`], [`DecodeFault::LongString`] and [`DecodeFault::Utf8`].
+/// The same as [`get_bytes`], [`DecodeFault::LongString`] and [`DecodeFault::Utf8`].
 #[inline]
 pub fn get_string(buf: &mut Bytes, form: LengthForm) -> Result<Option<ByteString>, DecodeError> {
     let Some(bytes) = get_bytes(buf, form)? else {

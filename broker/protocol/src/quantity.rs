@@ -1,5 +1,4 @@
-//! Durations and sizes as people write them, in every configuration and on every command line of ours:
-//! `"7d"`, `"512m"`.
+//! Human-readable durations and sizes for all configuration files and command lines: `"7d"`, `"512m"`.
 
 use std::fmt;
 use std::time::Duration;
@@ -27,7 +26,7 @@ pub struct NotADuration {
 }
 
 impl NotADuration {
-    /// Of what was found instead, such as a bare number.
+    /// Creates the error from the offending value, such as a bare number.
     pub fn found(text: &(impl ToString + ?Sized)) -> Self {
         Self {
             text: text.to_string(),

@@ -15,8 +15,8 @@ pub fn bytes_without_bom(bytes: &[u8]) -> &[u8] {
 
 /// Returns PEM text in which every section begins at the start of a line.
 ///
-/// PEM parsers skip a section in silence when its `-----BEGIN` follows a byte-order mark or the
-/// `-----END …-----` of the section before. A section that is commented out stays as it is.
+/// PEM parsers skip a section silently when its `-----BEGIN` follows a byte-order mark or the `-----END
+/// …-----` of the section before. A section that is commented out stays as it is.
 pub fn normalised_pem(saved: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(saved).replace(BOM, "");
     let mut normal = String::with_capacity(text.len() + 1);

@@ -1,4 +1,4 @@
-//! What the tests of this crate share: an allocator that counts, per thread.
+//! Shared test support: an allocator that counts per thread.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -15,7 +15,7 @@ struct Counting;
 static ALLOCATOR: Counting = Counting;
 
 fn count(change: isize) {
-    // The counters are gone while a thread ends; nobody measures then.
+    // The counters are unavailable during thread exit, when no test is measuring.
     let _ended = LIVE.try_with(|live| {
         live.set(live.get() + change);
         if change > 0 {
@@ -34,19 +34,19 @@ fn size(layout: Layout) -> isize {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(size(layout));
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(size(layout));
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, place: *mut u8, layout: Layout) {
         count(-size(layout));
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { System.dealloc(place, layout) }
     }
 
@@ -54,21 +54,21 @@ unsafe impl GlobalAlloc for Counting {
         // Old and new may exist at the same time.
         count(new_size.cast_signed());
         count(-size(layout));
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { System.realloc(place, layout, new_size) }
     }
 }
 
-/// What running something took from the allocator.
+/// The allocation statistics of a closure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Allocated {
-    /// Most bytes held at any time, beyond those held before.
+    /// The peak bytes held, above the starting level.
     pub(crate) peak: usize,
-    /// How many times it asked.
+    /// The number of allocations.
     pub(crate) calls: usize,
 }
 
-/// Runs something and tells what it allocated, on this thread.
+/// Runs a closure and returns its allocations on this thread.
 pub(crate) fn allocated<T>(run: impl FnOnce() -> T) -> (T, Allocated) {
     let live = LIVE.get();
     PEAK.set(live);

@@ -1,16 +1,16 @@
-//! Names of the topic settings that logferry has and Kafka has not.
+//! The names of logferry-specific topic settings.
 
-/// When consumers see a record: once it is committed, or once it is on the disk.
+/// The point at which consumers see a record: once it is committed, or once it is flushed.
 pub const VISIBILITY: &str = "logferry.visibility";
 
-/// The cluster that the topic is a copy of. Deleted, it takes records of its own.
+/// The source cluster of a mirrored topic. Deleting the setting lets producers write to the topic.
 pub const MIRROR: &str = "logferry.mirror";
 
-/// Whether a copy is to stay as it is for now.
+/// The switch that pauses mirroring into a copy.
 pub const MIRROR_PAUSED: &str = "logferry.mirror.paused";
 
-/// Whether a copy goes on behind records that its source has deleted before they were copied.
+/// The switch that lets a copy skip records that its source deleted before they were copied.
 pub const MIRROR_ACCEPT_GAPS: &str = "logferry.mirror.accept.gaps";
 
-/// By which retention the source of a copy deletes: the copy itself deletes nothing by age and size.
+/// The retention settings of a copy's source. The copy itself deletes nothing by age or size.
 pub const MIRROR_RETENTION: &str = "logferry.mirror.retention";

@@ -196,7 +196,7 @@ impl Sender {
         }
     }
 
-    /// Whether another batch may be sent now.
+    /// Returns true if another batch may be sent now.
     fn has_room(&self) -> bool {
         self.outcomes.is_empty()
             && !self.blocked
@@ -414,7 +414,7 @@ pub(super) fn appended(
     let message = first_record.and_then(|record| record.batch_index_error_message.as_ref());
     let code = ErrorCode::from_i16(found.error_code);
     if code == ErrorCode::DuplicateSequenceNumber {
-        // Appended by an earlier try, too long ago for the broker to know the offset.
+        // Appended by an earlier attempt, too long ago for the broker to know the offset.
         return Ok(Appended::SOMEWHERE);
     }
     Answer {

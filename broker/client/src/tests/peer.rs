@@ -56,7 +56,7 @@ impl Incoming {
         M::decode(&mut self.body.clone(), self.header.api_version).unwrap()
     }
 
-    /// The frame of an answer to this request.
+    /// The frame of a response to this request.
     pub(super) fn frame(&self, response: &impl Message) -> Bytes {
         let mut out = BytesMut::new();
         encode_response(
@@ -339,7 +339,7 @@ pub(super) fn asked(incoming: &Incoming) -> (i64, usize) {
     )
 }
 
-/// An answer to a fetch.
+/// A response to a fetch.
 pub(super) fn fetched(end: i64, aborted: &[(i64, i64)], batches: &[Bytes]) -> FetchResponse {
     let aborted = aborted
         .iter()

@@ -124,7 +124,7 @@ async fn lost_answers_neither_lose_nor_double_nor_reorder() {
     let log = Arc::new(Mutex::new(Log::default()));
     let broker = Arc::clone(&log);
     let peer = producing(World::default(), move |incoming, nth| match nth % 7 {
-        // Appended, but the answer is lost.
+        // Appended, but the response is lost.
         2 => {
             broker.lock().unwrap().append(incoming);
             Reaction::WriteAndClose(bytes::Bytes::new())

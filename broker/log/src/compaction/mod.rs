@@ -150,7 +150,7 @@ impl PartitionLog {
             .unwrap_or(newest_ms))
     }
 
-    /// Whether a closed segment waits for a flush before it can be compacted.
+    /// Returns true if a closed segment waits for a flush before it can be compacted.
     #[must_use]
     pub fn has_unflushed_closed_segment(&self) -> bool {
         self.segments

@@ -132,7 +132,7 @@ impl Output {
         Ok(())
     }
 
-    /// Notes that a batch has no record left.
+    /// Records that a batch has no record left.
     pub(super) fn leave_out(&mut self, header: &BatchHeader) {
         self.left_out = Some(header.clone());
     }

@@ -40,11 +40,11 @@ pub struct Compaction {
     pub(super) next: usize,
     /// The first offset that has not been compacted.
     pub(super) first_dirty: i64,
-    /// Behind the last batch of each producer.
+    /// The offset after the last batch of each producer.
     pub(super) producer_ends: HashMap<i64, i64>,
     pub(super) truncations: u64,
     pub(super) map: OffsetMap,
-    /// Behind the last batch whose keys are in the map.
+    /// The offset after the last batch whose keys are in the map.
     pub(super) map_end: i64,
     pub(super) report: CompactionReport,
 }
@@ -196,7 +196,7 @@ impl Compaction {
         (segment.base_offset() < self.map_end).then(|| (Arc::clone(segment), *state))
     }
 
-    /// Whether the next source goes into the same output.
+    /// Returns true if the next source goes into the same output.
     fn fits(&self, output: &Output) -> bool {
         let Some((_, next)) = self.source(self.next) else {
             return false;

@@ -55,7 +55,7 @@ impl Batches {
         })
     }
 
-    /// Bytes behind the batch returned last.
+    /// Bytes after the batch returned last.
     pub(super) fn bytes_left(&self) -> u64 {
         self.size.saturating_sub(self.position)
     }

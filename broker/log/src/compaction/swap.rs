@@ -92,7 +92,7 @@ fn end_of(disk: &dyn Disk, path: &Path) -> Result<i64> {
     }
 }
 
-/// Removes the segments that begin behind `base_offset` and before `end_offset`.
+/// Removes the segments that begin after `base_offset` and before `end_offset`.
 fn remove_replaced(
     disk: &dyn Disk,
     dir: &Path,

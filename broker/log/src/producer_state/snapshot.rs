@@ -105,7 +105,7 @@ impl ProducerStates {
 
 impl SentBatch {
     fn offset_delta(&self) -> i32 {
-        // A batch's last offset delta is an i32, and a snapshot with any other is refused.
+        // A batch's last offset delta is an i32, and a snapshot with any other is rejected.
         i32::try_from(self.end_offset - 1 - self.base_offset).unwrap_or(i32::MAX)
     }
 

@@ -64,7 +64,7 @@ pub(super) struct Newest {
 }
 
 impl Loading {
-    /// True if the log may end in this segment, so that its end must be certain.
+    /// Returns true if the log may end in this segment, so that its end must be certain.
     pub(super) fn may_end_here(&self) -> bool {
         self.is_checked() || self.next_base.is_none()
     }

@@ -16,9 +16,9 @@ pub struct Cut {
     pub bytes: u64,
     /// The truncated segment.
     pub path: PathBuf,
-    /// Bytes from its start.
+    /// The byte position in the segment.
     pub position: u64,
-    /// What was wrong there.
+    /// The cause.
     pub reason: String,
 }
 
@@ -58,7 +58,7 @@ pub struct RecoveryReport {
     pub bad_snapshots: Vec<(PathBuf, String)>,
     /// First offset.
     pub log_start_offset: i64,
-    /// Behind the last offset.
+    /// The offset after the last offset.
     pub log_end_offset: i64,
 }
 

@@ -165,7 +165,7 @@ fn a_flipped_bit_beyond_the_recovery_point_cuts_there_and_later_segments_are_set
     assert_eq!(cut.at_offset, base_of(victim) + 10);
     assert_eq!(cut.bytes, before - size);
     assert!(cut.reason.starts_with("checksum "), "{}", cut.reason);
-    // There are sound batches behind the bad one, too.
+    // There are valid batches after the bad one, too.
     let (first, others) = report.set_aside.split_first().unwrap();
     assert_eq!(fs::read(first).unwrap(), rest);
     assert_eq!(others.len(), later.len());

@@ -83,7 +83,7 @@ fn a_leap_further_than_an_index_can_say_survives_every_stop() {
     const FAR: i64 = 1 << 33;
     let mut fixture = Fixture::small_segments();
     let mut log = fixture.create();
-    // Three ways to leap: out of an empty log, out of a segment, and out of an empty segment behind one.
+    // Three ways to leap: out of an empty log, out of a segment, and out of an empty segment after one.
     log.append_replicated(&[placed(FAR, 0)], 0).unwrap();
     assert_eq!(log.log_start_offset(), FAR, "nothing lies before it");
     log.append_replicated(&[placed(FAR + 10, 0), placed(2 * FAR, 0)], 0)

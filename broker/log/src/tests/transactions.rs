@@ -154,7 +154,7 @@ impl Source {
         firsts.min()
     }
 
-    /// Whether the batch at an offset is of an aborted transaction.
+    /// Returns true if the batch at an offset is of an aborted transaction.
     fn is_aborted(&self, written: &Written) -> bool {
         let What::Data(producer_id) = written.what else {
             return false;

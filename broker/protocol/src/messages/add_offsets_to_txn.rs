@@ -1,4 +1,4 @@
-//! `AddOffsetsToTxn` (key 25): tells the coordinator of a transaction that offsets of a group will be part of it.
+//! `AddOffsetsToTxn` (key 25): adds a group's offsets to a transaction.
 
 use super::prelude::*;
 
@@ -17,9 +17,9 @@ api! {
         group_id: ByteString [..],
     }
 
-    /// Whether it was added.
+    /// The result of adding the group.
     pub struct AddOffsetsToTxnResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],

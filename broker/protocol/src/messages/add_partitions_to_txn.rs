@@ -1,4 +1,4 @@
-//! `AddPartitionsToTxn` (key 24): tells the coordinator of a transaction where it is going to write.
+//! `AddPartitionsToTxn` (key 24): registers the partitions that a transaction will write to.
 //!
 //! Versions 4 and later ask for several transactions at a time, which only brokers do.
 
@@ -27,9 +27,9 @@ api! {
         partitions: Vec<i32> [..],
     }
 
-    /// What became of each partition.
+    /// The result for each partition.
     pub struct AddPartitionsToTxnResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// The topics.
         results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult> [..=3],

@@ -10,13 +10,13 @@ api! {
     pub struct AlterClientQuotasRequest {
         /// The changes.
         entries: Vec<EntryData> [..],
-        /// Whether to check only.
+        /// True to validate the request without applying it.
         validate_only: bool [..],
     }
 
-    /// The answer to [`AlterClientQuotasRequest`].
+    /// The response to [`AlterClientQuotasRequest`].
     pub struct AlterClientQuotasResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
         /// The outcomes.
         entries: Vec<QuotaEntryResult> [..],
@@ -44,7 +44,7 @@ api! {
         key: ByteString [..],
         /// The limit.
         value: f64 [..],
-        /// Whether the quota is removed.
+        /// True if the quota is removed.
         remove: bool [..],
     }
 
@@ -52,7 +52,7 @@ api! {
     pub struct QuotaEntryResult {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// The reason of the error.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
         /// The entity.
         entity: Vec<EntityData> [..],

@@ -5,11 +5,11 @@ use super::prelude::*;
 api! {
     AlterConfigs = 33, versions 0..=2, flexible 2.., AlterConfigsRequest => AlterConfigsResponse;
 
-    /// Gives resources new settings; those that are not named go back to their defaults.
+    /// Replaces the settings of resources. Omitted settings revert to their defaults.
     pub struct AlterConfigsRequest {
         /// The resources.
         resources: Vec<AlterConfigsResource> [..],
-        /// Whether to check only, and change nothing.
+        /// True to validate the request without applying it.
         validate_only: bool [..],
     }
 
@@ -31,23 +31,23 @@ api! {
         value: Option<ByteString> [..] nullable,
     }
 
-    /// What became of each resource.
+    /// The result for each resource.
     pub struct AlterConfigsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// The resources.
         responses: Vec<AlterConfigsResourceResponse> [..],
     }
 
-    /// What became of one resource.
+    /// The result for one resource.
     pub struct AlterConfigsResourceResponse {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
-        /// As in the request.
+        /// The value from the request.
         resource_type: i8 [..],
-        /// As in the request.
+        /// The value from the request.
         resource_name: ByteString [..],
     }
 }

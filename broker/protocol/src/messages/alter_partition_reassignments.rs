@@ -6,11 +6,11 @@ api! {
     AlterPartitionReassignments = 45, versions 0..=1, flexible 0..,
     AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse;
 
-    /// Gives partitions new replicas, or cancels moves under way.
+    /// Gives partitions new replicas, or cancels moves in progress.
     pub struct AlterPartitionReassignmentsRequest {
-        /// How long to wait for the answer, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 [..] = 60_000,
-        /// Whether the number of replicas may change.
+        /// True if the number of replicas may change.
         allow_replication_factor_change: bool [1..] = true,
         /// The topics.
         topics: Vec<ReassignableTopic> [..],
@@ -28,19 +28,19 @@ api! {
     pub struct ReassignablePartition {
         /// Index of the partition.
         partition_index: i32 [..],
-        /// Node ids of the replicas, null to cancel a move under way.
+        /// Node ids of the replicas, null to cancel a move in progress.
         replicas: Option<Vec<i32>> [..] nullable = None,
     }
 
-    /// What became of each partition.
+    /// The result for each partition.
     pub struct AlterPartitionReassignmentsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
-        /// As in the request.
+        /// The value from the request.
         allow_replication_factor_change: bool [1..] ignorable = true,
-        /// Error of the request as a whole, 0 for none.
+        /// The top-level error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
         /// The topics.
         responses: Vec<ReassignableTopicResponse> [..],
@@ -54,13 +54,13 @@ api! {
         partitions: Vec<ReassignablePartitionResponse> [..],
     }
 
-    /// What became of one partition.
+    /// The result for one partition.
     pub struct ReassignablePartitionResponse {
         /// Index of the partition.
         partition_index: i32 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
     }
 }

@@ -14,11 +14,11 @@ api! {
         upsertions: Vec<ScramCredentialUpsertion> [..],
     }
 
-    /// The answer to [`AlterUserScramCredentialsRequest`].
+    /// The response to [`AlterUserScramCredentialsRequest`].
     pub struct AlterUserScramCredentialsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
-        /// One outcome a user.
+        /// One result per user.
         results: Vec<AlterUserScramCredentialsResult> [..],
     }
 
@@ -50,7 +50,7 @@ api! {
         user: ByteString [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// The reason of the error.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
     }
 }

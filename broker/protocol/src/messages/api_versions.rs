@@ -1,7 +1,7 @@
-//! `ApiVersions` (key 18): what a broker serves.
+//! `ApiVersions` (key 18): lists the APIs that a broker supports.
 //!
-//! The response header is version 0 in every version, so that a client can read the answer to a version
-//! the broker did not know (that answer is a version 0 response with error 35).
+//! The response header is version 0 in every version, so that a client can read the response to a version the
+//! broker did not know (that response is a version 0 response with error 35).
 
 use super::prelude::*;
 
@@ -16,21 +16,21 @@ api! {
         client_software_version: ByteString [3..] ignorable,
     }
 
-    /// What the broker serves.
+    /// The broker's supported APIs and features.
     pub struct ApiVersionsResponse {
         /// Error code, 0 for none.
         error_code: i16 [..],
         /// The APIs.
         api_keys: Vec<ApiVersion> [..],
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [1..] ignorable,
-        /// Features the broker could have.
+        /// The features that the broker supports.
         supported_features: Vec<SupportedFeatureKey> [3..] tag(0) ignorable,
         /// Epoch of the finalized features, −1 when unknown.
         finalized_features_epoch: i64 [3..] tag(1) ignorable = -1,
-        /// Features the cluster has.
+        /// The cluster's finalized features.
         finalized_features: Vec<FinalizedFeatureKey> [3..] tag(2) ignorable,
-        /// Whether the quorum is ready for a migration off ZooKeeper.
+        /// True if the quorum is ready for a migration off ZooKeeper.
         zk_migration_ready: bool [3..] tag(3) ignorable,
     }
 
@@ -44,7 +44,7 @@ api! {
         max_version: i16 [..],
     }
 
-    /// A feature the broker could have.
+    /// A feature that the broker supports.
     pub struct SupportedFeatureKey {
         /// Name of the feature.
         name: ByteString [3..],
@@ -54,7 +54,7 @@ api! {
         max_version: i16 [3..],
     }
 
-    /// A feature the cluster has.
+    /// A finalized feature of the cluster.
     pub struct FinalizedFeatureKey {
         /// Name of the feature.
         name: ByteString [3..],

@@ -12,9 +12,9 @@ api! {
         creations: Vec<AclCreation> [..],
     }
 
-    /// The answer to [`CreateAclsRequest`].
+    /// The response to [`CreateAclsRequest`].
     pub struct CreateAclsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
         /// The outcomes, in the order of the request.
         results: Vec<AclCreationResult> [..],
@@ -42,7 +42,7 @@ api! {
     pub struct AclCreationResult {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// The reason of the error.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
     }
 }

@@ -10,9 +10,9 @@ api! {
     pub struct CreatePartitionsRequest {
         /// The topics.
         topics: Vec<CreatePartitionsTopic> [..],
-        /// How long to wait until they are made, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 [..],
-        /// Whether to check only.
+        /// True to validate the request without applying it.
         validate_only: bool [..],
     }
 
@@ -20,9 +20,9 @@ api! {
     pub struct CreatePartitionsTopic {
         /// Name of the topic.
         name: ByteString [..],
-        /// How many partitions it shall have in all.
+        /// The new total partition count.
         count: i32 [..],
-        /// Where the replicas of the new ones go; null to leave it to the broker.
+        /// The replica assignments of the new partitions; null to let the broker choose.
         assignments: Option<Vec<CreatePartitionsAssignment>> [..] nullable,
     }
 
@@ -32,9 +32,9 @@ api! {
         broker_ids: Vec<i32> [..],
     }
 
-    /// What became of each topic.
+    /// The result for each topic.
     pub struct CreatePartitionsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// The topics.
         results: Vec<CreatePartitionsTopicResult> [..],
@@ -46,7 +46,7 @@ api! {
         name: ByteString [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong, in words.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable = None,
     }
 }

@@ -5,25 +5,25 @@ use super::prelude::*;
 api! {
     CreateTopics = 19, versions 2..=7, flexible 5.., CreateTopicsRequest => CreateTopicsResponse;
 
-    /// Makes topics.
+    /// Creates topics.
     pub struct CreateTopicsRequest {
         /// The topics.
         topics: Vec<CreatableTopic> [..],
-        /// How long to wait until they are made, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 [..] = 60_000,
-        /// Whether to check only.
+        /// True to validate the request without applying it.
         validate_only: bool [1..],
     }
 
-    /// A topic to make.
+    /// A topic to create.
     pub struct CreatableTopic {
         /// Name of the topic.
         name: ByteString [..],
-        /// How many partitions; −1 for the broker's default, or with assignments.
+        /// The partition count; −1 for the broker's default, or with assignments.
         num_partitions: i32 [..],
-        /// How many replicas of each; −1 for the broker's default, or with assignments.
+        /// The replication factor; −1 for the broker's default, or with assignments.
         replication_factor: i16 [..],
-        /// Where the replicas go; empty to leave it to the broker.
+        /// The replica assignments; empty to let the broker choose.
         assignments: Vec<CreatableReplicaAssignment> [..],
         /// Configuration that differs from the broker's.
         configs: Vec<CreatableTopicConfig> [..],
@@ -45,15 +45,15 @@ api! {
         value: Option<ByteString> [..] nullable,
     }
 
-    /// What became of each topic.
+    /// The result for each topic.
     pub struct CreateTopicsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [2..] ignorable,
         /// The topics.
         topics: Vec<CreatableTopicResult> [..],
     }
 
-    /// A topic that was made, or not.
+    /// The result for one topic.
     pub struct CreatableTopicResult {
         /// Name of the topic.
         name: ByteString [..],
@@ -61,13 +61,13 @@ api! {
         topic_id: Uuid [7..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong, in words.
+        /// The error message.
         error_message: Option<ByteString> [1..] nullable ignorable,
-        /// Why there are no configs, 0 for no reason.
+        /// The error that prevented returning the configs, 0 for none.
         topic_config_error_code: i16 [5..] tag(0) ignorable,
-        /// How many partitions it has, −1 when unknown.
+        /// The partition count, −1 when unknown.
         num_partitions: i32 [5..] ignorable = -1,
-        /// How many replicas each has, −1 when unknown.
+        /// The replication factor, −1 when unknown.
         replication_factor: i16 [5..] ignorable = -1,
         /// Its configuration.
         configs: Option<Vec<CreatableTopicConfigs>> [5..] nullable ignorable,
@@ -79,11 +79,11 @@ api! {
         name: ByteString [5..],
         /// Its value, null when it is secret.
         value: Option<ByteString> [5..] nullable,
-        /// Whether it cannot be changed.
+        /// True if it cannot be changed.
         read_only: bool [5..],
-        /// Where it comes from, as in `DescribeConfigs`.
+        /// The config source, as in `DescribeConfigs`.
         config_source: i8 [5..] ignorable = -1,
-        /// Whether it is secret.
+        /// True if it is secret.
         is_sensitive: bool [5..],
     }
 }

@@ -12,9 +12,9 @@ api! {
         filters: Vec<DeleteAclsFilter> [..],
     }
 
-    /// The answer to [`DeleteAclsRequest`].
+    /// The response to [`DeleteAclsRequest`].
     pub struct DeleteAclsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
         /// The outcomes, in the order of the request.
         filter_results: Vec<DeleteAclsFilterResult> [..],
@@ -42,7 +42,7 @@ api! {
     pub struct DeleteAclsFilterResult {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// The reason of the error.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
         /// The ACLs that matched.
         matching_acls: Vec<DeleteAclsMatchingAcl> [..],
@@ -52,7 +52,7 @@ api! {
     pub struct DeleteAclsMatchingAcl {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// The reason of the error.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
         /// Kind of resource.
         resource_type: i8 [..],

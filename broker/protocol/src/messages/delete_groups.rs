@@ -11,9 +11,9 @@ api! {
         groups_names: Vec<ByteString> [..],
     }
 
-    /// What became of each group.
+    /// The result for each group.
     pub struct DeleteGroupsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
         /// The groups.
         results: Vec<DeletableGroupResult> [..],

@@ -9,7 +9,7 @@ api! {
     pub struct DeleteRecordsRequest {
         /// The topics.
         topics: Vec<DeleteRecordsTopic> [..],
-        /// How long to wait until they are gone, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 [..],
     }
 
@@ -29,9 +29,9 @@ api! {
         offset: i64 [..],
     }
 
-    /// What became of each partition.
+    /// The result for each partition.
     pub struct DeleteRecordsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// The topics.
         topics: Vec<DeleteRecordsTopicResult> [..],
@@ -49,7 +49,7 @@ api! {
     pub struct DeleteRecordsPartitionResult {
         /// Index of the partition.
         partition_index: i32 [..],
-        /// First offset of the log now, −1 with an error.
+        /// The new log start offset, −1 on error.
         low_watermark: i64 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],

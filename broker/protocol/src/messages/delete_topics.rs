@@ -11,7 +11,7 @@ api! {
         topics: Vec<DeleteTopicState> [6..],
         /// The topics, by name.
         topic_names: Vec<ByteString> [..=5] ignorable,
-        /// How long to wait until they are gone, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 [..],
     }
 
@@ -23,15 +23,15 @@ api! {
         topic_id: Uuid [6..],
     }
 
-    /// What became of each topic.
+    /// The result for each topic.
     pub struct DeleteTopicsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [1..] ignorable,
         /// The topics.
         responses: Vec<DeletableTopicResult> [..],
     }
 
-    /// A topic that was deleted, or not.
+    /// The result for one topic.
     pub struct DeletableTopicResult {
         /// Name of the topic, null when given by an id that is unknown.
         name: Option<ByteString> [..] nullable(6..),
@@ -39,7 +39,7 @@ api! {
         topic_id: Uuid [6..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong, in words.
+        /// The error message.
         error_message: Option<ByteString> [5..] nullable ignorable = None,
     }
 }

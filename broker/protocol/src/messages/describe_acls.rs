@@ -24,13 +24,13 @@ api! {
         permission_type: i8 [..],
     }
 
-    /// The answer to [`DescribeAclsRequest`].
+    /// The response to [`DescribeAclsRequest`].
     pub struct DescribeAclsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// The reason of the error.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
         /// The resources.
         resources: Vec<DescribeAclsResource> [..],

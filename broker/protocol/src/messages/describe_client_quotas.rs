@@ -10,17 +10,17 @@ api! {
     pub struct DescribeClientQuotasRequest {
         /// The filter.
         components: Vec<ComponentData> [..],
-        /// Whether entities with further parts are left out.
+        /// True if entities with further parts are left out.
         strict: bool [..],
     }
 
-    /// The answer to [`DescribeClientQuotasRequest`].
+    /// The response to [`DescribeClientQuotasRequest`].
     pub struct DescribeClientQuotasResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// The reason of the error.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
         /// The entities with quotas.
         entries: Option<Vec<EntryData>> [..] nullable,

@@ -6,13 +6,13 @@ api! {
     DescribeConfigs = 32, versions 1..=4, flexible 4..,
     DescribeConfigsRequest => DescribeConfigsResponse;
 
-    /// Asks for the configuration of several resources.
+    /// Requests the configuration of several resources.
     pub struct DescribeConfigsRequest {
         /// The resources.
         resources: Vec<DescribeConfigsResource> [..],
-        /// Whether to list the values that others override.
+        /// True to list the values that others override.
         include_synonyms: bool [1..],
-        /// Whether to explain each entry.
+        /// True to include each entry's documentation.
         include_documentation: bool [3..],
     }
 
@@ -28,7 +28,7 @@ api! {
 
     /// The configuration.
     pub struct DescribeConfigsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
         /// The resources.
         results: Vec<DescribeConfigsResult> [..],
@@ -38,11 +38,11 @@ api! {
     pub struct DescribeConfigsResult {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong, in words.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
-        /// As in the request.
+        /// The value from the request.
         resource_type: i8 [..],
-        /// As in the request.
+        /// The value from the request.
         resource_name: ByteString [..],
         /// The entries.
         configs: Vec<DescribeConfigsResourceResult> [..],
@@ -54,18 +54,18 @@ api! {
         name: ByteString [..],
         /// Its value, null when it is secret or not set.
         value: Option<ByteString> [..] nullable,
-        /// Whether it cannot be changed.
+        /// True if it cannot be changed.
         read_only: bool [..],
-        /// Where it comes from: 1 topic, 2 this broker (dynamic), 3 all brokers (dynamic), 4 this broker's file,
-        /// 5 default, 6 logger; −1 unknown.
+        /// The config source: 1 topic, 2 this broker (dynamic), 3 all brokers (dynamic), 4 this broker's
+        /// file, 5 default, 6 logger; −1 unknown.
         config_source: i8 [1..] ignorable = -1,
-        /// Whether it is secret.
+        /// True if it is secret.
         is_sensitive: bool [..],
-        /// The values that could apply, the strongest first.
+        /// The values that could apply, in order of precedence.
         synonyms: Vec<DescribeConfigsSynonym> [1..] ignorable,
         /// Type: 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password; 0 unknown.
         config_type: i8 [3..] ignorable,
-        /// What it means.
+        /// The entry's documentation.
         documentation: Option<ByteString> [3..] nullable ignorable,
     }
 
@@ -75,7 +75,7 @@ api! {
         name: ByteString [1..],
         /// The value.
         value: Option<ByteString> [1..] nullable,
-        /// Where it comes from, as `config_source`.
+        /// The config source, as `config_source`.
         source: i8 [1..],
     }
 }

@@ -5,17 +5,17 @@ use super::prelude::*;
 api! {
     DescribeGroups = 15, versions 0..=6, flexible 5.., DescribeGroupsRequest => DescribeGroupsResponse;
 
-    /// Asks for groups.
+    /// Requests groups.
     pub struct DescribeGroupsRequest {
         /// The groups.
         groups: Vec<ByteString> [..],
-        /// Whether to say what the client may do with each.
+        /// True to include each group's authorized operations.
         include_authorized_operations: bool [3..],
     }
 
     /// The groups.
     pub struct DescribeGroupsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [1..] ignorable,
         /// The groups.
         groups: Vec<DescribedGroup> [..],
@@ -25,13 +25,13 @@ api! {
     pub struct DescribedGroup {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong, in words.
+        /// The error message.
         error_message: Option<ByteString> [6..] nullable = None,
         /// The group.
         group_id: ByteString [..],
         /// `Empty`, `PreparingRebalance`, `CompletingRebalance`, `Stable` or `Dead`.
         group_state: ByteString [..],
-        /// What kind of group this is.
+        /// The group's protocol type.
         protocol_type: ByteString [..],
         /// The protocol chosen, empty while none is.
         protocol_data: ByteString [..],
@@ -45,11 +45,11 @@ api! {
     pub struct DescribedGroupMember {
         /// The member.
         member_id: ByteString [..],
-        /// Its static name, null for none.
+        /// The static member's instance id, null for none.
         group_instance_id: Option<ByteString> [4..] nullable ignorable = None,
-        /// What its client calls itself.
+        /// The member's client id.
         client_id: ByteString [..],
-        /// Where it joined from.
+        /// The member's host.
         client_host: ByteString [..],
         /// Its metadata for the protocol chosen.
         member_metadata: Bytes [..],

@@ -1,4 +1,4 @@
-//! `DescribeLogDirs` (key 35): how large partitions are on a broker's disks.
+//! `DescribeLogDirs` (key 35): lists partition sizes on a broker's disks.
 
 use super::prelude::*;
 
@@ -22,9 +22,9 @@ api! {
 
     /// The sizes.
     pub struct DescribeLogDirsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
-        /// Error of the request as a whole, 0 for none.
+        /// The top-level error code, 0 for none.
         error_code: i16 [3..] ignorable,
         /// The log directories.
         results: Vec<DescribeLogDirsResult> [..],
@@ -58,9 +58,10 @@ api! {
         partition_index: i32 [..],
         /// Bytes of its log segments.
         partition_size: i64 [..],
-        /// How far it lags behind the high watermark, or a future replica behind the current one, in offsets.
+        /// The lag in offsets relative to the high watermark or, for a future replica, to the current
+        /// replica.
         offset_lag: i64 [..],
-        /// Whether it is a replica on its way into this directory.
+        /// True for a future replica that is being moved into this directory.
         is_future_key: bool [..],
     }
 }

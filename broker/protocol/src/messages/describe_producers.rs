@@ -1,4 +1,4 @@
-//! `DescribeProducers` (key 61): who writes to a partition under a producer id (KIP-664).
+//! `DescribeProducers` (key 61): lists a partition's active producers (KIP-664).
 
 use super::prelude::*;
 
@@ -6,7 +6,7 @@ api! {
     DescribeProducers = 61, versions 0..=0, flexible 0..,
     DescribeProducersRequest => DescribeProducersResponse;
 
-    /// Asks for the producers of partitions.
+    /// Requests the producers of partitions.
     pub struct DescribeProducersRequest {
         /// The topics.
         topics: Vec<TopicRequest> [..],
@@ -22,7 +22,7 @@ api! {
 
     /// The producers of each partition.
     pub struct DescribeProducersResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// The topics.
         topics: Vec<TopicResponse> [..],
@@ -42,7 +42,7 @@ api! {
         partition_index: i32 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable ignorable = None,
         /// The producers.
         active_producers: Vec<ProducerState> [..],
@@ -58,7 +58,7 @@ api! {
         last_sequence: i32 [..] = -1,
         /// Time of its last batch in milliseconds since 1970, −1 for none.
         last_timestamp: i64 [..] = -1,
-        /// Epoch of the coordinator that last ended a transaction of its.
+        /// The epoch of the coordinator that ended its last transaction.
         coordinator_epoch: i32 [..],
         /// First offset of its open transaction, −1 for none.
         current_txn_start_offset: i64 [..] = -1,

@@ -6,17 +6,17 @@ api! {
     DescribeTopicPartitions = 75, versions 0..=0, flexible 0..,
     DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
 
-    /// Asks for topics.
+    /// Requests topics.
     pub struct DescribeTopicPartitionsRequest {
         /// The topics, empty for all.
         topics: Vec<TopicRequest> [..],
-        /// Most partitions in one answer.
+        /// The maximum number of partitions per response.
         response_partition_limit: i32 [..] = 2000,
-        /// Where to go on, null to begin.
+        /// The position to resume from, null for the first page.
         cursor: Option<Box<Cursor>> [..] nullable,
     }
 
-    /// One topic asked for.
+    /// One requested topic.
     pub struct TopicRequest {
         /// Its name.
         name: ByteString [..],
@@ -32,11 +32,11 @@ api! {
 
     /// A page of topics.
     pub struct DescribeTopicPartitionsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// The topics.
         topics: Vec<DescribeTopicPartitionsResponseTopic> [..],
-        /// Where the next page begins, null after the last.
+        /// The start of the next page, null after the last.
         next_cursor: Option<Box<Cursor>> [..] nullable,
     }
 
@@ -48,11 +48,11 @@ api! {
         name: Option<ByteString> [..] nullable,
         /// Its id.
         topic_id: Uuid [..] ignorable,
-        /// Whether the cluster keeps its own state in it.
+        /// True for an internal topic.
         is_internal: bool [..] ignorable,
         /// The partitions of this page.
         partitions: Vec<DescribeTopicPartitionsResponsePartition> [..],
-        /// Bits of what the client may do with it, `i32::MIN` for unknown.
+        /// The bit set of authorized operations, `i32::MIN` for unknown.
         topic_authorized_operations: i32 [..] = i32::MIN,
     }
 
@@ -68,13 +68,13 @@ api! {
         leader_epoch: i32 [..] ignorable = -1,
         /// Node ids of the replicas.
         replica_nodes: Vec<i32> [..],
-        /// Those in sync.
+        /// The in-sync replicas.
         isr_nodes: Vec<i32> [..],
-        /// Those that may become leader although not in sync.
+        /// The replicas that are eligible to lead although not in sync.
         eligible_leader_replicas: Option<Vec<i32>> [..] nullable = None,
-        /// The last of those that were known.
+        /// The last known eligible leader replicas.
         last_known_elr: Option<Vec<i32>> [..] nullable = None,
-        /// Those off line.
+        /// The offline replicas.
         offline_replicas: Vec<i32> [..] ignorable,
     }
 }

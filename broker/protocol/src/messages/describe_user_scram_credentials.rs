@@ -12,13 +12,13 @@ api! {
         users: Option<Vec<UserName>> [..] nullable,
     }
 
-    /// The answer to [`DescribeUserScramCredentialsRequest`].
+    /// The response to [`DescribeUserScramCredentialsRequest`].
     pub struct DescribeUserScramCredentialsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// The reason of the error.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
         /// The users.
         results: Vec<DescribeUserScramCredentialsResult> [..],
@@ -30,13 +30,13 @@ api! {
         name: ByteString [..],
     }
 
-    /// One user of the answer.
+    /// One user of the response.
     pub struct DescribeUserScramCredentialsResult {
         /// Name of the user.
         user: ByteString [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// The reason of the error.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
         /// The credentials.
         credential_infos: Vec<CredentialInfo> [..],

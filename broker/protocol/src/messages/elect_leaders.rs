@@ -1,4 +1,4 @@
-//! `ElectLeaders` (key 43): makes replicas leaders (KIP-460).
+//! `ElectLeaders` (key 43): triggers leader elections (KIP-460).
 
 use super::prelude::*;
 
@@ -7,11 +7,11 @@ api! {
 
     /// Elects leaders of partitions.
     pub struct ElectLeadersRequest {
-        /// 0 elects the preferred replica, 1 any that lives where there is no leader.
+        /// 0 elects the preferred replica; 1 elects any live replica if there is no leader.
         election_type: i8 [1..],
         /// The partitions, null for all.
         topic_partitions: Option<Vec<TopicPartitions>> [..] nullable,
-        /// How long to wait for the outcome, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 [..] = 60_000,
     }
 
@@ -23,11 +23,11 @@ api! {
         partitions: Vec<i32> [..],
     }
 
-    /// What became of each election.
+    /// The result for each election.
     pub struct ElectLeadersResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
-        /// Error of the request as a whole, 0 for none.
+        /// The top-level error code, 0 for none.
         error_code: i16 [1..],
         /// The topics.
         replica_election_results: Vec<ReplicaElectionResult> [..],
@@ -41,13 +41,13 @@ api! {
         partition_result: Vec<PartitionResult> [..],
     }
 
-    /// What became of one election.
+    /// The result for one election.
     pub struct PartitionResult {
         /// Index of the partition.
         partition_id: i32 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
     }
 }

@@ -1,6 +1,7 @@
 //! `EndTxn` (key 26): commits or aborts a transaction.
 //!
-//! From version 5 on the answer gives the producer a new epoch (KIP-890), which goes with other rules for producing.
+//! From version 5 on, the response gives the producer a new epoch, and different produce rules apply
+//! (KIP-890).
 
 use super::prelude::*;
 
@@ -15,13 +16,13 @@ api! {
         producer_id: i64 [..],
         /// Its epoch.
         producer_epoch: i16 [..],
-        /// Whether it is committed; else it is aborted.
+        /// True to commit, false to abort.
         committed: bool [..],
     }
 
-    /// Whether it has been decided. Its markers may follow later.
+    /// The result of ending the transaction. Its markers may be written later.
     pub struct EndTxnResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],

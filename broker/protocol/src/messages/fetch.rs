@@ -17,9 +17,9 @@ api! {
         max_wait_ms: i32 [..],
         /// Bytes to wait for.
         min_bytes: i32 [..],
-        /// Bytes to return at most, save that the first batch comes whole (KIP-74).
+        /// The size limit, which the first batch may exceed (KIP-74).
         max_bytes: i32 [3..] ignorable = 0x7fff_ffff,
-        /// 0 reads everything below the high watermark, 1 only what is committed.
+        /// 0 for `read_uncommitted`, 1 for `read_committed`.
         isolation_level: i8 [4..] ignorable,
         /// Id of the fetch session, 0 for none.
         session_id: i32 [7..] ignorable,
@@ -63,11 +63,11 @@ api! {
         last_fetched_epoch: i32 [12..] = -1,
         /// First offset of a follower's log, −1 for consumers.
         log_start_offset: i64 [5..] ignorable = -1,
-        /// Bytes to return at most, save that the first batch comes whole (KIP-74).
+        /// The size limit, which the first batch may exceed (KIP-74).
         partition_max_bytes: i32 [..],
         /// Directory id of a follower.
         replica_directory_id: Uuid [17..] tag(0) ignorable,
-        /// High watermark that a follower knows, −1 when it knows none, `i64::MAX` from those that do not tell.
+        /// The high watermark known to a follower; −1 if unknown, `i64::MAX` if not reported.
         high_watermark: i64 [18..] tag(1) ignorable = i64::MAX,
     }
 
@@ -81,11 +81,11 @@ api! {
         partitions: Vec<i32> [7..],
     }
 
-    /// What was read.
+    /// The fetched data.
     pub struct FetchResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [1..] ignorable,
-        /// Error of the request as a whole, 0 for none.
+        /// The top-level error code, 0 for none.
         error_code: i16 [7..] ignorable,
         /// Id of the fetch session, 0 for none.
         session_id: i32 [7..],
@@ -111,15 +111,15 @@ api! {
         partition_index: i32 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// End of what is replicated, exclusive.
+        /// The end of the replicated data, exclusive.
         high_watermark: i64 [..],
-        /// End of what is decided, exclusive: below it every transaction is committed or aborted.
+        /// The offset below which every transaction is committed or aborted.
         last_stable_offset: i64 [4..] ignorable = -1,
         /// First offset of the log.
         log_start_offset: i64 [5..] ignorable = -1,
-        /// Where the reader's log leaves the leader's, if it does.
+        /// The point at which the reader's log diverges from the leader's, if any.
         diverging_epoch: EpochEndOffset [12..] tag(0),
-        /// Leader known to the broker, with an error that says it is another.
+        /// The current leader, if the error indicates a leader change.
         current_leader: LeaderIdAndEpoch [12..] tag(1),
         /// Snapshot to fetch instead; only for the metadata log.
         snapshot_id: SnapshotId [12..] tag(2),
@@ -131,7 +131,7 @@ api! {
         records: Option<Payload> [..] nullable,
     }
 
-    /// Where an epoch ends in the leader's log.
+    /// The end of an epoch in the leader's log.
     pub struct EpochEndOffset {
         /// The epoch, −1 for none.
         epoch: i32 [12..] = -1,

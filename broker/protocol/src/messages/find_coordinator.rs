@@ -1,4 +1,4 @@
-//! `FindCoordinator` (key 10): which broker keeps a group's offsets or a transaction.
+//! `FindCoordinator` (key 10): finds the coordinator of a group or transaction.
 
 use super::prelude::*;
 
@@ -6,7 +6,7 @@ api! {
     FindCoordinator = 10, versions 0..=6, flexible 3..,
     FindCoordinatorRequest => FindCoordinatorResponse;
 
-    /// Asks for the coordinator of one group or transactional id, from version 4 on of several.
+    /// Requests the coordinator of one group or transactional id, from version 4 on of several.
     pub struct FindCoordinatorRequest {
         /// The group or transactional id.
         key: ByteString [..=3],
@@ -18,11 +18,11 @@ api! {
 
     /// The coordinator, or coordinators.
     pub struct FindCoordinatorResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [1..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..=3],
-        /// What was wrong, in words.
+        /// The error message.
         error_message: Option<ByteString> [1..=3] nullable ignorable,
         /// Node id of the coordinator.
         node_id: i32 [..=3],
@@ -46,7 +46,7 @@ api! {
         port: i32 [4..],
         /// Error code, 0 for none.
         error_code: i16 [4..],
-        /// What was wrong, in words.
+        /// The error message.
         error_message: Option<ByteString> [4..] nullable ignorable,
     }
 }

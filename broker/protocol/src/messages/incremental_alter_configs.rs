@@ -6,11 +6,11 @@ api! {
     IncrementalAlterConfigs = 44, versions 0..=1, flexible 1..,
     IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse;
 
-    /// Changes settings of resources; those that are not named stay.
+    /// Changes settings of resources. Omitted settings are unchanged.
     pub struct IncrementalAlterConfigsRequest {
         /// The resources.
         resources: Vec<AlterConfigsResource> [..],
-        /// Whether to check only, and change nothing.
+        /// True to validate the request without applying it.
         validate_only: bool [..],
     }
 
@@ -28,29 +28,29 @@ api! {
     pub struct AlterableConfig {
         /// Name of the setting.
         name: ByteString [..],
-        /// What to do: 0 set, 1 delete, 2 append to a list, 3 subtract from a list.
+        /// The operation: 0 set, 1 delete, 2 append to a list, 3 subtract from a list.
         config_operation: i8 [..],
         /// The value, or the words to append or subtract.
         value: Option<ByteString> [..] nullable,
     }
 
-    /// What became of each resource.
+    /// The result for each resource.
     pub struct IncrementalAlterConfigsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
         /// The resources.
         responses: Vec<AlterConfigsResourceResponse> [..],
     }
 
-    /// What became of one resource.
+    /// The result for one resource.
     pub struct AlterConfigsResourceResponse {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
-        /// As in the request.
+        /// The value from the request.
         resource_type: i8 [..],
-        /// As in the request.
+        /// The value from the request.
         resource_name: ByteString [..],
     }
 }

@@ -1,15 +1,15 @@
-//! `InitProducerId` (key 22): what an idempotent producer asks for first.
+//! `InitProducerId` (key 22): assigns an id to an idempotent producer.
 
 use super::prelude::*;
 
 api! {
     InitProducerId = 22, versions 0..=5, flexible 2.., InitProducerIdRequest => InitProducerIdResponse;
 
-    /// Asks for a producer id and epoch.
+    /// Requests a producer id and epoch.
     pub struct InitProducerIdRequest {
         /// Transactional id, null for a producer that is only idempotent.
         transactional_id: Option<ByteString> [..] nullable,
-        /// After how long without a sign of life the broker aborts a transaction, in milliseconds.
+        /// The time after which the broker aborts an idle transaction, in milliseconds.
         transaction_timeout_ms: i32 [..],
         /// The id the producer has, −1 for none.
         producer_id: i64 [3..] = -1,
@@ -19,7 +19,7 @@ api! {
 
     /// The producer id.
     pub struct InitProducerIdResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],

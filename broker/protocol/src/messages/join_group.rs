@@ -1,4 +1,4 @@
-//! `JoinGroup` (key 11): becomes a member of a group, or stays one through a rebalance.
+//! `JoinGroup` (key 11): joins a group, or rejoins it in a rebalance.
 
 use super::prelude::*;
 
@@ -15,13 +15,13 @@ api! {
         rebalance_timeout_ms: i32 [1..] ignorable = -1,
         /// The member, empty for a new one.
         member_id: ByteString [..],
-        /// Its static name, null for none.
+        /// The static member's instance id, null for none.
         group_instance_id: Option<ByteString> [5..] nullable = None,
-        /// What kind of group this is, such as `consumer`.
+        /// The group's protocol type, such as `consumer`.
         protocol_type: ByteString [..],
-        /// Ways to assign that the member knows, the dearest first.
+        /// The assignment protocols that the member supports, in order of preference.
         protocols: Vec<JoinGroupRequestProtocol> [..],
-        /// Why it joins, in words.
+        /// The reason for joining.
         reason: Option<ByteString> [8..] nullable ignorable = None,
     }
 
@@ -29,25 +29,25 @@ api! {
     pub struct JoinGroupRequestProtocol {
         /// Its name, such as `range`.
         name: ByteString [..],
-        /// What the leader needs to know of the member, such as its subscription.
+        /// The member's metadata for the leader, such as its subscription.
         metadata: Bytes [..],
     }
 
     /// The generation that the member is part of.
     pub struct JoinGroupResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [2..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// Number of the generation.
+        /// The generation id.
         generation_id: i32 [..] = -1,
-        /// What kind of group this is.
+        /// The group's protocol type.
         protocol_type: Option<ByteString> [7..] nullable ignorable = None,
         /// The protocol chosen.
         protocol_name: Option<ByteString> [..] nullable(7..),
-        /// The member that assigns.
+        /// The group leader, which computes the assignment.
         leader: ByteString [..],
-        /// Whether the leader must not assign, because the assignment stands.
+        /// True if the leader must keep the existing assignment.
         skip_assignment: bool [9..],
         /// The member itself.
         member_id: ByteString [..],
@@ -59,7 +59,7 @@ api! {
     pub struct JoinGroupResponseMember {
         /// The member.
         member_id: ByteString [..],
-        /// Its static name, null for none.
+        /// The static member's instance id, null for none.
         group_instance_id: Option<ByteString> [5..] nullable ignorable = None,
         /// Its metadata for the protocol chosen.
         metadata: Bytes [..],

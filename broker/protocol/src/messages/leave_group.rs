@@ -17,17 +17,17 @@ api! {
 
     /// One member of a [`LeaveGroupRequest`].
     pub struct MemberIdentity {
-        /// The member, empty when it is named by its static name.
+        /// The member, empty when it is named by its instance id.
         member_id: ByteString [3..],
-        /// Its static name, null for none.
+        /// The static member's instance id, null for none.
         group_instance_id: Option<ByteString> [3..] nullable = None,
-        /// Why it leaves, in words.
+        /// The reason for leaving.
         reason: Option<ByteString> [5..] nullable ignorable = None,
     }
 
-    /// What became of each member.
+    /// The result for each member.
     pub struct LeaveGroupResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [1..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],
@@ -39,7 +39,7 @@ api! {
     pub struct MemberResponse {
         /// The member.
         member_id: ByteString [3..],
-        /// Its static name, null for none.
+        /// The static member's instance id, null for none.
         group_instance_id: Option<ByteString> [3..] nullable,
         /// Error code, 0 for none.
         error_code: i16 [3..],

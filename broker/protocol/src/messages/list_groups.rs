@@ -5,7 +5,7 @@ use super::prelude::*;
 api! {
     ListGroups = 16, versions 0..=5, flexible 3.., ListGroupsRequest => ListGroupsResponse;
 
-    /// Asks for groups.
+    /// Requests groups.
     pub struct ListGroupsRequest {
         /// States of the groups wanted, empty for all.
         states_filter: Vec<ByteString> [4..],
@@ -15,7 +15,7 @@ api! {
 
     /// The groups.
     pub struct ListGroupsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [1..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],
@@ -27,7 +27,7 @@ api! {
     pub struct ListedGroup {
         /// The group.
         group_id: ByteString [..],
-        /// What kind of group this is, such as `consumer`.
+        /// The group's protocol type, such as `consumer`.
         protocol_type: ByteString [..],
         /// Its state.
         group_state: ByteString [4..] ignorable,

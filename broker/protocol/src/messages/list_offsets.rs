@@ -9,11 +9,11 @@ api! {
     pub struct ListOffsetsRequest {
         /// Node id of a follower, −1 for consumers.
         replica_id: i32 [..],
-        /// 0 looks at everything below the high watermark, 1 only at what is committed.
+        /// 0 for `read_uncommitted`, 1 for `read_committed`.
         isolation_level: i8 [2..],
         /// The topics.
         topics: Vec<ListOffsetsTopic> [..],
-        /// How long the broker may look into remote storage, in milliseconds.
+        /// The timeout for remote storage lookups, in milliseconds.
         timeout_ms: i32 [10..] ignorable,
     }
 
@@ -38,7 +38,7 @@ api! {
 
     /// The offsets.
     pub struct ListOffsetsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [2..] ignorable,
         /// The topics.
         topics: Vec<ListOffsetsTopicResponse> [..],

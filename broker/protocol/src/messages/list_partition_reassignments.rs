@@ -1,4 +1,4 @@
-//! `ListPartitionReassignments` (key 46): which partitions are moving between brokers (KIP-455).
+//! `ListPartitionReassignments` (key 46): lists ongoing reassignments (KIP-455).
 
 use super::prelude::*;
 
@@ -6,9 +6,9 @@ api! {
     ListPartitionReassignments = 46, versions 0..=0, flexible 0..,
     ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse;
 
-    /// Asks for reassignments under way.
+    /// Requests reassignments in progress.
     pub struct ListPartitionReassignmentsRequest {
-        /// How long to wait for the answer, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 [..] = 60_000,
         /// The partitions, null for all.
         topics: Option<Vec<ListPartitionReassignmentsTopics>> [..] nullable = None,
@@ -22,15 +22,15 @@ api! {
         partition_indexes: Vec<i32> [..],
     }
 
-    /// The reassignments under way.
+    /// The reassignments in progress.
     pub struct ListPartitionReassignmentsResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..],
-        /// Error of the request as a whole, 0 for none.
+        /// The top-level error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
-        /// Topics with partitions on the move.
+        /// Topics with partitions being reassigned.
         topics: Vec<OngoingTopicReassignment> [..],
     }
 
@@ -38,19 +38,19 @@ api! {
     pub struct OngoingTopicReassignment {
         /// Name of the topic.
         name: ByteString [..],
-        /// The partitions on the move.
+        /// The partitions being reassigned.
         partitions: Vec<OngoingPartitionReassignment> [..],
     }
 
-    /// One partition on the move.
+    /// One partition being reassigned.
     pub struct OngoingPartitionReassignment {
         /// Index of the partition.
         partition_index: i32 [..],
         /// Node ids of its replicas.
         replicas: Vec<i32> [..],
-        /// Those being added.
+        /// The replicas being added.
         adding_replicas: Vec<i32> [..],
-        /// Those being removed.
+        /// The replicas being removed.
         removing_replicas: Vec<i32> [..],
     }
 }

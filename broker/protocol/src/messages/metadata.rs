@@ -1,23 +1,23 @@
-//! Metadata (key 3): brokers, topics, and who leads which partition.
+//! Metadata (key 3): brokers, topics and partition leaders.
 
 use super::prelude::*;
 
 api! {
     Metadata = 3, versions 0..=13, flexible 9.., MetadataRequest => MetadataResponse;
 
-    /// Asks for the cluster and some or all topics.
+    /// Requests the cluster and some or all topics.
     pub struct MetadataRequest {
         /// The topics: null for all, empty for none. In version 0 empty means all.
         topics: Option<Vec<MetadataRequestTopic>> [..] nullable(1..),
-        /// Whether a topic that does not exist may be made, if the broker allows it.
+        /// True to auto-create missing topics, if the broker allows it.
         allow_auto_topic_creation: bool [4..] = true,
-        /// Whether to list what the client may do with the cluster.
+        /// True to list the authorized operations on the cluster.
         include_cluster_authorized_operations: bool [8..=10],
-        /// Whether to list what the client may do with the topics.
+        /// True to list the authorized operations on the topics.
         include_topic_authorized_operations: bool [8..],
     }
 
-    /// A topic asked for.
+    /// A requested topic.
     pub struct MetadataRequestTopic {
         /// Id of the topic, zero when asked by name.
         topic_id: Uuid [10..] ignorable,
@@ -27,7 +27,7 @@ api! {
 
     /// The cluster.
     pub struct MetadataResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [3..] ignorable,
         /// Brokers that are up.
         brokers: Vec<MetadataResponseBroker> [..],
@@ -37,9 +37,9 @@ api! {
         controller_id: i32 [1..] ignorable = -1,
         /// The topics.
         topics: Vec<MetadataResponseTopic> [..],
-        /// Bit set of what the client may do with the cluster.
+        /// Bit set of the authorized operations on the cluster.
         cluster_authorized_operations: i32 [8..=10] = i32::MIN,
-        /// Error of the request as a whole, 0 for none.
+        /// The top-level error code, 0 for none.
         error_code: i16 [13..] ignorable,
     }
 
@@ -63,11 +63,11 @@ api! {
         name: Option<ByteString> [..] nullable(12..),
         /// Id of the topic.
         topic_id: Uuid [10..] ignorable,
-        /// Whether the topic is Kafka's own.
+        /// True for an internal topic.
         is_internal: bool [1..] ignorable,
         /// The partitions.
         partitions: Vec<MetadataResponsePartition> [..],
-        /// Bit set of what the client may do with the topic.
+        /// Bit set of the authorized operations on the topic.
         topic_authorized_operations: i32 [8..] = i32::MIN,
     }
 
@@ -85,7 +85,7 @@ api! {
         replica_nodes: Vec<i32> [..],
         /// Node ids of the replicas in sync with the leader.
         isr_nodes: Vec<i32> [..],
-        /// Node ids of the replicas that are off line.
+        /// Node ids of the replicas that are offline.
         offline_replicas: Vec<i32> [5..] ignorable,
     }
 }

@@ -1,4 +1,4 @@
-//! `MirrorAppend` (key 20001, ours): a mirror appends record batches at the offsets that they have.
+//! `MirrorAppend` (key 20001, logferry extension): appends record batches at their existing offsets.
 //!
 //! `docs/append-api.md` describes it.
 
@@ -8,7 +8,7 @@ use super::prelude::*;
 api! {
     MirrorAppend = 20001, versions 0..=0, flexible 0.., MirrorAppendRequest => MirrorAppendResponse;
 
-    /// Appends to several partitions, each by itself.
+    /// Appends to several partitions independently.
     pub struct MirrorAppendRequest {
         /// The topics.
         topics: Vec<MirrorAppendTopic> [..],
@@ -18,7 +18,7 @@ api! {
     pub struct MirrorAppendTopic {
         /// Id of the topic.
         topic_id: Uuid [..],
-        /// The mirror epoch that `MirrorBegin` gave.
+        /// The mirror epoch that `MirrorBegin` returned.
         mirror_epoch: i32 [..],
         /// The partitions.
         partitions: Vec<MirrorAppendPartition> [..],
@@ -28,15 +28,16 @@ api! {
     pub struct MirrorAppendPartition {
         /// Index of the partition.
         partition: i32 [..],
-        /// Where the mirror believes the log to end; if it does not, nothing is appended.
+        /// The expected log end offset. On a mismatch nothing is appended, so a mirror can distinguish an
+        /// append whose response was lost from one that never arrived.
         log_end_offset: i64 [..] = -1,
-        /// Whole record batches one behind the other, as bytes; null only asks where the partition stands.
+        /// Consecutive whole record batches; null only queries the partition's state.
         records: Option<Payload> [..] nullable = None,
     }
 
-    /// What became of each partition.
+    /// The result for each partition.
     pub struct MirrorAppendResponse {
-        /// The topics, as they were asked for.
+        /// The topics, in request order.
         topics: Vec<MirrorAppendTopicResult> [..],
     }
 
@@ -44,7 +45,7 @@ api! {
     pub struct MirrorAppendTopicResult {
         /// Id of the topic.
         topic_id: Uuid [..],
-        /// The partitions, as they were asked for.
+        /// The partitions, in request order.
         partitions: Vec<MirrorPartitionResult> [..],
     }
 
@@ -54,13 +55,14 @@ api! {
         partition: i32 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What is wrong and what to do, in words.
+        /// The error message, including the remedy.
         error_message: Option<ByteString> [..] nullable = None,
-        /// What to do about it: 0 nothing before somebody has changed something, 1 try again later, 2 begin anew.
+        /// The action to take: 0 wait for an operator, 1 retry later, 2 start over, 3 wait (paused), 4 stop
+        /// (promoted).
         error_kind: i8 [..],
         /// First offset of the copy, −1 if this mirror may not write it.
         log_start_offset: i64 [..] = -1,
-        /// Behind the last record of the copy, with an error too; −1 if this mirror may not write it.
+        /// The copy's log end offset, even on error; −1 if this mirror may not write it.
         log_end_offset: i64 [..] = -1,
         /// The newest leader epoch of a record of the copy, −1 if it never held one.
         leader_epoch: i32 [..] = -1,

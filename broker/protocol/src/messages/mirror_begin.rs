@@ -1,4 +1,4 @@
-//! `MirrorBegin` (key 20000, ours): a mirror makes a copy of a topic, or goes on with one.
+//! `MirrorBegin` (key 20000, logferry extension): creates or resumes a copy of a topic.
 //!
 //! `docs/append-api.md` describes it.
 
@@ -7,7 +7,7 @@ use super::prelude::*;
 api! {
     MirrorBegin = 20000, versions 0..=0, flexible 0.., MirrorBeginRequest => MirrorBeginResponse;
 
-    /// Begins to copy a topic, and fences every mirror of it that began before; or goes on with it.
+    /// Begins copying a topic, fencing all its earlier mirrors, or resumes copying.
     pub struct MirrorBeginRequest {
         /// Name of the topic, at the source and here.
         topic: ByteString [..],
@@ -15,41 +15,43 @@ api! {
         topic_id: Uuid [..],
         /// The cluster that it is copied from.
         source_cluster_id: ByteString [..],
-        /// How many partitions it has there.
+        /// The partition count at the source.
         partition_count: i32 [..],
-        /// The mirror epoch that this mirror has of it already; while that is the newest, nobody is fenced. −1 for none.
+        /// The epoch that this mirror already holds, −1 for none. If it is still current, no mirror is
+        /// fenced.
         mirror_epoch: i32 [..] = -1,
-        /// All settings that it is to have of its own; null leaves them as they are.
+        /// The complete set of topic overrides; null leaves them unchanged.
         settings: Option<Vec<MirrorSetting>> [..] nullable = None,
-        /// Say only what would become of it: nothing is made, grown, set or fenced.
+        /// True to validate only: nothing is created, expanded, configured or fenced.
         validate_only: bool [..],
     }
 
     /// A setting in a [`MirrorBeginRequest`].
     pub struct MirrorSetting {
-        /// Kafka's name of it.
+        /// The setting's Kafka name.
         name: ByteString [..],
         /// Its value.
         value: ByteString [..],
     }
 
-    /// Where the copy stands, or why it cannot be written.
+    /// The copy's state, or the reason that it cannot be written.
     pub struct MirrorBeginResponse {
-        /// Error code of the whole, 0 for none.
+        /// The top-level error code, 0 for none.
         error_code: i16 [..],
-        /// What is wrong and what to do, in words.
+        /// The error message, including the remedy.
         error_message: Option<ByteString> [..] nullable = None,
-        /// What to do about it: 0 nothing before somebody has changed something, 1 try again later, 2 begin anew.
+        /// The action to take: 0 wait for an operator, 1 retry later, 2 start over, 3 wait (paused), 4 stop
+        /// (promoted).
         error_kind: i8 [..],
-        /// Bytes of the largest request that this broker reads.
+        /// The broker's request size limit, in bytes.
         max_request_bytes: i32 [..],
-        /// Names this mirror in what it asks from now on; −1 with an error, and where it was only validated.
+        /// The epoch that identifies this mirror in later requests; −1 on error or with `validate_only`.
         mirror_epoch: i32 [..] = -1,
-        /// Whether the topic has been made just now.
+        /// True if this request created the topic.
         is_new: bool [..],
-        /// Of the settings, those that are not kept here, a sentence each.
+        /// One sentence for each setting that this broker does not apply.
         left_out: Vec<ByteString> [..],
-        /// The partitions, in order; those that are here, if it was only validated.
+        /// The partitions, in order. With `validate_only`, only the existing ones.
         partitions: Vec<MirrorBeginPartition> [..],
     }
 
@@ -59,13 +61,14 @@ api! {
         partition: i32 [..],
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What is wrong and what to do, in words.
+        /// The error message, including the remedy.
         error_message: Option<ByteString> [..] nullable = None,
-        /// What to do about it: 0 nothing before somebody has changed something, 1 try again later, 2 begin anew.
+        /// The action to take: 0 wait for an operator, 1 retry later, 2 start over, 3 wait (paused), 4 stop
+        /// (promoted).
         error_kind: i8 [..],
         /// First offset of the copy.
         log_start_offset: i64 [..] = -1,
-        /// Behind the last record of the copy.
+        /// The offset after the last record of the copy.
         log_end_offset: i64 [..] = -1,
         /// The newest leader epoch of a record of the copy, −1 if it never held one.
         leader_epoch: i32 [..] = -1,

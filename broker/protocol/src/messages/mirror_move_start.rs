@@ -1,4 +1,4 @@
-//! `MirrorMoveStart` (key 20002, ours): a mirror moves the start of a copy.
+//! `MirrorMoveStart` (key 20002, logferry extension): moves the log start offset of a copy.
 //!
 //! `docs/append-api.md` describes it.
 
@@ -11,23 +11,25 @@ api! {
     pub struct MirrorMoveStartRequest {
         /// Id of the topic.
         topic_id: Uuid [..],
-        /// The mirror epoch that `MirrorBegin` gave.
+        /// The mirror epoch that `MirrorBegin` returned.
         mirror_epoch: i32 [..],
         /// Index of the partition.
         partition: i32 [..],
-        /// First offset from now on.
+        /// The new log start offset.
         offset: i64 [..],
-        /// The log is empty and begins there, wherever that is; else it forgets what lies before.
+        /// If true, the log is empty and starts at the offset, whatever its value. Otherwise, the records
+        /// before the offset are deleted.
         begins: bool [..],
     }
 
-    /// Whether it was moved.
+    /// The result of the move.
     pub struct MirrorMoveStartResponse {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What is wrong and what to do, in words.
+        /// The error message, including the remedy.
         error_message: Option<ByteString> [..] nullable = None,
-        /// What to do about it: 0 nothing before somebody has changed something, 1 try again later, 2 begin anew.
+        /// The action to take: 0 wait for an operator, 1 retry later, 2 start over, 3 wait (paused), 4 stop
+        /// (promoted).
         error_kind: i8 [..],
     }
 }

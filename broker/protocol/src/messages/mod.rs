@@ -3,9 +3,10 @@
 //! Names, versions, defaults and order of fields are Kafka's. Three things to know:
 //! - [`Default`] gives Kafka's default values. A nullable field without a default of its own starts *empty*, not null:
 //!   `InitProducerIdRequest::default().transactional_id` is `Some("")`, so say `None` where null is meant.
-//! - The APIs of `mirror_…` are ours, with numbers far above Kafka's; their rules are the same ([`ApiKey::is_ours`]).
-//! - Encoding fails when a value cannot be expressed in the version asked for, unless Kafka marks the field as
-//!   ignorable; so nothing asked for is dropped in silence.
+//! - The `mirror_…` APIs are logferry extensions. Their keys are far above Kafka's, and they follow the same
+//!   rules ([`ApiKey::is_ours`]).
+//! - Encoding fails if the requested version cannot express a value, unless Kafka marks the field as
+//!   ignorable. No other value is silently dropped.
 
 use std::fmt::Debug;
 
@@ -23,7 +24,7 @@ pub(crate) mod sample;
 mod tests;
 pub(crate) mod wire;
 
-/// What the tables' code names.
+/// The imports that the generated code needs.
 mod prelude {
     pub(super) use bytes::{Bytes, BytesMut};
     pub(super) use bytestring::ByteString;
@@ -46,7 +47,7 @@ pub trait Message: Default + Clone + Debug + PartialEq + Send + Sync + 'static {
     /// First version with compact lengths and tagged fields.
     const FIRST_FLEXIBLE_VERSION: i16;
 
-    /// Whether the version has compact lengths and tagged fields.
+    /// Returns true if the version has compact lengths and tagged fields.
     fn flexible(version: i16) -> bool {
         version >= Self::FIRST_FLEXIBLE_VERSION
     }
@@ -54,24 +55,23 @@ pub trait Message: Default + Clone + Debug + PartialEq + Send + Sync + 'static {
     /// Appends the message, without header or length prefix. On an error `out` holds a part of it.
     ///
     /// # Errors
-    /// The version is unknown, a value has no place in it, or a length exceeds its field.
+    /// The version is unknown or cannot express a value, or a length exceeds its field.
     fn encode(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError>;
 
-    /// Reads the message and leaves in `buf` what follows it. Strings and byte strings share the memory of
-    /// `buf`. Never panics; what is allocated ahead of reading never exceeds the bytes in `buf`.
+    /// Decodes the message and leaves any following bytes in `buf`. Strings and byte strings share memory
+    /// with `buf`. Never panics, and never preallocates more than the size of `buf`.
     ///
     /// # Errors
     /// The version is unknown, or the bytes are not such a message.
     fn decode(buf: &mut Bytes, version: i16) -> Result<Self, DecodeError>;
 
-    /// Tells `note` every error code in the message, 0 for success among them: that of the whole, and those of its
-    /// topics, partitions and the like.
+    /// Calls `note` with every error code in the message, at any nesting level, including 0 for success.
     fn error_codes(&self, note: &mut dyn FnMut(i16));
 }
 
-/// A message that asks for another.
+/// A message that has a response.
 pub trait Request: Message {
-    /// What the broker answers.
+    /// The response type.
     type Response: Message;
 }
 
@@ -193,7 +193,7 @@ apis! {
     MirrorMoveStart = mirror_move_start, MirrorMoveStartRequest => MirrorMoveStartResponse;
 }
 
-/// APIs from this number on are ours, and none of Kafka's.
+/// The first API key of logferry's extensions.
 const FIRST_OF_OURS: i16 = 20_000;
 
 impl ApiKey {
@@ -202,7 +202,7 @@ impl ApiKey {
         self as i16
     }
 
-    /// Whether it is an API between processes of ours, which Kafka does not have.
+    /// Returns true for a logferry extension, which Kafka does not have.
     pub const fn is_ours(self) -> bool {
         self.code() >= FIRST_OF_OURS
     }

@@ -9,13 +9,13 @@ api! {
     pub struct OffsetCommitRequest {
         /// The group.
         group_id: ByteString [..],
-        /// Generation of the group, or epoch of the member (KIP-848); −1 for a commit from outside.
+        /// Generation of the group, or epoch of the member (KIP-848); −1 for a non-member.
         generation_id_or_member_epoch: i32 [1..] ignorable = -1,
-        /// The member, empty for a commit from outside.
+        /// The member, empty for a non-member.
         member_id: ByteString [1..] ignorable,
-        /// Its static name, null for none.
+        /// The static member's instance id, null for none.
         group_instance_id: Option<ByteString> [7..] nullable = None,
-        /// How long to keep the offsets, in milliseconds, −1 for the broker's default.
+        /// The offset retention time, in milliseconds, −1 for the broker's default.
         retention_time_ms: i64 [2..=4] ignorable = -1,
         /// The topics.
         topics: Vec<OffsetCommitRequestTopic> [..],
@@ -37,13 +37,13 @@ api! {
         committed_offset: i64 [..],
         /// Leader epoch of the last record read, −1 when unknown.
         committed_leader_epoch: i32 [6..] ignorable = -1,
-        /// A note to keep with the offset.
+        /// The metadata stored with the offset.
         committed_metadata: Option<ByteString> [..] nullable,
     }
 
-    /// What became of each partition.
+    /// The result for each partition.
     pub struct OffsetCommitResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [3..] ignorable,
         /// The topics.
         topics: Vec<OffsetCommitResponseTopic> [..],

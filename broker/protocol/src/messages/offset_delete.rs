@@ -1,11 +1,11 @@
-//! `OffsetDelete` (key 47): forgets a group's offsets of some partitions. It has no flexible version.
+//! `OffsetDelete` (key 47): deletes a group's offsets for some partitions. It has no flexible version.
 
 use super::prelude::*;
 
 api! {
     OffsetDelete = 47, versions 0..=0, flexible 1.., OffsetDeleteRequest => OffsetDeleteResponse;
 
-    /// Forgets offsets.
+    /// Deletes offsets.
     pub struct OffsetDeleteRequest {
         /// The group.
         group_id: ByteString [..],
@@ -27,11 +27,11 @@ api! {
         partition_index: i32 [..],
     }
 
-    /// What became of each partition.
+    /// The result for each partition.
     pub struct OffsetDeleteResponse {
-        /// Error of the group as a whole, 0 for none.
+        /// The group-level error code, 0 for none.
         error_code: i16 [..],
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// The topics.
         topics: Vec<OffsetDeleteResponseTopic> [..],

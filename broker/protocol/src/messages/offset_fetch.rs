@@ -5,7 +5,7 @@ use super::prelude::*;
 api! {
     OffsetFetch = 9, versions 1..=9, flexible 6.., OffsetFetchRequest => OffsetFetchResponse;
 
-    /// Asks for committed offsets.
+    /// Requests committed offsets.
     pub struct OffsetFetchRequest {
         /// The group.
         group_id: ByteString [..=7],
@@ -13,7 +13,7 @@ api! {
         topics: Option<Vec<OffsetFetchRequestTopic>> [..=7] nullable(2..=7),
         /// The groups.
         groups: Vec<OffsetFetchRequestGroup> [8..],
-        /// Whether to fail while a transaction that commits offsets is open.
+        /// True to fail while a transaction that commits offsets is open.
         require_stable: bool [7..],
     }
 
@@ -47,11 +47,11 @@ api! {
 
     /// The offsets.
     pub struct OffsetFetchResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [3..] ignorable,
         /// The topics.
         topics: Vec<OffsetFetchResponseTopic> [..=7],
-        /// Error of the group as a whole, 0 for none.
+        /// The group-level error code, 0 for none.
         error_code: i16 [2..=7] ignorable,
         /// The groups.
         groups: Vec<OffsetFetchResponseGroup> [8..],
@@ -73,7 +73,7 @@ api! {
         committed_offset: i64 [..=7],
         /// Leader epoch committed with it, −1 when none.
         committed_leader_epoch: i32 [5..=7] ignorable = -1,
-        /// What the committer noted.
+        /// The metadata stored with the offset.
         metadata: Option<ByteString> [..=7] nullable,
         /// Error code, 0 for none.
         error_code: i16 [..=7],
@@ -85,7 +85,7 @@ api! {
         group_id: ByteString [8..],
         /// The topics.
         topics: Vec<OffsetFetchResponseTopics> [8..],
-        /// Error of the group as a whole, 0 for none.
+        /// The group-level error code, 0 for none.
         error_code: i16 [8..],
     }
 
@@ -105,7 +105,7 @@ api! {
         committed_offset: i64 [8..],
         /// Leader epoch committed with it, −1 when none.
         committed_leader_epoch: i32 [8..] ignorable = -1,
-        /// What the committer noted.
+        /// The metadata stored with the offset.
         metadata: Option<ByteString> [8..] nullable,
         /// Error code, 0 for none.
         error_code: i16 [8..],

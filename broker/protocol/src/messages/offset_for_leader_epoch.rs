@@ -1,4 +1,4 @@
-//! `OffsetForLeaderEpoch` (key 23): where an epoch ends in the leader's log, to notice a truncation.
+//! `OffsetForLeaderEpoch` (key 23): finds the end of an epoch in the leader's log, to detect truncation.
 
 use super::prelude::*;
 
@@ -34,7 +34,7 @@ api! {
 
     /// The ends.
     pub struct OffsetForLeaderEpochResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [2..] ignorable,
         /// The topics.
         topics: Vec<OffsetForLeaderTopicResult> [..],
@@ -54,7 +54,7 @@ api! {
         error_code: i16 [..],
         /// Index of the partition.
         partition: i32 [..],
-        /// The highest epoch in the log that is not above the one asked for, −1 when there is none.
+        /// The highest epoch in the log that is not above the requested one, −1 when there is none.
         leader_epoch: i32 [1..] ignorable = -1,
         /// Its end, exclusive, −1 when there is none.
         end_offset: i64 [..] = -1,

@@ -1,4 +1,4 @@
-//! Records within an answer, which need not pass through memory on their way.
+//! Record payloads, which can be sent without copying them into the message.
 
 use std::{fmt, sync::OnceLock};
 
@@ -7,20 +7,20 @@ use bytes::{Bytes, BytesMut};
 use super::wire::{Form, Wire};
 use crate::primitives::{DecodeError, EncodeError, put_length};
 
-/// Bytes of a message that are in it, or that are sent from elsewhere (a file) where they belong.
+/// A payload that is either inline or detached, that is, sent separately from a source such as a file.
 ///
-/// Of bytes that are apart, encoding writes the length only. A frame with such holes is
-/// [lengthened](crate::frame::lengthen) by what is missing in it, and sent in parts: up to [`Hole::position`], the hole's
-/// bytes, and so on. Decoding never makes one.
+/// Encoding writes only the length of a detached payload, leaving a hole. The sender
+/// [lengthens](crate::frame::lengthen) the frame by the missing bytes and sends it in parts: up to
+/// [`Hole::position`], then the hole's bytes, and so on. Decoding never produces a hole.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Payload {
-    /// They are here.
+    /// Inline bytes.
     Bytes(Bytes),
-    /// They are elsewhere.
+    /// Detached bytes.
     Apart(Hole),
 }
 
-/// Room for bytes that are not in a message.
+/// A placeholder for a detached payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hole {
     len: usize,
@@ -29,7 +29,7 @@ pub struct Hole {
 }
 
 impl Hole {
-    /// Of `len` bytes; `number` is for whoever sends them.
+    /// Creates a hole of `len` bytes. The sender uses `number` to identify the payload.
     pub fn new(len: usize, number: usize) -> Self {
         Self {
             len,
@@ -38,20 +38,20 @@ impl Hole {
         }
     }
 
-    /// The number that it was made with.
+    /// Returns the number passed to [`Hole::new`].
     pub fn number(&self) -> usize {
         self.number
     }
 
-    /// Where in the buffer that the message was first encoded to its bytes belong: before the byte of this index. `None`
-    /// before that.
+    /// Returns the index at which the payload belongs in the buffer that the message was first encoded into;
+    /// `None` before encoding.
     pub fn position(&self) -> Option<usize> {
         self.position.get().copied()
     }
 }
 
 impl Payload {
-    /// How many bytes, wherever they are.
+    /// Returns the length in bytes, whether inline or detached.
     pub fn len(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
@@ -59,12 +59,12 @@ impl Payload {
         }
     }
 
-    /// Whether there are none.
+    /// Returns true if the payload is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The bytes that are here: none if they are apart.
+    /// Returns the inline bytes; empty for a detached payload.
     pub fn into_bytes(self) -> Bytes {
         match self {
             Self::Bytes(bytes) => bytes,
@@ -72,7 +72,7 @@ impl Payload {
         }
     }
 
-    /// The hole, if they are apart.
+    /// Returns the hole of a detached payload.
     pub fn hole(&self) -> Option<&Hole> {
         match self {
             Self::Bytes(_) => None,

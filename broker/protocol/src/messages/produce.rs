@@ -1,7 +1,7 @@
 //! Produce (key 0): appends record batches.
 //!
-//! Versions 0 to 2 carried older record formats; brokers advertise them all the same, for clients that look only at
-//! the range.
+//! Versions 0 to 2 carried older record formats. Brokers still advertise them for clients that check only the
+//! range.
 
 use super::prelude::*;
 
@@ -14,7 +14,7 @@ api! {
         transactional_id: Option<ByteString> [3..] nullable = None,
         /// Acknowledgements asked for: 0 none (there is no response then), 1 leader, −1 all in-sync replicas.
         acks: i16 [..],
-        /// How long the broker may wait for the acknowledgements, in milliseconds.
+        /// The timeout for acknowledgements, in milliseconds.
         timeout_ms: i32 [..],
         /// The topics.
         topic_data: Vec<TopicProduceData> [..],
@@ -38,11 +38,11 @@ api! {
         records: Option<Bytes> [..] nullable,
     }
 
-    /// What became of each batch.
+    /// The result for each batch.
     pub struct ProduceResponse {
         /// The topics.
         responses: Vec<TopicProduceResponse> [..],
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [1..] ignorable,
         /// Addresses of the leaders named in `current_leader`.
         node_endpoints: Vec<NodeEndpoint> [10..] tag(0),
@@ -70,19 +70,19 @@ api! {
         log_append_time_ms: i64 [2..] ignorable = -1,
         /// First offset of the log.
         log_start_offset: i64 [5..] ignorable = -1,
-        /// The records that made the broker refuse the batch.
+        /// The records that made the broker reject the batch.
         record_errors: Vec<BatchIndexAndErrorMessage> [8..] ignorable,
-        /// What was wrong, in words.
+        /// The error message.
         error_message: Option<ByteString> [8..] nullable ignorable = None,
-        /// Leader known to the broker, with an error that says it is another.
+        /// The current leader, if the error indicates a leader change.
         current_leader: LeaderIdAndEpoch [10..] tag(0),
     }
 
-    /// A record that was refused.
+    /// A record that was rejected.
     pub struct BatchIndexAndErrorMessage {
         /// Index of the record in its batch.
         batch_index: i32 [8..],
-        /// What was wrong, in words.
+        /// The error message.
         batch_index_error_message: Option<ByteString> [8..] nullable = None,
     }
 

@@ -9,7 +9,7 @@ use super::{
     wire::{Form, Wire},
 };
 
-/// What kind of values to draw.
+/// The kind of values to generate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// Every field at its default.

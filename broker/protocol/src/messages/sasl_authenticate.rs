@@ -15,11 +15,11 @@ api! {
     pub struct SaslAuthenticateResponse {
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What was wrong, in words.
+        /// The error message.
         error_message: Option<ByteString> [..] nullable,
         /// The token, in the mechanism's own form.
         auth_bytes: Bytes [..],
-        /// After how long the client must authenticate anew, in milliseconds; 0 for never.
+        /// The time after which the client must reauthenticate, in milliseconds; 0 for never.
         session_lifetime_ms: i64 [1..] ignorable,
     }
 }

@@ -11,7 +11,7 @@ api! {
         mechanism: ByteString [..],
     }
 
-    /// Whether the mechanism is on offer.
+    /// The result and the broker's enabled mechanisms.
     pub struct SaslHandshakeResponse {
         /// Error code, 0 for none.
         error_code: i16 [..],

@@ -1,23 +1,23 @@
-//! `SyncGroup` (key 14): the leader hands in the assignment, every member gets its part.
+//! `SyncGroup` (key 14): distributes the leader's assignment to the members.
 
 use super::prelude::*;
 
 api! {
     SyncGroup = 14, versions 0..=5, flexible 4.., SyncGroupRequest => SyncGroupResponse;
 
-    /// Asks for the member's assignment; the leader brings everybody's.
+    /// Requests the member's assignment. The leader's request supplies all assignments.
     pub struct SyncGroupRequest {
         /// The group.
         group_id: ByteString [..],
-        /// Number of the generation.
+        /// The generation id.
         generation_id: i32 [..],
         /// The member.
         member_id: ByteString [..],
-        /// Its static name, null for none.
+        /// The static member's instance id, null for none.
         group_instance_id: Option<ByteString> [3..] nullable = None,
-        /// What kind of group the member takes this for, null when it does not say.
+        /// The protocol type that the member expects, or null.
         protocol_type: Option<ByteString> [5..] nullable ignorable = None,
-        /// The protocol it takes for chosen, null when it does not say.
+        /// The protocol that the member expects, or null.
         protocol_name: Option<ByteString> [5..] nullable ignorable = None,
         /// The assignments, from the leader only.
         assignments: Vec<SyncGroupRequestAssignment> [..],
@@ -27,17 +27,17 @@ api! {
     pub struct SyncGroupRequestAssignment {
         /// The member.
         member_id: ByteString [..],
-        /// Its part.
+        /// The member's assignment.
         assignment: Bytes [..],
     }
 
-    /// The member's part.
+    /// The member's assignment.
     pub struct SyncGroupResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [1..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],
-        /// What kind of group this is.
+        /// The group's protocol type.
         protocol_type: Option<ByteString> [5..] nullable ignorable = None,
         /// The protocol chosen.
         protocol_name: Option<ByteString> [5..] nullable ignorable = None,

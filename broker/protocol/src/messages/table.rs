@@ -17,10 +17,10 @@
 //! }
 //! ```
 //!
-//! The words are those of Kafka's message JSON: `versions`, `nullableVersions`, `tag`, `ignorable`, `default`.
+//! The terms come from Kafka's message JSON: `versions`, `nullableVersions`, `tag`, `ignorable`, `default`.
 //! Versions below a message's own minimum are left open (`[..=14]`, `[..]`).
 
-/// Whether a flag is among a field's flags.
+/// True if a flag is among a field's flags.
 macro_rules! has_ignorable {
     () => { false };
     (ignorable $($rest:tt)*) => { true };
@@ -34,7 +34,7 @@ macro_rules! tag_of {
     ($skip:tt $($rest:tt)*) => { tag_of!($($rest)*) };
 }
 
-/// Whether a field may be null in a version.
+/// True if a field may be null in a version.
 macro_rules! nullable_in {
     ($version:ident;) => { false };
     ($version:ident; nullable($($range:tt)+) $($rest:tt)*) => { versions_contain!($version; $($range)+) };
@@ -42,12 +42,12 @@ macro_rules! nullable_in {
     ($version:ident; $skip:tt $($rest:tt)*) => { nullable_in!($version; $($rest)*) };
 }
 
-/// Whether a range of versions, written as Rust's, contains a version.
+/// True if a range of versions, written as Rust's, contains a version.
 macro_rules! versions_contain {
     ($version:ident; $($range:tt)+) => { std::ops::RangeBounds::<i16>::contains(&($($range)+), &$version) };
 }
 
-/// A field's default: the one of the table, or of its type.
+/// A field's default: from the table, or else from its type.
 macro_rules! default_of {
     ($ty:ty) => {
         <$ty as $crate::messages::wire::Wire>::empty()
@@ -57,7 +57,7 @@ macro_rules! default_of {
     };
 }
 
-/// Notes the error codes of one field: the field named so is one.
+/// Reports the error codes in one field. An error code field is recognised by its name.
 macro_rules! note_errors {
     (error_code, $field:expr, $note:ident) => {
         $note($field)
@@ -214,7 +214,7 @@ macro_rules! api {
     };
 }
 
-/// The public face of a struct that is a whole request or response.
+/// Implements the public interface of a top-level request or response.
 macro_rules! impl_message {
     ($name:ident, $key:literal, $min:literal, $max:literal, $flexible:literal) => {
         impl $crate::messages::Message for $name {

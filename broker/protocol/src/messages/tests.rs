@@ -1,7 +1,9 @@
-//! Every message, in every version, against the crate `kafka-protocol`; and hostile bytes into every decoder.
+//! Tests every message and version against the `kafka-protocol` crate, and every decoder against hostile
+//! bytes.
 //!
-//! The tables generate values ([`super::sample`]). A value is encoded by us, decoded by them, and must print the
-//! same (so every field has the same name, place and value), encode to the same bytes, and come back to us.
+//! The tables generate values ([`super::sample`]). This crate encodes each value and the reference crate
+//! decodes it. The result must print identically (so every field has the same name, position and value),
+//! encode to the same bytes, and round-trip.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -35,7 +37,7 @@ const SHAPES: [Shape; 5] = [
     Shape::Mixed,
 ];
 
-/// Runs a generic function for each message, beside theirs. What is missing here fails
+/// Runs a generic function for each message and its reference type. A message missing here fails
 /// [`every_message_is_compared`].
 macro_rules! for_each_message {
     ($($name:ident)+; without_tags: $($untagged:ident)+) => {
@@ -150,7 +152,7 @@ fn decode_whole<O: Message>(bytes: &Bytes, version: i16) -> O {
     message
 }
 
-/// Fields they have and we do not: of versions above ours.
+/// Fields that only the reference crate has, from newer versions.
 const NEWER_FIELDS: &[(&str, &str)] = &[
     ("InitProducerIdRequest", "enable_2_pc"),
     ("InitProducerIdRequest", "keep_prepared_txn"),
@@ -167,7 +169,7 @@ const NEWER_FIELDS: &[(&str, &str)] = &[
     ("OffsetCommitResponseTopic", "topic_id"),
 ];
 
-/// Their `Debug` output without what we do not have: unknown tagged fields, and newer fields.
+/// Strips unknown tagged fields and newer fields from the reference crate's `Debug` output.
 fn without_extras(debug: &str) -> String {
     let mut out = String::new();
     let mut structs: Vec<&str> = Vec::new();
@@ -572,8 +574,8 @@ fn table_is_in_order_and_agrees_with_the_messages() {
     assert_eq!(messages::ApiKey::from_i16(7), None);
 }
 
-/// Most bytes a decoder may hold for each byte of input: the ratio of a struct in memory to its shortest
-/// encoding, doubled by a growing vector. A fixed part covers errors and empty vectors.
+/// The maximum bytes that a decoder may hold per input byte: the ratio of a struct's size to its shortest
+/// encoding, times two for vector growth. A fixed allowance covers errors and empty vectors.
 const MAX_RATIO: usize = 150;
 const MAX_FIXED: usize = 1024;
 
@@ -589,7 +591,7 @@ impl Visitor for Hostile<'_> {
     }
 }
 
-/// Decodes anything; what is accepted must survive a round trip.
+/// Decodes arbitrary bytes. An accepted message must survive a round trip.
 fn check_hostile<O: Ours>(bytes: &Bytes, version: i16) {
     let mut rest = bytes.clone();
     let (result, allocated) = allocated(|| O::decode(&mut rest, version));
@@ -676,7 +678,7 @@ proptest! {
 
 #[test]
 fn announced_counts_are_checked_before_anything_is_allocated() {
-    // Four bytes of a metadata request that once made a codec ask for 19 GB.
+    // Four bytes of a metadata request that make a naive codec allocate 19 GB.
     for version in versions::<messages::MetadataRequest>() {
         let count: &[u8] = if version >= 9 {
             &[0xff, 0xff, 0xff, 0xff, 0x07]

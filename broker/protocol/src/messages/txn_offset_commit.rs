@@ -17,11 +17,11 @@ api! {
         producer_id: i64 [..],
         /// Its epoch.
         producer_epoch: i16 [..],
-        /// Generation of the group; −1 from outside.
+        /// Generation of the group; −1 for a non-member.
         generation_id: i32 [3..] = -1,
-        /// The member, empty from outside.
+        /// The member, empty for a non-member.
         member_id: ByteString [3..],
-        /// Its static name, null for none.
+        /// The static member's instance id, null for none.
         group_instance_id: Option<ByteString> [3..] nullable = None,
         /// The topics.
         topics: Vec<TxnOffsetCommitRequestTopic> [..],
@@ -43,13 +43,13 @@ api! {
         committed_offset: i64 [..],
         /// Leader epoch of the last record read, −1 when unknown.
         committed_leader_epoch: i32 [2..] ignorable = -1,
-        /// A note to keep with the offset.
+        /// The metadata stored with the offset.
         committed_metadata: Option<ByteString> [..] nullable,
     }
 
-    /// What became of each partition.
+    /// The result for each partition.
     pub struct TxnOffsetCommitResponse {
-        /// How long the broker held the request back because of a quota, in milliseconds.
+        /// The time that the request was throttled by a quota, in milliseconds.
         throttle_time_ms: i32 [..] ignorable,
         /// The topics.
         topics: Vec<TxnOffsetCommitResponseTopic> [..],

@@ -1,4 +1,4 @@
-//! How each field type is written: the rows of a message table say which fields, this says how.
+//! The wire encoding of each field type used in the message tables.
 
 use std::mem::size_of;
 
@@ -12,14 +12,14 @@ use crate::primitives::{
     put_length, put_uvarint, take,
 };
 
-/// What the layout of a field depends on beside its type.
+/// The context that determines a field's layout, apart from its type.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Form {
     /// Version of the API.
     pub(crate) version: i16,
-    /// Whether this version has compact lengths and tagged fields.
+    /// True if this version has compact lengths and tagged fields.
     pub(crate) flexible: bool,
-    /// Whether this field may be null in this version.
+    /// True if this field may be null in this version.
     pub(crate) nullable: bool,
 }
 
@@ -71,15 +71,16 @@ impl Form {
     }
 }
 
-/// A type that can stand in a message table.
+/// A type that can appear in a message table.
 pub(crate) trait Wire: Sized {
     /// Kafka's default for a field whose table names none: zero, empty, and for nullable types empty too.
     fn empty() -> Self;
-    /// Fewest bytes one value takes in this form; at least 1. It bounds what an array may announce.
+    /// Returns the minimum encoded size of a value in this form, at least 1. It bounds an array's declared
+    /// length.
     fn min_len(form: Form) -> usize;
     fn write(&self, out: &mut BytesMut, form: Form) -> Result<(), EncodeError>;
     fn read(buf: &mut Bytes, form: Form) -> Result<Self, DecodeError>;
-    /// Tells `note` every error code inside.
+    /// Calls `note` with every nested error code.
     fn note_errors(&self, _note: &mut dyn FnMut(i16)) {}
 }
 
@@ -354,8 +355,8 @@ impl<T: Wire> Wire for Option<Box<T>> {
     }
 }
 
-/// Reads `count` elements. What is allocated ahead never exceeds the bytes that remain, whatever the count
-/// says; beyond that the vector grows with elements that were really there.
+/// Reads `count` elements. Preallocation never exceeds the remaining bytes, regardless of `count`; beyond
+/// that, the vector grows only as elements are decoded.
 fn read_elements<T: Wire>(
     buf: &mut Bytes,
     count: usize,
@@ -400,7 +401,7 @@ impl TaggedFields {
         Ok(())
     }
 
-    /// Writes the section: how many, then each with tag and size.
+    /// Writes the section: the count, then each field with its tag and size.
     pub(crate) fn write_to(&self, out: &mut BytesMut) {
         put_uvarint(out, self.count);
         out.put_slice(&self.encoded);

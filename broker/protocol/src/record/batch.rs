@@ -1,4 +1,4 @@
-//! One batch as bytes, and the batches of a fetch or a segment one after the other.
+//! A record batch as bytes, and iteration over the batches of a fetch or segment.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use super::legacy::take_legacy;
 use super::records::filled_by;
 use super::{BatchHeader, Compression, ControlType, Error, Records, Result};
 
-/// One whole record batch: its header, read, and all its bytes. A clone shares the bytes.
+/// A complete record batch: its parsed header and its bytes. Clones share the bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordBatch {
     header: BatchHeader,
@@ -21,7 +21,7 @@ impl RecordBatch {
     /// the records.
     ///
     /// # Errors
-    /// As [`BatchHeader::parse`], [`Error::Truncated`], or [`Error::ExtraBytes`].
+    /// The same as [`BatchHeader::parse`], [`Error::Truncated`], or [`Error::ExtraBytes`].
     pub fn parse(bytes: Bytes) -> Result<Self> {
         let header = BatchHeader::parse(&bytes)?;
         let size = header.size_in_bytes();
@@ -51,7 +51,7 @@ impl RecordBatch {
         &self.bytes
     }
 
-    /// Gives the whole batch back.
+    /// Consumes the batch and returns its bytes.
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
@@ -78,11 +78,12 @@ impl RecordBatch {
         }
     }
 
-    /// The records, decompressed once into a buffer of their own; uncompressed ones stay where they are.
+    /// Returns the records, decompressed once into a new buffer. Uncompressed records are not copied.
     ///
-    /// Never more than `max_decompressed_bytes` are decompressed, whatever the compressed bytes claim. The buffer
-    /// grows with what is there, so twice the result may be held for a moment; add the codec's own window (for
-    /// zstd up to 128 MiB if a frame demands it, of which no more is touched than is decompressed).
+    /// Decompresses at most `max_decompressed_bytes`, whatever the input claims, so that a small batch cannot
+    /// expand without limit. The buffer grows with the output and may briefly take twice its size. The
+    /// codec's window is extra: for zstd up to 128 MiB if a frame demands it, of which only the decompressed
+    /// amount is touched.
     ///
     /// # Errors
     /// [`Error::UnknownCodec`], [`Error::Decompress`], [`Error::DecompressedTooLarge`].
@@ -99,14 +100,14 @@ impl RecordBatch {
         Ok(Records::new(&self.header, payload))
     }
 
-    /// Whether as many records as the header announces, each as long as it says, fill the payload of an uncompressed
-    /// batch. Looks at the records' lengths only.
+    /// Returns true if the declared number of records exactly fills an uncompressed batch. Reads only the
+    /// record lengths.
     pub fn is_filled(&self) -> bool {
         let payload = self.bytes.get(BatchHeader::LEN..).unwrap_or_default();
         filled_by(payload, self.header.records_count)
     }
 
-    /// What a control batch says; `None` for a batch of data, and for one that compaction has emptied.
+    /// Returns the type of a control batch; `None` for a data batch or one that compaction has emptied.
     ///
     /// # Errors
     /// [`Error::ControlRecord`] when it is a control batch without a control record in its first record.
@@ -114,10 +115,10 @@ impl RecordBatch {
         Ok(self.control_record()?.map(|record| record.control_type))
     }
 
-    /// As [`Self::control_type`], with the rest of the record.
+    /// Like [`Self::control_type`], with the rest of the record.
     ///
     /// # Errors
-    /// As [`Self::control_type`].
+    /// The same as [`Self::control_type`].
     pub fn control_record(&self) -> Result<Option<ControlRecord>> {
         if self.header.is_control() && self.header.records_count > 0 {
             ControlRecord::of(self).map(Some)
@@ -134,8 +135,8 @@ pub(super) fn checksum(batch: &[u8]) -> u32 {
 
 /// The batches in `bytes`, such as a partition's part of a fetch, as slices of it.
 ///
-/// An incomplete batch at the end is no error: a broker cuts where the limit falls. It ends the iteration;
-/// see [`Batches::is_partial_tail`].
+/// An incomplete final batch is not an error, because a broker truncates at the size limit. It ends the
+/// iteration; see [`Batches::is_partial_tail`].
 pub fn batches(bytes: Bytes) -> Batches {
     Batches {
         rest: bytes,
@@ -144,9 +145,9 @@ pub fn batches(bytes: Bytes) -> Batches {
     }
 }
 
-/// As [`batches`], for logs that may still have messages of the formats 0 and 1, from before Kafka 0.11: these are made into batches
-/// of format 2, at the same offsets, without a leader epoch (−1). No more than `max_decompressed_bytes` of them are decompressed at
-/// a time. Their checksums are compared.
+/// Like [`batches`], but also accepts message formats 0 and 1, from before Kafka 0.11. It verifies their
+/// checksums and converts them to format 2 batches at the same offsets, with leader epoch −1. Decompresses at
+/// most `max_decompressed_bytes` at a time.
 pub fn batches_of_any_format(bytes: Bytes, max_decompressed_bytes: usize) -> Batches {
     Batches {
         max_legacy_bytes: Some(max_decompressed_bytes),
@@ -158,23 +159,23 @@ pub fn batches_of_any_format(bytes: Bytes, max_decompressed_bytes: usize) -> Bat
 #[derive(Debug, Clone)]
 pub struct Batches {
     rest: Bytes,
-    /// Whether messages of old formats are read, and how much of them may be decompressed.
+    /// The decompression limit for legacy messages; `None` rejects them.
     max_legacy_bytes: Option<usize>,
     failed: bool,
 }
 
 impl Batches {
-    /// Bytes not yet read: after the end, those of the incomplete batch.
+    /// Returns the number of unread bytes. After iteration, they belong to the incomplete batch.
     pub fn remaining(&self) -> usize {
         self.rest.len()
     }
 
-    /// Whether a message of before Kafka 0.11 comes next.
+    /// Returns true if a message from before Kafka 0.11 comes next.
     pub fn is_legacy(&self) -> bool {
         self.rest.get(MAGIC_AT).is_some_and(|magic| *magic < 2)
     }
 
-    /// Whether what is left is an incomplete batch. Meaningful after the end; false after an error.
+    /// Returns true if an incomplete batch remains. Meaningful after iteration; false after an error.
     pub fn is_partial_tail(&self) -> bool {
         !self.failed
             && !self.rest.is_empty()
@@ -183,7 +184,7 @@ impl Batches {
                 .is_none_or(|size| size > self.rest.len())
     }
 
-    /// Bytes that the batch at the front announces for itself, if the length field is there and possible.
+    /// Returns the declared size of the next batch, if its length field is present and valid.
     pub fn partial_size(&self) -> Option<usize> {
         let (_, length) = self
             .rest
@@ -208,7 +209,7 @@ impl Batches {
                     bytes: self.rest.split_to(size),
                 }))
             }
-            // The header itself is cut off, unless its length says that there is no more to come.
+            // The header is truncated, unless its length field claims that the batch is complete.
             Err(Error::Truncated { .. }) => match self.partial_size() {
                 Some(size) if size <= self.rest.len() => Err(Error::Truncated {
                     needed: BatchHeader::LEN,
@@ -243,7 +244,7 @@ impl Iterator for Batches {
 
 impl std::iter::FusedIterator for Batches {}
 
-/// Gives a batch its place in a log: base offset and leader epoch, which the checksum does not cover.
+/// Sets a batch's base offset and leader epoch, which the checksum does not cover.
 ///
 /// # Errors
 /// [`Error::Truncated`] when `batch` is shorter than a header.
@@ -257,8 +258,8 @@ pub fn stamp(batch: &mut [u8], base_offset: i64, leader_epoch: i32) -> Result<()
     Ok(())
 }
 
-/// Turns a batch's times into one append time, in milliseconds since 1970, and corrects its checksum.
-/// `batch` must be the whole batch.
+/// Sets a batch's log append time, in milliseconds since 1970, and updates its checksum. `batch` must be the
+/// whole batch.
 ///
 /// # Errors
 /// [`Error::Truncated`] when `batch` is shorter than a header.

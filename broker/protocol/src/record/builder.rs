@@ -1,4 +1,4 @@
-//! Makes batches as Kafka's producers make them.
+//! Builds batches as Kafka's producers do.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -8,7 +8,7 @@ use super::header::{CONTROL, LENGTH_OVERHEAD, TRANSACTIONAL};
 use super::{BatchHeader, Compression, Error, Result};
 use crate::primitives::{put_varint, put_varlong, varint_len, varlong_len};
 
-/// Collects records into one batch. Base offset 0 and leader epoch −1 are the broker's to change.
+/// Collects records into one batch, with base offset 0 and leader epoch −1 for the broker to overwrite.
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
     compression: Compression,
@@ -42,7 +42,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Numbers the batch, for producers that are idempotent or transactional.
+    /// Sets the id, epoch and base sequence of an idempotent or transactional producer.
     #[must_use]
     pub fn with_producer(
         mut self,
@@ -137,12 +137,12 @@ impl BatchBuilder {
         usize::try_from(self.count).unwrap_or(0)
     }
 
-    /// Whether there are no records yet.
+    /// Returns true if there are no records yet.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The batch. Brokers refuse one without records; look at [`Self::is_empty`].
+    /// Builds the batch. Brokers reject an empty batch, so check [`Self::is_empty`] first.
     ///
     /// # Errors
     /// [`Error::Compress`], or [`Error::TooLarge`] when it exceeds 2 GiB after compression.
@@ -173,13 +173,14 @@ impl BatchBuilder {
         write_at(&mut batch, 0, &header);
         let crc = checksum(&batch);
         write_at(&mut batch, 17, &crc.to_be_bytes());
-        // The room was for records that do not shrink.
+        // The capacity was sized for incompressible records.
         batch.shrink_to_fit();
         Ok(batch.into())
     }
 }
 
-/// Whether a record of `size` bytes and its length still go into a batch whose records have `used` bytes.
+/// Returns true if a record of `size` bytes and its length still go into a batch whose records have `used`
+/// bytes.
 fn fits(used: usize, size: usize) -> bool {
     used.saturating_add(size).saturating_add(5) <= MAX_PAYLOAD
 }
@@ -190,7 +191,7 @@ fn write_at(batch: &mut [u8], at: usize, bytes: &[u8]) {
     }
 }
 
-/// Bytes of a record after its length; saturates, and what saturates is refused.
+/// Returns a record's size without its length prefix. Saturates, in which case the record is rejected.
 fn record_size(
     timestamp_delta: i64,
     offset_delta: i32,
@@ -217,7 +218,8 @@ fn nullable_size(bytes: Option<&[u8]>) -> usize {
     length.saturating_add(varint_len(as_length(length)))
 }
 
-/// A length as the format has it. One beyond `int32` makes the record too large before it is written.
+/// Converts a length to its wire type. A record with a length beyond `int32` is rejected before it is
+/// written.
 fn as_length(length: usize) -> i32 {
     i32::try_from(length).unwrap_or(i32::MAX)
 }

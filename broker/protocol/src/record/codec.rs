@@ -1,7 +1,8 @@
 //! The five codecs, with bounded decompression.
 //!
-//! Written as the Java client writes them: snappy in xerial's framing with 32 KiB blocks, lz4 as frames of independent 64 KiB
-//! blocks. Read more freely: snappy raw too (librdkafka, sarama), lz4 and zstd frames of any kind, gzip of several members.
+//! Compression matches the Java client: snappy in xerial framing with 32 KiB blocks, and lz4 as frames of
+//! independent 64 KiB blocks. Decompression also accepts raw snappy (librdkafka, sarama), any lz4 or zstd
+//! frame, and multi-member gzip.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -17,10 +18,10 @@ use zstd::zstd_safe::{
 
 use super::{Error, Result};
 
-/// How the records of a batch are compressed.
+/// The compression codec of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// gzip.
@@ -33,7 +34,7 @@ pub enum Compression {
     Zstd,
 }
 
-/// A text that names no codec.
+/// An unknown codec name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{name:?} is not a compression codec: use none, gzip, snappy, lz4 or zstd")]
 pub struct UnknownCompression {
@@ -42,7 +43,7 @@ pub struct UnknownCompression {
 }
 
 impl Compression {
-    /// All of them, in order of their number.
+    /// All codecs, ordered by code.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
     /// The number in a batch's attributes, 0 to 4.
@@ -103,7 +104,7 @@ impl FromStr for Compression {
 const XERIAL_HEADER: &[u8; 16] = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 const XERIAL_MAGIC_LEN: usize = 8;
 const XERIAL_BLOCK: usize = 32 * 1024;
-/// No snappy element makes more than 64 bytes of 3.
+/// A snappy element expands at most from 3 bytes to 64.
 const SNAPPY_MAX_RATIO: usize = 22;
 const ZSTD_LEVEL: i32 = 3;
 
@@ -160,7 +161,7 @@ fn zstd(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 pub(super) fn decompress(compression: Compression, input: &[u8], limit: usize) -> Result<Vec<u8>> {
     let guess = input.len().saturating_mul(4);
     let decompressed = match compression {
-        // Not all codecs take this for the truncation that it is.
+        // Not every codec reports empty input as truncated.
         Compression::Gzip | Compression::Snappy | Compression::Lz4 | Compression::Zstd
             if input.is_empty() =>
         {
@@ -180,12 +181,12 @@ pub(super) fn decompress(compression: Compression, input: &[u8], limit: usize) -
         .ok_or(Error::DecompressedTooLarge { limit })
 }
 
-/// Reads to the end, `None` when that is beyond `limit` bytes. Starts with room for `guess` bytes and doubles.
+/// Reads to the end, or returns `None` beyond `limit` bytes. The buffer starts at `guess` bytes and doubles.
 fn read_bounded(mut from: impl Read, guess: usize, limit: usize) -> io::Result<Option<Vec<u8>>> {
     let mut out = Vec::new();
     let mut room = guess.clamp(512, limit.max(512));
     loop {
-        // One byte beyond the limit tells "full" from "too much".
+        // One extra byte distinguishes reaching the limit from exceeding it.
         room = room.min((limit - out.len()).saturating_add(1));
         out.reserve_exact(room);
         let read = from.by_ref().take(room as u64).read_to_end(&mut out)?;
@@ -200,11 +201,11 @@ fn read_bounded(mut from: impl Read, guess: usize, limit: usize) -> io::Result<O
 }
 
 thread_local! {
-    /// The decoder keeps its window between batches: making one costs as much as a small batch.
+    /// The decoder is reused across batches, because creating one costs as much as a small batch.
     static ZSTD: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
 }
 
-/// A decoder that a frame has made larger than this is given back.
+/// A decoder that has grown beyond this size is freed.
 const ZSTD_KEPT_BYTES: usize = 16 << 20;
 
 fn unzstd(input: &[u8], limit: usize) -> io::Result<Option<Vec<u8>>> {
@@ -222,7 +223,7 @@ fn unzstd(input: &[u8], limit: usize) -> io::Result<Option<Vec<u8>>> {
 
 /// Decompresses one frame after the other straight into the result.
 fn unzstd_with(decoder: &mut DCtx<'_>, input: &[u8], limit: usize) -> io::Result<Option<Vec<u8>>> {
-    // What the frame claims is worth a buffer only in proportion to what it brought.
+    // Trust the frame's declared size only in proportion to the input size.
     let claimed = get_frame_content_size(input).ok().flatten();
     let guess = match claimed.and_then(|size| usize::try_from(size).ok()) {
         Some(size) => size.min(input.len().saturating_mul(64)),
@@ -244,7 +245,7 @@ fn unzstd_with(decoder: &mut DCtx<'_>, input: &[u8], limit: usize) -> io::Result
             return Ok(Some(out));
         }
         if out.len() == out.capacity() {
-            // One byte beyond the limit tells "full" from "too much".
+            // One extra byte distinguishes reaching the limit from exceeding it.
             out.reserve_exact(out.len().min(limit.saturating_add(1) - out.len()));
         } else if all_read {
             return Err(io::ErrorKind::UnexpectedEof.into());

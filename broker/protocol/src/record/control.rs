@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{BatchBuilder, Compression, Error, RecordBatch, Result};
 
-/// What a control batch says.
+/// The type of a control record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ControlType {
     /// The producer's open transaction in this partition is aborted.
@@ -28,7 +28,7 @@ impl ControlType {
         }
     }
 
-    /// Its number.
+    /// Returns the wire code.
     pub const fn code(self) -> i16 {
         match self {
             Self::Abort => 0,
@@ -41,13 +41,13 @@ impl ControlType {
 /// The one record of a control batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ControlRecord {
-    /// What it says.
+    /// The record's type.
     pub control_type: ControlType,
     /// Epoch of the transaction coordinator that wrote it; `None` unless it ends a transaction.
     pub coordinator_epoch: Option<i32>,
 }
 
-/// A control batch has one small record; this is more than any.
+/// A generous size limit for a control batch, which has one small record.
 const MAX_BYTES: usize = 64 * 1024;
 
 impl ControlRecord {
@@ -78,7 +78,7 @@ impl ControlRecord {
     }
 }
 
-/// The batch that ends a producer's transaction in a partition, as a coordinator has it written.
+/// Builds the marker batch that ends a producer's transaction in a partition.
 ///
 /// # Errors
 /// Only as [`BatchBuilder::build`].

@@ -1,8 +1,9 @@
-//! What compaction leaves of a batch: some of its records, or none but its bounds.
+//! Batch filtering for compaction: keeps some records, or only the batch's offset range.
 //!
-//! Base offset, last offset delta, producer, epoch and sequence stay, so that offsets and the sequences of idempotent
-//! producers are as before. A delete horizon (KIP-534) takes the place of the base timestamp, and says until when
-//! tombstones stay. As Kafka's `MemoryRecords.filterTo` and `DefaultRecordBatch.writeEmptyHeader` do.
+//! The base offset, last offset delta, producer, epoch and sequence are preserved, so offsets and idempotent
+//! sequences do not change. A delete horizon (KIP-534), the time until which tombstones are kept, replaces
+//! the base timestamp. This matches Kafka's `MemoryRecords.filterTo` and
+//! `DefaultRecordBatch.writeEmptyHeader`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -12,10 +13,10 @@ use super::header::{COMPRESSION_MASK, DELETE_HORIZON, LENGTH_OVERHEAD};
 use super::{BatchHeader, Compression, Error, Record, Records, Result, TimestampType};
 use crate::primitives::{put_varint, put_varlong};
 
-/// Makes the batch anew with those records for which `keep` says so, by their order, in the codec it had. With
-/// `delete_horizon_ms` it gets that horizon, unless it has one already. `header` and `records` are those of one batch;
-/// records beyond the end of `keep` go. With none kept it is [`without_records`]: no codec writes nothing, and readers
-/// refuse what says otherwise.
+/// Rebuilds a batch in its original codec, with the records whose entry in `keep` is true. Records beyond the
+/// end of `keep` are dropped. Sets `delete_horizon_ms` unless the batch already has a horizon. `header` and
+/// `records` must come from the same batch. If no record is kept, the result is [`without_records`]: an empty
+/// payload is not valid in any codec, and readers would reject it.
 ///
 /// # Errors
 /// A malformed record, an unknown codec, or a batch of more than 2 GiB.
@@ -81,7 +82,7 @@ pub(super) fn put_record(
     body.clear();
     body.put_i8(0);
     put_varlong(body, record.timestamp.wrapping_sub(base_timestamp));
-    // It came as a delta of 32 bits.
+    // The offset was decoded from a 32-bit delta.
     let delta = record.offset.wrapping_sub(base_offset);
     put_varint(body, i32::try_from(delta).unwrap_or(i32::MAX));
     put_nullable(body, record.key)?;
@@ -110,7 +111,7 @@ fn length(size: usize) -> Result<i32> {
     i32::try_from(size).map_err(|_| Error::TooLarge { what, size })
 }
 
-/// A batch of this header, but for length and checksum, which are computed.
+/// Assembles a batch with this header, recomputing its length and checksum.
 pub(super) fn assemble(
     header: &BatchHeader,
     compression: Compression,

@@ -2,12 +2,12 @@
 
 use super::{Compression, Error, Result};
 
-/// What a record's timestamp means.
+/// The meaning of a record's timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampType {
-    /// When the producer made the record.
+    /// The time at which the producer created the record.
     CreateTime,
-    /// When the broker appended the batch; all its records have it.
+    /// The time at which the broker appended the batch, shared by all its records.
     LogAppendTime,
 }
 
@@ -50,9 +50,9 @@ pub(super) const DELETE_HORIZON: i16 = 0x40;
 
 /// Bytes of base offset and length, which the length does not count.
 pub(super) const LENGTH_OVERHEAD: usize = 12;
-/// Where the magic byte stands, in this format and those before it.
+/// The position of the magic byte in all formats.
 pub(super) const MAGIC_AT: usize = 16;
-/// Where the checksum starts.
+/// The position of the first byte that the checksum covers.
 pub(super) const CRC_FROM: usize = 21;
 
 /// Reads big-endian fields one after the other.
@@ -71,8 +71,7 @@ impl BatchHeader {
     /// Bytes of a header.
     pub const LEN: usize = 61;
 
-    /// Reads the header at the start of `bytes` and checks that it can be one. The rest of the batch need not
-    /// be there.
+    /// Parses and validates the header at the start of `bytes`. The rest of the batch may be absent.
     ///
     /// # Errors
     /// [`Error::Truncated`], [`Error::UnsupportedMagic`], or [`Error::Header`] for a length, count or offset that no
@@ -136,7 +135,7 @@ impl BatchHeader {
         if self.records_count < 0 {
             return impossible("record count", i64::from(self.records_count));
         }
-        // Leaves room for `next_offset`.
+        // Ensure that `next_offset` cannot overflow.
         if self
             .base_offset
             .checked_add(i64::from(self.last_offset_delta) + 1)
@@ -178,7 +177,7 @@ impl BatchHeader {
         })
     }
 
-    /// What the records' timestamps mean.
+    /// Returns the timestamp type of the records.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -187,23 +186,23 @@ impl BatchHeader {
         }
     }
 
-    /// Whether the batch belongs to a transaction.
+    /// Returns true if the batch belongs to a transaction.
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL != 0
     }
 
-    /// Whether the batch ends a transaction instead of holding data.
+    /// Returns true if the batch ends a transaction instead of holding data.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
     }
 
-    /// Until when compaction keeps the batch's tombstones, in milliseconds since 1970; `None` before their first
-    /// compaction (KIP-534).
+    /// Returns the time until which compaction keeps the batch's tombstones, in milliseconds since 1970;
+    /// `None` before their first compaction (KIP-534).
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 
-    /// Whether the producer numbers its batches.
+    /// Returns true if the batch has a producer id.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id >= 0
     }

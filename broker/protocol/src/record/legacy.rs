@@ -1,12 +1,13 @@
-//! Messages of before Kafka 0.11, read as record batches: the formats 0 and 1.
+//! Reads message formats 0 and 1, from before Kafka 0.11, as record batches.
 //!
 //! ```text
 //!  0        8      12    16       17      18            26
 //!  │ offset │ size │ crc │ magic  │ attrs │ time (in 1) │ key length, key │ value length, value
 //!                        └──────────────── the CRC-32 covers this ────────────────────────────►
 //! ```
-//! Brokers never write old segments anew, so logs that are kept for long may still have them. A message that names a codec holds
-//! others in its value; those of format 1 are numbered within it, and the last of them has the offset of the whole.
+//! Brokers never convert old segments, so long-lived logs may still contain these formats. A compressed
+//! message wraps other messages in its value. In format 1 their offsets are relative, and the wrapper has the
+//! last one's offset.
 //!
 //! Format: Kafka's `LegacyRecord` and `AbstractLegacyRecordBatch` (KIP-31, KIP-32).
 
@@ -19,14 +20,14 @@ use super::filter::{assemble, put_record};
 use super::header::{COMPRESSION_MASK, LENGTH_OVERHEAD, LOG_APPEND_TIME};
 use super::{BatchHeader, Compression, Error, Headers, Record, RecordBatch, RecordFault, Result};
 
-/// Messages that are not compressed become one batch, up to so many bytes.
+/// The size limit for combining uncompressed messages into one batch.
 const GATHERED_BYTES: usize = 1 << 20;
 
-/// Takes messages of the formats 0 and 1 from the front of `rest`, and makes a batch of them at the same offsets, in the same codec.
-/// `None` if the first is cut off.
+/// Converts format 0 and 1 messages from the front of `rest` to a batch with the same offsets and codec.
+/// Returns `None` if the first message is truncated.
 ///
 /// # Errors
-/// A message that is damaged, or holds more than `max_decompressed_bytes`.
+/// A message that is corrupt, or holds more than `max_decompressed_bytes`.
 pub(super) fn take_legacy(
     rest: &mut Bytes,
     max_decompressed_bytes: usize,
@@ -60,10 +61,10 @@ pub(super) fn take_legacy(
     Ok(Some(batch))
 }
 
-/// Returns an LZ4 frame with its header checksum corrected; `None` if the header is cut off.
+/// Returns an LZ4 frame with its header checksum corrected; `None` if the header is truncated.
 ///
-/// Writers of format 0 hash the frame's magic number too, against the standard (KIP-57). The message's
-/// own CRC covers the header, so no damage goes unnoticed.
+/// Writers of format 0 hash the frame's magic number too, against the standard (KIP-57). The message's own
+/// CRC covers the header, so no corruption goes unnoticed.
 fn with_standard_lz4_header(frame: &[u8]) -> Option<Vec<u8>> {
     const FLAGS_AT: usize = 4;
     const HAS_CONTENT_SIZE: u8 = 0b1000;
@@ -89,12 +90,12 @@ struct Message<'a> {
     timestamp: i64,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
-    /// Bytes of all of it.
+    /// The total size in bytes.
     size: usize,
 }
 
 impl<'a> Message<'a> {
-    /// The first message of `bytes`, its checksum compared; `None` if it is cut off.
+    /// The first message of `bytes`, its checksum compared; `None` if it is truncated.
     fn read(mut bytes: &'a [u8]) -> Result<Option<Self>> {
         let (Ok(base_offset), Ok(size)) = (bytes.try_get_i64(), bytes.try_get_i32()) else {
             return Ok(None);
@@ -126,7 +127,7 @@ impl<'a> Message<'a> {
         }))
     }
 
-    /// What the checksum covers.
+    /// Parses the fields that the checksum covers.
     fn parse_body(offset: i64, mut fields: &'a [u8]) -> Result<Self, RecordFault> {
         let cut = |_| RecordFault::Missing;
         let magic = fields.try_get_i8().map_err(cut)?;
@@ -151,8 +152,8 @@ impl<'a> Message<'a> {
         })
     }
 
-    /// The first message of `bytes`, if it is whole, of an old format, and not compressed. What is wrong with it is told when it is
-    /// its turn.
+    /// Returns the first message if it is a complete, uncompressed legacy message. Any error is reported
+    /// later, when that message is read on its own.
     fn read_plain(bytes: &'a [u8]) -> Option<Self> {
         let message = Self::read(bytes).ok().flatten()?;
         let is_plain = message.attributes & COMPRESSION_MASK == 0;

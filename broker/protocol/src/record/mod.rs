@@ -7,9 +7,10 @@
 //!  └── stamp() ──┘        └stamp()┘       └──────────── the CRC-32C covers this ────────────────────────►
 //! ```
 //!
-//! The batch is the unit: it is checked where it enters and copied as bytes from there on. Base offset and leader
-//! epoch lie outside the checksum, so giving offsets rewrites twelve bytes. Only who needs records calls
-//! [`RecordBatch::records`], which decompresses once into one bounded buffer; iterating it allocates nothing.
+//! The batch is the unit of data: it is validated on entry and then copied as bytes. The base offset and
+//! leader epoch lie outside the checksum, so assigning offsets rewrites twelve bytes. Only code that needs
+//! individual records calls [`RecordBatch::records`], which decompresses once into a bounded buffer;
+//! iteration does not allocate.
 //!
 //! Format: Kafka's `DefaultRecordBatch` and `DefaultRecord` (KIP-98), codecs as in `CompressionType`.
 
@@ -36,7 +37,7 @@ pub use header::{BatchHeader, TimestampType};
 pub use records::{Headers, HeadersIter, Record, Records, RecordsIter};
 pub use resend::{SentBy, resend};
 
-/// What is wrong with a batch, or with what should become one.
+/// An error in reading or building a batch.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -45,7 +46,7 @@ pub enum Error {
     Truncated {
         /// Bytes needed.
         needed: usize,
-        /// Bytes there.
+        /// Bytes available.
         available: usize,
     },
     /// More bytes than one batch.
@@ -54,7 +55,7 @@ pub enum Error {
         /// Bytes after its end.
         extra: usize,
     },
-    /// A message of before Kafka 0.11 where none is expected, or no record batch at all.
+    /// A message from before Kafka 0.11 where none is expected, or no record batch at all.
     #[error("record format {magic} at offset {base_offset} is not supported, only 2 is")]
     UnsupportedMagic {
         /// The format's number.
@@ -62,7 +63,7 @@ pub enum Error {
         /// Offset of the batch.
         base_offset: i64,
     },
-    /// A field of the header that no batch can have.
+    /// An invalid header field.
     #[error("record batch at offset {base_offset} has invalid {field} {value}")]
     Header {
         /// Name of the field.
@@ -103,7 +104,7 @@ pub enum Error {
     Decompress {
         /// The codec.
         compression: Compression,
-        /// What the codec says.
+        /// The codec's error.
         #[source]
         source: std::io::Error,
     },
@@ -112,18 +113,18 @@ pub enum Error {
     Compress {
         /// The codec.
         compression: Compression,
-        /// What the codec says.
+        /// The codec's error.
         #[source]
         source: std::io::Error,
     },
-    /// A record that is not one.
+    /// A malformed record.
     #[error("record {index} of the batch at offset {base_offset} is malformed: {fault}")]
     Record {
         /// Index of the record in its batch, from 0.
         index: i32,
         /// Offset of the batch.
         base_offset: i64,
-        /// What is wrong with it.
+        /// The cause.
         fault: RecordFault,
     },
     /// A control batch without a control record.
@@ -132,21 +133,21 @@ pub enum Error {
         /// Offset of the batch.
         base_offset: i64,
     },
-    /// A record or batch that the format has no room for.
+    /// A record or batch that exceeds the format's limits.
     #[error("{what} of {size} bytes or entries exceeds the record format's limit")]
     TooLarge {
-        /// What is too large.
+        /// The item that is too large.
         what: &'static str,
         /// Its size.
         size: usize,
     },
 }
 
-/// What is wrong with a record.
+/// The reason that a record is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordFault {
-    /// The records end where the batch announces more.
+    /// The batch has fewer records than it declares.
     #[error("records end early")]
     Missing,
     /// Bytes after the last record.
@@ -155,13 +156,13 @@ pub enum RecordFault {
     /// A value that reaches beyond its record.
     #[error("{0} does not fit into the record")]
     Overrun(&'static str),
-    /// A length or count below what is allowed.
+    /// A length or count below its minimum.
     #[error("{0} is negative")]
     Negative(&'static str),
     /// A varint longer than its type allows.
     #[error("{0} is not a valid varint")]
     Varint(&'static str),
-    /// A compressed message of before Kafka 0.11 within another.
+    /// A compressed message from before Kafka 0.11 within another.
     #[error("a compressed message contains another compressed message")]
     Nested,
     /// Bytes that belong to the record but to none of its fields.

@@ -39,7 +39,7 @@ impl Records {
         usize::try_from(self.count).unwrap_or(0)
     }
 
-    /// Whether the header announces none, as compaction leaves it.
+    /// Returns true if the header declares no records, as after compaction.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -95,17 +95,17 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// How many there are.
+    /// Returns the number of headers.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there are none.
+    /// Returns true if there are none.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The bytes as they stand in the record, and how many headers they are.
+    /// Returns the encoded headers and their count.
     pub(super) fn raw(&self) -> (&'a [u8], usize) {
         (self.bytes, self.count)
     }
@@ -149,7 +149,7 @@ impl<'a> Iterator for HeadersIter<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
-        // The record's own reading has checked every header.
+        // Every header was validated when the record was read.
         self.cursor.header().ok()
     }
 
@@ -258,7 +258,7 @@ impl<'a> Iterator for RecordsIter<'a> {
 
 impl FusedIterator for RecordsIter<'_> {}
 
-/// Whether `count` records, each as long as it says, fill `payload`.
+/// Returns true if `count` records, by their declared lengths, exactly fill `payload`.
 pub(super) fn filled_by(payload: &[u8], count: i32) -> bool {
     let mut cursor = Cursor(payload);
     let mut skip = || {
@@ -379,7 +379,7 @@ impl<'a> Cursor<'a> {
     }
 
     fn skip_headers(&mut self, count: usize) -> Result<(), RecordFault> {
-        // Ends with the bytes, whatever the count says: a header takes at least two.
+        // The input bounds this loop regardless of the count: each header takes at least two bytes.
         for _ in 0..count {
             self.header()?;
         }

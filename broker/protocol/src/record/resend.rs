@@ -1,10 +1,10 @@
-//! A batch that was read from one cluster, as a transactional producer sends it to another.
+//! Converts a batch from one cluster for a transactional producer to send to another.
 //!
-//! Offsets, leader epoch and producer are new; records, their times and their codec stay. As a rule the records are copied as
-//! bytes. They are written anew where brokers refuse or change them otherwise:
-//! - offsets are missing between them, which compaction leaves, or lie below the first that is wanted;
-//! - their time is the one at which the source appended them: no producer may say so;
-//! - a delete horizon stands where the base timestamp belongs.
+//! The offsets, leader epoch and producer change; the records, timestamps and codec do not. Records are
+//! normally copied as bytes. They are re-encoded if a broker would otherwise reject or alter them:
+//! - compaction left gaps in their offsets, or some are below the first wanted offset;
+//! - they have the source's log append time, which a producer may not set;
+//! - a delete horizon has replaced the base timestamp.
 
 use bytes::BytesMut;
 
@@ -13,7 +13,7 @@ use super::filter::{assemble, put_header, put_record};
 use super::header::{COMPRESSION_MASK, TRANSACTIONAL};
 use super::{BatchHeader, Record, RecordBatch, Result, TimestampType};
 
-/// Who sends a batch, and the number of its first record.
+/// The producer of a batch and its base sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SentBy {
     /// The producer id.
@@ -24,11 +24,12 @@ pub struct SentBy {
     pub base_sequence: i32,
 }
 
-/// The records of a batch from offset `from` on, as `by` sends them within a transaction; `None` if there are none. Not for
-/// control batches. Where the records have to be written anew, at most `max_decompressed_bytes` of them are decompressed.
+/// Returns a batch's records from offset `from` on, as a transactional batch of producer `by`; `None` if
+/// there are none. Not for control batches. Re-encoding decompresses at most `max_decompressed_bytes`.
 ///
 /// # Errors
-/// [`super::Error::Crc`]: the new checksum must not hide that the old one was wrong. Those of decompressing, and malformed records.
+/// [`super::Error::Crc`], so that the new checksum cannot hide corruption; decompression errors; malformed
+/// records.
 pub fn resend(
     batch: &RecordBatch,
     from: i64,
@@ -135,7 +136,7 @@ mod tests {
         RecordBatch::parse(bytes.into()).unwrap()
     }
 
-    /// Values with their times, after a look at what every batch that is sent must be.
+    /// Checks the invariants of a resent batch and returns its values and timestamps.
     fn sent(batch: &RecordBatch, from: i64) -> Vec<(String, i64)> {
         let again = resend(batch, from, BY, 1 << 20).unwrap().unwrap();
         again.check_crc().unwrap();

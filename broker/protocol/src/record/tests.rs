@@ -1,4 +1,4 @@
-//! Batches against the reference crate, in both directions and all codecs; then what no batch should be.
+//! Tests batches against the reference crate, in both directions and all codecs, and tests invalid batches.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;
@@ -408,7 +408,7 @@ fn uncompressed_records_borrow_the_batch_and_iterating_allocates_nothing() {
     let batch = RecordBatch::parse(build(Compression::None, &varied())).unwrap();
     let range = batch.bytes().as_ptr_range();
     let (records, before) = allocated(|| batch.records(LIMIT).unwrap());
-    // Sharing the bytes for the first time takes a counter.
+    // Sharing the bytes for the first time allocates a reference count.
     assert!(before.peak < 64, "{before:?}");
     let (values, during) = allocated(|| {
         let mut values = 0;
@@ -630,7 +630,7 @@ fn malformed_records_are_named() {
         one(&[0, 0, 0, 1, 1, 2, 2, b'k', 4, 0]),
         RecordFault::Overrun("header value")
     );
-    // A count of two thousand million headers ends with the bytes.
+    // A declared count of two billion headers stops at the end of the input.
     assert_eq!(
         one(&[0, 0, 0, 1, 1, 0xfe, 0xff, 0xff, 0xff, 0x0f]),
         RecordFault::Overrun("header key")

@@ -1,4 +1,4 @@
-//! SASL as Kafka uses it: the names of the mechanisms, and what is inside the tokens of
+//! SASL as Kafka uses it: mechanism names and the tokens of
 //! [`SaslAuthenticate`](crate::messages::sasl_authenticate).
 //!
 //! Both sides are here, without I/O, so that client and broker cannot disagree. Names and passwords are UTF-8
@@ -17,7 +17,7 @@ pub use secret::Secret;
 /// A mechanism that client and broker know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Mechanism {
-    /// Name and password as they are (RFC 4616).
+    /// Cleartext username and password (RFC 4616).
     #[serde(rename = "PLAIN")]
     Plain,
     /// Salted challenge and response (RFC 5802) with SHA-256.
@@ -29,7 +29,7 @@ pub enum Mechanism {
 }
 
 impl Mechanism {
-    /// All of them, the strongest last.
+    /// All mechanisms, the strongest last.
     pub const ALL: [Self; 3] = [Self::Plain, Self::ScramSha256, Self::ScramSha512];
 
     /// The name on the wire.
@@ -57,7 +57,7 @@ impl fmt::Display for Mechanism {
     }
 }
 
-/// A name that is no mechanism's here.
+/// An unsupported mechanism name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")]
 pub struct UnknownMechanism;
@@ -71,42 +71,42 @@ impl FromStr for Mechanism {
     }
 }
 
-/// Why a token is refused. Nothing in it is secret.
+/// The reason that a token was rejected. It contains no secrets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
-    /// Not a token of this step.
+    /// The token is not valid for this step.
     #[error("malformed {0}")]
     Malformed(&'static str),
-    /// The client wants to act for somebody else.
+    /// The client requested authorization as another user.
     #[error("authorization as another user is not supported")]
     OtherIdentity,
-    /// The client wants the TLS channel to be part of the proof.
+    /// The client requested TLS channel binding.
     #[error("channel binding is not supported")]
     ChannelBinding,
-    /// The other side continues another exchange.
+    /// The nonce belongs to another exchange.
     #[error("the nonce does not match this exchange")]
     Nonce,
-    /// So few iterations protect no password; so many keep a processor busy for long.
+    /// The iteration count is too low to protect the password, or too expensive to compute.
     #[error(
         "{found} iterations are outside {}..={}",
         scram::MIN_ITERATIONS,
         scram::MAX_ITERATIONS
     )]
     Iterations {
-        /// As asked for by the server.
+        /// The count that the server requested.
         found: u32,
     },
     /// The client does not know the password.
     #[error("the proof of the password is wrong")]
     Proof,
-    /// The server does not know the password: it is not the one it says it is.
+    /// The server failed to prove that it knows the password, so it may be an impostor.
     #[error("the server signature is invalid")]
     ServerProof,
     /// The server ends the exchange.
     #[error("the server returned an error: {0}")]
     Server(String),
-    /// The system gives no random bytes.
+    /// The system's random number generator failed.
     #[error("the system's random number generator failed")]
     NoRandom,
 }

@@ -9,7 +9,7 @@ use super::{Fault, Secret, random};
 
 const WHAT: &str = "PLAIN message";
 
-/// The client's message. Overwritten when it goes.
+/// Encodes the client's message, which is zeroized on drop.
 pub fn encode(username: &str, password: &Secret) -> Zeroizing<Vec<u8>> {
     let parts = ["", username, password.expose()];
     Zeroizing::new(parts.join("\0").into_bytes())
@@ -18,7 +18,8 @@ pub fn encode(username: &str, password: &Secret) -> Zeroizing<Vec<u8>> {
 /// Name and password of a client's message.
 ///
 /// # Errors
-/// It is not UTF-8, has not three parts, or one that may not be empty is; or it asks to act for another user.
+/// Fails if the message is not UTF-8, does not have three parts, has an empty required part, or requests
+/// authorization as another user.
 pub fn decode(message: &[u8]) -> Result<(&str, &str), Fault> {
     let text = std::str::from_utf8(message).map_err(|_| Fault::Malformed(WHAT))?;
     let mut parts = text.split('\0');
@@ -36,7 +37,7 @@ pub fn decode(message: &[u8]) -> Result<(&str, &str), Fault> {
     Ok((username, password))
 }
 
-/// What a server keeps about one user's password: enough to compare, and not the password.
+/// A server's verifier for one user's password. It does not contain the password.
 #[derive(Clone)]
 pub struct Stored {
     key: hmac::Key,
@@ -50,7 +51,7 @@ impl fmt::Debug for Stored {
 }
 
 impl Stored {
-    /// From a password, under a fresh key.
+    /// Creates a verifier with a fresh key.
     ///
     /// # Errors
     /// [`Fault::NoRandom`].
@@ -60,7 +61,7 @@ impl Stored {
         Ok(Self { key, tag })
     }
 
-    /// Whether this is the password. Takes as long for a wrong one as for the right one.
+    /// Checks a password in constant time.
     pub fn matches(&self, password: &str) -> bool {
         hmac::verify(&self.key, password.as_bytes(), self.tag.as_ref()).is_ok()
     }

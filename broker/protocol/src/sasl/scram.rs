@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802, RFC 7677) without channel binding: both sides of the exchange, and what a server keeps.
+//! SCRAM (RFC 5802, RFC 7677) without channel binding: the client, the server and stored credentials.
 //!
 //! ```text
 //!  client                                        server
@@ -23,16 +23,16 @@ use super::{Fault, random};
 pub use client::{Client, Proven};
 pub use server::{ClientFirst, Server};
 
-/// Fewest iterations that a client accepts and a server stores, Kafka's bound.
+/// The minimum iteration count that a client accepts and a server stores, as in Kafka.
 pub const MIN_ITERATIONS: u32 = 4096;
-/// Most iterations that a client computes: half a second on a slow processor.
+/// The maximum iteration count that a client computes: half a second on a slow processor.
 pub const MAX_ITERATIONS: u32 = 1_000_000;
-/// Bytes of a salt made here.
+/// The length of a generated salt.
 const SALT_BYTES: usize = 16;
-/// Longest salt that is taken.
+/// The maximum accepted salt length.
 const MAX_SALT_BYTES: usize = 1024;
 
-/// What a SCRAM mechanism hashes with.
+/// The hash function of a SCRAM mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hash {
     /// SHA-256.
@@ -72,7 +72,7 @@ impl Hash {
         }
     }
 
-    /// `SaltedPassword` as the key of what follows from it. Computes for milliseconds.
+    /// Computes `SaltedPassword` as the key for further derivation. Takes milliseconds of CPU time.
     fn salted(self, password: &str, salt: &[u8], iterations: NonZeroU32) -> hmac::Key {
         let mut salted = zeroize::Zeroizing::new(vec![0; self.len()]);
         let algorithm = self.pbkdf2();
@@ -91,7 +91,7 @@ impl Hash {
     }
 }
 
-/// What a server keeps about one user's password: enough to check a proof, not enough to make one.
+/// A user's stored credential: enough to verify a proof, but not to create one.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
     hash: Hash,
@@ -110,13 +110,13 @@ impl fmt::Debug for Credential {
     }
 }
 
-/// Text that is no stored credential. The text is not repeated.
+/// An invalid stored credential. The error does not include the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid SCRAM credential: {0}")]
 pub struct BadCredential(&'static str);
 
 impl Credential {
-    /// From a password, with a fresh salt and [`MIN_ITERATIONS`]. Computes for milliseconds.
+    /// Derives a credential with a fresh salt and [`MIN_ITERATIONS`]. Takes milliseconds of CPU time.
     ///
     /// # Errors
     /// [`Fault::NoRandom`].
@@ -125,7 +125,7 @@ impl Credential {
         Ok(Self::derive(hash, password, &salt, MIN_ITERATIONS))
     }
 
-    /// From a password, with this salt and this number of iterations; 0 counts as 1.
+    /// Derives a credential with the given salt and iteration count; 0 counts as 1.
     pub fn derive(hash: Hash, password: &str, salt: &[u8], iterations: u32) -> Self {
         let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
         let salted = hash.salted(password, salt, rounds);
@@ -138,7 +138,7 @@ impl Credential {
         }
     }
 
-    /// From a password, with the salt and iterations that [`Self::impossible`] shows for this name.
+    /// Derives a credential with the salt and iteration count that [`Self::impossible`] uses for this name.
     pub fn seeded(hash: Hash, seed: &[u8; 32], username: &str, password: &str) -> Self {
         Self::derive(
             hash,
@@ -148,12 +148,12 @@ impl Credential {
         )
     }
 
-    /// One that no password fits, for a user who does not exist: the same `seed` gives the same salt, so that
-    /// the exchange looks as for one who does.
+    /// Creates a credential that matches no password, for an unknown user. The same `seed` gives the same
+    /// salt, so the exchange looks like a real user's.
     pub fn impossible(hash: Hash, seed: &[u8; 32], username: &str) -> Self {
         let of = |what: &str| Hash::Sha256.sign(seed, [what, username].concat().as_bytes());
         let salt = seeded_salt(hash, seed, username);
-        // A stored key must be the digest of something that the client can know; this is the digest of nothing.
+        // A proof requires a preimage of the stored key, and no client can know one for this key.
         let key = |what| {
             let mut bytes = of(what).as_ref().repeat(2);
             bytes.truncate(hash.len());
@@ -168,7 +168,8 @@ impl Credential {
         }
     }
 
-    /// Kafka's form of one, as [`Self::parse`] reads it. Who has it can try passwords: for the file of the users.
+    /// Formats the credential in Kafka's format, as [`Self::parse`] reads it. The text allows offline
+    /// password guessing, so use it only for the users file.
     pub fn stored_text(&self) -> String {
         let base64 = |bytes| BASE64_STANDARD.encode(bytes);
         format!(
@@ -180,8 +181,8 @@ impl Credential {
         )
     }
 
-    /// Reads Kafka's form of one, without the mechanism:
-    /// `[salt=…,stored_key=…,server_key=…,iterations=4096]`, binary values in base64.
+    /// Parses Kafka's credential format, without the mechanism:
+    /// `[salt=…,stored_key=…,server_key=…,iterations=4096]`, with binary values in base64.
     ///
     /// # Errors
     /// A part is missing, unknown, of the wrong length, or there are fewer than [`MIN_ITERATIONS`].
@@ -239,7 +240,7 @@ impl Credential {
     }
 }
 
-/// A salt that differs by seed, name and mechanism, and by nothing else.
+/// Derives a salt from only the seed, username and mechanism.
 fn seeded_salt(hash: Hash, seed: &[u8; 32], username: &str) -> Vec<u8> {
     let signed = hash.sign(seed, ["salt", username].concat().as_bytes());
     signed.as_ref().iter().copied().take(SALT_BYTES).collect()

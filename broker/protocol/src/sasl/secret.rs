@@ -1,18 +1,18 @@
-//! A password that does not show itself.
+//! A password type that redacts itself.
 
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use zeroize::Zeroizing;
 
-/// A password: `Debug` and serialization show `***`, and its memory is overwritten when it goes.
+/// A password. `Debug` and serialization show `***`, and its memory is zeroized on drop.
 ///
-/// It is read from text only. A bare number is refused, since what reads it would have dropped its leading
-/// zeros; the refusal does not repeat it.
+/// It deserializes only from a string. A bare number is rejected, because the parser would have dropped its
+/// leading zeros. The error does not include the value.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<String>);
 
-/// What is shown instead.
+/// The placeholder shown instead of the password.
 const HIDDEN: &str = "***";
 
 impl Secret {

@@ -1,4 +1,4 @@
-//! The APIs that are ours: no reference but `docs/append-api.md`, whose bytes stand here.
+//! Tests logferry's extension APIs against the bytes in `docs/append-api.md`, their only reference.
 
 use bytes::{Bytes, BytesMut};
 use uuid::Uuid;

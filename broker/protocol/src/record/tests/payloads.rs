@@ -125,7 +125,7 @@ fn truncated_and_garbled_payloads_name_the_codec() {
                 Err(Error::Decompress { compression: c, .. }) => assert_eq!(c, compression),
                 other => panic!("{compression}: {other:?}"),
             }
-            // What a decoder keeps between batches does not remember the bad one.
+            // The reused decoder keeps no state from the bad batch.
             assert_eq!(good.records(LIMIT).unwrap().size_in_bytes(), payload.len());
         }
     }
@@ -201,7 +201,7 @@ fn any_codec() -> impl Strategy<Value = Compression> {
     prop::sample::select(&Compression::ALL[..])
 }
 
-/// Reads whatever it is to the end.
+/// Reads arbitrary bytes to the end.
 fn read_hostile(bytes: &Bytes, limit: usize) {
     let ((), allocated) = allocated(|| {
         for batch in batches(bytes.clone()) {
@@ -247,7 +247,7 @@ proptest! {
         codec in 0..8u8,
     ) {
         let mut bytes = bytes;
-        // Most of the time far enough to be taken for a batch.
+        // Patch the header so that most inputs parse as a batch.
         if let Some(head) = bytes.get_mut(..61) {
             head[8..12].copy_from_slice(&length.to_be_bytes());
             head[16] = 2;

@@ -14,7 +14,7 @@ const GS2_HEADER_BASE64: &str = "biws";
 const FIRST: &str = "server-first message";
 const FINAL: &str = "server-final message";
 
-/// A client that has named itself.
+/// A client that has sent its first message.
 #[derive(Debug)]
 pub struct Client {
     hash: Hash,
@@ -22,7 +22,7 @@ pub struct Client {
     first_bare: String,
 }
 
-/// A client that has proved itself and waits for the server to do so.
+/// A client that has sent its proof and awaits the server's.
 #[derive(Debug)]
 pub struct Proven {
     expected: hmac::Tag,
@@ -49,8 +49,8 @@ impl Client {
         (client, message)
     }
 
-    /// Answers the server's challenge. Computes for milliseconds, up to half a second where the server asks
-    /// for [`MAX_ITERATIONS`]: not for a thread that others wait for.
+    /// Responds to the server's challenge. Takes milliseconds of CPU time, or up to half a second at
+    /// [`MAX_ITERATIONS`], so do not call it on an async runtime thread.
     ///
     /// # Errors
     /// The challenge is malformed, belongs to another exchange, or asks for too few or too many iterations.
@@ -89,10 +89,10 @@ impl Client {
 }
 
 impl Proven {
-    /// Checks the server's last message: whether it, too, knows the password.
+    /// Verifies the server's final message, which proves that it knows the password.
     ///
     /// # Errors
-    /// It does not, or it says what was wrong.
+    /// Fails if the signature is wrong or the server reports an error.
     pub fn check(self, message: &[u8]) -> Result<(), Fault> {
         let message = text(message, FINAL)?;
         let first = message.split(',').next();
@@ -102,7 +102,7 @@ impl Proven {
         let signature = attribute(first, "v", FINAL)?;
         let signature = BASE64_STANDARD.decode(signature);
         let signature = signature.map_err(|_| Fault::Malformed(FINAL))?;
-        // What the server cannot know is compared here, so time tells it nothing; all the same:
+        // Timing reveals nothing useful to the server here, but compare in constant time anyway.
         let same = signature.len() == self.expected.as_ref().len()
             && xor(&signature, self.expected.as_ref())
                 .iter()

@@ -28,7 +28,7 @@ pub struct Server {
 }
 
 impl ClientFirst {
-    /// Reads it. Extensions that are not mandatory are ignored.
+    /// Parses the message, ignoring optional extensions.
     ///
     /// # Errors
     /// It is malformed, asks for channel binding, or to act for another user.
@@ -37,7 +37,7 @@ impl ClientFirst {
         let whole = text(message, FIRST)?;
         let mut parts = whole.splitn(3, ',');
         match parts.next() {
-            // `y`: would bind the channel, and thinks that we cannot. It is right.
+            // `y`: the client supports channel binding and correctly assumes that the server does not.
             Some("n" | "y") => {}
             Some(binding) if binding.starts_with("p=") => return Err(Fault::ChannelBinding),
             _ => return Err(malformed),
@@ -67,7 +67,7 @@ impl ClientFirst {
         })
     }
 
-    /// Who the client says it is.
+    /// Returns the username that the client claims.
     pub fn username(&self) -> &str {
         &self.username
     }
@@ -99,10 +99,11 @@ impl Server {
         (server, challenge.into_bytes())
     }
 
-    /// Checks the client's proof; the last message, by which the server proves itself.
+    /// Verifies the client's proof and returns the final message, which carries the server's signature.
     ///
     /// # Errors
-    /// [`Fault::Proof`] if the password was another; or the message is malformed or of another exchange.
+    /// [`Fault::Proof`] if the password is wrong. Also fails if the message is malformed or belongs to
+    /// another exchange.
     pub fn finish(self, message: &[u8]) -> Result<Vec<u8>, Fault> {
         let message = text(message, FINAL)?;
         let (without_proof, proof) = message.rsplit_once(",p=").ok_or(Fault::Malformed(FINAL))?;
@@ -112,7 +113,7 @@ impl Server {
         if binding != BASE64_STANDARD.encode(&self.gs2_header) {
             return Err(Fault::ChannelBinding);
         }
-        // As Apache Kafka: librdkafka 2.0 puts its own nonce before the whole one once more.
+        // Compare only the suffix, like Apache Kafka: librdkafka 2.0 prepends its own nonce a second time.
         if !nonce.ends_with(&self.nonce) {
             return Err(Fault::Nonce);
         }
@@ -130,7 +131,7 @@ impl Server {
         let signed = [&self.signed, without_proof].join(",");
         let signature = hash.sign(stored_key, signed.as_bytes());
         let client_key = xor(&proof, signature.as_ref());
-        // Digests are compared, of which the client knows no part beforehand: time tells it nothing.
+        // This compares digests that the client cannot predict, so timing reveals nothing.
         if hash.digest(&client_key) != *stored_key {
             return Err(Fault::Proof);
         }
@@ -139,7 +140,7 @@ impl Server {
     }
 }
 
-/// A name as it is: `=2C` stands for a comma, `=3D` for `=`.
+/// Unescapes a username: `=2C` is a comma and `=3D` is `=`.
 fn unescaped(name: &str) -> Result<String, Fault> {
     let plain = name.replace("=2C", ",");
     let rest = name.replace("=2C", "").replace("=3D", "");

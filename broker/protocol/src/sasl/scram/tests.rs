@@ -1,4 +1,4 @@
-//! Both sides against the vectors of the RFCs, against each other, and against tokens that are none.
+//! Tests both sides against the RFC vectors, each other, and invalid tokens.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use proptest::prelude::*;
@@ -37,7 +37,7 @@ fn the_exchange_of_rfc_7677_is_reproduced_on_both_sides() {
     proven.check(&answer).unwrap();
 }
 
-/// How an exchange ends: at the server, then at the client.
+/// Runs an exchange and returns its outcome, checked by the server and then by the client.
 fn exchange(hash: Hash, username: &str, given: &str, stored: Credential) -> Result<(), Fault> {
     let (client, first) = Client::begin(hash, username)?;
     let first = ClientFirst::parse(&first)?;
@@ -72,7 +72,7 @@ fn what_is_stored_comes_back() {
     }
 }
 
-/// What librdkafka 2.0 sends, and Apache Kafka takes.
+/// librdkafka 2.0 sends this, and Apache Kafka accepts it.
 #[test]
 fn a_client_may_say_its_own_nonce_once_more() {
     let hash = Hash::Sha256;
