@@ -66,7 +66,7 @@ impl Delays {
 
 /// Rate-limits warnings about a persistent failure: the first comes after a few seconds, later ones rarely.
 #[derive(Debug, Default)]
-pub(crate) struct Telling {
+pub(crate) struct WarnThrottle {
     failing_since: Option<Instant>,
     told: Option<Instant>,
 }
@@ -74,16 +74,16 @@ pub(crate) struct Telling {
 /// Failures shorter than this do not cause a warning.
 const QUIET: Duration = Duration::from_secs(3);
 /// The interval between warnings.
-const TELL_EVERY: Duration = Duration::from_secs(30);
+const WARN_EVERY: Duration = Duration::from_secs(30);
 
-impl Telling {
+impl WarnThrottle {
     /// Returns true if this failure should be logged as a warning.
     pub(crate) fn is_due(&mut self) -> bool {
         let now = Instant::now();
         let since = *self.failing_since.get_or_insert(now);
         let due = match self.told {
             None => now - since >= QUIET,
-            Some(told) => now - told >= TELL_EVERY,
+            Some(told) => now - told >= WARN_EVERY,
         };
         if due {
             self.told = Some(now);
@@ -147,7 +147,7 @@ where
     let end = started + policy.deadline;
     let mut delays = policy.delays();
     let mut last = None;
-    let mut telling = Telling::default();
+    let mut warn_throttle = WarnThrottle::default();
     loop {
         let Ok(outcome) = tokio::time::timeout_at(end, attempt()).await else {
             return Err(subject.timed_out(policy.deadline, last));
@@ -164,7 +164,7 @@ where
             });
         }
         debug!(operation = subject.operation, %error, ?delay, "call failed, retrying");
-        if telling.is_due() {
+        if warn_throttle.is_due() {
             let (operation, error) = (subject.operation, in_full(&error));
             let (topic, partition) = (
                 subject.topic.map(tracing::field::display),
@@ -212,17 +212,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_failure_that_lasts_is_told_after_seconds_and_then_seldom() {
-        let mut telling = Telling::default();
+        let mut warn_throttle = WarnThrottle::default();
         let mut told = Vec::new();
         for second in 0..70 {
-            if telling.is_due() {
+            if warn_throttle.is_due() {
                 told.push(second);
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         assert_eq!(told, [3, 33, 63]);
-        telling.reset();
-        assert!(!telling.is_due());
+        warn_throttle.reset();
+        assert!(!warn_throttle.is_due());
     }
 
     #[test]

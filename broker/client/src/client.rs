@@ -13,7 +13,7 @@ use broker_protocol::messages::Request;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use crate::backoff::{RetryPolicy, Subject, Telling, retry};
+use crate::backoff::{RetryPolicy, Subject, WarnThrottle, retry};
 use crate::config::ClientConfig;
 use crate::connection::Settings;
 use crate::error::{Error, ErrorKind, Result};
@@ -95,7 +95,7 @@ impl Client {
         let limit = self.inner.config.connect_timeout;
         let end = Instant::now() + limit;
         let mut delays = self.policy().delays();
-        let mut telling = Telling::default();
+        let mut warn_throttle = WarnThrottle::default();
         let mut last = self.unreachable(Arc::new(io::ErrorKind::TimedOut.into()));
         loop {
             let Ok(outcome) = tokio::time::timeout_at(end, self.ask_metadata(Some(&[]))).await
@@ -108,7 +108,7 @@ impl Client {
                 Err(error) => error,
             };
             debug!(%error, "no bootstrap broker is reachable, retrying");
-            if telling.is_due() {
+            if warn_throttle.is_due() {
                 let error = in_full(&error);
                 warn!(error, "still failing, retrying");
             }

@@ -121,7 +121,7 @@ pub(crate) struct Answered {
 }
 
 impl Answered {
-    /// End (exclusive) of what a reader of this isolation level may see now.
+    /// Returns the end (exclusive) of the offsets visible at this isolation level.
     pub(crate) fn visible_end(&self, isolation: IsolationLevel) -> i64 {
         match isolation {
             IsolationLevel::ReadUncommitted => self.partition.high_watermark,

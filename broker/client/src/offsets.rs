@@ -18,7 +18,7 @@ use futures::future::join_all;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::backoff::{Subject, Telling, worth_retrying};
+use crate::backoff::{Subject, WarnThrottle, worth_retrying};
 use crate::client::{Answer, Client};
 use crate::connection::FrameFault;
 use crate::error::{Error, ErrorKind, Result};
@@ -111,7 +111,7 @@ impl Client {
             .map(|partition| (*partition, None))
             .collect();
         let mut done = Listed::new();
-        let mut telling = Telling::default();
+        let mut warn_throttle = WarnThrottle::default();
         while !pending.is_empty() {
             let ask: Vec<i32> = pending.keys().copied().collect();
             let round = self.list_offsets_once(topic, &ask, at, isolation);
@@ -143,7 +143,7 @@ impl Client {
                 }
             }
             if let Some((partition, Some(error))) = pending.first_key_value() {
-                if telling.is_due() {
+                if warn_throttle.is_due() {
                     let (operation, error) = ("ListOffsets", in_full(error));
                     warn!(operation, %topic, partition, error, "still failing, retrying");
                 }

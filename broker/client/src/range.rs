@@ -3,7 +3,7 @@
 //! ```text
 //!  background task: permit (bytes) ─► leader ─► fetch ─► check, classify ─► chunk ─► channel
 //!  RangeFetch::next: ◄── batch by batch ── chunk ◄──────────────────────────────────────┘
-//!                        the permit is released when more is asked for than the chunk has
+//!                        the permit is released when the reader moves past the chunk
 //! ```
 //!
 //! Nothing is skipped: the position advances only by the headers of complete, validated batches, and an error
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::backoff::{Delays, Subject, Telling, worth_retrying};
+use crate::backoff::{Delays, Subject, WarnThrottle, worth_retrying};
 use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
@@ -110,7 +110,7 @@ impl Client {
                 topic_id: None,
                 delays: self.policy().delays(),
                 failing: None,
-                telling: Telling::default(),
+                warn_throttle: WarnThrottle::default(),
                 stalled_since: None,
             };
             self.inner.tasks.spawn(fetcher.run(sender, stop.clone()));
@@ -197,7 +197,7 @@ struct Fetcher {
     delays: Delays,
     /// The time at which fetches started failing, and the last error.
     failing: Option<(Instant, Error)>,
-    telling: Telling,
+    warn_throttle: WarnThrottle,
     /// The time of the first empty response since the last progress, if the log covers the whole range.
     stalled_since: Option<Instant>,
 }
@@ -238,7 +238,7 @@ impl Fetcher {
             Err(error) => return self.after_error(error).await,
         };
         self.failing = None;
-        self.telling.reset();
+        self.warn_throttle.reset();
         let throttle = answered.throttle;
         let visible_end = answered.visible_end(self.isolation);
         let used = answered.size_in_bytes().min(bytes);
@@ -436,7 +436,7 @@ impl Fetcher {
         let delay = self.delays.next();
         let offset = self.place.position;
         debug!(%topic, partition, offset, %error, ?delay, "fetch failed, retrying");
-        if self.telling.is_due() {
+        if self.warn_throttle.is_due() {
             let error = in_full(&error);
             warn!(%topic, partition, offset, error, "still failing, retrying");
         }

@@ -223,7 +223,7 @@ async fn open_transaction_holds_committed_readers_back() {
     assert_eq!((stable, high_watermark), (3, 5));
     let mut range = client.fetch_range(topic, 0, 0..high_watermark, FetchOptions::default());
     let waited = tokio::time::timeout(Duration::from_secs(3), read(&mut range)).await;
-    assert!(waited.is_err(), "what is not decided is not read");
+    assert!(waited.is_err(), "an open transaction is not read");
     assert_eq!(range.position(), stable);
     own.abandon_transactions();
 }

@@ -145,7 +145,7 @@ fn login(mechanism: Mechanism, password: &str) -> Option<SaslConfig> {
 
 async fn refused(config: ClientConfig) -> Error {
     match Client::connect(config).await {
-        Ok(_) => panic!("let in"),
+        Ok(_) => panic!("unexpectedly authenticated"),
         Err(error) => error,
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! batches ──judge──► Rejected (CRC, counts, size, sequence)        nothing written
-//!    │    └────────► duplicate of one of the last five             nothing written, old offsets answered
+//!    │    └────────► duplicate of one of the last five             nothing written, old offsets returned
 //!    └─ stage: [61 stamped bytes][the batch's own bytes from 61 on] ──pwritev──► segment ──► indexes ──► publish
 //! ```
 //! Batches are neither copied nor modified. Offset and time indexes are written after the log and cannot fail
@@ -391,7 +391,7 @@ impl PartitionLog {
             segment.remove()?;
         }
         self.snapshots
-            .remove_behind(self.pool.disk(), undo.log_end)?;
+            .remove_after(self.pool.disk(), undo.log_end)?;
         let file = active.file()?;
         file.truncate(undo.active.size)
             .map_err(|source| active.io("truncate", source))?;

@@ -2,10 +2,10 @@
 //!
 //! | file | offset | written |
 //! |---|---|---|
-//! | `recovery-point-offset-checkpoint` | below it everything has been synced | from time to time |
+//! | `recovery-point-offset-checkpoint` | below it everything has been synced | periodically |
 //! | `log-start-offset-checkpoint` | below it records are deleted | before segments are removed |
-//! | `cleaner-offset-checkpoint` | below it the log is compacted; only of partitions that have been | after each compaction |
-//! | `max-timestamp-offset-checkpoint` | below it every batch states its largest time | from time to time |
+//! | `cleaner-offset-checkpoint` | below it the log is compacted; only for compacted partitions | after each compaction |
+//! | `max-timestamp-offset-checkpoint` | below it every batch has its max timestamp set | periodically |
 //!
 //! An entry that outlived its partition would apply to the next partition with that name: the new log would
 //! count as compacted, and deleted keys would reappear. Each table therefore tracks the entries that its file

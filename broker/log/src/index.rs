@@ -1,8 +1,8 @@
 //! Sparse indexes beside a segment, in Apache Kafka's format. Derived from the log, never trusted.
 //!
 //! ```text
-//! .index       8 bytes an entry:  last offset of a batch - base offset (i32), position of that batch (i32)
-//! .timeindex  12 bytes an entry:  largest timestamp so far (i64), last offset of its batch - base offset (i32)
+//! .index       8 bytes per entry:  last offset of a batch - base offset (i32), position of that batch (i32)
+//! .timeindex  12 bytes per entry:  largest timestamp so far (i64), last offset of its batch - base offset (i32)
 //! ```
 //! All fields are big-endian. Entries are in ascending order, one per `index.interval.bytes` of log. The
 //! files are not preallocated and are read with positioned reads, so an open segment holds only its newest

@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(
             end(5),
             (3, 25),
-            "a missing one is answered by the one before"
+            "a missing epoch resolves to the previous one"
         );
         assert_eq!(
             end(1),
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn assignments_and_cuts_keep_the_order() {
         let mut epochs = epochs(&[(2, 0), (3, 10), (7, 25)]);
-        assert!(!epochs.assign(3, 30), "an old epoch is no news");
+        assert!(!epochs.assign(3, 30), "an old epoch is ignored");
         assert!(!epochs.assign(7, 30));
         assert!(
             epochs.assign(8, 25),

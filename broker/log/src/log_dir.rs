@@ -4,7 +4,7 @@
 //! <log dir>/
 //!   .lock                                one process at a time
 //!   .kafka_cleanshutdown                 only between a clean shutdown and the next start
-//!   .reserve                             room for these on a full disk:
+//!   .reserve                             space to write these on a full disk:
 //!   recovery-point-offset-checkpoint     log-start-offset-checkpoint     cleaner-offset-checkpoint
 //!   orders-3/                            00000000000000000000.{log,index,timeindex} …
 //!                                        leader-epoch-checkpoint  partition.metadata

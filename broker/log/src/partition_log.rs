@@ -352,7 +352,7 @@ impl PartitionLog {
         let segment = Arc::new(Segment::new(&self.id, &self.pool, &self.dir, self.log_end));
         self.names_changed += 1;
         if let Err(error) = segment.create() {
-            // An empty segment left after would look like a hole once the current one has grown past it.
+            // A leftover empty segment would look like a hole once the current one has grown past it.
             if let Err(remove_error) = segment.remove() {
                 self.go_offline(&remove_error);
             }
@@ -496,7 +496,7 @@ impl PartitionLog {
         let log_end = active.end_of_last_batch(size)?;
         if log_end < self.log_start {
             // The log start is inside the removed batch, so nothing remains.
-            return self.start_anew(self.log_start);
+            return self.restart_at(self.log_start);
         }
         self.lower_recovery_point(log_end)?;
         let removed = self.segments.split_off(keep);
@@ -516,7 +516,7 @@ impl PartitionLog {
             segment.remove()?;
         }
         self.snapshots
-            .remove_behind(self.pool.disk(), self.log_end)?;
+            .remove_after(self.pool.disk(), self.log_end)?;
         self.sync_names()?;
         active.truncate(size, self.log_end)?;
         self.write_epochs();
@@ -584,11 +584,11 @@ impl PartitionLog {
                 .shared
                 .out_of_range(offset, self.log_start, self.log_end));
         }
-        self.start_anew(offset)
+        self.restart_at(offset)
             .inspect_err(|error| self.go_offline(error))
     }
 
-    fn start_anew(&mut self, offset: i64) -> Result<()> {
+    fn restart_at(&mut self, offset: i64) -> Result<()> {
         self.lower_recovery_point(offset.min(self.log_start))?;
         // Recovery removes any segments that a crash leaves below the new log start. If the start moves down,
         // recovery would report a hole below the old segments, so no start is checkpointed for now.
@@ -687,7 +687,7 @@ impl PartitionLog {
         self.producers.clear();
         let disk = self.pool.disk();
         // The flush may have written a snapshot that still contains the producers.
-        self.snapshots.remove_behind(disk, self.log_end - 1)?;
+        self.snapshots.remove_after(disk, self.log_end - 1)?;
         self.snapshots.take(disk, self.log_end, &self.producers);
         self.snapshots.sync(disk)?;
         self.sync_names()?;
@@ -715,7 +715,7 @@ impl PartitionLog {
     }
 }
 
-/// Work of a flush, detached from the log so that a pool can do it while appends go on.
+/// The work of a flush, detached from the log so that a pool can run it while appends continue.
 #[derive(Debug)]
 #[must_use = "a flush does nothing unless it is run"]
 pub struct Flush {

@@ -50,7 +50,7 @@ pub(crate) enum Judgement {
     Duplicate {
         /// Its first offset.
         base_offset: i64,
-        /// The offset after its last offset.
+        /// The offset after its last record.
         end_offset: i64,
         /// The largest timestamp it was stored with.
         timestamp_ms: i64,

@@ -437,7 +437,7 @@ impl<'a> Recovery<'a> {
             }
         }
         self.snapshots
-            .remove_behind(self.params.pool.disk(), believed)
+            .remove_after(self.params.pool.disk(), believed)
     }
 
     /// Loads the leader epoch file. Returns `None` if it is missing or invalid.

@@ -45,7 +45,7 @@ pub enum Expiry {
 pub struct DeletedSegment {
     /// Its first offset.
     pub base_offset: i64,
-    /// The offset after its last offset.
+    /// The offset after its last record.
     pub end_offset: i64,
     /// Bytes of its log.
     pub bytes: u64,

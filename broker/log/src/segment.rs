@@ -63,7 +63,7 @@ pub(crate) struct Segment {
 pub(crate) struct SegmentState {
     /// Bytes of whole batches.
     pub(crate) size: u64,
-    /// The offset after the last offset.
+    /// The offset after the last record.
     pub(crate) end_offset: i64,
     /// The largest timestamp and the last offset of the first batch that has it; none without timestamps.
     pub(crate) largest: Option<TimeEntry>,

@@ -123,7 +123,7 @@ impl Snapshots {
 
     /// Removes the snapshots above `offset`. The directory must be fsynced before later data counts as
     /// durable.
-    pub(crate) fn remove_behind(&mut self, disk: &dyn Disk, offset: i64) -> Result<()> {
+    pub(crate) fn remove_after(&mut self, disk: &dyn Disk, offset: i64) -> Result<()> {
         let behind = match offset.checked_add(1) {
             Some(first) => self.files.split_off(&first),
             None => BTreeMap::new(),

@@ -22,7 +22,7 @@ use tracing::{debug, warn};
 use super::queue::PartitionQueue;
 use super::record::Delivery;
 use super::window::{Appended, Identity, Patience, Settled, Window};
-use crate::backoff::{Delays, Subject, Telling, retry};
+use crate::backoff::{Delays, Subject, WarnThrottle, retry};
 use crate::client::{Answer, Client};
 use crate::config::{Acks, ProducerConfig};
 use crate::connection::{Connection, FrameFault};
@@ -130,7 +130,7 @@ pub(crate) struct Sender {
     outcomes: Vec<Outcome>,
     route: Option<Route>,
     delays: Delays,
-    telling: Telling,
+    warn_throttle: WarnThrottle,
 }
 
 /// Releases all waiters, whether the task was stopped or panicked.
@@ -166,7 +166,7 @@ impl Sender {
             outcomes: Vec::new(),
             route: None,
             delays: policy.delays(),
-            telling: Telling::default(),
+            warn_throttle: WarnThrottle::default(),
         }
     }
 
@@ -327,7 +327,7 @@ impl Sender {
         match outcome {
             Ok(appended) if self.outcomes.is_empty() => {
                 self.delays.reset();
-                self.telling.reset();
+                self.warn_throttle.reset();
                 if let Some(settled) = self.window.confirm_oldest(appended) {
                     self.tell(settled);
                 }
@@ -359,7 +359,7 @@ impl Sender {
         if let Some(error) = settlement.retry {
             let delay = self.delays.next();
             debug!(topic = %self.topic, partition = self.partition, %error, ?delay, "produce failed, retrying");
-            if self.telling.is_due() {
+            if self.warn_throttle.is_due() {
                 let error = in_full(&error);
                 warn!(topic = %self.topic, partition = self.partition, error, "still failing, retrying");
             }

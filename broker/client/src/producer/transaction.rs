@@ -1,7 +1,7 @@
 //! Writes whole batches to one partition and commits a group's offset for it, atomically in one transaction.
 //!
 //! ```text
-//!  transactional_writer ─► InitProducerId: who held the transactional id before is fenced, what it left open is aborted
+//!  transactional_writer ─► InitProducerId: fences the id's previous holder, aborts its open transaction
 //!  commit ─► AddPartitionsToTxn ─► Produce, Produce … ─► AddOffsetsToTxn ─► TxnOffsetCommit ─► EndTxn
 //! ```
 //! Mirrors use the offset to store their position in the source. After an error the transaction's outcome is

@@ -386,11 +386,11 @@ impl Window {
                 }));
             }
             Some(code) if self.identity.is_some() && is_about_identity(code) => {
-                let is_behind_gap = self.has_gap && code == ErrorCode::OutOfOrderSequenceNumber;
+                let is_after_gap = self.has_gap && code == ErrorCode::OutOfOrderSequenceNumber;
                 return match batch.in_log {
                     InLog::Yes => Verdict::Done(Ok(Appended::SOMEWHERE)),
                     InLog::No | InLog::Maybe if is_early => Verdict::Again(error),
-                    InLog::Maybe if !is_behind_gap => Verdict::Done(Err(self.unknown(error))),
+                    InLog::Maybe if !is_after_gap => Verdict::Done(Err(self.unknown(error))),
                     InLog::No | InLog::Maybe => Verdict::Renew(error),
                 };
             }

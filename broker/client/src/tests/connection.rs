@@ -216,7 +216,7 @@ async fn answer_of_a_dropped_call_is_thrown_away() {
     assert!(dropped.is_err());
     assert!(
         !connection.is_idle(),
-        "its place is kept until the answer has come"
+        "its place is kept until the response arrives"
     );
     assert_eq!(ask(&connection, LIMIT).await.unwrap().controller_id, 1);
     assert!(connection.is_idle() && connection.is_healthy());

@@ -32,7 +32,7 @@ async fn callers_of_a_broker_that_does_not_answer_fail_together() {
     assert_eq!(silent.connections(), 1);
 
     assert!(connect().await.is_err());
-    assert_eq!(silent.connections(), 2, "who comes later tries anew");
+    assert_eq!(silent.connections(), 2, "a later caller tries again");
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ use crate::protocol::TopicName;
 
 /// The peer's reaction to a request.
 pub(super) enum Reaction {
-    /// Writes these bytes, then goes on.
+    /// Writes these bytes and keeps the connection open.
     Write(Bytes),
     /// Writes these bytes, then closes.
     WriteAndClose(Bytes),

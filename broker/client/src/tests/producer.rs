@@ -242,7 +242,7 @@ async fn full_buffer_makes_send_wait_and_lets_lingering_batches_go() {
     let waiting = send(&producer, &value);
     tokio::pin!(waiting);
     let early = tokio::time::timeout(Duration::from_millis(100), &mut waiting).await;
-    assert!(early.is_err(), "there is no room yet");
+    assert!(early.is_err(), "the buffer is still full");
     waiting.await.unwrap();
     assert_eq!(
         log.lock().unwrap().values.len(),

@@ -282,7 +282,7 @@ async fn batch_above_the_cap_is_refused_by_name_whole_or_in_part() {
             ..peer.config()
         };
         let (found, error) = offsets(&mut read(config, 0..9).await).await;
-        assert_eq!(found, [0..5], "what is good comes first");
+        assert_eq!(found, [0..5], "valid batches come first");
         let error = error.unwrap();
         let Error::BatchTooLarge {
             offset,
@@ -530,7 +530,7 @@ async fn prefetch_stops_at_its_bound_and_with_the_range() {
             }
         })
         .await
-        .expect("fetches go on");
+        .expect("fetches continue");
         tokio::time::sleep(Duration::from_millis(200)).await;
         assert_eq!(peer.count(ApiKey::Fetch), count);
     };

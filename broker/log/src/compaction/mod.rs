@@ -5,7 +5,7 @@
 //! ┌─────────┬─────────┐┌─────────┬─────────┬─────────┐┌───────────┬─────────────┐
 //! └─────────┴─────────┘└─────────┴─────────┴─────────┘└───────────┴─────────────┘
 //! log start           cleaned_to                     min.compaction.lag   active
-//!  └──── written anew, small segments merged ───────┘
+//!  └──── rewritten, small segments merged ──────────┘
 //!
 //!  owner  prepare_compaction ─────────────────────► swap_in ─► … ─► finish_compaction
 //!  pool          └─► index ─► next_segment ─► …  ──────┘

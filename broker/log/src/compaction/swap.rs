@@ -2,7 +2,7 @@
 //! new data.
 //!
 //! ```text
-//! written aside        decided             old ones gone         in place
+//! written aside        committed            old ones gone         in place
 //! 00.log.cleaned  ──►  00.log.swap   ──►                   ──►  00.log
 //! 00.log  40.log       00.log  40.log      00.log.swap
 //!         crash: .cleaned is removed       crash: the rest is done when the log is opened

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0   version (i16): 1
-//! 2   CRC-32C of everything behind it (u32)
+//! 2   CRC-32C of everything after it (u32)
 //! 6   number of producers (i32), and for each of them:
 //!       producer id (i64), epoch (i16), last sequence (i32), last offset (i64), offset delta of the last batch (i32),
 //!       timestamp (i64), coordinator epoch (i32), first offset of the open transaction (i64): -1 where there is none

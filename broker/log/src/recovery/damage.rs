@@ -60,7 +60,7 @@ pub(super) struct Newest {
     pub(super) before: SegmentState,
     pub(super) made: (usize, usize),
     pub(super) confirmed: (usize, usize),
-    pub(super) behind_a_gap: bool,
+    pub(super) after_gap: bool,
 }
 
 impl Loading {
@@ -124,7 +124,7 @@ impl Loading {
         if before.end_offset >= self.synced_to {
             return Ok(bad);
         }
-        let leapt = newest.behind_a_gap && base_offset.is_some_and(|at| at >= before.end_offset);
+        let leapt = newest.after_gap && base_offset.is_some_and(|at| at >= before.end_offset);
         let position = before.size;
         let bad = match CheckedWalk::new(&*self.file, position, self.found.len).next() {
             Err(Stop::Io(source)) => return Err(self.segment.io("read", source)),

@@ -86,7 +86,7 @@ pub(super) struct Claims<E> {
     entries: Vec<E>,
     pub(super) confirmed: usize,
     /// True if the file must be rebuilt.
-    anew: bool,
+    needs_rebuild: bool,
 }
 
 impl<E: Copy> Claims<E> {
@@ -94,7 +94,7 @@ impl<E: Copy> Claims<E> {
         Self {
             entries: Vec::new(),
             confirmed: 0,
-            anew: false,
+            needs_rebuild: false,
         }
     }
 
@@ -206,10 +206,10 @@ impl Loading {
         let times = times && points && self.times_hold(time);
         let sound = offsets && times;
         if !sound && !from_start {
-            self.walk_anew()?;
+            self.walk_all()?;
         }
-        self.offsets.anew = !offsets;
-        self.times.anew = !times;
+        self.offsets.needs_rebuild = !offsets;
+        self.times.needs_rebuild = !times;
         Ok(())
     }
 
@@ -222,7 +222,7 @@ impl Loading {
     }
 
     /// Resets the state and walks all headers.
-    fn walk_anew(&mut self) -> Result<()> {
+    fn walk_all(&mut self) -> Result<()> {
         self.state = SegmentState::empty(self.found.base_offset);
         self.made = NewEntries::default();
         self.damaged.clear();
@@ -239,10 +239,11 @@ impl Loading {
         let (offset_index, time_index) = (self.segment.offset_index(), self.segment.time_index());
         let offsets = offset_index.load(end, len)?;
         let times = time_index.load(end, len)?;
-        (self.offsets.anew, self.times.anew) = (offsets.is_none(), times.is_none());
+        (self.offsets.needs_rebuild, self.times.needs_rebuild) =
+            (offsets.is_none(), times.is_none());
         self.offsets.entries = offsets.unwrap_or_default();
         self.times.entries = times.unwrap_or_default();
-        if !self.offsets.anew && !self.times.anew {
+        if !self.offsets.needs_rebuild && !self.times.needs_rebuild {
             self.begin_at_index(indexed)?;
         }
         self.walk(recovery_point, None)?;
@@ -390,7 +391,7 @@ impl Loading {
             before: self.state,
             made: (self.made.offsets.len(), self.made.times.len()),
             confirmed: (self.offsets.confirmed, self.times.confirmed),
-            behind_a_gap: header.base_offset > self.state.end_offset,
+            after_gap: header.base_offset > self.state.end_offset,
         });
         self.state.add(header, self.index_interval, &mut self.made);
         if self.offsets.next() == Some(entry) {
@@ -413,20 +414,21 @@ impl Loading {
         }
         let checked = matches!(self.belief, Belief::Below { .. });
         if checked {
-            self.offsets.anew |= !self.offsets.hold();
-            self.times.anew |= !self.times.hold();
+            self.offsets.needs_rebuild |= !self.offsets.hold();
+            self.times.needs_rebuild |= !self.times.hold();
             segment.offset_index().adopt(&self.offsets.entries);
             segment.time_index().adopt(&self.times.entries);
         }
-        let rebuilt = usize::from(self.offsets.anew) + usize::from(self.times.anew);
+        let rebuilt =
+            usize::from(self.offsets.needs_rebuild) + usize::from(self.times.needs_rebuild);
         segment.replace_indexes(
-            self.offsets.anew.then_some(&self.made.offsets),
-            self.times.anew.then_some(&self.made.times),
+            self.offsets.needs_rebuild.then_some(&self.made.offsets),
+            self.times.needs_rebuild.then_some(&self.made.times),
         );
-        if self.offsets.anew {
+        if self.offsets.needs_rebuild {
             self.made.offsets.clear();
         }
-        if self.times.anew {
+        if self.times.needs_rebuild {
             self.made.times.clear();
         }
         // Add the trailing entries that a crash or a failed write left out.

@@ -58,7 +58,7 @@ pub struct RecoveryReport {
     pub bad_snapshots: Vec<(PathBuf, String)>,
     /// First offset.
     pub log_start_offset: i64,
-    /// The offset after the last offset.
+    /// The log end offset.
     pub log_end_offset: i64,
 }
 

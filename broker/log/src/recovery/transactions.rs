@@ -3,8 +3,8 @@
 //! ```text
 //!                                snapshot
 //! ──[txnindex]──────────[txnindex]───┼────────────►
-//!    believed, if all entries       │  cut off, and made anew from the control batches,
-//!    can be right                   │  as the producers are
+//!    trusted if all entries         │  truncated and rebuilt from the control batches,
+//!    are valid                      │  like the producer state
 //! ```
 //! An index with an invalid entry is rebuilt, starting from the newest snapshot before its segment.
 

@@ -175,7 +175,7 @@ fn a_log_that_is_made_again_or_cut_has_not_been_compacted_beyond_its_end() {
     log.truncate_to(0).unwrap();
     fill(&mut log);
     let (log, _) = fixture.shutdown_and_reopen(log);
-    assert_eq!(log.cleaned_to(), 0, "of what was cut");
+    assert_eq!(log.cleaned_to(), 0, "reset by the truncation");
 }
 
 #[test]
@@ -711,7 +711,7 @@ impl World {
             if entry.0 >= self.cleanable_end {
                 assert!(
                     left.contains(entry),
-                    "{entry:?} is above what was compacted"
+                    "{entry:?} is above the compacted range"
                 );
             }
         }

@@ -156,7 +156,7 @@ fn deleted_partitions_are_gone_and_their_readers_are_told() {
     assert_eq!(
         log.append_one(&batch(1), 0, 0).unwrap().base_offset,
         0,
-        "made again, it is new"
+        "a recreated partition starts fresh"
     );
     fixture.log_dir().shutdown(vec![log], -1).unwrap();
     assert!(fixture.open().clean);

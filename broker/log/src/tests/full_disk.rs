@@ -177,7 +177,7 @@ fn records_are_deleted_on_a_full_disk() {
         );
         assert!(offset < 60 || log.size_in_bytes() < bytes);
         let reserve = fs::metadata(fixture.dir().join(".reserve")).unwrap().len();
-        assert!(reserve >= 60 << 10, "there is room for the next one");
+        assert!(reserve >= 60 << 10, "the reserve has been refilled");
         // Again and again.
         for offset in offset..=300 {
             log.advance_log_start(offset).unwrap();

@@ -545,7 +545,7 @@ fn a_failed_sync_takes_the_log_off_line_until_it_is_opened_again() {
     ] {
         assert!(matches!(error, Error::Offline { .. }), "{error:?}");
     }
-    assert_eq!(base_offsets(&log.reader(), 0), [0], "reads go on");
+    assert_eq!(base_offsets(&log.reader(), 0), [0], "reads still work");
     let error = fixture.log_dir().shutdown(vec![log], -1).unwrap_err();
     assert!(
         matches!(error, Error::Offline { .. }),
@@ -591,7 +591,7 @@ fn what_a_failed_sync_left_in_memory_is_written_again_by_the_next_open() {
     let (log, _) = fixture.kill_and_reopen();
     assert_eq!(log.recovery_point(), 1, "it counts as synced");
     let modified = segment.metadata().unwrap().modified().unwrap();
-    assert_eq!(modified, written, "it is no younger by that");
+    assert_eq!(modified, written, "the modification time is preserved");
     drop(log);
     fixture.opened = None;
     fixture.disk.crash(&mut |_| 0).unwrap();

@@ -76,7 +76,7 @@ fn an_unclean_stop_without_damage_loses_nothing_and_scans_beyond_the_recovery_po
     assert_eq!(
         log.recovery_point(),
         300,
-        "what was scanned has been synced"
+        "the scanned data has been fsynced"
     );
     goes_on(log, 300);
 }

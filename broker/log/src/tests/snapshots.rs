@@ -318,7 +318,7 @@ fn offsets_that_had_been_synced_and_are_gone_are_reported() {
         for hole in expected {
             for offset in hole.clone() {
                 let slice = reader.slice(offset, NO_LIMIT).unwrap();
-                assert_eq!(slice.base_offset(), hole.end, "reads go on behind it");
+                assert_eq!(slice.base_offset(), hole.end, "reads skip the hole");
             }
         }
         // The same holes are expected in a compacted topic.

@@ -74,7 +74,7 @@ fn a_flipped_bit_in_a_header_costs_that_batch_and_no_other() {
             .filter(|path| path.is_file() && !path.ends_with(".lock"))
             .map(|path| (path.clone(), fs::read(&path).unwrap()))
             .collect();
-        // Every one, and as many as there are bytes and bits of them.
+        // Flip every header bit after a clean shutdown, and every fifth otherwise.
         let step = if clean { 1 } else { 5 };
         for bit in (0..61 * 8).step_by(step) {
             fs::remove_dir_all(fixture.dir()).unwrap();

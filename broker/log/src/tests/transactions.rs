@@ -427,7 +427,7 @@ fn a_log_that_goes_on_behind_a_gap_leaves_no_transaction_open() {
     let error = log.skip_to(end + 1, 0).unwrap_err();
     assert!(
         matches!(error, Error::Rejected { .. }),
-        "room for two markers: {error:?}"
+        "space for two markers: {error:?}"
     );
     assert_eq!(log.log_end_offset(), end);
     log.skip_to(end + 50, 0).unwrap();

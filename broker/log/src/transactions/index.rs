@@ -1,8 +1,8 @@
 //! The aborted transactions whose markers are in a segment: `<base offset, 20 digits>.txnindex`, in Apache Kafka's format.
 //!
 //! ```text
-//! 34 bytes an entry: version (i16): 0, producer id (i64), first offset (i64), offset of the marker (i64),
-//!                    last stable offset when it ended (i64)
+//! 34 bytes per entry: version (i16): 0, producer id (i64), first offset (i64), offset of the marker (i64),
+//!                     last stable offset when it ended (i64)
 //! ```
 //! Entries are big-endian and in marker order. The file is created with the first entry. Unlike the other
 //! indexes, this one must be complete, because a transaction that it omits is read as committed. Therefore an

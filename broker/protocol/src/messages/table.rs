@@ -4,9 +4,9 @@
 //! api! {
 //!     Fetch = 1, versions 4..=17, flexible 12.., FetchRequest => FetchResponse;
 //!
-//!     /// What the struct is.
+//!     /// The struct's documentation.
 //!     pub struct FetchRequest {
-//!         /// What the field is.
+//!         /// The field's documentation.
 //!         replica_id: i32 [..=14] = -1,
 //!     //  name        type versions  Kafka's default, where it is not the type's own
 //!         cluster_id: Option<ByteString> [12..] nullable tag(0) ignorable = None,
