@@ -26,8 +26,8 @@ pub fn murmur2(key: &[u8]) -> u32 {
     hash ^ (hash >> 15)
 }
 
-/// Returns a key's partition as the Java producer's default partitioner does: `toPositive(murmur2(key)) %
-/// partitions`. Returns 0 if there are no partitions.
+/// Returns a key's partition as the Java producer's default partitioner does:
+/// `toPositive(murmur2(key)) % partitions`. Returns 0 if there are no partitions.
 pub fn partition_for_key(key: &[u8], partitions: usize) -> usize {
     let positive = (murmur2(key) & 0x7fff_ffff) as usize;
     positive.checked_rem(partitions).unwrap_or(0)

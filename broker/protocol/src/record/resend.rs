@@ -55,7 +55,7 @@ pub fn resend(
     let has_own_times = header.timestamp_type() == TimestampType::CreateTime
         && header.delete_horizon_ms().is_none();
     if !is_whole || !has_own_times {
-        return anew(batch, from, &sent, max_decompressed_bytes);
+        return reencode(batch, from, &sent, max_decompressed_bytes);
     }
     let mut bytes = batch.bytes().to_vec();
     put_header(&mut bytes, &sent);
@@ -64,7 +64,7 @@ pub fn resend(
     RecordBatch::parse(bytes.into()).map(Some)
 }
 
-fn anew(
+fn reencode(
     batch: &RecordBatch,
     from: i64,
     sent: &BatchHeader,
