@@ -1,4 +1,4 @@
-//! What can go wrong, by what the caller can do about it.
+//! Client errors, classified by how the caller can react.
 
 use std::fmt;
 use std::io;
@@ -16,17 +16,17 @@ use crate::tls::TlsFault;
 /// Result of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// A shared cause, so that one failure can be told to everybody who waited for it.
+/// A shared cause, so that one failure can be returned to every waiting caller.
 pub type Cause = Arc<dyn std::error::Error + Send + Sync + 'static>;
 
-/// Whether to try again.
+/// The class of an error, which determines whether to retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// The same call may succeed later; the client has already tried for its deadline.
+    /// The same call may succeed later; the client has already retried until its deadline.
     Retriable,
-    /// The same call will fail again: data or peer are not what they must be.
+    /// The same call will fail again: the data is invalid or the peer misbehaves.
     Fatal,
-    /// What was asked for does not exist, is not allowed or is malformed.
+    /// The request is malformed, is not allowed, or refers to something that does not exist.
     Caller,
 }
 
@@ -34,12 +34,12 @@ pub enum ErrorKind {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A setting cannot work.
+    /// A setting is invalid.
     #[error("setting {field} {problem}")]
     InvalidConfig {
         /// Name of the setting.
         field: &'static str,
-        /// What is wrong with it.
+        /// The cause.
         problem: String,
     },
     /// No connection could be opened.
@@ -47,41 +47,41 @@ pub enum Error {
     Unreachable {
         /// One address, or all that were tried.
         address: Arc<str>,
-        /// Why.
+        /// The cause.
         source: Arc<io::Error>,
     },
-    /// TLS failed, in the handshake or by what the broker said of it later.
-    #[error("no secure connection to {address}: {fault}")]
+    /// TLS failed, during the handshake or through a later alert from the broker.
+    #[error("TLS connection to {address} failed: {fault}")]
     Tls {
         /// The broker.
         address: Arc<str>,
-        /// What is wrong.
+        /// The cause.
         fault: TlsFault,
-        /// In the words of the TLS library or the system.
+        /// The error from the TLS library or the operating system.
         source: Option<Arc<io::Error>>,
     },
-    /// The broker speaks TLS, and the configuration has none.
-    #[error("{address} answers in TLS, and this client speaks plaintext")]
+    /// The broker uses TLS, but the client is configured for plaintext.
+    #[error("{address} uses TLS, but this client is configured for plaintext")]
     WantsTls {
         /// The broker.
         address: Arc<str>,
     },
-    /// Something else listens there.
-    #[error("{address} answers in HTTP, and is no broker")]
+    /// The peer is not a Kafka broker.
+    #[error("{address} is an HTTP server, not a Kafka broker")]
     NotKafka {
-        /// Where.
+        /// The peer's address.
         address: Arc<str>,
     },
-    /// The broker does not accept name and password.
-    #[error("{address} does not let {username} in by {mechanism}: {message}")]
+    /// The broker rejected the credentials.
+    #[error("{address} rejected authentication of {username} with {mechanism}: {message}")]
     NotAuthenticated {
         /// The broker.
         address: Arc<str>,
-        /// As configured.
+        /// The configured mechanism.
         mechanism: Mechanism,
-        /// As configured.
+        /// The configured username.
         username: Box<str>,
-        /// The broker's own words.
+        /// The broker's error message.
         message: Box<str>,
     },
     /// The broker does not know the SASL mechanism.
@@ -89,76 +89,76 @@ pub enum Error {
     MechanismNotOffered {
         /// The broker.
         address: Arc<str>,
-        /// As configured.
+        /// The configured mechanism.
         mechanism: Mechanism,
-        /// What it offers.
+        /// The mechanisms that the broker offers.
         offered: Box<str>,
     },
-    /// The broker does not keep to the SASL mechanism, or does not know the password it asks for.
-    #[error("{address} cannot be trusted to know the password ({mechanism})")]
+    /// The broker violated the SASL mechanism, or failed to prove that it knows the password.
+    #[error("{address} failed to prove that it knows the password ({mechanism})")]
     Sasl {
         /// The broker.
         address: Arc<str>,
-        /// As configured.
+        /// The configured mechanism.
         mechanism: Mechanism,
-        /// What is wrong.
+        /// The cause.
         source: sasl::Fault,
     },
-    /// The broker closed a new connection instead of answering its first request after the handshake, as one
-    /// does that wants SASL or TLS. Whether the request was carried out is unknown.
-    #[error("{address} closed the connection instead of its first answer")]
+    /// The broker closed a new connection on the first request after the handshake, which suggests that it
+    /// requires SASL or TLS. The outcome of the request is unknown.
+    #[error("{address} closed the connection before its first response")]
     Unwelcome {
         /// The broker.
         address: Arc<str>,
-        /// Why, where the system said so.
+        /// The I/O error, if any.
         source: Option<Arc<io::Error>>,
     },
-    /// The connection ended before the answer came. Whether the request was carried out is unknown.
-    #[error("connection to {address} was closed before the answer")]
+    /// The connection closed before the response arrived. The outcome of the request is unknown.
+    #[error("connection to {address} was closed before the response arrived")]
     Disconnected {
         /// The broker.
         address: Arc<str>,
-        /// Why, where the system said so.
+        /// The I/O error, if any.
         source: Option<Arc<io::Error>>,
     },
-    /// One call got no answer in time. Whether the request was carried out is unknown.
-    #[error("{address} did not answer {operation} within {after:?}")]
+    /// A single request timed out. Its outcome is unknown.
+    #[error("{address} did not respond to {operation} within {after:?}")]
     NoAnswer {
         /// The broker.
         address: Arc<str>,
         /// Kafka's name of the request.
         operation: &'static str,
-        /// How long the client waited.
+        /// The time that the client waited.
         after: Duration,
     },
-    /// An operation was repeated until its deadline.
+    /// An operation was retried until its deadline.
     #[error("{operation}{} did not succeed within {after:?}", At(topic.as_ref(), *partition, *offset))]
     Timeout {
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
         /// Its topic.
         topic: Option<TopicName>,
         /// Its partition.
         partition: Option<i32>,
-        /// The position that was not passed.
+        /// The offset at which progress stopped.
         offset: Option<i64>,
-        /// How long it was tried.
+        /// The time spent retrying.
         after: Duration,
-        /// What the last try failed with; nothing if it was answered, but without progress.
+        /// The error of the last attempt; `None` if it got a response but made no progress.
         source: Option<Box<Self>>,
     },
-    /// The broker refused.
-    #[error("{operation}{} was refused: {code}{}", At(topic.as_ref(), *partition, None), Detail(message.as_deref()))]
+    /// The broker returned an error code.
+    #[error("{operation}{} was rejected: {code}{}", At(topic.as_ref(), *partition, None), Detail(message.as_deref()))]
     Kafka {
         /// Kafka's name of the request.
         operation: &'static str,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The topic it is about.
+        /// The affected topic.
         topic: Option<TopicName>,
-        /// The partition it is about.
+        /// The affected partition.
         partition: Option<i32>,
-        /// The broker's own words.
+        /// The broker's error message.
         message: Option<String>,
     },
     /// The offset is not, or no longer, in the log.
@@ -170,11 +170,11 @@ pub enum Error {
         topic: TopicName,
         /// The partition.
         partition: i32,
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
         /// First offset the broker has.
         log_start_offset: i64,
-        /// End of what the broker has (exclusive): its high watermark.
+        /// The broker's high watermark (exclusive).
         log_end_offset: i64,
     },
     /// No such topic.
@@ -188,11 +188,11 @@ pub enum Error {
     UnknownPartition {
         /// The topic.
         topic: TopicName,
-        /// The partition asked for.
+        /// The requested partition.
         partition: i32,
     },
-    /// The topic was deleted and made again while it was read.
-    #[error("topic {topic} was deleted and made again while it was in use")]
+    /// The topic was deleted and recreated while it was being read.
+    #[error("topic {topic} was deleted and recreated while in use")]
     TopicReplaced {
         /// Its name.
         topic: TopicName,
@@ -205,8 +205,8 @@ pub enum Error {
         /// The partition.
         partition: i32,
     },
-    /// A batch is damaged.
-    #[error("record batch at offset {offset} of {topic}-{partition} is damaged")]
+    /// A batch is corrupt.
+    #[error("record batch at offset {offset} of {topic}-{partition} is corrupt")]
     CorruptBatch {
         /// The topic.
         topic: TopicName,
@@ -214,12 +214,12 @@ pub enum Error {
         partition: i32,
         /// Base offset of the batch, or the position it was found at.
         offset: i64,
-        /// What is wrong with it.
+        /// The cause.
         source: BatchFault,
     },
     /// A batch is larger than the client may hold.
     #[error(
-        "record batch at offset {offset} of {topic}-{partition} has {size} bytes, more than the cap of {cap}"
+        "record batch at offset {offset} of {topic}-{partition} is {size} bytes, exceeding the limit of {cap}"
     )]
     BatchTooLarge {
         /// The topic.
@@ -230,7 +230,7 @@ pub enum Error {
         offset: i64,
         /// Size of the batch, or of the response around it if that was already too large to read.
         size: usize,
-        /// The configured cap.
+        /// The configured limit.
         cap: usize,
     },
     /// A record to be produced is too large.
@@ -240,7 +240,7 @@ pub enum Error {
         topic: TopicName,
         /// Size of the record before compression.
         size: usize,
-        /// The producer's cap; nothing if it was the broker that refused.
+        /// The producer's limit; `None` if the broker rejected the record.
         cap: Option<usize>,
     },
     /// The broker lacks an API, or every version of it that this client can use.
@@ -255,33 +255,33 @@ pub enum Error {
         /// Lowest and highest version this client can use.
         usable: (i16, i16),
     },
-    /// An answer is larger than the client may read.
-    #[error("{address} answers with {size} bytes, more than the cap of {cap}")]
+    /// A response exceeds the client's size limit.
+    #[error("{address} sent a response of {size} bytes, exceeding the limit of {cap}")]
     ResponseTooLarge {
         /// The broker.
         address: Arc<str>,
         /// Announced size.
         size: usize,
-        /// Configured cap.
+        /// The configured limit.
         cap: usize,
     },
-    /// The peer does not speak the protocol, or a request could not be written in it.
-    #[error("{address} and this client do not understand each other")]
+    /// The peer violated the protocol, or a request could not be encoded.
+    #[error("protocol error on the connection to {address}")]
     Protocol {
         /// The broker.
         address: Arc<str>,
-        /// What was wrong.
+        /// The cause.
         source: Cause,
     },
-    /// An answer was lost, and the broker no longer remembers whether it has the batch. Sent again, its
-    /// records might be there twice.
-    #[error("nobody knows whether records were appended to {topic}-{partition}")]
+    /// A response was lost, and the broker no longer remembers whether it has the batch. Resending could
+    /// duplicate its records.
+    #[error("cannot determine whether the records were appended to {topic}-{partition}")]
     OutcomeUnknown {
         /// The topic.
         topic: TopicName,
         /// The partition.
         partition: i32,
-        /// How the broker refused the batch when it was sent again.
+        /// The broker's error for the retried batch.
         source: Box<Self>,
     },
     /// A batch to be produced cannot be encoded.
@@ -289,15 +289,15 @@ pub enum Error {
     Unencodable {
         /// The topic.
         topic: TopicName,
-        /// Why.
+        /// The cause.
         source: Arc<record::Error>,
     },
-    /// The client or producer was closed while the operation was under way.
-    #[error("the client was closed while the operation was under way")]
+    /// The client or producer was closed while the operation was in progress.
+    #[error("the client was closed while the operation was in progress")]
     Closed,
 }
 
-/// What is wrong with a batch.
+/// The reason that a batch is corrupt.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum BatchFault {
@@ -307,7 +307,7 @@ pub enum BatchFault {
     /// It overlaps the batch before it.
     #[error("it starts at {found}, but the batch before it ended at {expected}")]
     OutOfOrder {
-        /// End of the batch before.
+        /// The end offset of the previous batch.
         expected: i64,
         /// Base offset found.
         found: i64,
@@ -321,7 +321,7 @@ impl From<record::Error> for BatchFault {
 }
 
 impl Error {
-    /// Whether to try again.
+    /// Returns the class of this error, which determines whether to retry.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Unreachable { .. }
@@ -359,7 +359,7 @@ impl Error {
         }
     }
 
-    /// Kafka's error code, if the broker gave one, also as the last cause of a timeout.
+    /// Returns the Kafka error code of this error, or of the last cause of a timeout.
     pub fn code(&self) -> Option<ErrorCode> {
         if let Self::Kafka { code, .. } = self.root() {
             Some(*code)
@@ -381,15 +381,15 @@ impl Error {
         }
     }
 
-    /// What an operator can do, in one sentence.
+    /// Returns one sentence of advice for the operator.
     pub fn remedy(&self) -> &'static str {
         match self {
             Self::InvalidConfig { .. } => "correct the setting",
             Self::Unreachable { .. } | Self::Disconnected { .. } | Self::NoAnswer { .. } => {
-                "check that the broker runs and that its advertised address can be reached from here"
+                "check that the broker is running and that its advertised address is reachable from this host"
             }
             Self::Tls { fault, .. } => fault.remedy(),
-            Self::NotKafka { .. } => "name the address of a broker's listener",
+            Self::NotKafka { .. } => "use the address of a broker's Kafka listener",
             Self::WantsTls { .. } => {
                 "set tls, or use the address of the broker's plaintext listener"
             }
@@ -398,11 +398,10 @@ impl Error {
             }
             Self::MechanismNotOffered { .. } => "set sasl.mechanism to one that the broker offers",
             Self::Sasl { .. } => {
-                "check that the address is that of your own broker: it may be somebody else's"
+                "check that the address belongs to your broker: another server may be impersonating it"
             }
             Self::Unwelcome { .. } => {
-                "check that the broker runs, and that this listener wants neither TLS (set tls) nor SASL (set \
-                 sasl)"
+                "check that the broker is running; if this listener requires TLS or SASL, set tls or set sasl"
             }
             Self::Timeout {
                 source: Some(source),
@@ -411,37 +410,39 @@ impl Error {
             Self::Timeout { source: None, .. } => "check the partition's leader and its log",
             Self::Kafka { code, .. } => remedy::of(*code),
             Self::OffsetOutOfRange { .. } => {
-                "retention, deletion or truncation removed the offset; start from one that is there"
+                "retention, deletion or truncation removed the offset; start from an offset within the log"
             }
             Self::UnknownTopic { .. } | Self::UnknownPartition { .. } => {
-                "check the name, or create it"
+                "check the name, or create the topic or partition"
             }
             Self::TopicReplaced { .. } => "start over with the new topic",
             Self::NoLeader { .. } => {
-                "bring a broker with a replica back; on a single node look into the broker's log: the partition's directory \
+                "restart a broker that has a replica; on a single node, check the broker's log: the partition's directory \
                  or disk may have failed"
             }
             Self::CorruptBatch { .. } => "check the broker's disk and log; restore the replica",
             Self::BatchTooLarge { .. } | Self::ResponseTooLarge { .. } => {
-                "raise max_batch_bytes if the machine has the memory"
+                "raise max_batch_bytes if the machine has enough memory"
             }
-            Self::RecordTooLarge { .. } => "raise max.message.bytes of the topic, or send less",
+            Self::RecordTooLarge { .. } => {
+                "raise the topic's max.message.bytes, or send smaller records"
+            }
             Self::OutcomeUnknown { .. } => {
-                "look for the records at the end of the partition, and send again what is not there"
+                "look for the records at the end of the partition, and resend any that are missing"
             }
             Self::Unencodable { .. } => "send smaller records, or check the compression codec",
             Self::UnsupportedApi { .. } => {
-                "use a broker that has it; the port of a KRaft controller is none of a broker's"
+                "use a broker that supports this API; check that the port is not a KRaft controller's"
             }
-            Self::Protocol { .. } => "check that the address is a Kafka broker's",
+            Self::Protocol { .. } => "check that the address belongs to a Kafka broker",
             Self::Closed => "flush before dropping the producer",
         }
     }
 
-    /// Whether the leader or coordinator asked is probably not the right one any more.
+    /// Returns true if the cached leader or coordinator is probably stale.
     pub(crate) fn wants_refresh(&self) -> bool {
         if let Self::Kafka { code, .. } = self {
-            // An epoch unknown to the broker may also be that of a topic of the same name before.
+            // An epoch unknown to the broker may belong to an earlier topic with the same name.
             return code.refreshes_metadata() || *code == ErrorCode::UnknownLeaderEpoch;
         }
         matches!(
@@ -457,7 +458,7 @@ impl Error {
         )
     }
 
-    /// Whether the thing may only be too new for the broker asked.
+    /// Returns true if the cause may be that the broker's metadata lags.
     pub(crate) fn may_lag(&self) -> bool {
         matches!(
             self,
@@ -499,7 +500,7 @@ struct Cap(Option<usize>);
 impl fmt::Display for Cap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some(cap) => write!(f, ": the cap is {cap}"),
+            Some(cap) => write!(f, ": the limit is {cap}"),
             None => f.write_str(" for the broker"),
         }
     }

@@ -18,19 +18,19 @@ use futures::future::join_all;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::backoff::{Subject, Telling, worth_retrying};
+use crate::backoff::{Subject, WarnThrottle, worth_retrying};
 use crate::client::{Answer, Client};
 use crate::connection::FrameFault;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::Leader;
 use crate::pool::Purpose;
 
-/// What transactions a reader sees.
+/// The visibility of transactional records to a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum IsolationLevel {
-    /// Everything below the high watermark, aborted data too.
+    /// Everything below the high watermark, including aborted records.
     ReadUncommitted,
-    /// Only what is committed, below the last stable offset.
+    /// Only committed records below the last stable offset.
     #[default]
     ReadCommitted,
 }
@@ -44,7 +44,7 @@ impl IsolationLevel {
     }
 }
 
-/// Which offset to list.
+/// The offset to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
     /// The log start offset.
@@ -68,18 +68,18 @@ impl OffsetSpec {
 /// A listed offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The offset; -1 if no record is at or after the time asked for.
+    /// The offset; -1 if no record is at or after the requested time.
     pub offset: i64,
-    /// The record's timestamp in milliseconds; -1 unless asked for by time.
+    /// The record's timestamp in milliseconds; -1 except for a timestamp lookup.
     pub timestamp: i64,
-    /// Leader epoch of the record, or of the log's end, where the broker says.
+    /// The leader epoch of the record or of the log end, if the broker reports it.
     pub leader_epoch: Option<i32>,
 }
 
-/// Where a leader epoch ends.
+/// The end of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The largest epoch not above the one asked for; -1 if the broker knows none.
+    /// The largest epoch not above the requested one; -1 if the broker knows none.
     pub leader_epoch: i32,
     /// End (exclusive) of that epoch's records; -1 if the broker knows none.
     pub end_offset: i64,
@@ -89,8 +89,8 @@ type Listed = BTreeMap<i32, Result<ListedOffset>>;
 type Ranges = BTreeMap<i32, Result<Range<i64>>>;
 
 impl Client {
-    /// Lists one offset of each partition, from their leaders, at the same time. What can heal is
-    /// repeated until the deadline; what remains is the error of its partition. Cancel safe.
+    /// Lists one offset per partition, querying the leaders concurrently. Transient errors are retried until
+    /// the deadline; remaining errors are returned per partition. Cancel safe.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`] for the whole call. By partition: [`Error::UnknownPartition`],
@@ -111,7 +111,7 @@ impl Client {
             .map(|partition| (*partition, None))
             .collect();
         let mut done = Listed::new();
-        let mut telling = Telling::default();
+        let mut warn_throttle = WarnThrottle::default();
         while !pending.is_empty() {
             let ask: Vec<i32> = pending.keys().copied().collect();
             let round = self.list_offsets_once(topic, &ask, at, isolation);
@@ -143,9 +143,9 @@ impl Client {
                 }
             }
             if let Some((partition, Some(error))) = pending.first_key_value() {
-                if telling.is_due() {
+                if warn_throttle.is_due() {
                     let (operation, error) = ("ListOffsets", in_full(error));
-                    warn!(operation, %topic, partition, error, "no success yet, retrying");
+                    warn!(operation, %topic, partition, error, "still failing, retrying");
                 }
                 tokio::time::sleep_until(end.min(Instant::now() + delays.next())).await;
             }
@@ -153,11 +153,12 @@ impl Client {
         Ok(done)
     }
 
-    /// Where the log of each partition begins and ends, by [`list_offsets`](Self::list_offsets). Never reversed: the
-    /// beginning is asked for first, so that records that are deleted meanwhile do not put it behind the end. Cancel safe.
+    /// Returns each partition's offset range, using [`list_offsets`](Self::list_offsets). A range is never
+    /// reversed: the start is requested first, so a concurrent deletion cannot move it past the end. Cancel
+    /// safe.
     ///
     /// # Errors
-    /// As of `list_offsets`.
+    /// See `list_offsets`.
     pub async fn log_ranges(
         &self,
         topic: &TopicName,
@@ -178,7 +179,7 @@ impl Client {
             }
         }
         let begun: Vec<i32> = starts.keys().copied().collect();
-        // One for each that is asked for, in their order.
+        // One result per requested partition, in order.
         let ends = list(&begun, OffsetSpec::Latest).await?.into_values();
         for ((partition, start), end) in starts.into_iter().zip(ends) {
             ranges.insert(partition, end.map(|end| start..end.offset.max(start)));
@@ -186,7 +187,7 @@ impl Client {
         Ok(ranges)
     }
 
-    /// One try: an outcome for every partition.
+    /// Makes one attempt and returns an outcome for every partition.
     async fn list_offsets_once(
         &self,
         topic: &TopicName,
@@ -255,15 +256,16 @@ impl Client {
             }],
             ..Default::default()
         };
-        // The isolation level came with version 2.
+        // The isolation level requires version 2.
         let call = self.call(&leader.address, Purpose::Control, &(2..=i16::MAX), |_| {
             request
         });
         Ok((Arc::clone(&leader.address), call.await?))
     }
 
-    /// [`Self::offset_for_leader_epoch`] of many partitions, each with its epoch: one request a leader, all at the same time.
-    /// One try; what its leader does not answer in time, or cannot, is the error of its partition. Cancel safe.
+    /// Like [`Self::offset_for_leader_epoch`], for many partitions, each with its own epoch. Sends one
+    /// request per leader, concurrently and without retrying. Timeouts and other errors are returned per
+    /// partition. Cancel safe.
     pub async fn offsets_for_leader_epochs(
         &self,
         topic: &TopicName,
@@ -335,8 +337,8 @@ impl Client {
         .await
     }
 
-    /// The end of a leader epoch, from the partition's leader: how a reader finds out whether the
-    /// offsets it has read were truncated since. Cancel safe.
+    /// Fetches the end of a leader epoch from the partition's leader. A reader uses it to detect that offsets
+    /// it has read were later truncated. Cancel safe.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::NoLeader`],
@@ -385,7 +387,7 @@ fn epoch_end(
         .flat_map(|found| &found.partitions)
         .find(|found| found.partition == partition)
         .ok_or_else(|| {
-            FrameFault::Incomplete("end of a leader epoch").at(&Arc::from("the leader"))
+            FrameFault::Incomplete("leader epoch end offset").at(&Arc::from("the leader"))
         })?;
     Answer {
         operation: OffsetForLeaderEpochRequest::NAME,
@@ -413,7 +415,7 @@ fn listed(
         .filter(|found| &*found.name == topic.as_str())
         .flat_map(|found| &found.partitions)
         .find(|found| found.partition_index == partition)
-        .ok_or_else(|| FrameFault::Incomplete("offset of a partition").at(address))?;
+        .ok_or_else(|| FrameFault::Incomplete("partition offset").at(address))?;
     Answer {
         operation: "ListOffsets",
         code: found.error_code,

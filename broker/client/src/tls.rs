@@ -1,4 +1,4 @@
-//! TLS to the brokers: whom to trust, who we are, and what went wrong in words.
+//! Client TLS: trusted CAs, client certificates and error classification.
 
 use std::fmt;
 use std::io;
@@ -19,17 +19,17 @@ use tokio_rustls::rustls::{
 
 use crate::error::{Error, Result};
 
-/// TLS to the brokers; 1.2 and 1.3. The broker's certificate must be good and name the host that is connected
-/// to: there is no switch to do without.
+/// Settings for TLS 1.2 and 1.3. The broker's certificate must be valid and match the host name; verification
+/// cannot be disabled.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsConfig {
-    /// Certificates of the authorities that brokers are checked by, PEM. None: those of the system
+    /// The CA certificates for verifying brokers, in PEM. Defaults to the system's
     /// (`ssl.truststore.location`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// Certificate of this client and those between it and the authority's, PEM; for brokers that ask
-    /// for one (`ssl.keystore.certificate.chain`).
+    /// The client certificate and its intermediates, in PEM, for brokers that request one
+    /// (`ssl.keystore.certificate.chain`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_file: Option<PathBuf>,
     /// Its private key, PEM, not encrypted (`ssl.keystore.key`).
@@ -37,23 +37,23 @@ pub struct TlsConfig {
     pub key_file: Option<PathBuf>,
 }
 
-/// What is wrong between the two ends of TLS.
+/// The cause of a TLS failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TlsFault {
-    /// The broker's certificate was good until some time ago.
+    /// The broker's certificate has expired.
     Expired,
-    /// The broker's certificate will be good at some later time.
+    /// The broker's certificate is not valid yet.
     NotYetValid,
-    /// Nobody who is trusted here signed the broker's certificate.
+    /// The broker's certificate is not signed by a trusted CA.
     Untrusted,
-    /// The broker's certificate names other hosts.
+    /// The broker's certificate does not match its host name.
     WrongName,
-    /// The broker wants a certificate of this client, or another one.
+    /// The client certificate is missing or was rejected.
     ClientCertificate,
-    /// The other side speaks something else.
+    /// The peer does not speak TLS.
     NotTls,
-    /// The other side closed the connection in the handshake, as one that speaks something else does.
+    /// The peer closed the connection during the handshake, as a non-TLS listener does.
     Closed,
     /// Anything else; see the cause.
     Other,
@@ -64,45 +64,45 @@ impl fmt::Display for TlsFault {
         f.write_str(match self {
             Self::Expired => "the broker's certificate has expired",
             Self::NotYetValid => "the broker's certificate is not valid yet",
-            Self::Untrusted => "no authority that is trusted here signed the broker's certificate",
-            Self::WrongName => "the broker's certificate is for another name",
+            Self::Untrusted => "the broker's certificate is not signed by a trusted CA",
+            Self::WrongName => "the broker's certificate does not match its host name",
             Self::ClientCertificate => {
-                "the broker wants a certificate of this client, and got none or one it does not accept"
+                "the broker requires a client certificate, which is missing or was rejected"
             }
-            Self::NotTls => "what answers there does not speak TLS",
-            Self::Closed => "the connection was closed in the TLS handshake",
+            Self::NotTls => "the peer does not speak TLS",
+            Self::Closed => "the connection was closed during the TLS handshake",
             Self::Other => "the TLS handshake failed",
         })
     }
 }
 
 impl TlsFault {
-    /// What an operator can do.
+    /// Returns advice for the operator.
     pub(crate) const fn remedy(self) -> &'static str {
         match self {
             Self::Expired | Self::NotYetValid => {
-                "renew the broker's certificate, or set this machine's clock"
+                "renew the broker's certificate, or correct this machine's clock"
             }
             Self::Untrusted => {
-                "set tls.ca_file to the certificate of the authority that signed the broker's"
+                "set tls.ca_file to the certificate of the CA that signed the broker's certificate"
             }
             Self::WrongName => {
-                "connect to a name that the broker's certificate holds, also in its advertised address, or \
-                 give it a certificate for this one"
+                "use a host name from the broker's certificate, including in its advertised address, or \
+                 issue a certificate for this host name"
             }
             Self::ClientCertificate => {
                 "set tls.certificate_file and tls.key_file to a certificate that the broker accepts"
             }
             Self::NotTls => "use the address of the broker's TLS listener, or leave out tls",
             Self::Closed => {
-                "check that the broker runs and that this is its TLS listener; if it is a plaintext one, leave \
-                 out tls"
+                "check that the broker is running and that this is its TLS listener; for a plaintext listener, \
+                 leave out tls"
             }
             Self::Other => "see the cause; both sides need a TLS version and a cipher in common",
         }
     }
 
-    /// What TLS found, if it was TLS that failed.
+    /// Classifies an I/O error, if TLS caused it.
     pub(crate) fn of(error: &io::Error) -> Option<Self> {
         let found = error.get_ref()?.downcast_ref::<RustlsError>()?;
         Some(
@@ -183,7 +183,7 @@ fn build(config: &TlsConfig) -> Result<ClientConfig> {
             let of_system = rustls_native_certs::load_native_certs();
             let (taken, _ignored) = roots.add_parsable_certificates(of_system.certs);
             if taken == 0 {
-                let problem = "is not set, and this system has no certificates of authorities; install \
+                let problem = "is not set, and this system has no CA certificates; install \
                                ca-certificates, or set it";
                 return Err(invalid("tls.ca_file", problem.to_owned()));
             }
@@ -207,11 +207,11 @@ fn build(config: &TlsConfig) -> Result<ClientConfig> {
         }
         (Some(_), None) => Err(invalid(
             "tls.key_file",
-            "is not set, tls.certificate_file is".to_owned(),
+            "is required when tls.certificate_file is set".to_owned(),
         )),
         (None, Some(_)) => Err(invalid(
             "tls.certificate_file",
-            "is not set, tls.key_file is".to_owned(),
+            "is required when tls.key_file is set".to_owned(),
         )),
     }
 }
@@ -227,23 +227,23 @@ fn certificates(field: &'static str, path: &Path) -> Result<Vec<CertificateDer<'
     let found: Vec<_> =
         found.map_err(|error| unusable(field, path, &pem_fault(&error, "certificate")))?;
     if found.is_empty() {
-        return Err(unusable(field, path, &"there is no certificate in it"));
+        return Err(unusable(field, path, &"it contains no certificate"));
     }
     Ok(found)
 }
 
-/// Without what stands in the file.
+/// Describes a PEM error without revealing the file's contents.
 fn pem_fault(error: &pem::Error, wanted: &str) -> String {
     if matches!(error, pem::Error::NoItemsFound) {
-        return format!("there is no {wanted} in it");
+        return format!("it contains no {wanted}");
     }
-    "a PEM section in it is damaged".to_owned()
+    "it contains a malformed PEM section".to_owned()
 }
 
 fn unusable(field: &'static str, path: &Path, why: &dyn fmt::Display) -> Error {
     invalid(
         field,
-        format!("names {}, which cannot be used: {why}", path.display()),
+        format!("refers to {}, which cannot be used: {why}", path.display()),
     )
 }
 
@@ -251,7 +251,7 @@ fn invalid(field: &'static str, problem: String) -> Error {
     Error::InvalidConfig { field, problem }
 }
 
-/// Speaks TLS over an open connection; the broker must prove that it is `host`.
+/// Performs the TLS handshake on an open connection and verifies that the broker is `host`.
 pub(crate) async fn handshake(
     connector: &TlsConnector,
     address: &Arc<str>,
@@ -302,7 +302,7 @@ mod tests {
                     ..TlsConfig::default()
                 },
                 "tls.key_file",
-                "not set",
+                "is required",
             ),
         ] {
             let Err(Error::InvalidConfig { field, problem }) = connector(&config).await else {

@@ -1,9 +1,9 @@
 //! Reading, concurrently with the owner's appends.
 //!
-//! The owner publishes a [`View`] after each change; a reader copies it (a few words and two reference counts under a
-//! lock that is never held over I/O) and works on the copy. So a reader sees whole appends only, and the bytes below
-//! its view never change, unless the owner truncates: what a reader got from above the high watermark may be
-//! overwritten, as in Kafka.
+//! The owner publishes a [`View`] after each change. A reader works on a copy, which costs a few words and
+//! two reference counts under a lock that is never held across I/O. A reader therefore sees only complete
+//! appends, and the bytes in its view never change unless the owner truncates: as in Kafka, data above the
+//! high watermark may be overwritten.
 
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ use crate::topic_partition::TopicPartition;
 use crate::transactions::{AbortedTransaction, overlapping};
 use crate::unstated_times::{Survey, Suspect};
 
-/// Bytes read at once only to have them in the page cache.
+/// The read size for warming the page cache.
 const WARM_STEP: usize = 64 << 10;
 
 /// The offsets of a partition at one moment; see [`crate::PartitionLog`] for the picture.
@@ -30,28 +30,28 @@ const WARM_STEP: usize = 64 << 10;
 pub struct Offsets {
     /// First offset that may be read.
     pub log_start: i64,
-    /// Behind the last record of which it is decided whether it is committed: the high watermark, unless a transaction
-    /// is open.
+    /// The last stable offset: the high watermark, unless a transaction is open.
     pub last_stable: i64,
-    /// Behind the last record that all in-sync replicas have.
+    /// The offset after the last record that all in-sync replicas have.
     pub high_watermark: i64,
-    /// Behind the last record; the offset the next one gets.
+    /// The offset that the next record will get.
     pub log_end: i64,
 }
 
 /// Bounds of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// No more than this many bytes, batches being whole.
+    /// The size limit. Only whole batches are returned.
     pub max_bytes: usize,
-    /// The first batch is returned whole even above `max_bytes` (KIP-74), so that a consumer always gets on.
+    /// Returns the first batch even if it exceeds `max_bytes` (KIP-74), so that a consumer always makes
+    /// progress.
     pub min_one_batch: bool,
-    /// Nothing at or behind this offset; `i64::MAX` for the end of the log. Pass the high watermark or the last
-    /// stable offset for consumers.
+    /// Nothing at or after this offset; `i64::MAX` for the end of the log. Pass the high watermark or the
+    /// last stable offset for consumers.
     pub up_to_offset: i64,
 }
 
-/// The record a timestamp leads to.
+/// The result of a timestamp lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampedOffset {
     /// The record's offset.
@@ -85,7 +85,7 @@ impl LogSlice {
         }
     }
 
-    /// True if there is nothing to read.
+    /// Returns true if there is nothing to read.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
@@ -97,13 +97,14 @@ impl LogSlice {
         self.len
     }
 
-    /// First offset of the first batch, which may be before the offset asked for; the offset asked for if empty.
+    /// First offset of the first batch, which may be before the requested offset; the requested offset if
+    /// empty.
     #[must_use]
     pub fn base_offset(&self) -> i64 {
         self.base_offset
     }
 
-    /// Where to read on: behind the last batch; the offset asked for if empty.
+    /// Returns the next offset to read: the end of the last batch, or the requested offset if empty.
     #[must_use]
     pub fn end_offset(&self) -> i64 {
         self.end_offset
@@ -121,7 +122,7 @@ impl LogSlice {
         self.segment.as_ref().map(|(_, file)| file.file())
     }
 
-    /// Whether reading it will not wait for the disk, as far as samples tell. Costs some system calls a megabyte.
+    /// Returns true if sampling finds the slice in the page cache. Costs a few system calls per megabyte.
     #[must_use]
     pub fn is_cached(&self) -> bool {
         let Some((_, file)) = &self.segment else {
@@ -133,7 +134,7 @@ impl LogSlice {
     /// Brings it into the page cache, so that sending it from there will not wait for the disk. Allocates 64 KiB.
     ///
     /// # Errors
-    /// As [`LogSlice::read`].
+    /// The same as [`LogSlice::read`].
     pub fn warm(&self) -> Result<()> {
         let Some((segment, file)) = &self.segment else {
             return Ok(());
@@ -165,7 +166,7 @@ impl LogSlice {
     }
 }
 
-/// What readers see.
+/// The state that readers see.
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     pub(crate) segments: Arc<Vec<Arc<Segment>>>,
@@ -205,12 +206,12 @@ impl View {
     }
 }
 
-/// What the owner and the readers of a partition share.
+/// The state shared by a partition's owner and readers.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) id: Arc<TopicPartition>,
     pub(crate) view: RwLock<View>,
-    /// Set for good when it is not known what is on disk.
+    /// Set permanently once the on-disk state is unknown.
     pub(crate) offline: AtomicBool,
     pub(crate) max_decompressed_bytes: usize,
     pub(crate) suspect: Suspect,
@@ -261,13 +262,13 @@ impl PartitionReader {
         }
     }
 
-    /// Which partition this is.
+    /// Returns the topic and partition.
     #[must_use]
     pub fn id(&self) -> &TopicPartition {
         &self.shared.id
     }
 
-    /// The offsets, all of the same moment.
+    /// Returns a consistent snapshot of the offsets.
     #[must_use]
     pub fn offsets(&self) -> Offsets {
         let view = self
@@ -289,7 +290,7 @@ impl PartitionReader {
         self.shared.view().size()
     }
 
-    /// True if a failure has taken the log off line, see [`crate::PartitionLog::is_offline`].
+    /// Returns true if a failure has taken the log offline, see [`crate::PartitionLog::is_offline`].
     #[must_use]
     pub fn is_offline(&self) -> bool {
         self.shared.offline.load(Ordering::Acquire)
@@ -301,13 +302,13 @@ impl PartitionReader {
         self.shared.view().epochs.latest()
     }
 
-    /// The leader epoch under which the record at `offset` was written, if the log says so.
+    /// Returns the leader epoch of the record at `offset`, if known.
     #[must_use]
     pub fn leader_epoch_at(&self, offset: i64) -> Option<i32> {
         self.shared.view().epochs.at(offset)
     }
 
-    /// Where the largest leader epoch that is not above `leader_epoch` ends, by Kafka's rules.
+    /// Returns the end of the largest leader epoch at or below `leader_epoch`, by Kafka's rules.
     #[must_use]
     pub fn end_offset_for_leader_epoch(&self, leader_epoch: i32) -> EpochEnd {
         let view = self.shared.view();
@@ -316,9 +317,8 @@ impl PartitionReader {
 
     /// Finds the batches from the one that contains `offset` on, within the limits and within one segment.
     ///
-    /// Empty if `offset` is at the log end or at or behind `up_to_offset`, or if the batch that contains it reaches
-    /// behind `up_to_offset`, or if it is larger than `max_bytes` and `min_one_batch` is false. Never empty
-    /// otherwise.
+    /// The slice is empty only if `offset` is at the log end or at or past `up_to_offset`, if its batch
+    /// extends past `up_to_offset`, or if its batch exceeds `max_bytes` and `min_one_batch` is false.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] outside `[log start, log end]`, [`Error::Deleted`], [`Error::Corrupt`] where no batch is
@@ -330,12 +330,12 @@ impl PartitionReader {
     /// [`PartitionReader::slice`] read into memory: at most `max_bytes`, or one batch.
     ///
     /// # Errors
-    /// As [`PartitionReader::slice`].
+    /// The same as [`PartitionReader::slice`].
     pub fn read(&self, offset: i64, limits: ReadLimits) -> Result<Bytes> {
         self.slice(offset, limits)?.read()
     }
 
-    /// Whether [`PartitionReader::aborted_transactions`] from this offset on has anything to read.
+    /// Returns true if [`PartitionReader::aborted_transactions`] from this offset on has anything to read.
     #[must_use]
     pub fn may_have_aborted(&self, from: i64) -> bool {
         let view = self.shared.view();
@@ -343,8 +343,11 @@ impl PartitionReader {
         segments.any(|segment| segment.transactions().len() > 0)
     }
 
-    /// The aborted transactions with an offset in `[from, to)`, in the order of their markers. Complete for a `to` up to the
-    /// last stable offset. To be asked after the batches have been found: where those have gone since, it says so.
+    /// Returns the aborted transactions that overlap `[from, to)`, in marker order. The list is complete if
+    /// `to` is at most the last stable offset.
+    ///
+    /// Call this after locating the batches. It fails if retention has deleted them since, because their
+    /// abort markers may have been deleted too.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if `from` is below the log start, [`Error::Deleted`], [`Error::Io`].
@@ -360,7 +363,7 @@ impl PartitionReader {
         })
     }
 
-    /// Runs `read` on the present view, and once more on a newer one if a segment was removed under it.
+    /// Runs `read` on the current view, and once more on a newer one if a segment was removed under it.
     fn with_view<T>(&self, read: impl Fn(&View) -> Result<T>) -> Result<T> {
         let deleted = || Error::Deleted {
             topic: self.shared.id.topic.clone(),
@@ -413,12 +416,12 @@ impl PartitionReader {
         }
         let last = view.segments.last();
         if last.is_some_and(|last| view.active_size == 0 && last.base_offset() > offset) {
-            // A hole that reaches to the log end: the next batch will be the one behind it.
+            // The hole extends to the log end; the next batch will be appended after it.
             return Ok(LogSlice::empty(offset));
         }
         let segment = view.segments.get(first_index);
         let position = view.size_of_segment(first_index);
-        let reason = "the log ends before the offset it published".to_owned();
+        let reason = "the log ends before its published end offset".to_owned();
         match segment {
             Some(segment) => Err(segment.corrupt(offset, BadBatch { position, reason })),
             None => Ok(LogSlice::empty(offset)),
@@ -493,10 +496,10 @@ impl PartitionReader {
         largest.map(|largest| largest.timestamp_ms).max()
     }
 
-    /// The first record whose timestamp is at or after `timestamp_ms`, in the order of offsets; `None` if there is
-    /// none. Decompresses one batch at a time, within [`crate::LogConfig::max_decompressed_bytes`]; a batch that
-    /// cannot be decoded is answered by its first offset. Up to the log end: the caller compares the answer with the
-    /// high watermark.
+    /// Returns the first record, in offset order, whose timestamp is at or after `timestamp_ms`. Decompresses
+    /// one batch at a time, within [`crate::LogConfig::max_decompressed_bytes`], and returns the first offset
+    /// of a batch that cannot be decoded. Searches to the log end, so the caller must compare the result with
+    /// the high watermark.
     ///
     /// # Errors
     /// [`Error::Deleted`], [`Error::Corrupt`], [`Error::Io`].
@@ -545,7 +548,7 @@ impl PartitionReader {
         Ok(None)
     }
 
-    /// The first record of a batch at or after the timestamp and at or behind the log start.
+    /// The first record of a batch at or after the timestamp and at or after the log start.
     fn record_at(
         &self,
         segment: &Arc<Segment>,
@@ -567,7 +570,7 @@ impl PartitionReader {
             })
         };
         let batch_start = header.base_offset.max(log_start);
-        // Log append time: the header has the time of all of them.
+        // With log append time, the header's timestamp applies to all records.
         if header.attributes & 0x08 != 0 {
             return Ok(answer(batch_start, header.max_timestamp));
         }
@@ -601,15 +604,15 @@ impl PartitionReader {
                 debug!(
                     topic = %self.shared.id.topic, partition = self.shared.id.partition,
                     error = error as &dyn std::error::Error,
-                    "cannot look for a timestamp inside a batch, answering its first offset"
+                    "cannot search a batch for a timestamp, returning its first offset"
                 );
             })
             .ok()
     }
 }
 
-/// Refuses a batch that ends behind the log: its checksum does not cover its offset, and a consumer would wait there for
-/// ever, or be told such an offset.
+/// Rejects a batch that ends past the log end. The checksum does not cover the base offset, and a consumer
+/// given a corrupt offset would wait there forever.
 fn check_end(view: &View, segment: &Segment, found: &Found) -> Result<()> {
     let (end, log_end) = (end_offset_of(&found.header), view.log_end);
     if end <= log_end {
@@ -617,7 +620,7 @@ fn check_end(view: &View, segment: &Segment, found: &Found) -> Result<()> {
     }
     let bad = BadBatch {
         position: found.position,
-        reason: format!("it ends at offset {end}, the log at {log_end}"),
+        reason: format!("the batch ends at offset {end}, but the log ends at {log_end}"),
     };
     Err(segment.corrupt(found.header.base_offset, bad))
 }

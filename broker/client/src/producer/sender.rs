@@ -1,5 +1,5 @@
-//! The task of one partition: takes batches from its queue, sends them in order, and does what the
-//! window says.
+//! The per-partition task that takes batches from the queue, sends them in order, and applies the window's
+//! decisions.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -22,7 +22,7 @@ use tracing::{debug, warn};
 use super::queue::PartitionQueue;
 use super::record::Delivery;
 use super::window::{Appended, Identity, Patience, Settled, Window};
-use crate::backoff::{Delays, Subject, Telling, retry};
+use crate::backoff::{Delays, Subject, WarnThrottle, retry};
 use crate::client::{Answer, Client};
 use crate::config::{Acks, ProducerConfig};
 use crate::connection::{Connection, FrameFault};
@@ -31,7 +31,7 @@ use crate::metadata::Leader;
 use crate::pool::Purpose;
 use crate::turns::Turns;
 
-/// On top of the time the broker is given for the replicas' confirmation.
+/// Extra time to wait beyond the broker's timeout for replica acknowledgements.
 pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(5);
 
 /// Batches above this size are encoded off the runtime's threads.
@@ -44,7 +44,7 @@ type Outcome = Result<Appended>;
 pub(crate) struct Identities {
     client: Client,
     first: OnceLock<Identity>,
-    /// Of the partitions that want it first.
+    /// Serializes the partitions that request the initial id.
     turns: Turns,
 }
 
@@ -109,7 +109,7 @@ impl Identities {
     }
 }
 
-/// Where the batches of this round go: one connection, so that they arrive in order.
+/// The destination of this round's batches. A single connection keeps them in order.
 struct Route {
     connection: Arc<Connection>,
     leader: Leader,
@@ -124,16 +124,16 @@ pub(crate) struct Sender {
     queue: Arc<PartitionQueue>,
     window: Window,
     in_flight: FuturesOrdered<BoxFuture<'static, Outcome>>,
-    /// A batch of this round could not be sent, so none behind it may be.
+    /// A batch of this round could not be sent, so no later batch may be sent.
     blocked: bool,
     /// Outcomes of this round from the first failure on.
     outcomes: Vec<Outcome>,
     route: Option<Route>,
     delays: Delays,
-    telling: Telling,
+    warn_throttle: WarnThrottle,
 }
 
-/// However the task ends, by a stop or a panic, nobody waits for it any longer.
+/// Releases all waiters, whether the task was stopped or panicked.
 impl Drop for Sender {
     fn drop(&mut self) {
         self.queue.close();
@@ -166,7 +166,7 @@ impl Sender {
             outcomes: Vec::new(),
             route: None,
             delays: policy.delays(),
-            telling: Telling::default(),
+            warn_throttle: WarnThrottle::default(),
         }
     }
 
@@ -196,14 +196,14 @@ impl Sender {
         }
     }
 
-    /// Whether another batch may be sent now.
+    /// Returns true if another batch may be sent now.
     fn has_room(&self) -> bool {
         self.outcomes.is_empty()
             && !self.blocked
             && self.in_flight.len() < self.window.limit(self.config.max_in_flight)
     }
 
-    /// Sends what may be sent: first what is to be sent again, then from the queue.
+    /// Sends as many batches as allowed: retries first, then new batches from the queue.
     async fn fill(&mut self) {
         while self.has_room() {
             let index = self.in_flight.len();
@@ -236,7 +236,7 @@ impl Sender {
             .route
             .as_ref()
             .is_some_and(|route| route.connection.is_healthy());
-        // What is in flight decides the connection; a broken one fails the round.
+        // Keep the connection while batches are in flight; if it is broken, the round fails.
         if self.route.is_none() || (self.in_flight.is_empty() && !healthy) {
             let leader = self.client.leader(&self.topic, self.partition).await?;
             let purpose = Purpose::produce(self.partition);
@@ -262,7 +262,7 @@ impl Sender {
         };
         let limit = self.client.inner.config.request_timeout;
         let request = self.request(encoded, limit);
-        // Version 13 knows topics by id only.
+        // Version 13 requires topic ids.
         let sent = Arc::clone(connection).send(&(3..=12), limit + ANSWER_GRACE, |_| request);
         let answer = sent.await?;
         let (client, topic, partition) = (self.client.clone(), self.topic.clone(), self.partition);
@@ -327,7 +327,7 @@ impl Sender {
         match outcome {
             Ok(appended) if self.outcomes.is_empty() => {
                 self.delays.reset();
-                self.telling.reset();
+                self.warn_throttle.reset();
                 if let Some(settled) = self.window.confirm_oldest(appended) {
                     self.tell(settled);
                 }
@@ -336,7 +336,7 @@ impl Sender {
         }
     }
 
-    /// After a failure, once nothing is in flight any more.
+    /// Resolves a failed round once nothing is in flight.
     async fn settle(&mut self) {
         self.route = None;
         self.blocked = false;
@@ -359,15 +359,15 @@ impl Sender {
         if let Some(error) = settlement.retry {
             let delay = self.delays.next();
             debug!(topic = %self.topic, partition = self.partition, %error, ?delay, "produce failed, retrying");
-            if self.telling.is_due() {
+            if self.warn_throttle.is_due() {
                 let error = in_full(&error);
-                warn!(topic = %self.topic, partition = self.partition, error, "no success yet, retrying");
+                warn!(topic = %self.topic, partition = self.partition, error, "still failing, retrying");
             }
             tokio::time::sleep(delay).await;
         }
     }
 
-    /// Tells the records of a batch what became of them.
+    /// Delivers a batch's outcome to the handles of its records.
     fn tell(&self, settled: Settled) {
         let Settled {
             records,
@@ -389,14 +389,14 @@ impl Sender {
                     time => time,
                 },
             });
-            // Nobody may care.
+            // The handle may have been dropped.
             let _dropped = reply.confirmed.send(delivery);
         }
         self.queue.complete(count, failed.as_ref());
     }
 }
 
-/// What the answer says about the one batch of a request.
+/// Reads the result for the request's single batch.
 pub(super) fn appended(
     topic: &TopicName,
     partition: i32,
@@ -414,7 +414,7 @@ pub(super) fn appended(
     let message = first_record.and_then(|record| record.batch_index_error_message.as_ref());
     let code = ErrorCode::from_i16(found.error_code);
     if code == ErrorCode::DuplicateSequenceNumber {
-        // Appended by an earlier try, too long ago for the broker to know the offset.
+        // Appended by an earlier attempt, too long ago for the broker to know the offset.
         return Ok(Appended::SOMEWHERE);
     }
     Answer {

@@ -1,4 +1,4 @@
-//! Many callers and a broker that does not answer: they wait for it together, not one after the other.
+//! Tests that many callers wait for an unresponsive broker concurrently, not one after another.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use super::peer::{Peer, Reaction, topic};
 use crate::pool::Purpose;
 use crate::{Client, ClientConfig};
 
-/// How long one caller waits for the broker.
+/// The timeout of one caller.
 const LIMIT: Duration = Duration::from_millis(300);
 const CALLERS: usize = 10;
 
@@ -32,7 +32,7 @@ async fn callers_of_a_broker_that_does_not_answer_fail_together() {
     assert_eq!(silent.connections(), 1);
 
     assert!(connect().await.is_err());
-    assert_eq!(silent.connections(), 2, "who comes later tries anew");
+    assert_eq!(silent.connections(), 2, "a later caller tries again");
 }
 
 #[tokio::test]

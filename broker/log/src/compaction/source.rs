@@ -1,4 +1,4 @@
-//! The batches of a segment in order, whole and with their checksums checked.
+//! Reads a segment's batches in order and verifies their checksums.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ const CHUNK: usize = 1 << 20;
 /// One batch of a segment.
 #[derive(Debug)]
 pub(super) enum Item {
-    /// In memory.
+    /// A batch in memory.
     Batch(RecordBatch),
-    /// Too large for that: its place only.
+    /// The position of a batch that is too large to load.
     Large { header: BatchHeader, position: u64 },
 }
 
@@ -55,7 +55,7 @@ impl Batches {
         })
     }
 
-    /// Bytes behind the batch returned last.
+    /// Bytes after the batch returned last.
     pub(super) fn bytes_left(&self) -> u64 {
         self.size.saturating_sub(self.position)
     }
@@ -101,7 +101,7 @@ impl Batches {
         let batch = match parsed.next() {
             Some(Ok(batch)) => batch,
             Some(Err(error)) => return Err(self.bad(error.to_string())),
-            None => return Err(self.bad("the batch is cut off".to_owned())),
+            None => return Err(self.bad("the batch is truncated".to_owned())),
         };
         batch
             .check_crc()

@@ -1,12 +1,12 @@
-//! Aborted transactions at an open: what of their indexes is believed, and what is made anew.
+//! Recovery of the transaction indexes: trusted entries are kept and the rest rebuilt.
 //!
 //! ```text
 //!                                snapshot
 //! ──[txnindex]──────────[txnindex]───┼────────────►
-//!    believed, if all entries       │  cut off, and made anew from the control batches,
-//!    can be right                   │  as the producers are
+//!    trusted if all entries         │  truncated and rebuilt from the control batches,
+//!    are valid                      │  like the producer state
 //! ```
-//! An index with an entry that cannot be right is made anew from the newest snapshot before its segment on.
+//! An index with an invalid entry is rebuilt, starting from the newest snapshot before its segment.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::error::Result;
 use crate::transactions::Ended;
 
 impl Recovery<'_> {
-    /// Takes over the entries of markers below the snapshot that recovery goes by.
+    /// Adopts the entries for markers below the snapshot that recovery starts from.
     pub(super) fn adopt_aborted(&mut self, snapshot: i64) -> Result<()> {
         for at in 0..self.segments.len() {
             let Some(segment) = self.segments.get(at).map(Arc::clone) else {
@@ -28,7 +28,7 @@ impl Recovery<'_> {
                 warn!(
                     topic = %self.id.topic, partition = self.id.partition,
                     base_offset = segment.base_offset(),
-                    "an index of aborted transactions is damaged, making it anew"
+                    "transaction index is corrupt, rebuilding it"
                 );
                 self.rebuild_aborted(at, end)?;
             }
@@ -36,7 +36,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Makes the index of a segment anew, for markers below `end`.
+    /// Rebuilds a segment's transaction index for markers below `end`.
     fn rebuild_aborted(&mut self, at: usize, end: i64) -> Result<()> {
         let Some(segment) = self.segments.get(at).map(Arc::clone) else {
             return Ok(());

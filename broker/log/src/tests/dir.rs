@@ -105,7 +105,7 @@ fn partitions_are_found_again_with_topic_ids_and_names_that_hold_dashes() {
     assert!(opened.clean);
     assert_eq!(
         opened.warnings,
-        ["not_a_partition is no partition; it is ignored"]
+        ["not_a_partition is not a partition directory; ignoring it"]
     );
     let mut found: Vec<_> = opened
         .partitions
@@ -156,7 +156,7 @@ fn deleted_partitions_are_gone_and_their_readers_are_told() {
     assert_eq!(
         log.append_one(&batch(1), 0, 0).unwrap().base_offset,
         0,
-        "made again, it is new"
+        "a recreated partition starts fresh"
     );
     fixture.log_dir().shutdown(vec![log], -1).unwrap();
     assert!(fixture.open().clean);

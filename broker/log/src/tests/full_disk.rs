@@ -1,4 +1,4 @@
-//! A full disk refuses records and nothing else: what is derived from them waits until there is room.
+//! Tests that a full disk rejects only records: derived data stays pending until there is space.
 
 use std::fs;
 use std::io;
@@ -110,7 +110,7 @@ fn a_start_on_a_full_disk_opens_the_log_and_makes_up_for_it_later() {
         for path in derived(&fixture).into_iter().filter(|_| lost) {
             fs::remove_file(path).unwrap();
         }
-        // A torn tail has to go on a full disk too.
+        // A torn tail must be truncated even on a full disk.
         let last = files(&fixture.partition_dir(), ".log").pop().unwrap();
         let mut bytes = fs::read(&last).unwrap();
         bytes.extend_from_slice(&[7; 100]);
@@ -177,7 +177,7 @@ fn records_are_deleted_on_a_full_disk() {
         );
         assert!(offset < 60 || log.size_in_bytes() < bytes);
         let reserve = fs::metadata(fixture.dir().join(".reserve")).unwrap().len();
-        assert!(reserve >= 60 << 10, "there is room for the next one");
+        assert!(reserve >= 60 << 10, "the reserve has been refilled");
         // Again and again.
         for offset in offset..=300 {
             log.advance_log_start(offset).unwrap();

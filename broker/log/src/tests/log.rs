@@ -1,4 +1,4 @@
-//! Appending, reading, cutting at both ends.
+//! Tests of appends, reads, and truncation at both ends.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -545,7 +545,7 @@ fn a_failed_sync_takes_the_log_off_line_until_it_is_opened_again() {
     ] {
         assert!(matches!(error, Error::Offline { .. }), "{error:?}");
     }
-    assert_eq!(base_offsets(&log.reader(), 0), [0], "reads go on");
+    assert_eq!(base_offsets(&log.reader(), 0), [0], "reads still work");
     let error = fixture.log_dir().shutdown(vec![log], -1).unwrap_err();
     assert!(
         matches!(error, Error::Offline { .. }),
@@ -562,7 +562,7 @@ fn a_flush_without_descriptors_fails_and_the_next_does_it_all() {
     let mut log = fixture.create();
     log.append_one(&batch(1), 0, 0).unwrap();
     let flush = log.prepare_flush();
-    // It is opened anew to be synced.
+    // The file is reopened for the fsync.
     fixture.disk.inject(Fault {
         errno: Some(rustix::io::Errno::MFILE),
         ..Fault::once(Operation::Sync, ".log", io::ErrorKind::Other)
@@ -591,7 +591,7 @@ fn what_a_failed_sync_left_in_memory_is_written_again_by_the_next_open() {
     let (log, _) = fixture.kill_and_reopen();
     assert_eq!(log.recovery_point(), 1, "it counts as synced");
     let modified = segment.metadata().unwrap().modified().unwrap();
-    assert_eq!(modified, written, "it is no younger by that");
+    assert_eq!(modified, written, "the modification time is preserved");
     drop(log);
     fixture.opened = None;
     fixture.disk.crash(&mut |_| 0).unwrap();
@@ -710,7 +710,7 @@ fn a_segment_that_cannot_be_made_leaves_nothing_behind() {
         "{error:?}"
     );
     assert_eq!(files(&fixture.partition_dir(), ".log").len(), 1);
-    // The first segment grows past the offset at which the second one could not be made.
+    // The first segment grows past the offset at which the roll failed.
     log.append_one(&batch(1), 0, 0).unwrap();
     log.append_one(&batch(30), 0, 0).unwrap();
     drop(log);

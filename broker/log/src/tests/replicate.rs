@@ -1,4 +1,4 @@
-//! Batches with offsets of their own: gaps, leaps, leader epochs, and what a crash leaves of them.
+//! Tests of replicated appends: gaps, leaps, leader epochs and crashes.
 
 use broker_protocol::record::{RecordBatch, stamp};
 use bytes::BytesMut;
@@ -13,7 +13,7 @@ fn placed(base_offset: i64, epoch: i32) -> RecordBatch {
     RecordBatch::parse(bytes.freeze()).unwrap()
 }
 
-/// What a consumer reads from the start: the first offset of each batch.
+/// Returns the base offset of each batch that a consumer reads from the start.
 fn all(log: &PartitionLog) -> Vec<i64> {
     base_offsets(&log.reader(), log.log_start_offset())
 }
@@ -83,7 +83,7 @@ fn a_leap_further_than_an_index_can_say_survives_every_stop() {
     const FAR: i64 = 1 << 33;
     let mut fixture = Fixture::small_segments();
     let mut log = fixture.create();
-    // Three ways to leap: out of an empty log, out of a segment, and out of an empty segment behind one.
+    // Three ways to leap: out of an empty log, out of a segment, and out of an empty segment after one.
     log.append_replicated(&[placed(FAR, 0)], 0).unwrap();
     assert_eq!(log.log_start_offset(), FAR, "nothing lies before it");
     log.append_replicated(&[placed(FAR + 10, 0), placed(2 * FAR, 0)], 0)

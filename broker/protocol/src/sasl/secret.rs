@@ -1,18 +1,18 @@
-//! A password that does not show itself.
+//! A password type that redacts itself.
 
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use zeroize::Zeroizing;
 
-/// A password: `Debug` and serialization show `***`, and its memory is overwritten when it goes.
+/// A password. `Debug` and serialization show `***`, and its memory is zeroized on drop.
 ///
-/// It is read from text only. A bare number is refused, since what reads it would have dropped its leading
-/// zeros; the refusal does not repeat it.
+/// It deserializes only from a string. A bare number is rejected, because the parser would have dropped its
+/// leading zeros. The error does not include the value.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<String>);
 
-/// What is shown instead.
+/// The placeholder shown instead of the password.
 const HIDDEN: &str = "***";
 
 impl Secret {
@@ -45,7 +45,9 @@ impl<'de> Deserialize<'de> for Secret {
 
         impl Text {
             fn refuse<E: de::Error>() -> E {
-                E::custom("a secret must be text: put it in quotes, in the environment as '\"…\"'")
+                E::custom(
+                    "a secret must be a string: put it in quotes (in an environment variable: '\"…\"')",
+                )
             }
         }
 
@@ -53,7 +55,7 @@ impl<'de> Deserialize<'de> for Secret {
             type Value = Secret;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a secret as text")
+                f.write_str("a secret string")
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Secret, E> {
