@@ -213,7 +213,7 @@ fn encode_all(plan: &Plan, rows: &[RecordBatch]) -> Result<u64, Error> {
 
 fn as_bug(source: arrow_schema::ArrowError) -> Error {
     Error::Internal {
-        what: "decoded columns do not fit together".to_owned(),
+        what: "the decoded columns are inconsistent".to_owned(),
         source: Some(Box::new(source)),
     }
 }

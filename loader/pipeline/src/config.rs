@@ -131,8 +131,8 @@ impl std::str::FromStr for StartAt {
                 Some(group) => Ok(Self::Group(group.to_owned())),
                 None => text.parse().map(Self::Time).map_err(|_| {
                     format!(
-                        "`{text}` is none of earliest, latest, group:NAME and an RFC 3339 time \
-                         such as 2026-11-30T00:00:00Z"
+                        "`{text}` is not earliest, latest, group:NAME or an RFC 3339 time such as \
+                         2026-11-30T00:00:00Z"
                     )
                 }),
             },
@@ -254,15 +254,12 @@ impl JobConfig {
             }
         };
         let (source, limits, engine) = (&self.source, &self.limits, &self.engine);
-        check(
-            !source.brokers.is_empty(),
-            "`source.brokers` names no broker",
-        );
-        check(!source.topics.is_empty(), "`source.topics` names no topic");
+        check(!source.brokers.is_empty(), "`source.brokers` is empty");
+        check(!source.topics.is_empty(), "`source.topics` is empty");
         let mut topics: Vec<_> = source.topics.iter().collect();
         topics.sort();
         let once = topics.windows(2).all(|pair| pair.first() != pair.last());
-        check(once, "`source.topics` names a topic twice");
+        check(once, "`source.topics` lists a topic twice");
         check(
             source.retry_deadline.as_ms() > 0,
             "`source.retry_deadline` is 0",
@@ -288,12 +285,12 @@ impl JobConfig {
         let is_share = (0.0..=100.0).contains(&percent);
         check(
             is_share,
-            "`limits.max_rejected_percent` is no number from 0 to 100",
+            "`limits.max_rejected_percent` must be between 0 and 100",
         );
         let entries = self.grouping.keys.len().max(self.grouping.event_time.len());
         check(
             entries <= 100,
-            "`grouping` has more than 100 keys or sources of event time",
+            "`grouping` has more than 100 keys or event time sources",
         );
         check(limits.max_groups > 0, "`limits.max_groups` is 0");
         check(limits.task_bytes.as_u64() > 0, "`limits.task_bytes` is 0");

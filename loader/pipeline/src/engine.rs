@@ -170,7 +170,7 @@ pub(crate) async fn attempts(
             };
             tokio::time::sleep(pause).await;
         }
-        tracing::warn!(task = task.task, error = %crate::error::chain(&error), "attempt failed, trying again");
+        tracing::warn!(task = task.task, error = %crate::error::chain(&error), "attempt failed, retrying");
         context.progress.task_retried(task.task, &error);
     }
 }

@@ -69,7 +69,7 @@ pub enum Error {
         remedy: String,
     },
     /// A rewind would delete records that cannot be loaded again.
-    #[error("the source no longer holds all that these runs loaded: {problem}")]
+    #[error("the source no longer has all the records that these runs loaded: {problem}")]
     NotReloadable {
         /// The partition and its loss.
         problem: String,
@@ -150,7 +150,7 @@ pub enum Error {
         problem: String,
     },
     /// More records were set aside than the job allows.
-    #[error("{rejected} of {records} records were set aside, the job allows {allowed}; first: {}", samples.join("; "))]
+    #[error("{rejected} of {records} records were rejected, but the job allows {allowed}; first: {}", samples.join("; "))]
     TooManyRejected {
         /// Records set aside.
         rejected: u64,
@@ -177,7 +177,7 @@ pub enum Error {
     },
     /// No answer to the publishing rename, and the store does not answer the question what became of it.
     #[error(
-        "it is unknown whether run {number} was published: the answer was lost and the store cannot be asked"
+        "it is unknown whether run {number} was published: the response was lost and the store is unavailable"
     )]
     PublishUnknown {
         /// The run.
@@ -196,10 +196,10 @@ pub enum Error {
         moved: Moved,
     },
     /// Stopped by a signal.
-    #[error("stopped; the plan and the finished tasks stay for the next run")]
+    #[error("stopped; the plan and the finished tasks are kept for the next run")]
     Stopped,
     /// The brokers belong to another cluster than the plan.
-    #[error("the brokers belong to cluster `{found}`, the plan was made for `{planned}`")]
+    #[error("the brokers belong to cluster `{found}`, but the plan is for `{planned}`")]
     WrongCluster {
         /// Cluster of the plan.
         planned: String,
@@ -213,7 +213,7 @@ pub enum Error {
     #[error("cannot use the store")]
     Store(#[from] loader_store::Error),
     /// The local disk for rows that have no room in memory.
-    #[error("cannot keep rows on local disk in {}", directory.display())]
+    #[error("cannot spill rows to local disk in {}", directory.display())]
     Spill {
         /// `engine.spill_dir`.
         directory: std::path::PathBuf,
@@ -222,7 +222,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// Records to rows.
-    #[error("cannot turn records into rows")]
+    #[error("cannot convert records to rows")]
     Transform(#[from] TransformError),
     /// Rows to files.
     #[error("cannot encode rows")]
@@ -297,16 +297,18 @@ impl std::fmt::Display for LostOffsets {
                 match reason {
                     GapReason::Retention => write!(
                         f,
-                        "the log now starts at {log_start}: offsets {previous_end} to {log_start} (exclusive) are lost"
+                        "but the log now starts at {log_start}: offsets {previous_end} to {log_start} \
+                         (exclusive) are lost"
                     ),
                     GapReason::Truncation => write!(
                         f,
-                        "the log was cut below that, to offset {start} (log end now {log_end}): records \
-                         loaded from there on are not in the log any more"
+                        "but the log was truncated to offset {start} (log end now {log_end}): the records \
+                         loaded from that offset on are no longer in the log"
                     ),
                     GapReason::TopicRecreated => write!(
                         f,
-                        "the topic was deleted and made again (another topic id; offsets {log_start} to {log_end} now)"
+                        "but the topic was deleted and recreated (new topic id; offsets now {log_start} to \
+                         {log_end})"
                     ),
                 }
             }
@@ -316,7 +318,7 @@ impl std::fmt::Display for LostOffsets {
                 previous_end,
             } => write!(
                 f,
-                "{topic}-{partition} was loaded to offset {previous_end}, the topic exists no more"
+                "{topic}-{partition} was loaded to offset {previous_end}, but the topic no longer exists"
             ),
             Self::PartitionGone {
                 topic,
@@ -324,7 +326,7 @@ impl std::fmt::Display for LostOffsets {
                 previous_end,
             } => write!(
                 f,
-                "{topic}-{partition} was loaded to offset {previous_end}, the topic has no such partition any more"
+                "{topic}-{partition} was loaded to offset {previous_end}, but the partition no longer exists"
             ),
         }
     }
@@ -396,13 +398,13 @@ impl Error {
                 "correct the job file; `logferry docs job-file` describes every key"
             }
             Self::UnknownTopics { .. } => {
-                "check `source.topics` and `source.brokers`; `logferry topics` lists what there is"
+                "check `source.topics` and `source.brokers`; `logferry topics` lists the topics"
             }
             Self::NoDataset { .. } => {
-                "check `output.dataset`; a dataset is made by its first run: `logferry load JOB --create`"
+                "check `output.dataset`; to create the dataset, run `logferry load JOB --create`"
             }
             Self::NoCommittedOffset { .. } => {
-                "commit an offset for every partition, or name another `source.start` for the first run"
+                "commit an offset for every partition, or use a different `source.start` for the first run"
             }
             Self::OffsetsGone { lost } => return Some(lost_remedy(lost)),
             Self::Refused { remedy, .. } => remedy,
@@ -411,8 +413,9 @@ impl Error {
             }
             Self::DamagedBatch { skip, .. } => {
                 return Some(format!(
-                    "the broker's copy is damaged; check it with kafka-dump-log, or move leadership to another \
-                 replica. If no replica is good, give these records up: load once with --skip {skip}"
+                    "the broker's copy is corrupt; check it with kafka-dump-log, or move leadership to \
+                     another replica. If no replica is intact, skip these records: load once with --skip \
+                     {skip}"
                 ));
             }
             Self::TooMuchUntaken { .. } => {
@@ -423,15 +426,13 @@ impl Error {
                 ..
             } => "upgrade logferry on this machine; nothing was changed",
             Self::Damaged { .. } => {
-                "restore the file from a copy or snapshot; nothing was published, and no earlier run is \
-                 taken instead"
+                "restore the file from a backup or snapshot; nothing was published, and logferry never \
+                 falls back to an earlier run"
             }
-            Self::Inconsistent { .. } => {
-                "look at the path; `logferry verify` lists all that is wrong"
-            }
+            Self::Inconsistent { .. } => "inspect the path; `logferry verify` lists all problems",
             Self::Range { .. } => {
-                "if the topic was compacted at some time, set `source.allow_holes = true`; otherwise the \
-                 log has lost records"
+                "if the topic was ever compacted, set `source.allow_holes = true`; otherwise the log has \
+                 lost records"
             }
             Self::TooManyRejected { .. } => {
                 "correct the producer or the columns, or raise `limits.max_rejected` and \
@@ -441,18 +442,18 @@ impl Error {
                 "raise `limits.max_groups`, group more coarsely, or narrow the time window in `grouping`"
             }
             Self::Fenced { .. } | Self::Moved { .. } => {
-                "nothing is wrong: the next run goes on from what the other run published"
+                "nothing is wrong: the next run continues where the other run ended"
             }
-            Self::Stopped => "run the same command again to go on",
-            Self::WrongCluster { .. } => "give the task the brokers of the plan's cluster",
+            Self::Stopped => "run the same command again to resume",
+            Self::WrongCluster { .. } => "point the task at the brokers of the plan's cluster",
             Self::Source(error) => return source_remedy(error),
             Self::PublishUnknown { .. } => {
-                "bring the store back and run again: the next run finds out and goes on from there"
+                "run again when the store is available: the next run determines the outcome and continues"
             }
             Self::Store(error) => error.remedy(),
             Self::Spill { .. } => {
-                "make room there, name another `engine.spill_dir`, or raise `engine.memory`; a run that \
-                 failed so is taken up again by the next"
+                "free space there, change `engine.spill_dir`, or raise `engine.memory`; the next load \
+                 resumes this run"
             }
             Self::Transform(error) => return transform_remedy(error),
             Self::Encode(_) | Self::Internal { .. } => {
@@ -468,10 +469,10 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
         .iter()
         .any(|l| !matches!(l, LostOffsets::Broken { .. }));
     if gone {
-        "take the topic out of `source.topics` if it is gone for good; its runs stay".to_owned()
+        "remove the topic from `source.topics` if it is gone for good; its runs are kept".to_owned()
     } else {
-        "restore the offsets at the source if you can; to go on without them run once with --accept-gap: \
-         the manifest records the gap"
+        "restore the offsets at the source if you can; to continue without them, run once with \
+         --accept-gap: the manifest records the gap"
             .to_owned()
     }
 }
@@ -496,16 +497,16 @@ fn source_remedy(error: &broker_client::Error) -> Option<String> {
             "retention overtook the load; run again to see which offsets are lost"
         }
         Source::UnknownTopic { .. } | Source::TopicReplaced { .. } => {
-            "the topic was deleted while it was loaded; run again"
+            "the topic was deleted during the load; run again"
         }
         Source::CorruptBatch { .. } => {
-            "the broker's copy is damaged; check it with kafka-dump-log, or move leadership to another \
+            "the broker's copy is corrupt; check it with kafka-dump-log, or move leadership to another \
              replica. Nothing after this batch was loaded"
         }
         Source::BatchTooLarge { .. } => "raise `source.max_batch_bytes`",
         Source::Unreachable { .. } | Source::Disconnected { .. } | Source::NoAnswer { .. } => {
-            "check `source.brokers`, that the brokers run, and that the addresses they advertise can be \
-             reached from here"
+            "check `source.brokers`, that the brokers are running, and that their advertised addresses are \
+             reachable from this machine"
         }
         other => other.remedy(),
     };
@@ -538,21 +539,21 @@ fn transform_exit(error: &TransformError) -> Exit {
 fn transform_remedy(error: &TransformError) -> Option<String> {
     let text = match error {
         TransformError::BadRecord { .. } => {
-            "correct the producer or the columns, for old or future event times raise `grouping.max_past` or \
-             `grouping.max_future`, or set aside such records with `records.bad_records = \"reject\"`; nothing was \
-             published. A field that changed its type needs a column of another name, such as \
-             { name = \"price_v2\", field = \"price\", type = \"float64\" }; `--dry-run` prints inferred columns \
-             for the job file"
+            "correct the producer or the columns, raise `grouping.max_past` or `grouping.max_future` for \
+             old or future event times, or reject such records with `records.bad_records = \"reject\"`; \
+             nothing was published. A field whose type changed needs a new column name, such as { name = \
+             \"price_v2\", field = \"price\", type = \"float64\" }; `--dry-run` prints inferred columns for \
+             the job file"
         }
         TransformError::Tombstone { .. } => {
-            "say what to do with records without a value: `records.tombstones = \"skip\"`, \"write\" or \
+            "choose a policy for records without a value: `records.tombstones = \"skip\"`, \"write\" or \
              \"reject\"; nothing was published"
         }
         TransformError::Undecodable { .. } => {
-            "the broker's copy of the batch is damaged or uses an unknown codec; check it with \
+            "the broker's copy of the batch is corrupt or uses an unknown codec; check it with \
              kafka-dump-log"
         }
-        TransformError::TooLarge { .. } => "have the producer send smaller batches",
+        TransformError::TooLarge { .. } => "configure the producer to send smaller batches",
         _ => "this is a bug in logferry; please report it",
     };
     Some(text.to_owned())

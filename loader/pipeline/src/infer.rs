@@ -59,8 +59,9 @@ pub(crate) async fn first_columns(
     sample(client, job, stretches.collect(), &mut sampler).await?;
     if sampler.used() == 0 {
         return Err(Error::Refused {
-            problem: "the columns cannot be inferred: the first and newest records hold no JSON object".to_owned(),
-            remedy: "look at the records with `logferry cat`; if there are none yet, produce some, or declare the columns in `[schema]`".to_owned(),
+            problem: "the columns cannot be inferred: the first and newest records contain no JSON object".to_owned(),
+            remedy: "inspect the records with `logferry cat`; if there are none yet, produce some, or declare \
+                 the columns in `[schema]`".to_owned(),
         });
     }
     Ok(TableSchema::default().grown(&sampler, job.path_keys()))
@@ -75,7 +76,7 @@ pub(crate) async fn grown_columns(client: &Client, job: &JobConfig, plan: &Plan)
         .map(|p| (&p.topic, p.partition, p.start..p.end));
     let mut sampler = Sampler::beside(&plan.schema.columns);
     if let Err(error) = sample(client, job, stretches.collect(), &mut sampler).await {
-        tracing::warn!(error = %chain(&error), "cannot look for new fields; the rest column keeps them");
+        tracing::warn!(error = %chain(&error), "cannot sample for new fields; the rest column keeps them");
     }
     plan.schema.grown(&sampler, job.path_keys())
 }

@@ -15,7 +15,7 @@
 
 #![expect(
     clippy::wildcard_enum_match_arm,
-    reason = "errors of other rooms are non-exhaustive: what is not named takes the general way"
+    reason = "the errors of other crates are non-exhaustive, so unlisted variants need a default"
 )]
 
 pub mod bench;

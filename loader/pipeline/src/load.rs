@@ -97,7 +97,7 @@ impl Load {
         if let Some(missing) = spill.as_ref().filter(|directory| !directory.is_dir()) {
             let missing = missing.display();
             return Err(config(format!(
-                "`engine.spill_dir` is no directory: {missing}"
+                "`engine.spill_dir` is not a directory: {missing}"
             )));
         }
         let how = StoreConfig {
@@ -154,7 +154,7 @@ impl Load {
     fn or_stopped(&self, error: Error) -> Error {
         match error {
             Error::Store(trouble) if self.stop.is_cancelled() && trouble.may_pass() => {
-                tracing::warn!(error = %trouble, "stopped while the store was in trouble");
+                tracing::warn!(error = %trouble, "stopped while the store was failing");
                 Error::Stopped
             }
             error => error,
@@ -285,9 +285,7 @@ impl Load {
             if plan.still_fits(&now) {
                 return Ok((plan, newest));
             }
-            tracing::info!(
-                "the source has changed since the run that died was planned, planning anew"
-            );
+            tracing::info!("the source has changed since the dead run was planned, replanning");
             staging.drop_plan().await?;
         }
         let (plan, newest) = self.stored_plan(driver, staging).await?;
@@ -399,7 +397,7 @@ pub(crate) async fn export_offsets(
             .map(|s| (s.key.partition, s.end))
             .collect();
         if let Err(error) = client.commit_offsets(group, topic, &ends).await {
-            tracing::warn!(%error, group, %topic, "cannot commit offsets for lag tools");
+            tracing::warn!(%error, group, %topic, "cannot commit the offsets of the lag group");
         }
     }
 }
@@ -442,7 +440,7 @@ pub async fn run_task(
     let plan = Arc::new(read_plan(&place, &staging).await?);
     let Some(work) = plan.tasks.iter().find(|t| t.task == task).cloned() else {
         return Err(config(format!(
-            "the plan has {} tasks and none numbered {task}",
+            "the plan has {} tasks; there is no task {task}",
             plan.tasks.len()
         )));
     };
@@ -509,7 +507,7 @@ async fn open_with(how: &StoreConfig, location: &str) -> Result<Place, Error> {
     let inside = |part: &str| part.starts_with("run=") || part == ".logferry";
     if text == "/" || text.split('/').any(inside) {
         return Err(config(format!(
-            "{location} cannot hold a dataset: it is the root of a store, or lies inside another dataset"
+            "{location} cannot hold a dataset: it is the root of a store, or inside another dataset"
         )));
     }
     Ok(Place {

@@ -282,7 +282,7 @@ impl Plan {
 pub enum Moved {
     /// A partition's position.
     #[error(
-        "{topic}-{partition} stood at {} when this run was planned and now stands at {}",
+        "{topic}-{partition} was at {} when this run was planned and is now at {}",
         offset(*planned),
         offset(*found)
     )]
@@ -297,10 +297,10 @@ pub enum Moved {
         found: Option<i64>,
     },
     /// The plan only claimed hours, and another run was published meanwhile.
-    #[error("another run was published since this run was planned to claim hours")]
+    #[error("this run claims complete hours, and another run was published after it was planned")]
     Claims,
     /// The newest run is a rewind that the plan does not know.
-    #[error("the dataset was rewound since this run was planned")]
+    #[error("the dataset was rewound after this run was planned")]
     Rewound,
 }
 
@@ -392,7 +392,7 @@ pub fn fingerprint(job: &JobConfig) -> Result<String, Error> {
         ..job.clone()
     };
     let text = serde_json::to_vec(&shape).map_err(|source| Error::Internal {
-        what: "cannot write the job as JSON".to_owned(),
+        what: "cannot serialize the job as JSON".to_owned(),
         source: Some(Box::new(source)),
     })?;
     Ok(sealed::checksum(&text))

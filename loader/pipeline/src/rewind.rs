@@ -166,7 +166,7 @@ impl Rewind {
         };
         staging.discard().await;
         published?.ok_or_else(|| Error::Fenced {
-            what: "it was published first, and nothing was taken back".to_owned(),
+            what: "it was published first, and nothing was rewound".to_owned(),
         })
     }
 }

@@ -67,7 +67,8 @@ pub enum Damage {
     },
     /// Written by a version this build does not read.
     #[error(
-        "has version {found}, this build reads up to version {expected}; use the build that wrote it or a newer one"
+        "has version {found}, but this build reads up to version {expected}; use the build that wrote it or \
+         a newer one"
     )]
     WrongVersion {
         /// Version the file names.
@@ -76,7 +77,7 @@ pub enum Damage {
         expected: u32,
     },
     /// The body is not what was written.
-    #[error("its checksum is {found}, its body gives {computed}")]
+    #[error("checksum mismatch: stored {found}, computed {computed}")]
     Checksum {
         /// Checksum in the file.
         found: String,
@@ -84,7 +85,7 @@ pub enum Damage {
         computed: String,
     },
     /// The checksum is right, the content is not of this format.
-    #[error("its body does not fit the format")]
+    #[error("its body does not match the format")]
     Body(#[source] serde_json::Error),
 }
 
@@ -124,7 +125,7 @@ pub fn spell_checksum(crc: u32) -> String {
 /// [`Error::Internal`], only when the value cannot be expressed as JSON (a map with keys that are not text).
 pub fn seal<D: Document>(document: &D) -> Result<Bytes, Error> {
     sealed(document).map_err(|source| Error::Internal {
-        what: format!("cannot write a {} as JSON", D::FORMAT),
+        what: format!("cannot serialize a {} as JSON", D::FORMAT),
         source: Some(Box::new(source)),
     })
 }

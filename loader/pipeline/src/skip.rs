@@ -38,7 +38,7 @@ pub(crate) fn checked(skips: &[Skip], partitions: &[PlannedPartition]) -> Result
         };
         return Err(Error::Refused {
             problem: format!("cannot skip {skip}: this run loads {loads} of that partition"),
-            remedy: "name offsets that are not loaded yet; `--dry-run` prints the ranges"
+            remedy: "specify offsets that are not loaded yet; `--dry-run` prints the ranges"
                 .to_owned(),
         });
     }
@@ -91,8 +91,8 @@ impl FromStr for Skip {
             })
         };
         parse().ok_or_else(|| {
-            "write TOPIC-PARTITION@FIRST..END, where END is the first offset to load again: \
-             events-0@123..130 skips seven offsets, events-0@123 one"
+            "expected TOPIC-PARTITION@FIRST..END, where END is exclusive: events-0@123..130 skips seven \
+             offsets, events-0@123 skips one"
                 .to_owned()
         })
     }

@@ -101,7 +101,7 @@ pub async fn take(
     let Some(cluster_id) = client.cluster().await?.cluster_id else {
         return Err(Error::Config {
             problems: vec![
-                "the brokers give no cluster id, by which positions are kept".to_owned(),
+                "the brokers report no cluster id, which is required to track positions".to_owned(),
             ],
         });
     };
@@ -227,7 +227,7 @@ impl Asker<'_> {
             Ok(sizes) => sizes,
             Err(error) if is_denied(&error) => BTreeMap::new(),
             Err(error) => {
-                tracing::warn!(%topic, %error, "log sizes are unknown, tasks are cut by a guess");
+                tracing::warn!(%topic, %error, "log sizes are unknown, so task sizes are estimated");
                 BTreeMap::new()
             }
         }

@@ -168,7 +168,10 @@ impl Audit<'_> {
             self.add_error(misspelt(path))?;
         }
         for path in &listing.foreign {
-            self.add(path, "is none of logferry's, and readers see it");
+            self.add(
+                path,
+                "does not belong to the dataset, but is visible to readers",
+            );
         }
         if let Some(error) = vanished(self.place, &listing.numbers, last) {
             self.add_error(error)?;
@@ -198,7 +201,7 @@ impl Audit<'_> {
                 let many = match last == expected {
                     true => "is missing".to_owned(),
                     false => format!(
-                        "and those after it, up to {}, are missing",
+                        "and the following runs up to {} are missing",
                         last.directory()
                     ),
                 };

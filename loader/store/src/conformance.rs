@@ -83,7 +83,7 @@ pub fn all() -> Vec<(&'static str, Property)> {
 pub async fn run_one(store: &dyn Store, root: &StorePath, name: &str, property: Property) {
     let directory = root.join(name);
     must(
-        "make the property's directory",
+        "create the property's directory",
         store.mkdir(&directory).await,
     );
     property(store, &directory).await;
@@ -94,7 +94,7 @@ pub async fn run_one(store: &dyn Store, root: &StorePath, name: &str, property: 
 /// # Panics
 /// At the first property that `store` lacks.
 pub async fn run(store: &dyn Store, root: &StorePath) {
-    must("make the root", store.mkdirs(root).await);
+    must("create the root", store.mkdirs(root).await);
     for (name, property) in all() {
         run_one(store, root, name, property).await;
     }
@@ -106,7 +106,7 @@ macro_rules! assert_error {
         let result = $result;
         assert!(
             matches!(&result, Err($pattern) $(if $guard)?),
-            "wanted {}, got {result:?}",
+            "expected {}, got {result:?}",
             stringify!($pattern)
         );
     }};

@@ -68,8 +68,8 @@ impl fmt::Display for Operation {
             Self::Open => "open",
             Self::Stat => "look up",
             Self::List => "list",
-            Self::Mkdir => "make directory",
-            Self::Mkdirs => "make directories",
+            Self::Mkdir => "create directory",
+            Self::Mkdirs => "create directories",
             Self::Create => "create",
             Self::Write => "write",
             Self::Close => "close",
@@ -114,13 +114,13 @@ pub enum Error {
     },
     /// The directory in which `path` was to be made does not exist. Inside staging this is how a
     /// driver learns that another one took its directory over.
-    #[error("cannot make {path}: its directory does not exist")]
+    #[error("cannot create {path}: its directory does not exist")]
     ParentMissing {
         /// What was to be made.
         path: StorePath,
     },
     /// `path`, or something above it, is a file where a directory is needed.
-    #[error("{path} is not a directory, or lies below a file")]
+    #[error("{path} or one of its ancestors is not a directory")]
     NotADirectory {
         /// The path asked for.
         path: StorePath,
@@ -132,7 +132,7 @@ pub enum Error {
         path: StorePath,
     },
     /// The store does not take such a name, or a directory was to be moved below itself.
-    #[error("the store refuses the path {path}: {reason}")]
+    #[error("the store rejects the path {path}: {reason}")]
     InvalidPath {
         /// The path asked for.
         path: String,
@@ -228,7 +228,7 @@ pub enum Error {
         source: Cause,
     },
     /// Something that changes nothing was not answered in time.
-    #[error("no answer from {address} within {after:?} to {operation} {path}")]
+    #[error("no response from {address} within {after:?} to {operation} {path}")]
     Timeout {
         /// What was asked.
         operation: Operation,
@@ -241,7 +241,7 @@ pub enum Error {
     },
     /// A change was asked for and the answer did not come: it has happened, or has not, or *still
     /// may*. Look before acting on it.
-    #[error("unknown whether it happened: {operation} {path}")]
+    #[error("outcome unknown: {operation} {path}")]
     OutcomeUnknown {
         /// What was asked.
         operation: Operation,
@@ -263,7 +263,7 @@ pub enum Error {
     },
     /// The file could not be written to its end. Under its name there may be nothing, or a file of
     /// any length, whole or not: write it again *under a new name*.
-    #[error("writing {path} failed; under this name there may be an incomplete file")]
+    #[error("writing {path} failed; an incomplete file may remain")]
     WriteFailed {
         /// The file.
         path: StorePath,
@@ -272,7 +272,7 @@ pub enum Error {
         source: Cause,
     },
     /// No DataNode gave the content of a file that is there: they are down, or its replicas lost.
-    #[error("cannot read {path}: no datanode gives its content")]
+    #[error("cannot read {path}: no datanode can serve its blocks")]
     ReadFailed {
         /// The file.
         path: StorePath,
@@ -373,16 +373,16 @@ impl Error {
         match self {
             Self::NotFound { .. } => "check the path; another run may have moved or pruned it",
             Self::AlreadyExists { .. } => {
-                "another run or user made it first; see what it holds before removing anything"
+                "another run or user created it first; check its contents before removing anything"
             }
             Self::ParentMissing { .. } => {
-                "if the directory was taken over by another run, run again; otherwise make it"
+                "if another run took the directory over, run again; otherwise create it"
             }
             Self::NotADirectory { .. } | Self::IsADirectory { .. } => {
-                "see what lies at that path; choose another output directory or move it away"
+                "inspect that path; move it away or choose another output directory"
             }
             Self::InvalidPath { .. } | Self::NameTooLong { .. } => {
-                "choose other names or partition keys (hdfs takes no ':' and 255 bytes a name)"
+                "choose other names or partition keys (an hdfs name has at most 255 bytes and no ':')"
             }
             Self::CrossVolume { .. } => {
                 "keep the whole dataset directory on one volume, mount and encryption zone"
@@ -403,34 +403,34 @@ impl Error {
             Self::NoSpace { .. } => "free space or add disks, then run again",
             Self::ReadOnly { .. } => "mount it read-write or choose another output directory",
             Self::Unreachable { .. } => {
-                "check the address, HADOOP_CONF_DIR, the network, Kerberos, and that an active \
-                 namenode runs there"
+                "check the address, HADOOP_CONF_DIR, the network, Kerberos, and that an active namenode is \
+                 running there"
             }
             Self::Timeout { .. } => {
-                "check that the store answers (a plain client gets no answer from a Kerberos \
-                 cluster), or raise the operation time-out"
+                "check that the store responds (a Kerberos cluster does not respond to a client without \
+                 Kerberos), or raise the operation timeout"
             }
             Self::OutcomeUnknown { .. } => {
-                "run again when the store answers: the next run looks first and repeats nothing"
+                "run again when the store is available: the next run checks the outcome first and repeats nothing"
             }
             Self::FileLease { .. } => {
                 "wait for its writer, or release the lease: hdfs debug recoverLease -path PATH"
             }
             Self::WriteFailed { .. } => {
-                "check the datanodes (hdfs dfsadmin -report) or the local disk, then run again; a dead datanode is \
-                 given out by the namenode until it notices, by default for 10.5 minutes: let \
-                 engine.store_patience be longer"
+                "check the datanodes (hdfs dfsadmin -report) or the local disk, then run again; the \
+                 namenode keeps assigning a dead datanode for 10.5 minutes by default, so \
+                 engine.store_patience must be longer"
             }
             Self::Location { .. } => {
-                "give hdfs://namenode:port/path, hdfs:///path, file:///path or a local path"
+                "use hdfs://namenode:port/path, hdfs:///path, file:///path or a local path"
             }
             Self::ReadFailed { .. } => {
                 "bring the datanodes back (hdfs dfsadmin -report, hdfs fsck PATH -files -blocks -locations), then \
                  run again"
             }
             Self::Unsupported { .. } => {
-                "keep the dataset outside encryption zones, with replication or an RS policy (hdfs ec -setPolicy \
-                 -replicate -path DIR); files that exist keep their policy until they are copied"
+                "keep the dataset outside encryption zones, with replication or an RS policy (hdfs ec \
+                 -setPolicy -replicate -path DIR); existing files keep their policy until they are copied"
             }
             Self::HadoopConfig { .. } => {
                 "check HADOOP_CONF_DIR and its core-site.xml and hdfs-site.xml"

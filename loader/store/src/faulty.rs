@@ -310,7 +310,7 @@ fn lost(call: Call) -> Error {
         path,
         target,
     } = call;
-    let source = "injected: no answer".into();
+    let source = "injected: no response".into();
     if matches!(operation, Operation::Write | Operation::Close) {
         Error::WriteFailed { path, source }
     } else if operation.changes() {
@@ -459,7 +459,7 @@ impl FaultyWriter {
     fn begin(&mut self) -> Result<()> {
         // As in a real writer, an error or a dropped call ends it.
         if std::mem::replace(&mut self.broken, true) {
-            let source = "an earlier write failed or was given up".into();
+            let source = "an earlier write failed or was cancelled".into();
             return Err(Error::WriteFailed {
                 path: self.path.clone(),
                 source,

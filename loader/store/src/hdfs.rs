@@ -153,8 +153,8 @@ impl HdfsStore {
                     };
                 }
             }
-            Ok(Err(error)) => tracing::warn!(%error, "cannot set up a new connection to hdfs"),
-            Err(error) => tracing::warn!(%error, "cannot set up a new connection to hdfs"),
+            Ok(Err(error)) => tracing::warn!(%error, "cannot reconnect to hdfs"),
+            Err(error) => tracing::warn!(%error, "cannot reconnect to hdfs"),
         }
     }
 
@@ -236,7 +236,10 @@ impl HdfsStore {
                 return Err(self.request(operation, file).error(Failure::Hdfs(policy)));
             }
             Ok(false) => self.policy_checked.store(true, Ordering::Relaxed),
-            Err(failure) => tracing::debug!(?failure, "the next file will show the policy"),
+            Err(failure) => tracing::debug!(
+                ?failure,
+                "deferring the erasure coding check to the next file"
+            ),
         }
         Ok(())
     }
@@ -400,7 +403,7 @@ impl Store for HdfsStore {
             return Err(request.read_error(failure));
         }
         if content.len() != end - start {
-            let reason = format!("{} bytes came of {}", content.len(), end - start);
+            let reason = format!("received {} of {} bytes", content.len(), end - start);
             let failure = Failure::Hdfs(HdfsError::DataTransferError(reason));
             return Err(request.read_error(failure));
         }
@@ -409,7 +412,7 @@ impl Store for HdfsStore {
 
     async fn rename_no_overwrite(&self, from: &StorePath, to: &StorePath) -> Result<()> {
         if from != to && to.starts_with(from) {
-            let reason = format!("{from} cannot be moved below itself");
+            let reason = format!("{from} cannot be moved into itself");
             return Err(Error::InvalidPath {
                 path: to.to_string(),
                 reason,
@@ -441,7 +444,7 @@ impl Store for HdfsStore {
 
     async fn delete(&self, path: &StorePath) -> Result<bool> {
         if *path == StorePath::root() {
-            let reason = "the root of a file system is not deleted".to_owned();
+            let reason = "the root of a file system cannot be deleted".to_owned();
             return Err(Error::InvalidPath {
                 path: path.to_string(),
                 reason,

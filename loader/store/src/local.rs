@@ -324,7 +324,7 @@ fn read(path: &StorePath, range: Range<u64>) -> Result<Bytes> {
         return Err(Error::IsADirectory { path: path.clone() });
     }
     if !metadata.is_file() {
-        return Err(from(io::Error::other("this is no regular file")));
+        return Err(from(io::Error::other("not a regular file")));
     }
     let len = range.end.min(metadata.len()).saturating_sub(range.start);
     let capacity = usize::try_from(len).map_err(|e| from(io::Error::other(e)))?;
@@ -338,7 +338,7 @@ fn read(path: &StorePath, range: Range<u64>) -> Result<Bytes> {
 /// The one place that publishes: the rename, then both directories.
 fn rename(from: &StorePath, to: &StorePath, supported: &AtomicBool) -> Result<()> {
     if from != to && to.starts_with(from) {
-        let reason = format!("{from} cannot be moved below itself");
+        let reason = format!("{from} cannot be moved into itself");
         return Err(Error::InvalidPath {
             path: to.to_string(),
             reason,
@@ -408,7 +408,7 @@ fn delete(path: &StorePath) -> Result<bool> {
         }
         begun = true;
     }
-    let source = "others change the directory while it is being removed".into();
+    let source = "the directory keeps changing while it is being removed".into();
     Err(Error::Io {
         operation: Operation::Delete,
         path: path.clone(),
@@ -506,7 +506,7 @@ impl Store for LocalStore {
 
     async fn delete(&self, path: &StorePath) -> Result<bool> {
         if *path == StorePath::root() {
-            let reason = "the root of a file system is not deleted".to_owned();
+            let reason = "the root of a file system cannot be deleted".to_owned();
             return Err(Error::InvalidPath {
                 path: path.to_string(),
                 reason,
@@ -528,7 +528,7 @@ impl LocalWriter {
     fn take(&mut self) -> Result<OpenFile> {
         self.open.take().ok_or_else(|| Error::WriteFailed {
             path: self.path.clone(),
-            source: "an earlier write failed or was given up".into(),
+            source: "an earlier write failed or was cancelled".into(),
         })
     }
 }

@@ -32,11 +32,11 @@ fn refuse(location: &str, reason: impl Into<String>) -> Error {
 /// Sorts `location` by its scheme. No I/O.
 pub(crate) fn parse(location: &str) -> Result<Location> {
     if location.is_empty() || location.contains('\0') {
-        return Err(refuse(location, "it is empty or holds a NUL byte"));
+        return Err(refuse(location, "it is empty or contains a NUL byte"));
     }
     let Some((scheme, authority, path)) = split_uri(location) else {
         if location.starts_with("hdfs:") {
-            return Err(refuse(location, "a path on hdfs begins with a slash"));
+            return Err(refuse(location, "an hdfs path must begin with a slash"));
         }
         let path = expand_home(location)?;
         return Ok(Location::Local { path });
@@ -50,20 +50,17 @@ pub(crate) fn parse(location: &str) -> Result<Location> {
         }
         "file" => Err(refuse(
             location,
-            "a file location has three slashes: file:///path",
+            "a file location needs three slashes: file:///path",
         )),
         "hdfs" if authority.contains('@') => Err(refuse(
             location,
-            "the user is not part of the location: set HADOOP_USER_NAME",
+            "a location cannot include a user: set HADOOP_USER_NAME",
         )),
         "hdfs" => Ok(Location::Hdfs {
             authority: (!authority.is_empty()).then(|| authority.to_owned()),
             path: clean(location, path)?,
         }),
-        _ => Err(refuse(
-            location,
-            format!("there is no store for the scheme {scheme:?}"),
-        )),
+        _ => Err(refuse(location, format!("unsupported scheme {scheme:?}"))),
     }
 }
 
@@ -96,7 +93,7 @@ fn expand_home(location: &str) -> Result<PathBuf> {
 fn refuse_variable(location: &str, name: &str) -> Error {
     refuse(
         location,
-        format!("variables are not expanded: write the value of `{name}` in its place"),
+        format!("variables are not expanded: replace `{name}` with its value"),
     )
 }
 
@@ -122,8 +119,8 @@ pub(crate) async fn check_namesake(location: &str) -> Result<()> {
     let short_hdfs = location.starts_with("hdfs:") && !location.contains("://");
     if (short_hdfs || location.starts_with('~')) && tokio::fs::metadata(location).await.is_ok() {
         let reason = format!(
-            "the working directory holds a directory of this very name: move it to the place you meant, \
-             or write \"./{location}\" to go on using it"
+            "the working directory contains a directory with this literal name: move it to the intended \
+             location, or write \"./{location}\" to keep using it"
         );
         return Err(refuse(location, reason));
     }

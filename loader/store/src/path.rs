@@ -19,7 +19,9 @@ pub enum InvalidStorePath {
         path: String,
     },
     /// A segment is empty, `.`, `..` or holds a NUL byte.
-    #[error("path {path:?} has the segment {segment:?}: it must not be empty, . or .. or hold NUL")]
+    #[error(
+        "path {path:?} has the segment {segment:?}: it must not be empty, . or .. or contain NUL"
+    )]
     Segment {
         /// The text.
         path: String,

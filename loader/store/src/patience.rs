@@ -151,7 +151,7 @@ impl Tries {
             error = %chain(error),
             pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX),
             left_s = until.saturating_duration_since(now).as_secs(),
-            "the store is in trouble, trying again"
+            "transient store error, retrying"
         );
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);
         tokio::select! {

@@ -297,7 +297,7 @@ pub async fn finished(
             continue;
         };
         if !report.is_of(task) {
-            let problem = "the attempt read other ranges than the plan's".to_owned();
+            let problem = "the attempt's ranges differ from the plan".to_owned();
             return Err(Error::Inconsistent { path, problem });
         }
         done.insert(task.task, report);
@@ -462,7 +462,7 @@ impl Assembly<'_> {
         match expected.keys().next() {
             Some(missing) => Err(Error::Inconsistent {
                 path: self.out.join(missing),
-                problem: "is in the manifest and not there".to_owned(),
+                problem: "is in the manifest but missing".to_owned(),
             }),
             None => Ok(()),
         }

@@ -73,7 +73,7 @@ impl Dataset {
         if !semantics.atomic_directory_rename || !semantics.never_overwrites {
             return Err(Error::Config {
                 problems: vec![format!(
-                    "{} cannot rename a directory atomically without overwriting; a commit needs that",
+                    "{} cannot rename a directory atomically without overwriting, which commits require",
                     place.store.describe()
                 )],
             });
@@ -97,7 +97,7 @@ impl Dataset {
         // Whoever's it is: a lost answer does not tell, since others may clear away what lies beside.
         Self::read(place).await?.ok_or_else(|| Error::Inconsistent {
             path: place.layout.dataset(),
-            problem: "was there and vanished".to_owned(),
+            problem: "disappeared after it was created".to_owned(),
         })
     }
 
@@ -116,8 +116,8 @@ impl Dataset {
         let mut problems = Vec::new();
         if pins.is_some_and(|(_, grouping)| !is_same_grouping(grouping, &job.grouping)) {
             problems.push(
-                "`grouping` (keys, event_time, zone) differs from the dataset's, which its first run fixed; use another \
-                 dataset for another grouping, or start over with `logferry rewind --to 0`"
+                "`grouping` (keys, event_time, zone) differs from the dataset's, which was fixed by its \
+                 first run; use a new dataset, or start over with `logferry rewind --to 0`"
                     .to_owned(),
             );
         }
@@ -128,7 +128,7 @@ impl Dataset {
         }
         if self.layout != LAYOUT {
             problems.push(format!(
-                "the dataset's layout is `{}`, this build knows `{LAYOUT}`",
+                "the dataset's layout is `{}`, but this build supports `{LAYOUT}`",
                 self.layout
             ));
         }

@@ -109,7 +109,7 @@ impl Lease {
             .await
             .is_err()
         {
-            tracing::debug!("the last renewal of the lease did not end in time");
+            tracing::debug!("timed out waiting for the last lease renewal");
         }
     }
 }
@@ -132,7 +132,7 @@ async fn heartbeat(
         match tokio::time::timeout(every.max(SHORTEST_BEAT), beat).await {
             Ok(Ok(())) => {
                 if std::mem::take(&mut troubled) {
-                    tracing::info!("the lease is renewed again");
+                    tracing::info!("lease renewal recovered");
                 }
             }
             Ok(Err(loader_store::Error::ParentMissing { .. })) => {
@@ -141,8 +141,8 @@ async fn heartbeat(
             }
             // One line for a series: an outage lasts for many beats.
             _ if std::mem::replace(&mut troubled, true) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "cannot renew the lease, trying again"),
-            Err(_) => tracing::warn!("renewing the lease takes too long, trying again"),
+            Ok(Err(error)) => tracing::warn!(%error, "cannot renew the lease, retrying"),
+            Err(_) => tracing::warn!("lease renewal timed out, retrying"),
         }
     }
 }

@@ -58,8 +58,8 @@ pub(crate) fn misspelt(path: StorePath) -> Error {
     Error::Inconsistent {
         path,
         problem:
-            "its name begins with `run=` and is not that of a published run; move it away if it is \
-                  none of logferry's"
+            "begins with `run=` but is not a valid run name; move it out of the dataset if logferry did not \
+             create it"
                 .to_owned(),
     }
 }
@@ -92,8 +92,8 @@ pub(crate) fn vanished(
         .then(|| Error::Inconsistent {
             path: place.layout.run(last),
             problem: format!(
-                "this run was published and is gone; the newest one left is {}. Restore it before loading \
-                 on, or its records would be loaded again",
+                "this run was published but is missing; the newest remaining run is {}. Restore the missing \
+                 run before the next load, or its records would be loaded twice",
                 newest.map_or_else(|| "none".to_owned(), RunNumber::directory)
             ),
         })
@@ -153,7 +153,7 @@ pub(crate) async fn read_last(place: &Place) -> Result<Option<RunNumber>, Error>
             .map(Some)
             .ok_or_else(|| Error::Inconsistent {
                 path,
-                problem: "holds no run number; delete it if the runs are complete".to_owned(),
+                problem: "does not contain a run number; delete it if no run is missing".to_owned(),
             }),
         Err(loader_store::Error::NotFound { .. }) => Ok(None),
         Err(error) => Err(error.into()),
@@ -177,7 +177,7 @@ pub(super) async fn write_last(place: &Place, number: RunNumber) {
     }
     let text = format!("{}\n", number.0);
     if let Err(error) = place.store.replace(&place.layout.last(), text.into()).await {
-        tracing::warn!(%error, "cannot note the newest run number");
+        tracing::warn!(%error, "cannot record the newest run number");
     }
 }
 

@@ -20,7 +20,9 @@ pub(crate) async fn write_claims(place: &Place, manifest: &Manifest) {
         };
         match written.await {
             Ok(()) | Err(loader_store::Error::AlreadyExists { .. }) => {}
-            Err(error) => tracing::warn!(%error, hour = claim.directory, "cannot copy a claim out"),
+            Err(error) => {
+                tracing::warn!(%error, hour = claim.directory, "cannot write a completeness marker")
+            }
         }
     }
     // A load that slept after its rename may wake up after its run was taken back.
@@ -28,7 +30,7 @@ pub(crate) async fn write_claims(place: &Place, manifest: &Manifest) {
         && matches!(is_taken_back(place, manifest.number).await, Ok(true))
         && let Err(error) = withdraw_claims(place, manifest).await
     {
-        tracing::warn!(%error, "cannot withdraw the claims of a run that was taken back");
+        tracing::warn!(%error, "cannot remove the completeness markers of a rewound run");
     }
 }
 
@@ -62,7 +64,7 @@ pub(crate) async fn write_looked(place: &Place, now_ms: i64) {
         .replace(&place.layout.looked(), format!("{now_ms}\n").into())
         .await
     {
-        tracing::warn!(%error, "cannot note the time of this load");
+        tracing::warn!(%error, "cannot record the time of this load");
     }
 }
 

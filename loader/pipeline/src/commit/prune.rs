@@ -66,7 +66,7 @@ impl PrunedRun {
         };
         if marker.run != manifest.run_ref() {
             let problem = format!(
-                "says that {} ({}) was pruned, this is another run",
+                "marks {} ({}) as pruned, but is in another run",
                 marker.run.number.directory(),
                 marker.run.uuid
             );

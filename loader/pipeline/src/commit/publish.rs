@@ -53,11 +53,11 @@ pub async fn publish(
         if let Some(published) = publish_as(place, staging, selection, manifest).await? {
             return Ok(published);
         }
-        tracing::info!(%number, "another run came first, rebasing");
+        tracing::info!(%number, "another run was published first, rebasing");
         base = newest(place).await?;
     }
     Err(Error::Fenced {
-        what: format!("{MAX_RENAMES} renames met another run"),
+        what: format!("{MAX_RENAMES} renames conflicted with another run"),
     })
 }
 
@@ -84,7 +84,7 @@ pub(crate) async fn publish_as(
         }
     }
     Err(Error::Fenced {
-        what: format!("{MAX_RENAMES} renames lost their answer"),
+        what: format!("{MAX_RENAMES} renames got no response"),
     })
 }
 
@@ -137,7 +137,7 @@ impl Publisher<'_> {
             loader_store::Error::AlreadyExists { .. } => self.look_at_target(number).await,
             loader_store::Error::NotFound { .. } => self.look_for_ours(number).await,
             ref error if error.kind() == loader_store::ErrorKind::Ambiguous => {
-                tracing::warn!(%error, "no answer to the publishing rename, looking what happened");
+                tracing::warn!(%error, "no response to the publishing rename, checking its outcome");
                 self.settle(number).await.map_err(|error| match error {
                     Error::Store(source) => Error::PublishUnknown { number, source },
                     other => other,

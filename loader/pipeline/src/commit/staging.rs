@@ -156,7 +156,7 @@ impl Staging {
     pub async fn leave_for_next(mut self) {
         self.end_lease().await;
         if let Err(error) = self.place.store.delete(&self.paths.lease()).await {
-            tracing::warn!(%error, "cannot give up the lease; the next run waits for it to expire");
+            tracing::warn!(%error, "cannot release the lease; the next run must wait for it to expire");
         }
     }
 
@@ -219,7 +219,7 @@ impl Staging {
             };
             match taken {
                 Ok(Some(taken)) => {
-                    tracing::info!(run = %claimed.run, from = dead.path.name(), "took over a run that died");
+                    tracing::info!(run = %claimed.run, from = dead.path.name(), "took over a dead run");
                     return Ok(Some((claimed, taken)));
                 }
                 Ok(None)
@@ -286,7 +286,7 @@ impl Staging {
             lease: None,
         };
         if let Err(error) = claimed.clear_attempts().await {
-            tracing::warn!(%error, "cannot delete attempts that did not end");
+            tracing::warn!(%error, "cannot delete unfinished attempts");
         }
         // At once: without a lease it looks as if it had been given up.
         claimed.renew_lease().await?;
@@ -334,7 +334,7 @@ impl Staging {
             }
         }
         for dead in self.still_dead(useless).await? {
-            tracing::info!(path = %dead.path, "clearing away a dead run");
+            tracing::info!(path = %dead.path, "removing a dead run");
             discard(&self.place, &dead.path).await;
         }
         Ok(())
@@ -345,7 +345,7 @@ impl Staging {
         let entries = match self.place.store.list(&self.place.layout.hidden()).await {
             Ok(entries) => entries,
             Err(error) => {
-                tracing::warn!(%error, "cannot look for what earlier loads left");
+                tracing::warn!(%error, "cannot list the leftovers of earlier loads");
                 return;
             }
         };
@@ -460,7 +460,7 @@ pub(crate) fn fenced_if_gone(paths: &StagingLayout, error: loader_store::Error) 
 /// The error of a driver or task whose staging directory is no longer its own.
 pub(crate) fn taken_over(paths: &StagingLayout) -> Error {
     Error::Fenced {
-        what: format!("{} was taken over or cleared away", paths.directory()),
+        what: format!("{} was taken over or removed", paths.directory()),
     }
 }
 
@@ -557,12 +557,12 @@ async fn give_way(place: &Place, job: &str, lease_timeout: Duration) -> Result<(
 /// Gives the owner of a stale lease time to renew it, and tells the operator why nothing happens.
 async fn wait_for_lease(time: Duration) {
     tracing::warn!(
-        "an earlier load did not finish; waiting {time:?} to be sure that it is dead (see engine.lease_timeout)"
+        "an earlier load did not finish; waiting {time:?} to confirm that it is dead (see engine.lease_timeout)"
     );
     tokio::time::sleep(time).await;
 }
 
 async fn make_room(place: &Place, dead: &StorePath) {
-    tracing::warn!(path = %dead, "the quota or disk is full, throwing a run away that was left for this one");
+    tracing::warn!(path = %dead, "the quota or disk is full, discarding a dead run instead of resuming it");
     discard(place, dead).await;
 }

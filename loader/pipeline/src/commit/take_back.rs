@@ -64,6 +64,9 @@ pub(crate) async fn read_run(place: &Place, run: RunRef) -> Result<Manifest, Err
     }
     Err(Error::Inconsistent {
         path: place.layout.manifest(run.number),
-        problem: format!("a rewind names run {}, and this is another run", run.uuid),
+        problem: format!(
+            "a rewind refers to run {}, but this is another run",
+            run.uuid
+        ),
     })
 }

@@ -312,7 +312,7 @@ async fn a_broken_newest_manifest_is_an_error_and_never_a_fall_back() {
     // The newest run gone: `last` knows better.
     std::fs::remove_dir_all(bench.place.layout.run(RunNumber(2)).to_string()).unwrap();
     let error = newest(&bench.place).await.unwrap_err().to_string();
-    assert!(error.contains("was published and is gone"), "{error}");
+    assert!(error.contains("was published but is missing"), "{error}");
 }
 
 #[tokio::test]

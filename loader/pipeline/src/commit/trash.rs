@@ -29,7 +29,7 @@ pub(super) async fn throw_away(place: &Place, path: &StorePath) -> loader_store:
 /// Deletes what nobody needs. Errors are logged: the next run tries again.
 pub(super) async fn delete_or_leave(place: &Place, path: &StorePath) {
     if let Err(error) = place.store.delete(path).await {
-        tracing::warn!(%error, %path, "cannot delete, the next run will");
+        tracing::warn!(%error, %path, "cannot delete; the next run will retry");
     }
 }
 
@@ -38,7 +38,7 @@ pub(super) async fn empty_trash(place: &Place) {
     let entries = match place.store.list(&place.layout.trash()).await {
         Ok(entries) => entries,
         Err(error) => {
-            tracing::warn!(%error, "cannot look into the trash");
+            tracing::warn!(%error, "cannot list the trash");
             return;
         }
     };

@@ -72,7 +72,7 @@ impl Load {
             problems.push(problem.to_string());
         }
         if self.job.completeness.is_some() && !claims::is_hourly(&self.job.grouping) {
-            problems.push("`completeness` needs a grouping with one directory an hour".to_owned());
+            problems.push("`completeness` needs a grouping with one directory per hour".to_owned());
         }
         if problems.is_empty() {
             Ok(())
@@ -193,7 +193,7 @@ impl Load {
             staging.drop_plan().await?;
         }
         Err(Error::Fenced {
-            what: format!("other runs were published during {MAX_PLANS} plans"),
+            what: format!("other runs were published during all {MAX_PLANS} planning attempts"),
         })
     }
 }

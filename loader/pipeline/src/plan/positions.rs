@@ -107,9 +107,9 @@ impl<'a> Known<'a> {
         {
             return Err(Error::Config {
                 problems: vec![format!(
-                    "topic {} (id {topic_id}) was loaded into this dataset from cluster `{}`, and the \
-                     brokers named now belong to cluster `{}`; if this cluster continues that one with \
-                     the same offsets, say so with `source.continues_cluster = \"{}\"`",
+                    "topic {} (id {topic_id}) was loaded into this dataset from cluster `{}`, but the \
+                     brokers now belong to cluster `{}`; if the new cluster continues the old one with the \
+                     same offsets, set `source.continues_cluster = \"{}\"`",
                     state.key.topic,
                     state.key.cluster_id,
                     request.source.cluster_id,

@@ -48,13 +48,13 @@ impl History {
         }
         if number != to {
             let problem = match history.taken_back.last() {
-                Some(rewind) => format!("{} has taken it back", rewind.number.directory()),
+                Some(rewind) => format!("it was rewound by {}", rewind.number.directory()),
                 None => "there is no such run".to_owned(),
             };
             return Err(Error::Refused {
                 problem: format!("cannot rewind to {}: {problem}", to.directory()),
                 remedy: format!(
-                    "name the last run that is to stay; the nearest one before is --to {}",
+                    "specify the last run to keep; the nearest earlier one is --to {}",
                     number.0
                 ),
             });

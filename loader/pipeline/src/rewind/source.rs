@@ -61,7 +61,7 @@ pub(super) async fn prove_reloadable(
                     .find(|now| now.is_same_partition(then))
             });
             let now = now.ok_or_else(|| Error::NotReloadable {
-                problem: format!("{name} loaded {key}, which the newest run does not know"),
+                problem: format!("{name} loaded {key}, which the newest run does not list"),
             })?;
             by_cluster
                 .entry(&now.key.cluster_id)
@@ -75,9 +75,9 @@ pub(super) async fn prove_reloadable(
             .find(|source| source.holds(cluster))
             .ok_or_else(|| Error::Refused {
                 problem: format!(
-                    "these runs hold records of cluster `{cluster}`, which the job does not reach"
+                    "these runs contain records from cluster `{cluster}`, which the job does not connect to"
                 ),
-                remedy: "name a job file with that cluster's brokers: --also JOB".to_owned(),
+                remedy: "add a job file with that cluster's brokers: --also JOB".to_owned(),
             })?;
         source.check_logs(&ranges, newest).await?;
         for loaded in &ranges {
@@ -146,9 +146,9 @@ impl Source {
             };
             let cause = match break_after(loaded.now, topic, log) {
                 Some((GapReason::TopicRecreated, _)) => {
-                    "the topic was deleted and made again".to_owned()
+                    "the topic was deleted and recreated".to_owned()
                 }
-                Some((GapReason::Truncation, at)) => format!("the log was cut at {at}"),
+                Some((GapReason::Truncation, at)) => format!("the log was truncated to {at}"),
                 _ if log.earliest > loaded.range.start => {
                     format!("the log now starts at {}", log.earliest)
                 }
@@ -206,7 +206,7 @@ impl Source {
                         .records(cap)
                         .and_then(|records| count_in(&records, &part));
                     count += found
-                        .map_err(|error| loaded.lost(&format!("a batch is damaged: {error}")))?;
+                        .map_err(|error| loaded.lost(&format!("a batch is corrupt: {error}")))?;
                 }
             }
         }

@@ -24,7 +24,7 @@ pub(super) async fn explained(context: &TaskContext, error: Error) -> Error {
             mut problem,
         } => {
             if matches!(is_compacted(&context.client, &topic).await, Ok(None)) {
-                problem += " as far as this load knows: its principal lacks the right DescribeConfigs on the topic";
+                problem += " as far as this load knows: its principal lacks the DescribeConfigs permission on the topic";
             }
             Error::Range {
                 topic,

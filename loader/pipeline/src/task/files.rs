@@ -144,7 +144,7 @@ impl<'a> TaskFiles<'a> {
     fn count(&mut self, chunk: &Chunk) -> Result<(), Error> {
         for ((topic, partition), counts) in &chunk.counts {
             let topic = TopicName::new(&**topic).map_err(|error| Error::Internal {
-                what: "a topic of the plan is none".to_owned(),
+                what: "the plan has an invalid topic name".to_owned(),
                 source: Some(Box::new(error)),
             })?;
             self.counts
@@ -255,7 +255,7 @@ impl<'a> TaskFiles<'a> {
         }
         let bytes = self.held.spilled_bytes();
         if bytes > 0 {
-            tracing::info!(task = self.task, bytes, "rows waited on local disk");
+            tracing::info!(task = self.task, bytes, "rows spilled to local disk");
         }
         let mut event_time_from = Vec::new();
         for counts in self.counts.values() {

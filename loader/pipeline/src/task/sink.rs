@@ -140,7 +140,7 @@ impl Ending {
         if let Some(upload) = sink.upload.take() {
             let (written, length) = upload.finish().await?;
             if length != sink.bytes {
-                let problem = format!("has {length} bytes, {} were written", sink.bytes);
+                let problem = format!("has {length} bytes, but {} were written", sink.bytes);
                 return Err(sink.inconsistent(problem));
             }
             name = written;
@@ -181,7 +181,7 @@ impl AttemptFile {
     /// Gives up a name, and the quota that HDFS charges for a file which nobody closed.
     async fn give_up(&mut self, store: &dyn Store) {
         if let Err(error) = store.delete(&self.path()).await {
-            tracing::debug!(%error, path = %self.path(), "cannot delete a file that was given up");
+            tracing::debug!(%error, path = %self.path(), "cannot delete an abandoned file");
         }
         self.failed += 1;
     }
@@ -279,7 +279,7 @@ impl Upload {
         drop(self.pieces);
         self.done.await.unwrap_or_else(|source| {
             Err(Error::Internal {
-                what: "the writer of a file panicked".to_owned(),
+                what: "a file writer panicked".to_owned(),
                 source: Some(Box::new(source)),
             })
         })

@@ -162,13 +162,13 @@ impl ChunkReader for Blocks {
         let end = start.checked_add(length as u64);
         let Some(end) = end.filter(|end| *end <= self.file.len) else {
             return Err(ParquetError::EOF(format!(
-                "{length} bytes at {start} are asked for, the file has {}",
+                "cannot read {length} bytes at {start}: the file has {}",
                 self.file.len
             )));
         };
         let bytes = self.range(start..end)?;
         if bytes.len() < length {
-            return Err(ParquetError::EOF("the file has become shorter".to_owned()));
+            return Err(ParquetError::EOF("the file was truncated".to_owned()));
         }
         Ok(bytes)
     }

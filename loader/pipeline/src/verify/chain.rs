@@ -35,7 +35,7 @@ pub(super) fn check_chain(manifest: &Manifest, before: Option<&Manifest>) -> Vec
         {
             let refused = refused.0.iter().map(ToString::to_string);
             check.problems.extend(refused.map(|problem| {
-                format!("its columns cannot follow those of the run before: {problem}")
+                format!("its columns are incompatible with the previous run: {problem}")
             }));
         }
     }
@@ -62,15 +62,15 @@ impl<'a> Check<'a> {
         let number = self.manifest.number;
         match self.manifest.previous {
             None if number > RunNumber(1) => {
-                self.add("names no run before it, and is not the first".to_owned());
+                self.add("has no previous run, but is not the first".to_owned());
             }
             Some(named) if named.number.0.checked_add(1) != Some(number.0) => {
                 let named = named.number.directory();
-                self.add(format!("continues {named}, which is not the run before it"));
+                self.add(format!("continues {named}, which is not the previous run"));
             }
             Some(named) if before.is_some_and(|before| before.uuid != named.uuid) => {
                 self.add(format!(
-                    "continues another {} than the one that is there now",
+                    "continues a {} that has since been replaced",
                     named.number.directory()
                 ));
             }
@@ -116,7 +116,7 @@ impl<'a> Check<'a> {
         let named = manifest.untaken.total(Kind::SkippedOffsets);
         if named != counts.skipped {
             self.add(format!(
-                "names {named} skipped offsets, the ranges count {} (I2)",
+                "lists {named} skipped offsets, the ranges count {} (I2)",
                 counts.skipped
             ));
         }
@@ -147,7 +147,7 @@ impl<'a> Check<'a> {
             };
             if moved != (state.start, state.end) {
                 self.add(format!(
-                    "{}: moved from {} to {}, its ranges say otherwise (I1)",
+                    "{}: moved from {} to {}, which does not match its ranges (I1)",
                     state.key, state.start, state.end
                 ));
             }
@@ -158,7 +158,7 @@ impl<'a> Check<'a> {
         for range in &manifest.ranges {
             if !listed.contains(&(&range.topic, range.partition)) {
                 self.add(format!(
-                    "{}-{}: loaded and not listed (I1)",
+                    "{}-{}: loaded but not listed (I1)",
                     range.topic, range.partition
                 ));
             }
@@ -171,18 +171,21 @@ impl<'a> Check<'a> {
         for file in &manifest.files {
             let mut parts = file.path.split('/');
             if parts.any(|part| matches!(part, "" | "." | "..") || part.contains('\0')) {
-                self.add(format!("{:?} is no path inside the run", file.path));
+                self.add(format!("{:?} is not a path inside the run", file.path));
                 continue;
             }
             let is_rejected = file.path.starts_with(&format!("{REJECTED}/"));
             if is_rejected != (file.kind == FileKind::Rejected) {
-                self.add(format!("{} lies where its kind does not", file.path));
+                self.add(format!(
+                    "{} is in the wrong directory for its kind",
+                    file.path
+                ));
             }
             for span in &file.ranges {
                 let range = self.ranges.get(&(&span.topic, span.partition));
                 if !range.is_some_and(|r| r.start <= span.start && span.end <= r.end) {
                     self.add(format!(
-                        "{} is to hold offsets {} to {} of {}-{}, outside the run's range (I1)",
+                        "{} is listed with offsets {} to {} of {}-{}, outside the run's range (I1)",
                         file.path, span.start, span.end, span.topic, span.partition
                     ));
                 }
@@ -196,7 +199,7 @@ impl<'a> Check<'a> {
             let now = self.states.get(&old.key).copied();
             let Some(now) = now.or_else(|| self.moved_to(old)) else {
                 self.add(format!(
-                    "{}: known to {} and not listed (I1)",
+                    "{}: listed in {} but not in this run (I1)",
                     old.key,
                     before.number.directory()
                 ));
@@ -205,7 +208,7 @@ impl<'a> Check<'a> {
             let gap = self.gap(old, now);
             if now.start != old.end && gap.is_none() {
                 self.add(format!(
-                    "{}: starts at {}, {} ended at {} (I1)",
+                    "{}: starts at {}, but {} ended at {} (I1)",
                     old.key,
                     now.start,
                     before.number.directory(),
@@ -216,7 +219,7 @@ impl<'a> Check<'a> {
             let is_another = is_another && old.topic_id != now.topic_id;
             if is_another && gap.is_none_or(|gap| gap.reason != GapReason::TopicRecreated) {
                 self.add(format!(
-                    "{}: goes on in another topic, by its id, and no gap was accepted (I6)",
+                    "{}: the topic id changed, but no gap was accepted (I6)",
                     old.key
                 ));
             }
@@ -257,7 +260,7 @@ impl<'a> Check<'a> {
             };
             if !(from && to && fits) {
                 self.problems.push(format!(
-                    "{}-{}: accepts a gap from {} to {} that nothing made (I6)",
+                    "{}-{}: accepts a gap from {} to {} that does not match its positions (I6)",
                     gap.topic, gap.partition, gap.previous_end, gap.start
                 ));
             }

@@ -126,9 +126,7 @@ impl Inspection {
         let found = names(reader.schema());
         if found != *expected {
             let (found, expected) = (found.join(", "), expected.join(", "));
-            self.add(format!(
-                "has the columns {found}; they are to be {expected}"
-            ));
+            self.add(format!("has the columns {found}; expected {expected}"));
         }
         let Some(audit) = self.audit.clone() else {
             return Ok(());
@@ -197,13 +195,15 @@ fn collect(
         return Err("a coordinate column is missing".into());
     };
     let topic = arrow_cast::cast(topic, &arrow_schema::DataType::Utf8)?;
-    let topics: &StringArray = topic.as_string_opt().ok_or("the topic column is no text")?;
+    let topics: &StringArray = topic
+        .as_string_opt()
+        .ok_or("the topic column is not a string")?;
     let partitions = partition
         .as_primitive_opt::<Int32Type>()
-        .ok_or("the partition column is no int32")?;
+        .ok_or("the partition column is not an int32")?;
     let offsets = offset
         .as_primitive_opt::<Int64Type>()
-        .ok_or("the offset column is no int64")?;
+        .ok_or("the offset column is not an int64")?;
     if topics.null_count() + partitions.null_count() + offsets.null_count() > 0 {
         return Err("a coordinate is null".into());
     }

@@ -156,7 +156,7 @@ impl Held {
     /// What is wrong, in words.
     pub(super) fn problems(&self) -> impl Iterator<Item = (u64, &'static str)> {
         [
-            (self.outside, "lie outside the run's range"),
+            (self.outside, "are outside the run's range"),
             (self.twice, "are in the run twice"),
         ]
         .into_iter()

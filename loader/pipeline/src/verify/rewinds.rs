@@ -9,7 +9,7 @@ use crate::rewind::history::History;
 use crate::sealed;
 
 pub(super) const UNFINISHED: &str =
-    "was taken back and is still there; the next `logferry load` finishes the rewind";
+    "was rewound but still exists; the next `logferry load` finishes the rewind";
 
 impl Audit<'_> {
     /// Computes a rewind again from the manifests before it. Does nothing for other runs.
@@ -56,7 +56,7 @@ impl Audit<'_> {
         }
         Err(Error::Inconsistent {
             path,
-            problem: "no rewind has taken this run back (I1)".to_owned(),
+            problem: "no rewind lists this run (I1)".to_owned(),
         })
     }
 }

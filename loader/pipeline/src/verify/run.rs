@@ -81,7 +81,7 @@ impl Audit<'_> {
             (self.check_rewound_marker(manifest).await, UNFINISHED)
         } else {
             self.report.pruned_runs += 1;
-            let left = "is left in a run that was pruned; `logferry prune` finishes what it began";
+            let left = "is left over in a pruned run; run `logferry prune` again to remove it";
             (PrunedRun::read(self.place, manifest).await.map(drop), left)
         };
         if let Err(error) = marker {
@@ -101,7 +101,7 @@ impl Audit<'_> {
             Some(0) => {}
             Some(bytes) => self.add(
                 &directory.join(SUCCESS),
-                format!("has {bytes} bytes, it is to be empty"),
+                format!("has {bytes} bytes, but must be empty"),
             ),
             None => self.add(&directory.join(SUCCESS), "is missing"),
         }
@@ -124,7 +124,7 @@ impl Audit<'_> {
                 continue;
             };
             match tree.files.get(&file.path) {
-                None => self.add(&path, "is in the manifest and not there"),
+                None => self.add(&path, "is in the manifest but missing"),
                 Some(length) if *length != file.bytes => {
                     let problem = self.wrong_length(&path, file, *length).await?;
                     self.add(&path, problem);

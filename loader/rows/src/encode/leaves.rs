@@ -183,5 +183,8 @@ fn reduce(array: &ArrayRef, field: &Field, path: &[usize]) -> Result<ArrayRef, A
 }
 
 fn misfit(field: &Field) -> ArrowError {
-    ArrowError::SchemaError(format!("the rows do not fit the field `{}`", field.name()))
+    ArrowError::SchemaError(format!(
+        "the rows do not match the field `{}`",
+        field.name()
+    ))
 }

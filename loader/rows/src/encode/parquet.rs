@@ -120,7 +120,7 @@ impl ParquetOptions {
             ("data_page_bytes", self.data_page_bytes),
         ] {
             if !(ByteSize::kib(4)..=ByteSize::mib(512)).contains(&size) {
-                problems.push(format!("{name} is {size}, not 4 KiB to 512 MiB"));
+                problems.push(format!("{name} is {size}, but must be 4 KiB to 512 MiB"));
             }
         }
         if problems.is_empty() {
@@ -381,7 +381,7 @@ impl FromStr for Compression {
             }
             _ => {
                 return Err(format!(
-                    "`{text}` is none of none, snappy, lz4, gzip[:0-9], zstd[:1-22]"
+                    "`{text}` is not one of none, snappy, lz4, gzip[:0-9], zstd[:1-22]"
                 ));
             }
         };

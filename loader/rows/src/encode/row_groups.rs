@@ -110,7 +110,7 @@ pub(super) fn column_bytes(array: &ArrayRef, start: usize, end: usize) -> usize 
     let rows = end - start;
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "types that no schema here makes count as eight bytes a row"
+        reason = "types that no schema produces count as eight bytes per row"
     )]
     match array.data_type() {
         DataType::Boolean => rows,

@@ -124,7 +124,7 @@ fn number(whole: i64, thousandths: i64, unit: TimeUnit) -> Found {
 
 #[expect(
     clippy::cast_possible_truncation,
-    reason = "the casts saturate, and the window judges the result"
+    reason = "the casts saturate, and the result is checked against the window"
 )]
 fn float(value: f64, unit: TimeUnit) -> Found {
     let whole = value.floor();

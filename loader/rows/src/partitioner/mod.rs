@@ -124,7 +124,8 @@ pub enum GroupingProblem {
     },
     /// A format that cannot be used.
     #[error(
-        "grouping key `{key}`: the format `{format}` may use %Y %m %d %j %H %M, at least one of them"
+        "grouping key `{key}`: the format `{format}` must use at least one of %Y %m %d %j %H %M, and no \
+         other specifier"
     )]
     Format {
         /// The key.
@@ -133,7 +134,7 @@ pub enum GroupingProblem {
         format: String,
     },
     /// No such column.
-    #[error("grouping names the column `{column}`, which the schema does not have")]
+    #[error("grouping uses the column `{column}`, which is not in the schema")]
     NoColumn {
         /// The column.
         column: String,
@@ -149,13 +150,13 @@ pub enum GroupingProblem {
         role: &'static str,
     },
     /// A unit for a column that has one of its own.
-    #[error("grouping gives a unit for `{column}`, but only numbers take one")]
+    #[error("grouping sets a unit for `{column}`, but only numeric columns take one")]
     Unit {
         /// The column.
         column: String,
     },
     /// No such zone.
-    #[error("grouping names the time zone `{zone}`, which is not an IANA name known to this build")]
+    #[error("grouping uses the time zone `{zone}`, which is not an IANA name known to this build")]
     Zone {
         /// The name.
         zone: String,

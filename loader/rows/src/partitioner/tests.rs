@@ -486,12 +486,12 @@ fn every_problem_of_a_grouping_is_reported() {
         "grouping key `dt`: the format `%S`",
         "grouping key `DT` is declared twice",
         "cannot use the column `x` of type float64 as a key",
-        "names the column `nope`",
+        "uses the column `nope`",
         "grouping key `b` needs exactly one",
-        "names the column `missing`",
-        "gives a unit for `ts`",
+        "uses the column `missing`",
+        "sets a unit for `ts`",
         "cannot use the column `y` of type json as an event time",
-        "names the time zone `Mars/Olympus`",
+        "uses the time zone `Mars/Olympus`",
     ] {
         assert!(text.contains(expected), "{expected}: {text}");
     }

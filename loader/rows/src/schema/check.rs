@@ -20,7 +20,8 @@ pub enum SchemaProblem {
     NoColumns,
     /// More columns than any reader handles.
     #[error(
-        "the schema has {found} columns and fields of structs, the limit is {MAX_COLUMNS}: keep the others in a rest_column"
+        "the schema has {found} columns and struct fields, but the limit is {MAX_COLUMNS}: keep the others \
+         in a rest_column"
     )]
     TooWide {
         /// Columns, the fields of structs counted.
@@ -33,7 +34,7 @@ pub enum SchemaProblem {
         position: usize,
     },
     /// Two columns whose names differ at most in case.
-    #[error("column `{column}` is declared twice (names are compared without regard to case)")]
+    #[error("column `{column}` is declared twice (names are case-insensitive)")]
     DuplicateColumn {
         /// The later column.
         column: String,
@@ -66,7 +67,9 @@ pub enum SchemaProblem {
         column: String,
     },
     /// A decimal whose digits Parquet cannot hold.
-    #[error("column `{column}`: {found} needs 1 to 38 digits and a scale not above them")]
+    #[error(
+        "column `{column}`: {found} needs a precision of 1 to 38 and a scale no greater than the precision"
+    )]
     Decimal {
         /// The column, dotted inside structs.
         column: String,
@@ -92,7 +95,7 @@ pub enum SchemaProblem {
         column: String,
     },
     /// A column that was nullable and no longer is.
-    #[error("column `{column}` was nullable and must stay so: earlier runs may hold nulls")]
+    #[error("column `{column}` must stay nullable: earlier runs may hold nulls")]
     MadeRequired {
         /// The column.
         column: String,

@@ -32,15 +32,15 @@ fn type_text_round_trips() {
 #[test]
 fn wrong_types_are_refused_saying_where() {
     for (text, expected) in [
-        ("int", "`int` is none of boolean"),
+        ("int", "`int` is not one of boolean"),
         ("list<int64", "expected `>`"),
         ("decimal(38)", "expected `,`"),
-        ("decimal(300,1)", "`300` is not a number of digits"),
+        ("decimal(300,1)", "`300` is not a valid precision or scale"),
         ("struct<>", "expected a field name"),
         ("struct<a int64>", "expected `:`"),
-        ("int64 null", "nothing may follow"),
+        ("int64 null", "after the type"),
         ("list<int64 not>", "expected `not null`"),
-        ("struct<`a: int64>", "a backtick is not closed"),
+        ("struct<`a: int64>", "unclosed backtick"),
     ] {
         let error = text.parse::<ColumnType>().unwrap_err().to_string();
         assert!(error.contains(expected), "{text}: {error}");

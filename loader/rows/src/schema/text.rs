@@ -34,7 +34,7 @@ impl FromStr for ColumnType {
             .column_type(0)
             .and_then(|parsed| match parser.rest.trim_start() {
                 "" => Ok(parsed),
-                rest => Err(format!("nothing may follow, but `{rest}` does")),
+                rest => Err(format!("unexpected `{rest}` after the type")),
             });
         parsed.map_err(|reason| InvalidColumnType {
             text: text.to_owned(),
@@ -79,7 +79,7 @@ impl<'a> Parser<'a> {
             "struct" => ColumnType::Struct(self.struct_fields(depth)?),
             _ => {
                 return Err(format!(
-                    "`{word}` is none of boolean, int32, int64, float64, string, binary, date, \
+                    "`{word}` is not one of boolean, int32, int64, float64, string, binary, date, \
                      timestamp_ms, timestamp_us, timestamp_ns, decimal(p,s), list<T>, struct<name: T>, json"
                 ));
             }
@@ -156,13 +156,13 @@ impl<'a> Parser<'a> {
                 return Ok(name);
             }
         }
-        Err("a backtick is not closed".to_owned())
+        Err("unclosed backtick".to_owned())
     }
 
     fn number(&mut self) -> Result<u8, String> {
         let word = self.word();
         word.parse()
-            .map_err(|_| format!("`{word}` is not a number of digits"))
+            .map_err(|_| format!("`{word}` is not a valid precision or scale"))
     }
 
     fn accept(&mut self, token: &str) -> bool {

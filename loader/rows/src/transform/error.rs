@@ -57,15 +57,15 @@ pub enum TransformError {
         bytes: usize,
     },
     /// The schema cannot be used.
-    #[error("the schema cannot be used")]
+    #[error("invalid schema")]
     Schema(#[from] SchemaProblems),
     /// The grouping cannot be used.
-    #[error("the grouping cannot be used")]
+    #[error("invalid grouping")]
     Grouping(#[from] GroupingProblems),
     /// The policy does not fit the schema.
-    #[error("the record policy cannot be used")]
+    #[error("invalid record policy")]
     Policy(#[from] PolicyProblem),
     /// Arrays that do not fit together: a defect of this program.
-    #[error("decoded columns do not fit together")]
+    #[error("the decoded columns are inconsistent")]
     Arrow(#[from] ArrowError),
 }

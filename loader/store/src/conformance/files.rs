@@ -158,7 +158,7 @@ pub(super) async fn read_range_is_cut_at_the_end(store: &dyn Store, dir: &StoreP
         (u64::MAX - 1..u64::MAX, ""),
         #[expect(
             clippy::reversed_empty_ranges,
-            reason = "an inverted range is empty, no error"
+            reason = "an inverted range is empty, not an error"
         )]
         (7..3, ""),
     ] {

@@ -90,7 +90,7 @@ impl HadoopConf {
             .as_deref()
             .unwrap_or_else(|| Path::new("HADOOP_CONF_DIR"));
         let reason = match value.contains("${") {
-            true => "its variable has no value, or refers to itself",
+            true => "it uses a variable that is unset or refers to itself",
             false => reason,
         };
         refuse(dir, format!("{key} is {value:?}: {reason}"))
@@ -120,7 +120,7 @@ impl HadoopConf {
     fn default_authority(&self, location: &str) -> Result<&str> {
         const KEY: &str = "fs.defaultFS";
         let Some(default) = self.get(KEY) else {
-            let reason = "it names no namenode, and there is no fs.defaultFS in core-site.xml";
+            let reason = "it has no namenode, and there is no fs.defaultFS in core-site.xml";
             let (location, reason) = (location.to_owned(), reason.to_owned());
             return Err(Error::Location { location, reason });
         };
@@ -139,9 +139,9 @@ impl HadoopConf {
             {
                 Some((_, Some(address))) => namenodes.push((id.to_owned(), address)),
                 Some((value, None)) => {
-                    tracing::warn!("namenode {id} is left out: {key} is {value:?}, not host:port");
+                    tracing::warn!("ignoring namenode {id}: {key} is {value:?}, not host:port");
                 }
-                None => tracing::warn!("namenode {id} is left out: {key} is not set"),
+                None => tracing::warn!("ignoring namenode {id}: {key} is not set"),
             }
         }
         let addresses: Vec<&str> = namenodes.iter().map(|(_, address)| &**address).collect();

@@ -34,7 +34,7 @@ struct Remote {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("no answer from {address} within {after:?}")]
+#[error("no response from {address} within {after:?}")]
 struct NoAnswer {
     address: String,
     after: Duration,
@@ -64,7 +64,7 @@ pub(super) fn simple_name(class: &str) -> &str {
 
 /// What the NameNode said, in one line. The whole trace goes to the debug log.
 fn remote(class: &str, trace: &str) -> Cause {
-    tracing::debug!(class, trace, "namenode refused a request");
+    tracing::debug!(class, trace, "the namenode rejected a request");
     let (class, message) = (simple_name(class).to_owned(), first_line(trace).to_owned());
     Box::new(Remote { class, message })
 }
@@ -183,7 +183,7 @@ impl Request<'_> {
                 self.unsupported(format!("its erasure coding policy ({policy})"))
             }
             HdfsError::UnsupportedFeature(feature) => {
-                self.unsupported(format!("a feature that it needs ({feature})"))
+                self.unsupported(format!("a required feature ({feature})"))
             }
             HdfsError::ChecksumError
             | HdfsError::InvalidArgument(_)

@@ -48,7 +48,7 @@ impl Site {
         if !core && !hdfs {
             return Err(refuse(
                 dir,
-                "it holds no core-site.xml and no hdfs-site.xml",
+                "it contains neither core-site.xml nor hdfs-site.xml",
             ));
         }
         let mut raw = BTreeMap::new();

@@ -53,7 +53,7 @@ impl HdfsWriter {
     fn take(&mut self) -> Result<NativeWriter> {
         self.native.take().ok_or_else(|| Error::WriteFailed {
             path: self.path.clone(),
-            source: "an earlier write failed or was given up".into(),
+            source: "an earlier write failed or was cancelled".into(),
         })
     }
 

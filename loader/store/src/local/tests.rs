@@ -354,5 +354,5 @@ async fn a_pipe_in_place_of_a_file_is_an_error_and_not_waited_for() {
     let read = tokio::time::timeout(std::time::Duration::from_secs(10), read.read(&path));
     let error = read.await.expect("it waits").unwrap_err();
     let cause = std::error::Error::source(&error).unwrap().to_string();
-    assert!(cause.contains("no regular file"), "{error:?}");
+    assert!(cause.contains("not a regular file"), "{error:?}");
 }

@@ -134,7 +134,7 @@ fn local_path(base: &Path, reference: &str) -> Result<PathBuf, String> {
     match reference.strip_prefix("file:") {
         Some(path) => Ok(base.join(path.strip_prefix("//localhost").unwrap_or(path))),
         None if reference.contains("://") => Err(format!(
-            "it includes {reference}, and only local files can be included: copy that file here"
+            "it includes {reference}, but only local files can be included: copy that file to this machine"
         )),
         None => Ok(base.join(reference)),
     }
@@ -146,7 +146,7 @@ fn text_of_file(path: &Path) -> io::Result<String> {
     let mut file = File::open(path)?.take(MOST_FILE_BYTES);
     file.read_to_end(&mut bytes)?;
     if file.limit() == 0 {
-        return Err(io::Error::other("it has 16 MiB or more"));
+        return Err(io::Error::other("it is 16 MiB or larger"));
     }
     Ok(String::from_utf8(bytes)
         .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect()))
