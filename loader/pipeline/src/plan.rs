@@ -382,7 +382,8 @@ pub fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
     })
 }
 
-/// Checksum of the job file without `[engine]`, which changes nothing in the output.
+/// Returns a checksum of the whole job file except `[engine]`, which does not affect the output. If it missed
+/// a key that does, a resumed run could mix two kinds of files.
 ///
 /// # Errors
 /// When the job cannot be written as JSON.

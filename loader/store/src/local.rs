@@ -151,8 +151,8 @@ fn open_parent(path: &StorePath) -> io::Result<File> {
     }
 }
 
-/// Makes a change in `directory` durable. The change is visible already, so an error leaves it open
-/// whether it lasts.
+/// Fsyncs a change in `directory`. The change is already visible, so an error is `OutcomeUnknown`, not a
+/// failure.
 fn sync_change(operation: Operation, path: &StorePath, directory: &File) -> Result<()> {
     directory.sync_all().map_err(|error| Error::OutcomeUnknown {
         operation,
@@ -335,7 +335,8 @@ fn read(path: &StorePath, range: Range<u64>) -> Result<Bytes> {
     Ok(content.into())
 }
 
-/// The one place that publishes: the rename, then both directories.
+/// Renames, then fsyncs both directories. This needs `RENAME_NOREPLACE`, because a plain `rename` replaces an
+/// empty directory.
 fn rename(from: &StorePath, to: &StorePath, supported: &AtomicBool) -> Result<()> {
     if from != to && to.starts_with(from) {
         let reason = format!("{from} cannot be moved into itself");

@@ -42,7 +42,8 @@ pub struct Patience {
     seen: Arc<Seen>,
 }
 
-/// What the store has shown of itself. Until then its trouble is somebody's intention or a wrong address.
+/// The successes seen so far. Errors before the first success suggest a wrong address or a deliberate safe
+/// mode, and are not retried.
 #[derive(Debug, Default)]
 struct Seen {
     /// It has answered once.
@@ -267,7 +268,8 @@ impl Store for PatientStore {
             .await
     }
 
-    /// In its parts: what fails after the file was made must not be tried again under its name.
+    /// Retries only `create`. A later error, such as safe mode, leaves the name taken, so the write cannot be
+    /// repeated under it.
     async fn put(&self, file: &StorePath, content: Bytes) -> Result<()> {
         let mut writer = self.create(file).await?;
         writer.write(content).await?;

@@ -1,8 +1,8 @@
 //! Assembling a run: the winners' files are moved into `out-N`, the manifest is written beside it and
 //! renamed in, and what lies there is compared with what the manifest says.
 //!
-//! Nothing is ever opened inside `out-N`: an open file follows a rename, even into a published run.
-//! Every step can be repeated after a crash, by this driver or by one that took over.
+//! No file is ever opened inside `out-N`: an open file follows a rename, so a paused writer could modify a
+//! published run. Every step can be repeated after a crash, by this driver or by one that took over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -232,6 +232,8 @@ fn moved_state(
     before: Option<&PartitionState>,
     key: crate::manifest::PartitionKey,
 ) -> PartitionState {
+    // Record the epoch of the last batch read, not the partition's current epoch. Only then can
+    // `OffsetForLeaderEpoch` detect a truncation below the end.
     let epoch_of_data = loaded
         .map(|range| range.leader_epoch)
         .filter(|epoch| *epoch >= 0);

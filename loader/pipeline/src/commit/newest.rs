@@ -1,4 +1,7 @@
-//! Which run is the newest. Its manifest alone is the state of the dataset.
+//! Finds the newest run. Its manifest alone is the state of the dataset.
+//!
+//! Planning, `status` and `verify --newest` must not read every run: they cost one listing and one or two
+//! manifests. `tests/shape.rs` counts the calls, and the `many_runs` example builds a dataset to measure.
 
 use loader_store::StorePath;
 
@@ -147,7 +150,7 @@ pub async fn read_manifest(place: &Place, number: RunNumber) -> Result<Manifest,
 pub(crate) async fn read_last(place: &Place) -> Result<Option<RunNumber>, Error> {
     let path = place.layout.last();
     match steps::persistently(&*place.store, || place.store.read(&path)).await {
-        // An empty file is what a killed `replace` may leave on HDFS: no bound, no harm.
+        // `replace` is not atomic on HDFS, so a kill can leave an empty file. Empty means no bound.
         Ok(text) if text.is_empty() => Ok(None),
         Ok(text) => parse_last(&text)
             .map(Some)

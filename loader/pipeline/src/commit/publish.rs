@@ -147,7 +147,8 @@ impl Publisher<'_> {
         }
     }
 
-    /// After a lost answer: an acknowledged write orders our look behind whatever the rename did.
+    /// Determines the outcome of a rename whose response was lost. The rename may still be in flight, so one
+    /// acknowledged write comes first, which orders the check after it.
     async fn settle(&self, number: RunNumber) -> Result<Outcome, Error> {
         let directory = self.staging.paths().directory();
         match steps::make_fresh_directory(&*self.place.store, directory, "settle-").await {
@@ -166,6 +167,8 @@ impl Publisher<'_> {
         self.look_for_ours(number).await
     }
 
+    /// Checks which run holds the target. It may be this one, if the response to an earlier rename was lost,
+    /// and only the uuid in the manifest can show that.
     async fn look_at_target(&self, number: RunNumber) -> Result<Outcome, Error> {
         let theirs = read_manifest(self.place, number).await?;
         Ok(if theirs.uuid == self.staging.run() {

@@ -113,7 +113,8 @@ impl Staging {
     /// Whatever the store says.
     pub async fn write_plan(&self, plan: &Plan) -> Result<(), Error> {
         failpoint!("plan.before_write");
-        // First: a plan that the next run takes over must have room for its tasks.
+        // Create `tasks/` before the plan. Otherwise a run that takes the plan over could find no directory
+        // for its tasks and conclude that it was fenced.
         let store = &*self.place.store;
         steps::make_directory(store, &self.paths.tasks())
             .await
@@ -160,7 +161,8 @@ impl Staging {
         }
     }
 
-    /// Throws the directory away: renamed first, so that no sleeper can publish from it.
+    /// Discards the directory. It is renamed before it is deleted, so that a paused driver cannot resume and
+    /// publish a half-deleted run.
     pub async fn discard(mut self) {
         self.end_lease().await;
         failpoint!("staging.before_discard");
@@ -265,8 +267,8 @@ impl Staging {
         Ok(stands.then_some(TakenOver { plan, newest }))
     }
 
-    /// Renames a dead run's directory to a new uuid: the fence. `None` if another driver was faster, or
-    /// nobody knows: either way it is not ours to use.
+    /// Fences a dead run by renaming its directory to a new uuid, which invalidates all of the old driver's
+    /// paths. Returns `None` if another driver was faster or the outcome is unknown.
     async fn claim(&self, dead: &StorePath) -> Result<Option<Self>, Error> {
         let run = Uuid::new_v4();
         let paths = self.place.layout.staging(run);
@@ -382,7 +384,8 @@ impl Staging {
                 }
                 // The lease was given up: take over at once.
                 None if is_planned => None,
-                // Just being made, or made by one who died in the first instant.
+                // No lease and no plan: its driver may have just started, so only age can show that it is
+                // dead.
                 None if self.age(&entry) < self.lease_timeout => continue,
                 None => None,
             };
@@ -411,7 +414,7 @@ impl Staging {
         Ok(still)
     }
 
-    /// Age by the store's own clock.
+    /// Returns the age of an entry. Both times come from the store, because the local clock may be wrong.
     fn age(&self, entry: &Entry) -> Duration {
         let ms = self.made_at_ms.saturating_sub(entry.modified_ms);
         Duration::from_millis(u64::try_from(ms).unwrap_or(0))
@@ -423,8 +426,8 @@ impl Staging {
         taken_over(&self.paths)
     }
 
-    /// Whether an error only shows that another driver took this directory: something in it is missing
-    /// because all of it is.
+    /// Returns true if `error` reports a missing path and the whole staging directory is gone. That means
+    /// another driver took it over, so the load must exit with 75 instead of 1.
     pub async fn was_taken_over(&self, error: &Error) -> bool {
         let missing = matches!(
             error,

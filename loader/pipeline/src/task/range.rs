@@ -1,4 +1,7 @@
-//! Reading one range, and counting by batch headers where its offsets went (I2).
+//! Reads one range and accounts for each of its offsets (I2).
+//!
+//! All counts come from batch headers. None is computed as a remainder, which would hide lost records as
+//! holes.
 
 use std::ops::Range;
 
@@ -47,7 +50,8 @@ impl<'a> RangeReader<'a> {
         }
     }
 
-    /// The next batch with data; `None` at the range's end. An empty answer is never an end.
+    /// Returns the next batch with data, or `None` at the end of the range. Only the position ends a range,
+    /// never an empty fetch response.
     pub(super) async fn next(&mut self) -> Result<Option<RangeRecords>, Error> {
         while let Some(FetchedBatch { batch, kind }) = self.next_batch().await? {
             let size = u64::try_from(batch.bytes().len()).unwrap_or(u64::MAX);
@@ -200,7 +204,8 @@ impl Tally {
         }
     }
 
-    /// Moves to a batch that covers `offsets`; returns those of them that are in the range and new.
+    /// Advances to a batch that covers `offsets`, and returns its new offsets within the range. A batch can
+    /// span two tasks: both read it, and each counts only its own part.
     fn enter(&mut self, offsets: Range<i64>) -> Option<Range<i64>> {
         let start = offsets.start.clamp(self.position, self.part_end);
         let end = offsets.end.clamp(self.position, self.part_end);

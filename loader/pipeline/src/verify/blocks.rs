@@ -30,7 +30,8 @@ struct Source {
     block: u64,
     /// The blocks used last, by number, the newest at the end.
     held: Mutex<Vec<(u64, Bytes)>>,
-    /// What the store said when it did not answer; the Parquet reader passes on the text only.
+    /// The store's error, kept here because the Parquet reader passes on only its text. Lock order: `held`,
+    /// then `failure`.
     failure: Mutex<Option<loader_store::Error>>,
 }
 

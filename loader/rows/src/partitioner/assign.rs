@@ -216,6 +216,7 @@ impl Partitioner {
                 }
                 // Without a level of time nobody asked for a judgement.
                 Found::Time(_) | Found::Beyond if !self.by_time => {}
+                // Falling through to the next source would put the record into the wrong hour.
                 Found::Time(time) => return Err(self.outside(time, &source.shown)),
                 Found::Beyond => {
                     return Err(format!(

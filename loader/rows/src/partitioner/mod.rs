@@ -82,9 +82,9 @@ pub enum TimeUnit {
 /// Where an event time may come from. Text form: a column's name, `"record timestamp"`, or
 /// `{ column = "ts", unit = "s" }`.
 ///
-/// Not a usable time, so that the next source is asked: null, text that is not ISO 8601, and the
-/// integers 0 and -1, which producers write for "unknown" (also as the record timestamp). Any
-/// other integer is a time, however unlikely; the window judges it.
+/// These values fall through to the next source: null, text that is not ISO 8601, and the integers 0 and -1
+/// (also as the record timestamp). Producers write these two for "unknown", and as times they would create
+/// directories in 1970. Any other integer is a time and is checked against the window.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EventTimeSource {
     /// A column: a number, a timestamp, a date (its midnight in UTC) or ISO 8601 text.
