@@ -1,9 +1,10 @@
-//! Makes a dataset of many runs out of one that has a few, to measure what their number costs:
-//! `cargo run -p loader-pipeline --example many_runs DATASET UP_TO`.
+//! Extends a dataset to many runs, to measure the cost of their number: `cargo run -p loader-pipeline
+//! --example many_runs DATASET UP_TO`.
 //!
-//! Each new run moves one partition by one offset, in turn, and counts it as a control record, so that it has no
-//! files; its manifest lists all partitions as every manifest does. Load a topic of 1,000 partitions of 20 records
-//! first with `max_offsets_per_partition = 1`, then make the runs, then load again: the newest run is a real one.
+//! Each new run advances one partition, round-robin, by one offset and counts it as a control record, so it
+//! has no files. Like any manifest, its manifest lists all partitions. First load a topic of 1,000 partitions
+//! of 20 records with `max_offsets_per_partition = 1`, then generate the runs, then load again so that the
+//! newest run is a real one.
 #![expect(clippy::print_stdout, reason = "a program for a terminal")]
 
 use std::error::Error;
@@ -53,7 +54,7 @@ fn newest(dataset: &Path) -> Result<Manifest> {
     Ok(sealed::unseal(&bytes)?)
 }
 
-/// The run after `before`: one partition moves by one.
+/// Returns the run after `before`, which advances one partition by one offset.
 fn next(before: &Manifest) -> Result<Manifest> {
     let mut next = before.clone();
     next.previous = Some(before.run_ref());

@@ -1,8 +1,9 @@
-//! What a load costs, stage by stage, beside the least that decoding and encoding the same records costs.
+//! Measures the cost of each stage of a load, and compares it with only decoding and encoding the same
+//! records.
 //!
 //! ```text
 //! sample: fetch into memory ─► pure limit: decode + encode, one thread, nothing else
-//! load of the same ranges on one thread ─► CPU time by stage (Progress::spent), of the process in all
+//! load of the same ranges on one thread ─► CPU time by stage (Progress::spent) and of the whole process
 //! ```
 
 use std::collections::BTreeMap;
@@ -28,7 +29,7 @@ use crate::snapshot::isolation;
 use crate::task::records_of;
 use crate::transform::coordinates;
 
-/// Rows decoded before they become a batch, as in a load.
+/// The number of rows decoded per batch, as in a load.
 const ROWS: usize = 16 * 1024;
 
 /// CPU times of one round.
@@ -38,9 +39,9 @@ pub struct Round {
     pub records: u64,
     /// Bytes of the files.
     pub bytes: u64,
-    /// Fetching alone, nanoseconds of CPU.
+    /// CPU time of fetching alone.
     pub fetch: Duration,
-    /// By stage.
+    /// CPU time per stage.
     pub stages: BTreeMap<&'static str, Duration>,
     /// The whole load.
     pub load: Duration,
@@ -51,7 +52,7 @@ pub struct Round {
 }
 
 impl Round {
-    /// How near the load comes to the pure limit: 1 would be a load that costs nothing else.
+    /// Returns the ratio of the pure limit to the whole load; 1 means no overhead.
     #[must_use]
     pub fn share_of_limit(&self) -> f64 {
         let pure = self.pure_decode + self.pure_encode;
@@ -59,12 +60,12 @@ impl Round {
     }
 }
 
-/// Measures one round: `load` must name a location where there is no dataset, and a job of one thread.
+/// Measures one round. `load` must have a single-threaded job and a location without a dataset.
 ///
 /// Memory: all records of the plan.
 ///
 /// # Errors
-/// As [`Load::run`]; topics without records.
+/// Same as [`Load::run`]. Also fails if the topics have no records.
 pub async fn round(load: &Load) -> Result<Round, Error> {
     let plan = load.dry_run().await?;
     let mut round = Round::default();
@@ -133,7 +134,7 @@ async fn fetch(load: &Load, plan: &Plan) -> Result<Vec<Sample>, Error> {
     Ok(samples)
 }
 
-/// CPU time of decoding all samples, and of encoding them, one file a sample.
+/// Returns the CPU time to decode all samples, and to encode them into one file each.
 fn pure_limit(plan: &Plan, samples: &[Sample]) -> Result<(Duration, Duration), Error> {
     let (mut decode, mut encode) = (Duration::ZERO, Duration::ZERO);
     for sample in samples {
@@ -218,7 +219,7 @@ fn as_bug(source: arrow_schema::ArrowError) -> Error {
     }
 }
 
-/// Adds up what the stages cost.
+/// Sums the CPU time per stage.
 #[derive(Debug, Default)]
 struct Spent {
     stages: Mutex<BTreeMap<&'static str, Duration>>,

@@ -1,7 +1,7 @@
-//! Hour completeness: which hours expect no more records.
+//! Hour completeness: finds the hours that expect no more records.
 //!
-//! The assumption is the job's: a record reaches the log at most `grace` after its event time. So once
-//! every partition is loaded past the first record stamped `hour end + grace`, the hour is complete.
+//! The job assumes that a record reaches the log at most `grace` after its event time. An hour is therefore
+//! complete once every partition is loaded past the first record stamped `hour end + grace`.
 //!
 //! An hour is one directory: an hour on the clock of the grouping's zone. It ends when that clock leaves it for the
 //! last time, so the hour that occurs twice in autumn is one hour of 120 minutes.
@@ -15,23 +15,24 @@ use crate::partitioner::Grouping;
 use crate::plan::{PlanRequest, PlannedPartition};
 
 const HOUR_MS: i64 = 3_600_000;
-/// Every zone's offset, and every change of one, lies on this grid today.
+/// All current zone offsets and transitions are multiples of this.
 const QUARTER_MS: i64 = HOUR_MS / 4;
-/// Quarters searched for a clock that is set back; no zone sets it back by more than three hours.
+/// The quarter hours searched for a backward transition. No zone sets its clock back by more than three
+/// hours.
 const QUARTERS_AROUND: i64 = 16;
-/// Most hours claimed by one run; the rest follows with the next.
+/// The maximum number of hours that one run claims. The next run claims the rest.
 const MAX_CLAIMS: i64 = 24 * 31;
 
 /// The claims of a plan.
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
     pub(crate) hours: Vec<HourClaim>,
-    /// Where the claims of the next run start.
+    /// The time at which the next run's claims start.
     pub(crate) complete_before_ms: Option<i64>,
 }
 
-/// The record timestamp up to which every log must be loaded so that hours can be claimed at
-/// `now_ms`: the last full hour's end plus the grace. `None` where the job claims nothing.
+/// Returns the record timestamp up to which every log must be loaded to claim hours at `now_ms`: the end of
+/// the last full hour plus the grace period. `None` if the job makes no claims.
 pub(crate) fn boundary_ms(job: &JobConfig, now_ms: i64) -> Option<i64> {
     let grace = job.completeness.as_ref()?.grace.as_ms();
     Some(Hours::of(&job.grouping)?.last_end(now_ms - grace)? + grace)
@@ -62,7 +63,7 @@ pub(crate) fn claim(
         .unwrap_or(unchanged)
 }
 
-/// Whether every partition of the dataset belongs to this plan and is loaded past the boundary.
+/// Returns true if every partition of the dataset is in this plan and is loaded past the boundary.
 fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> bool {
     let logs = request.source.topics.iter().flat_map(|topic| {
         topic
@@ -88,7 +89,7 @@ fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> boo
     loaded && !others
 }
 
-/// Whether the grouping has exactly one directory an hour, so that a claim names what it claims.
+/// Returns true if the grouping has exactly one directory per hour, which a claim needs to name its hour.
 pub(crate) fn is_hourly(grouping: &Grouping) -> bool {
     let (first, last, next) = (
         directory(grouping, 0),
@@ -98,7 +99,7 @@ pub(crate) fn is_hourly(grouping: &Grouping) -> bool {
     first.is_some() && first == last && first != next
 }
 
-/// The newest hour that was claimed, by this run or one before.
+/// Returns the newest hour claimed by this or an earlier run.
 pub(crate) fn newest(manifest: &Manifest) -> Option<HourClaim> {
     let hours = Hours::of(&manifest.grouping)?;
     hours.claim(None, manifest.complete_before_ms?)?.hours.pop()
@@ -119,7 +120,7 @@ impl<'a> Hours<'a> {
     /// Claims the hours from `before` on that have ended at `settled_ms`.
     fn claim(&self, before: Option<i64>, settled_ms: i64) -> Option<Claims> {
         let until = self.last_end(settled_ms)?;
-        // Nothing is known of hours before the first claim: it covers the last full hour only.
+        // Earlier hours are unknown, so the first claim covers only the last full hour.
         let from = before.or_else(|| self.last_end(until - 1))?;
         let until = until.min(self.last_end(from + MAX_CLAIMS * HOUR_MS)?);
         let mut hours = Vec::new();
@@ -143,7 +144,7 @@ impl<'a> Hours<'a> {
         })
     }
 
-    /// The latest instant up to `ms` from which on the clock shows none of the hours that it showed before.
+    /// Returns the latest instant up to `ms` after which the local clock never returns to an earlier hour.
     fn last_end(&self, ms: i64) -> Option<i64> {
         let mut end = ms - ms.rem_euclid(QUARTER_MS);
         loop {
@@ -165,7 +166,7 @@ impl<'a> Hours<'a> {
     }
 }
 
-/// Directory of a time on the zone's clock; `None` where the grouping has no key, or one that is no time.
+/// Returns the directory of a local time, or `None` if the grouping has no keys or a key that is not a time.
 fn directory(grouping: &Grouping, clock_ms: i64) -> Option<String> {
     let time = Timestamp::from_millisecond(clock_ms)
         .ok()?

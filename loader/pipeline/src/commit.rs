@@ -5,19 +5,19 @@
 //!    ▲                                                                                        │
 //!    └──────────────── the next run starts from this manifest ◄───────────────────────────────┘
 //! ```
-//! - [`newest`]: which run is the newest, and whether its manifest is sound;
-//! - [`staging`]: one run's private directory, taking over a dead one, cleaning up;
-//! - `lease`: who is alive; `trash`: the way out;
-//! - [`assemble`]: moving the winners' files into `out-N` and writing the manifest beside it;
-//! - [`publish`]: the rename, rebasing, fencing, and what an answer that never came means;
-//! - `steps`: single steps that go on after trouble that passes;
-//! - [`prune`]: deleting old data, but never a manifest; `take_back`: the same for a rewind; `old_run`: their steps;
+//! - [`newest`]: finds the newest run and validates its manifest;
+//! - [`staging`]: a run's private directory, takeover of dead runs, and cleanup;
+//! - `lease`: liveness of drivers; `trash`: safe deletion;
+//! - [`assemble`]: moves the files of the winning attempts into `out-N` and adds the manifest;
+//! - [`publish`]: the rename, rebasing, fencing, and lost responses;
+//! - `steps`: single store operations that retry on transient errors;
+//! - [`prune`]: deletes old data, but never a manifest; `take_back`: the same for a rewind; `old_run`: their
+//!   shared steps;
 //! - `notices`: advisory files for schedulers and `status`;
-//! - [`dataset`]: making a dataset, and which jobs fit it.
+//! - [`dataset`]: creates a dataset and checks jobs against it.
 //!
-//! Everything here obeys the contract of the commit protocol (docs/commit-protocol.md). What it must never
-//! do: overwrite, create missing parents inside staging, open a file inside `out-N`, or assume the outcome
-//! of a call whose answer was lost.
+//! This module implements docs/commit-protocol.md. It must never overwrite, create missing parents inside
+//! staging, open a file inside `out-N`, or assume the outcome of a call whose response was lost.
 
 pub mod assemble;
 pub mod dataset;
@@ -40,7 +40,7 @@ use loader_store::Store;
 
 use crate::layout::Layout;
 
-/// A dataset's place: the store and the paths in it.
+/// The location of a dataset: its store and its paths.
 #[derive(Debug, Clone)]
 pub struct Place {
     /// The store.

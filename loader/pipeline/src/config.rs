@@ -1,6 +1,6 @@
-//! The job file: what to load, from where, into which dataset.
+//! The job file: the source, the topics and the dataset of a load.
 //!
-//! Every table refuses unknown keys. Sizes and durations are text (`"256MiB"`, `"30s"`).
+//! Every table rejects unknown keys. Sizes and durations are strings (`"256MiB"`, `"30s"`).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,14 +16,14 @@ use crate::schema::TableSchema;
 use crate::transform::RecordPolicy;
 use crate::untaken::Kind;
 
-/// Each thread blocks one of the runtime's 512 for blocking work; local stores need some, too.
+/// Each task occupies one of the runtime's 512 blocking threads, and local stores need some too.
 const MOST_THREADS: usize = 256;
 
 /// A job file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JobConfig {
-    /// Name of the job, written into manifests and logs. Default: the file's name without ending.
+    /// Name of the job, written into manifests and logs. Default: the file name without its extension.
     #[serde(default)]
     pub name: String,
     /// The cluster and the topics.
@@ -33,19 +33,19 @@ pub struct JobConfig {
     /// Columns. Without it they are inferred from samples of the records.
     #[serde(default)]
     pub schema: Option<TableSchema>,
-    /// How rows are grouped into directories.
+    /// The grouping of rows into directories.
     #[serde(default)]
     pub grouping: Grouping,
-    /// What happens to records that are no rows.
+    /// The policy for tombstones and bad records.
     #[serde(default)]
     pub records: RecordPolicy,
-    /// When an hour counts as complete. Without it no hour is claimed.
+    /// The rule for claiming an hour as complete. Without it no hour is claimed.
     #[serde(default)]
     pub completeness: Option<CompletenessConfig>,
-    /// Bounds of one run.
+    /// The limits of one run.
     #[serde(default)]
     pub limits: LimitsConfig,
-    /// How this process works; nothing here changes the output.
+    /// Execution settings. None of them affects the output.
     #[serde(default)]
     pub engine: EngineConfig,
 }
@@ -59,21 +59,21 @@ pub struct SourceConfig {
     /// TLS to the brokers. Without the table: plaintext (`security.protocol`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
-    /// Name and password for the brokers. Without the table: none (`security.protocol`).
+    /// SASL credentials for the brokers. Without the table: no authentication (`security.protocol`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sasl: Option<SaslConfig>,
     /// Topics to load.
     pub topics: Vec<String>,
-    /// Where a topic's first load starts: `earliest` (default), `latest`, an RFC 3339 time, or
-    /// `group:NAME` for a consumer group's committed offsets. Never used again once the dataset
-    /// knows the topic: a partition that appears later starts at its earliest offset.
+    /// The start of a topic's first load: `earliest` (default), `latest`, an RFC 3339 time, or `group:NAME`
+    /// for a consumer group's committed offsets. Ignored once the dataset knows the topic: a partition added
+    /// later starts at its earliest offset.
     #[serde(default)]
     pub start: StartAt,
-    /// Which records are seen (`isolation.level`). Default `read_committed`.
+    /// The isolation level (`isolation.level`). Default `read_committed`.
     #[serde(default)]
     pub isolation: Isolation,
-    /// Accept offsets without a record also on topics whose `cleanup.policy` does not say `compact`
-    /// (topics that were compacted earlier). They are counted. Default false: such a hole fails the task.
+    /// Accept and count offsets without a record even if `cleanup.policy` does not contain `compact`, for
+    /// topics that were compacted in the past. Default false: such a hole fails the task.
     #[serde(default)]
     pub allow_holes: bool,
     /// Confirms that this cluster continues the one with this cluster id (a move to a mirror that
@@ -83,13 +83,13 @@ pub struct SourceConfig {
     /// Consumer group under which published ends are committed, for lag tools. Never read back.
     #[serde(default)]
     pub lag_group: Option<String>,
-    /// Largest single record batch that is taken. Default 64 MiB.
+    /// The maximum size of a record batch. Default 64 MiB.
     #[serde(default = "default_max_batch", with = "crate::quantity::byte_size")]
     pub max_batch_bytes: ByteSize,
-    /// One request's time-out (`request.timeout.ms`). Default 30 s.
+    /// The timeout of one request (`request.timeout.ms`). Default 30 s.
     #[serde(default = "default_request_timeout")]
     pub request_timeout: Period,
-    /// How long retriable errors are retried before they fail. Default 60 s.
+    /// The time limit for retrying retriable errors. Default 60 s.
     #[serde(default = "default_retry_deadline")]
     pub retry_deadline: Period,
 }
@@ -152,7 +152,7 @@ impl<'de> Deserialize<'de> for StartAt {
     }
 }
 
-/// Which records a load sees.
+/// The isolation level of a load.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Isolation {
@@ -179,8 +179,8 @@ pub struct OutputConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CompletenessConfig {
-    /// How long after its event time a record may still reach the log. An hour is claimed complete
-    /// once every partition is loaded past the first record stamped `hour end + grace` or later.
+    /// The maximum delay between a record's event time and its arrival in the log. An hour is claimed
+    /// complete once every partition is loaded past the first record stamped `hour end + grace` or later.
     pub grace: Period,
 }
 
@@ -188,22 +188,22 @@ pub struct CompletenessConfig {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitsConfig {
-    /// Most records set aside in one run; one more fails the run (exit 65). Default: no limit by count.
+    /// The maximum rejected records per run; more fail the run (exit 65). Default: no limit.
     pub max_rejected: Option<u64>,
-    /// Largest share of records set aside in one run, in percent. Default 1.
+    /// The maximum percentage of rejected records per run. Default 1.
     pub max_rejected_percent: f64,
-    /// Most occurrences in one run of each kind of thing not taken; one more fails the run (exit 65).
-    /// Default: no limits.
+    /// The maximum count per run for each kind of untaken data; more fail the run (exit 65). Default: no
+    /// limits.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub max_untaken: BTreeMap<Kind, u64>,
-    /// Most offsets one run takes from a partition. Default: all there are.
+    /// The maximum offsets per partition and run. Default: no limit.
     pub max_offsets_per_partition: Option<u64>,
-    /// Input bytes (compressed, as the broker stores them) aimed at by one task. Default 256 MiB.
+    /// The target input size of a task, compressed as the broker stores it. Default 256 MiB.
     #[serde(with = "crate::quantity::byte_size")]
     pub task_bytes: ByteSize,
-    /// Most directories one task may write to; one more fails the run (exit 65). Default 2,000.
+    /// The maximum directories that one task may write to; more fail the run (exit 65). Default 2,000.
     pub max_groups: usize,
-    /// No new task starts after this time; what is contiguous by then is published (exit 76).
+    /// The time after which no new task starts. The contiguous finished tasks are published (exit 76).
     /// Default: no limit.
     pub time_budget: Option<Period>,
 }
@@ -212,27 +212,27 @@ pub struct LimitsConfig {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct EngineConfig {
-    /// Tasks that run at once. Default: all cores.
+    /// The number of concurrent tasks. Default: all cores.
     pub threads: Option<usize>,
     /// Attempts of one task before the run fails. Default 3.
     pub attempts: u32,
-    /// Memory for records and rows, shared by the running tasks; beyond it rows wait on local disk. The
-    /// process takes some 100 MiB more. Default 1 GiB, at least 64 MiB.
+    /// Memory for records and rows, shared by the running tasks. Excess rows spill to local disk. The process
+    /// uses about 100 MiB more. Default 1 GiB, at least 64 MiB.
     #[serde(with = "crate::quantity::byte_size")]
     pub memory: ByteSize,
-    /// Where rows wait that have no room in memory: at most what the running tasks decode. Default: the
-    /// system's directory for temporary files (`TMPDIR`).
+    /// The directory for rows that do not fit into memory, at most the decoded rows of the running tasks.
+    /// Default: the system's temporary directory (`TMPDIR`).
     pub spill_dir: Option<PathBuf>,
-    /// Bytes of fetched batches held ahead, per running task. Default: an eighth of the task's share of
+    /// The bytes of batches prefetched per running task. Default: a sixteenth of the task's share of
     /// `memory`, at most 16 MiB.
     #[serde(deserialize_with = "crate::quantity::byte_size::optional")]
     pub prefetch_bytes: Option<ByteSize>,
     /// A staging directory whose lease is older belongs to a dead run and is taken over. Default 60 s.
     pub lease_timeout: Period,
-    /// Bound on each single call to the store. Default 60 s.
+    /// The timeout of each call to the store. Default 60 s.
     pub store_timeout: Period,
-    /// How long trouble of HDFS that passes by itself is waited for: a NameNode that restarts, a dead DataNode
-    /// that it does not know of yet (10.5 minutes by default). Default 12 min; 0 waits for nothing.
+    /// The time limit for retrying transient HDFS errors, such as a NameNode restart or a dead DataNode that
+    /// is not yet detected (10.5 minutes by default). Default 12 min; 0 disables these retries.
     pub store_patience: Period,
 }
 
@@ -242,7 +242,7 @@ impl JobConfig {
         self.grouping.key_names().chain(["run"])
     }
 
-    /// Checks what can be checked without a dataset or a source.
+    /// Runs the checks that need neither a dataset nor a source.
     ///
     /// # Errors
     /// Every problem, by key.

@@ -1,7 +1,7 @@
-//! The local engine: tasks of a plan on all cores of this machine.
+//! The local engine, which runs the tasks of a plan on all cores of this machine.
 //!
-//! Each task runs on a thread of its own where it may compute; fetches and store calls are driven by the
-//! runtime. The number of threads changes nothing in the output.
+//! Each task has its own thread for CPU work, while the runtime drives fetches and store calls. The number of
+//! threads does not affect the output.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,20 +17,20 @@ use crate::error::Error;
 use crate::plan::Task;
 use crate::task::{TaskContext, run_attempt};
 
-/// How the engine works.
+/// The engine's settings.
 #[derive(Debug, Clone)]
 pub struct Engine {
-    /// Tasks at once; at least one.
+    /// The number of concurrent tasks; at least one.
     pub threads: usize,
-    /// Attempts of one task, the first included; at least one.
+    /// The attempts per task, including the first; at least one.
     pub attempts: u32,
     /// No task starts after this.
     pub deadline: Option<Instant>,
 }
 
 impl Engine {
-    /// Runs `tasks` until all are done, the deadline has passed, one has failed for good, or `stop` is
-    /// cancelled. What is running then is waited for (deadline) or given up (error, stop).
+    /// Runs `tasks` until all are done, the deadline passes, one fails permanently, or `stop` is cancelled.
+    /// Running tasks finish after the deadline, but are cancelled after an error or a stop.
     ///
     /// # Errors
     /// The first task's error, or [`Error::Stopped`].
@@ -69,7 +69,7 @@ impl Engine {
             }
         }
         match failure {
-            // What tasks say once they were told to stop is only an echo.
+            // After a stop, task errors are only a consequence of it.
             _ if stop.is_cancelled() => Err(Error::Stopped),
             Some(error) => Err(error),
             None => Ok(()),
@@ -103,27 +103,27 @@ impl Engine {
     }
 }
 
-/// Tasks in the order in which they start: the first of each partition, then the second; the partition with the
-/// most to load first. So a time budget that ends early leaves no partition behind for ever.
+/// Orders tasks round-robin by partition, largest backlog first, so that a short time budget never starves a
+/// partition.
 fn in_turn(tasks: Vec<Task>) -> Vec<Task> {
     let partition = |task: &Task| {
         let first = task.ranges.first();
         first.map(|range| (range.topic.clone(), range.partition))
     };
-    let mut behind: BTreeMap<_, u64> = BTreeMap::new();
+    let mut backlog: BTreeMap<_, u64> = BTreeMap::new();
     for task in &tasks {
         let offsets = task
             .ranges
             .iter()
             .map(|range| (range.end - range.start).unsigned_abs());
-        *behind.entry(partition(task)).or_default() += offsets.sum::<u64>();
+        *backlog.entry(partition(task)).or_default() += offsets.sum::<u64>();
     }
     let mut turns: BTreeMap<_, usize> = BTreeMap::new();
     let mut ordered: Vec<_> = tasks
         .into_iter()
         .map(|task| {
             let key = partition(&task);
-            let offsets = behind.get(&key).copied().unwrap_or_default();
+            let offsets = backlog.get(&key).copied().unwrap_or_default();
             let turn = turns.entry(key).or_default();
             *turn += 1;
             ((*turn, Reverse(offsets), task.task), task)
@@ -133,11 +133,11 @@ fn in_turn(tasks: Vec<Task>) -> Vec<Task> {
     ordered.into_iter().map(|(_, task)| task).collect()
 }
 
-/// The same task again from its stored start offsets: as often as the job allows, and after trouble of the
-/// store that passes as long as its patience lasts.
+/// Runs a task and retries it from its stored start offsets, up to `retries` times. Transient store errors
+/// are retried for as long as the store's patience lasts, without counting.
 ///
-/// An attempt that had worked for long met a trouble of its own: it is counted, and patience begins anew.
-/// So much work for each of the `retries` is long that all together last as long as the patience.
+/// An attempt that ran for `patience / retries` or longer is assumed to have hit a new problem. Its failure
+/// counts as a retry and resets the patience, so the counted attempts together last at least as long.
 pub(crate) async fn attempts(
     context: &TaskContext,
     task: &Task,

@@ -1,4 +1,4 @@
-//! What can go wrong in a load, by what the caller can do about it.
+//! The errors of a load, classified by the action that the caller can take.
 
 use broker_client::protocol::ids::TopicName;
 use loader_store::StorePath;
@@ -12,18 +12,18 @@ use crate::transform::TransformError;
 
 pub use loader_store::chain;
 
-/// Exit status of a load (design section 6).
+/// The exit status of a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Exit {
     /// Failed: newest manifest unreadable, internal error.
     Failed,
     /// Usage or configuration.
     Usage,
-    /// Data: rejected over the threshold, bad CRC, unknown codec, oversize record, damage found.
+    /// Bad data: too many rejected records, bad CRC, unknown codec, oversize record, or corruption.
     Data,
     /// Offsets no longer at the source.
     OffsetsGone,
-    /// Source, registry or store not usable now.
+    /// The source or the store is unavailable.
     Unavailable,
     /// Fenced by another run.
     Fenced,
@@ -54,7 +54,7 @@ impl Exit {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The job file, or the job file against the dataset. Lists every problem.
+    /// The job file is invalid or conflicts with the dataset.
     #[error("the job cannot run as configured: {}", problems.join("; "))]
     Config {
         /// Every problem.
@@ -65,7 +65,7 @@ pub enum Error {
     Refused {
         /// The reason.
         problem: String,
-        /// The way out.
+        /// The suggested fix.
         remedy: String,
     },
     /// A rewind would delete records that cannot be loaded again.
@@ -74,15 +74,15 @@ pub enum Error {
         /// The partition and its loss.
         problem: String,
     },
-    /// A record batch at the source is damaged.
+    /// A record batch at the source is corrupt.
     #[error("cannot read from the source")]
     DamagedBatch {
         /// Its offsets.
         skip: Skip,
-        /// The damage.
+        /// The cause.
         source: Box<broker_client::Error>,
     },
-    /// A run left more untaken than the job allows.
+    /// A run exceeded `limits.max_untaken`.
     #[error("the run exceeds `limits.max_untaken`: {found} found, {allowed} allowed: {line}")]
     TooMuchUntaken {
         /// Occurrences.
@@ -101,7 +101,7 @@ pub enum Error {
     /// There is no dataset at the path.
     #[error("there is no dataset at {location}")]
     NoDataset {
-        /// Where it was looked for.
+        /// The location that was checked.
         location: String,
     },
     /// `start = "group:…"`, and the group has no offset for a partition.
@@ -117,24 +117,24 @@ pub enum Error {
     /// Offsets are no longer at the source (I6).
     #[error("offsets are no longer at the source: {}", list(lost))]
     OffsetsGone {
-        /// Every partition that cannot go on.
+        /// Every partition that cannot continue.
         lost: Vec<LostOffsets>,
     },
     /// A document of the commit protocol cannot be trusted.
     #[error("{path} cannot be trusted")]
     Damaged {
-        /// Which document.
+        /// The document.
         path: StorePath,
-        /// What is wrong.
+        /// The problem.
         #[source]
         damage: Damage,
     },
-    /// The dataset's directory holds something that should not be there or lacks something that should.
+    /// The dataset's directory has an unexpected or missing entry.
     #[error("{path}: {problem}")]
     Inconsistent {
-        /// Where.
+        /// The path.
         path: StorePath,
-        /// What is wrong.
+        /// The problem.
         problem: String,
     },
     /// A range could not be read as planned.
@@ -146,13 +146,13 @@ pub enum Error {
         partition: i32,
         /// Offset.
         offset: i64,
-        /// What is wrong.
+        /// The problem.
         problem: String,
     },
-    /// More records were set aside than the job allows.
+    /// More records were rejected than the job allows.
     #[error("{rejected} of {records} records were rejected, but the job allows {allowed}; first: {}", samples.join("; "))]
     TooManyRejected {
-        /// Records set aside.
+        /// Rejected records.
         rejected: u64,
         /// Records read.
         records: u64,
@@ -169,68 +169,68 @@ pub enum Error {
         /// `limits.max_groups`.
         limit: usize,
     },
-    /// Another run has taken this one's place.
+    /// Another run has superseded this one.
     #[error("fenced by another run: {what}")]
     Fenced {
-        /// How that showed.
+        /// The symptom.
         what: String,
     },
-    /// No answer to the publishing rename, and the store does not answer the question what became of it.
+    /// The response to the publishing rename was lost, and its outcome cannot be checked.
     #[error(
         "it is unknown whether run {number} was published: the response was lost and the store is unavailable"
     )]
     PublishUnknown {
         /// The run.
         number: crate::layout::RunNumber,
-        /// Why it cannot be asked.
+        /// The error that prevented the check.
         #[source]
         source: loader_store::Error,
     },
     /// Another run moved a partition of this plan.
     #[error("fenced by run {number}")]
     Moved {
-        /// The run that did.
+        /// The other run.
         number: crate::layout::RunNumber,
-        /// What moved.
+        /// The change.
         #[source]
         moved: Moved,
     },
     /// Stopped by a signal.
     #[error("stopped; the plan and the finished tasks are kept for the next run")]
     Stopped,
-    /// The brokers belong to another cluster than the plan.
+    /// The brokers do not belong to the plan's cluster.
     #[error("the brokers belong to cluster `{found}`, but the plan is for `{planned}`")]
     WrongCluster {
         /// Cluster of the plan.
         planned: String,
-        /// Cluster that answered.
+        /// The brokers' cluster.
         found: String,
     },
-    /// The source.
+    /// Reading from the source failed.
     #[error("cannot read from the source")]
     Source(#[from] broker_client::Error),
-    /// The store.
+    /// A store operation failed.
     #[error("cannot use the store")]
     Store(#[from] loader_store::Error),
-    /// The local disk for rows that have no room in memory.
+    /// Spilling rows to local disk failed.
     #[error("cannot spill rows to local disk in {}", directory.display())]
     Spill {
         /// `engine.spill_dir`.
         directory: std::path::PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// Records to rows.
+    /// Converting records to rows failed.
     #[error("cannot convert records to rows")]
     Transform(#[from] TransformError),
-    /// Rows to files.
+    /// Encoding rows failed.
     #[error("cannot encode rows")]
     Encode(#[from] EncodeError),
-    /// A bug of ours, or of a library.
+    /// A bug in logferry or in a library.
     #[error("{what}")]
     Internal {
-        /// What failed.
+        /// A description of the failure.
         what: String,
         /// Cause.
         #[source]
@@ -238,20 +238,20 @@ pub enum Error {
     },
 }
 
-/// Offsets that cannot go on where the newest run ended.
+/// A partition that cannot continue from the end of the newest run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LostOffsets {
-    /// The log starts beyond our end, was cut below it, or is another log.
+    /// The log starts after the dataset's end, was truncated below it, or was recreated.
     Broken {
         /// Topic.
         topic: TopicName,
         /// Partition.
         partition: i32,
-        /// What happened.
+        /// The cause of the gap.
         reason: GapReason,
         /// End of the newest run.
         previous_end: i64,
-        /// Where `--accept-gap` would go on.
+        /// The offset from which `--accept-gap` would continue.
         start: i64,
         /// Log start offset now.
         log_start: i64,
@@ -341,7 +341,7 @@ fn list<T: std::fmt::Display>(items: &[T]) -> String {
 }
 
 impl Error {
-    /// The exit status this error ends a command with.
+    /// Returns the exit status for this error.
     #[must_use]
     pub fn exit(&self) -> Exit {
         match self {
@@ -370,7 +370,7 @@ impl Error {
         }
     }
 
-    /// Whether another attempt of the same task may succeed.
+    /// Returns true if another attempt of the same task may succeed.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -383,14 +383,14 @@ impl Error {
         }
     }
 
-    /// Whether plan and finished tasks are worth keeping for the next run. After any other error they are
-    /// not: the next run plans anew, so that nothing broken can be resumed for ever.
+    /// Returns true if the plan and finished tasks should be kept for the next run. After any other error the
+    /// next run replans, so that a plan that can never succeed is not resumed forever.
     #[must_use]
     pub fn leaves_work(&self) -> bool {
         matches!(self.exit(), Exit::Unavailable | Exit::Stopped)
     }
 
-    /// What the operator can do about it.
+    /// Returns advice for the operator.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
         let text = match self {

@@ -24,7 +24,7 @@ macro_rules! failpoint {
 }
 pub(crate) use failpoint;
 
-/// Does what a test asked for at a fail-point.
+/// Performs the action configured for a fail-point.
 #[cfg(feature = "failpoints")]
 #[expect(
     clippy::panic,

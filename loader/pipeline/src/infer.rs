@@ -22,7 +22,7 @@ const BYTES: usize = 32 << 20;
 /// The last offsets of a partition, which are sampled even if the ones before them were large.
 const TIP: i64 = 3;
 
-/// Offsets of a partition to take samples from.
+/// An offset range of a partition to sample.
 type Stretch<'a> = (&'a TopicName, i32, Range<i64>);
 
 /// Infers the columns that the first run of `job` would have.
@@ -38,7 +38,7 @@ pub async fn columns(
     first_columns(client, job, &source.without_missing()?).await
 }
 
-/// Infers columns where no run has pinned any.
+/// Infers columns when no run has pinned any.
 pub(crate) async fn first_columns(
     client: &Client,
     job: &JobConfig,
@@ -67,8 +67,8 @@ pub(crate) async fn first_columns(
     Ok(TableSchema::default().grown(&sampler, job.path_keys()))
 }
 
-/// Adds columns for the new fields in the ranges of a plan. A failure only puts them off: until a
-/// later run finds these fields, the rest column keeps them.
+/// Adds columns for the new fields in the ranges of a plan. A failure only delays them: the rest column keeps
+/// these fields until a later run finds them.
 pub(crate) async fn grown_columns(client: &Client, job: &JobConfig, plan: &Plan) -> TableSchema {
     let stretches = plan
         .partitions
@@ -104,7 +104,7 @@ async fn sample(
                 .await
             {
                 Ok(reached) => position = reached,
-                // The task that meets the damage reports it, unless the operator skips it.
+                // The task that reads the corrupt data reports it, unless the operator skips it.
                 Err(error) if error.exit() == Exit::Data => {}
                 Err(error) => return Err(error),
             }
@@ -122,7 +122,7 @@ struct SampleReader<'a> {
 }
 
 impl SampleReader<'_> {
-    /// Shows `sampler` the first batches of a stretch, and returns the offset after them.
+    /// Feeds the first batches of a stretch to `sampler`, and returns the offset after them.
     async fn read(
         &self,
         (topic, partition, offsets): Stretch<'_>,

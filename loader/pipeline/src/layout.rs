@@ -1,4 +1,4 @@
-//! Where everything of a dataset lies (design section 2), and how a run is spelled.
+//! The paths inside a dataset, and the naming of runs.
 //!
 //! ```text
 //! <dataset>/.logferry/{dataset.json, last, staging/<uuid>/…, trash/…, complete/…}
@@ -15,13 +15,13 @@ pub const DONE: &str = "done";
 pub const MANIFEST: &str = "_manifest.json";
 /// Marker that Hadoop tools look for; empty.
 pub const SUCCESS: &str = "_SUCCESS";
-/// Says that a run's data was deleted on purpose; written before the first of it goes.
+/// Marks a pruned run. Written before any data is deleted.
 pub const PRUNED: &str = "_pruned.json";
-/// Says that a rewind took a run back; written before the first of its data goes.
+/// Marks a rewound run. Written before any data is deleted.
 pub const REWOUND: &str = "_rewound.json";
 /// The files that stay in a run whose data is deleted.
 pub(crate) const DOCUMENTS: [&str; 4] = [MANIFEST, SUCCESS, PRUNED, REWOUND];
-/// Directory of a run that holds the records set aside.
+/// The directory of a run's rejected records.
 pub const REJECTED: &str = "_rejected";
 
 /// Number of a published run; the first is 1.
@@ -44,7 +44,7 @@ impl RunNumber {
         format!("run={self}")
     }
 
-    /// Reads `run=000042`; only the spelling of [`RunNumber::directory`] is accepted.
+    /// Parses `run=000042`. Accepts only the exact format of [`RunNumber::directory`].
     #[must_use]
     pub fn from_directory(name: &str) -> Option<Self> {
         let number = Self(name.strip_prefix("run=")?.parse().ok()?);
@@ -201,7 +201,7 @@ impl StagingLayout {
         self.directory.join(&format!("out-{number}"))
     }
 
-    /// Reads the name of an `out-…` directory.
+    /// Parses the name of an `out-…` directory.
     #[must_use]
     pub fn out_number(name: &str) -> Option<RunNumber> {
         let number = RunNumber(name.strip_prefix("out-")?.parse().ok()?);

@@ -5,13 +5,13 @@
 //!   │                            └──────────────► store: staging/<uuid>/tasks/<task>/done
 //!   └─► commit: newest ─► staging ─► assemble ─► publish            verify, status: read manifests
 //! ```
-//! - [`config`] is the job file, [`plan`] what one run will do, [`manifest`] what it did;
+//! - [`config`] is the job file, [`plan`] describes a run in advance, and [`manifest`] records its result;
 //! - [`commit`] is the contract: data and offsets become visible by one rename, only when the job succeeded;
-//! - [`rewind`] takes runs back, [`skip`] passes offsets that cannot be read;
+//! - [`rewind`] undoes runs, and [`skip`] skips unreadable offsets;
 //! - [`loader_rows`], whose modules are re-exported here, turns record batches into rows and rows into files.
 //!
-//! What it must not do: decide anything by the wall clock after the plan, read a consumer group's offsets
-//! as its position, or fall back to an older run.
+//! This crate must never decide anything by the wall clock after planning, use a consumer group's offsets as
+//! its position, or fall back to an older run.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -46,7 +46,7 @@ pub use loader_rows::{
     decode, encode, partitioner, quantity, rejected, schema, transform, untaken,
 };
 
-/// Spawns a background activity that ends when its handle is dropped: the one place of this crate that does.
+/// Spawns a background task that is aborted when its handle is dropped. No other code in this crate does so.
 #[expect(clippy::disallowed_methods, reason = "the handle aborts it on drop")]
 fn spawn<F>(activity: F) -> tokio_util::task::AbortOnDropHandle<F::Output>
 where

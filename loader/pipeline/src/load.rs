@@ -1,4 +1,4 @@
-//! `logferry load`: one run of one dataset, from look to publish.
+//! `logferry load`: one run of one dataset, from snapshot to publish.
 //!
 //! ```text
 //! dataset.json ─► staging ─► (take over a dead run | plan, write, read again) ─► tasks ─► assemble ─► publish
@@ -40,33 +40,33 @@ pub struct Load {
     pub job: JobConfig,
     /// Topics of this dataset.
     pub topics: Vec<TopicName>,
-    /// Where the dataset is, `{topic}` filled in.
+    /// The dataset's location, with `{topic}` substituted.
     pub location: String,
-    /// Make the dataset if there is none.
+    /// Create the dataset if it does not exist.
     pub create: bool,
-    /// Accept jumps and record them (I6).
+    /// Accept gaps and record them (I6).
     pub accept_gap: bool,
-    /// Who is told how far it is.
+    /// The receiver of progress reports.
     pub progress: Arc<dyn Progress>,
     /// Cancelled by SIGTERM.
     pub stop: CancellationToken,
-    /// For trouble of the store; see [`store_patience`]. Shared by all loads of a job.
+    /// The retry budget for store errors, shared by all loads of a job; see [`store_patience`].
     pub patience: Patience,
     /// Plan time, milliseconds since the epoch.
     pub now_ms: i64,
 }
 
-/// Exceptions that the operator makes for one load.
+/// Overrides that the operator sets for one load.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Accepted {
-    /// Offsets to pass unread.
+    /// Offsets to skip.
     pub skips: Vec<Skip>,
-    /// Whether the job may bring a further cluster into its dataset.
+    /// Allows the job to add another cluster to its dataset.
     pub new_cluster: bool,
 }
 
-/// How a load ended well.
+/// The outcome of a load that did not fail.
 #[derive(Debug)]
 pub enum Outcome {
     /// A run was published.
@@ -78,7 +78,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// The exit status, where it is not 0.
+    /// Returns the exit status, or `None` for 0.
     #[must_use]
     pub fn exit(&self) -> Option<crate::error::Exit> {
         let partial = match self {
@@ -91,7 +91,7 @@ impl Outcome {
 }
 
 impl Load {
-    /// Opens the dataset's store, to wait for trouble that passes.
+    /// Opens the dataset's store, with retries for transient errors.
     async fn open(&self) -> Result<Place, Error> {
         let spill = &self.job.engine.spill_dir;
         if let Some(missing) = spill.as_ref().filter(|directory| !directory.is_dir()) {
@@ -107,10 +107,10 @@ impl Load {
         open_with(&how, &self.location).await
     }
 
-    /// Does one run.
+    /// Performs one run.
     ///
-    /// Cancel safety: dropping the future at any point leaves the dataset as it was or one whole run
-    /// further, and a staging directory that the next run takes over or clears away.
+    /// Cancel safety: dropping the future at any point publishes either nothing or one whole run. The next
+    /// run takes over or removes the staging directory.
     ///
     /// # Errors
     /// See [`Error::exit`]; nothing was published then, unless the error says otherwise.
@@ -118,10 +118,10 @@ impl Load {
         self.run_with(&Accepted::default()).await
     }
 
-    /// [`Load::run`] with exceptions.
+    /// [`Load::run`] with overrides.
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`Load::run`].
     pub async fn run_with(&self, accepted: &Accepted) -> Result<Outcome, Error> {
         Box::pin(self.run_once(accepted))
             .await
@@ -133,7 +133,7 @@ impl Load {
         self.drive(driver, staging).await
     }
 
-    /// Connects, makes the dataset if need be, and makes this run's staging directory.
+    /// Connects, creates the dataset if necessary, and creates this run's staging directory.
     async fn begin(&self, accepted: &Accepted) -> Result<(Driver, Staging), Error> {
         let place = self.open().await?;
         let client = Client::connect(client_config(&self.job)).await?;
@@ -150,7 +150,7 @@ impl Load {
         ))
     }
 
-    /// Trouble that would have been waited for, had nobody said stop.
+    /// Reports a transient store error as a stop if the stop ended its retries.
     fn or_stopped(&self, error: Error) -> Error {
         match error {
             Error::Store(trouble) if self.stop.is_cancelled() && trouble.may_pass() => {
@@ -164,15 +164,15 @@ impl Load {
     /// The plan that [`Load::run`] would make now; nothing is written.
     ///
     /// # Errors
-    /// As [`Load::run`] up to planning.
+    /// Same as [`Load::run`], up to planning.
     pub async fn dry_run(&self) -> Result<Plan, Error> {
         self.dry_run_with(&Accepted::default()).await
     }
 
-    /// [`Load::dry_run`] with exceptions.
+    /// [`Load::dry_run`] with overrides.
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`Load::dry_run`].
     pub async fn dry_run_with(&self, accepted: &Accepted) -> Result<Plan, Error> {
         let place = self.open().await?;
         let client = Client::connect(client_config(&self.job)).await?;
@@ -189,18 +189,18 @@ impl Load {
         self.plan(&driver, newest.as_ref()).await
     }
 
-    /// Makes and stores a plan for `load task`, and leaves it for the next `load` to assemble.
+    /// Creates and stores a plan for `load task`, and leaves it for the next `load` to assemble.
     ///
     /// # Errors
-    /// As [`Load::run`] up to planning.
+    /// Same as [`Load::run`], up to planning.
     pub async fn plan_only(&self) -> Result<Option<(Plan, String)>, Error> {
         self.plan_only_with(&Accepted::default()).await
     }
 
-    /// [`Load::plan_only`] with exceptions.
+    /// [`Load::plan_only`] with overrides.
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`Load::plan_only`].
     pub async fn plan_only_with(
         &self,
         accepted: &Accepted,
@@ -271,7 +271,7 @@ impl Load {
         outcome
     }
 
-    /// The plan to carry out, after dead runs were cleared away, and the newest manifest under it.
+    /// Cleans up dead runs, and returns the plan to execute with its base manifest.
     async fn planned(
         &self,
         driver: &Driver,
@@ -280,7 +280,7 @@ impl Load {
     ) -> Result<(Plan, Option<Manifest>), Error> {
         staging.clean_up(&self.job.name).await?;
         if let Some(TakenOver { plan, newest }) = taken {
-            // The claim was the acknowledged write between the two looks at the newest run.
+            // The claim served as the acknowledged write between the two reads of the newest run.
             let now = self.plan(driver, newest.as_ref()).await?;
             if plan.still_fits(&now) {
                 return Ok((plan, newest));
@@ -297,7 +297,7 @@ impl Load {
         Ok((plan, newest))
     }
 
-    /// From a stored plan to a published run.
+    /// Executes a stored plan and publishes the run.
     async fn finish(
         &self,
         driver: &Driver,
@@ -334,11 +334,12 @@ impl Load {
             done = engine.run(&context, waiting, &self.stop) => done?,
             () = lost.cancelled() => return Err(staging.gone()),
         }
-        // From here on a lost lease is no reason to stop: each step finds out by itself whether it is
-        // fenced, and after the rename the run is published whatever became of the staging directory.
+        // From here on a lost lease is not an error; it stops the tasks only to save work. Each later step
+        // detects fencing itself, and after the rename the run is published even if the staging directory is
+        // gone.
         let selection = Selection::choose(&plan, finished(&driver.place, staging, &plan).await?);
         if selection.reports.is_empty() && !plan.tasks.is_empty() {
-            // No task was done in time, or all of them lie in a directory that is another driver's now.
+            // Either no task finished in time, or another driver has taken the directory over.
             return match staging.is_there().await? {
                 true => Ok(Outcome::OutOfTime),
                 false => Err(staging.gone()),
@@ -359,8 +360,8 @@ impl Load {
         Ok(Outcome::Published(Box::new(manifest)))
     }
 
-    /// A topic deleted and made again while it was read would have mixed two logs: the ids must still be
-    /// those of the plan (I6).
+    /// Checks that the topic ids still match the plan (I6). A topic recreated during the load would mix two
+    /// logs.
     async fn confirm_topics(&self, client: &Client, plan: &Plan) -> Result<(), Error> {
         if plan.tasks.is_empty() {
             return Ok(());
@@ -379,7 +380,7 @@ impl Load {
     }
 }
 
-/// Consumer-group offsets for lag tools. Never read back; an error here fails nothing.
+/// Commits consumer group offsets for lag tools. They are never read back, and errors are only logged.
 pub(crate) async fn export_offsets(
     client: &Client,
     job: &JobConfig,
@@ -402,7 +403,7 @@ pub(crate) async fn export_offsets(
     }
 }
 
-/// A stored plan, and the newest manifest under it.
+/// A stored plan and its base manifest.
 struct Planned {
     plan: Arc<Plan>,
     newest: Option<Manifest>,
@@ -415,10 +416,10 @@ struct Driver {
     accepted: Accepted,
 }
 
-/// Runs one task of a stored plan (`logferry load task`), for schedulers of their own.
+/// Runs one task of a stored plan (`logferry load task`), for external schedulers.
 ///
 /// # Errors
-/// [`Error::Config`] for a task number that the plan lacks; otherwise as a task within a load.
+/// [`Error::Config`] if the plan has no such task; otherwise the same as a task within a load.
 pub async fn run_task(
     plan_location: &str,
     task: u32,
@@ -490,12 +491,12 @@ fn config(problem: String) -> Error {
 /// Opens the store of a dataset.
 ///
 /// # Errors
-/// Whatever the store says.
+/// Any store error.
 pub async fn open_place(job: &JobConfig, location: &str) -> Result<Place, Error> {
     open_with(&store_config(job), location).await
 }
 
-/// How long the loads of a job wait for trouble of its store; until `stop` is cancelled.
+/// Returns a job's retry budget for store errors. Cancelling `stop` ends it.
 #[must_use]
 pub fn store_patience(engine: &EngineConfig, stop: &CancellationToken) -> Patience {
     Patience::until(duration_ms(engine.store_patience.as_ms()), stop)
@@ -516,7 +517,7 @@ async fn open_with(how: &StoreConfig, location: &str) -> Result<Place, Error> {
     })
 }
 
-/// How the store is used by a job.
+/// Returns a job's store settings.
 #[must_use]
 pub fn store_config(job: &JobConfig) -> StoreConfig {
     StoreConfig {

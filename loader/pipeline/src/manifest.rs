@@ -1,4 +1,4 @@
-//! The manifest of a run: what was published, and from where the next run goes on.
+//! The manifest of a run: its published contents, and the positions from which the next run continues.
 //!
 //! The newest manifest alone is the state of a dataset. It lists every partition that was ever loaded
 //! into it, whether or not this run moved it.
@@ -13,7 +13,7 @@ use crate::schema::TableSchema;
 use crate::sealed::{self, Document};
 use crate::untaken::Untaken;
 
-/// A published run, named so that a number taken by another run cannot be mistaken for it.
+/// A reference to a published run. The uuid distinguishes it from another run with the same number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RunRef {
@@ -27,7 +27,7 @@ pub struct RunRef {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionKey {
-    /// Cluster id as the brokers give it.
+    /// The cluster id reported by the brokers.
     pub cluster_id: String,
     /// Topic.
     #[serde(with = "crate::text")]
@@ -45,22 +45,22 @@ impl std::fmt::Display for PartitionKey {
 /// Position of one partition after a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionState {
-    /// Which partition.
+    /// The partition.
     #[serde(flatten)]
     pub key: PartitionKey,
-    /// Topic id, where the source has them.
+    /// Topic id, if the source supports them.
     #[serde(with = "crate::text::option")]
     pub topic_id: Option<TopicId>,
-    /// First offset of this run; equals `end` where the run did not touch the partition.
+    /// First offset of this run; equals `end` if the run did not touch the partition.
     pub start: i64,
-    /// Offset from which the next run goes on (exclusive end).
+    /// The exclusive end, from which the next run continues.
     pub end: i64,
     /// Leader epoch of the last batch before `end`; −1 when unknown.
     pub leader_epoch: i32,
 }
 
 impl PartitionState {
-    /// Whether both are positions in one partition, which may have moved to another cluster.
+    /// Returns true if both are positions in one partition, which may have moved to another cluster.
     pub(crate) fn is_same_partition(&self, other: &Self) -> bool {
         let is_same_topic = self.topic_id.is_some() && self.topic_id == other.topic_id;
         (&self.key.topic, self.key.partition) == (&other.key.topic, other.key.partition)
@@ -68,13 +68,13 @@ impl PartitionState {
     }
 }
 
-/// Where the offsets of a range went (I2). All counts are offsets, so that they add up.
+/// The offsets of a range, by outcome (I2). All counts are in offsets, so that they add up.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OffsetCounts {
     /// Rows in data files.
     pub rows: u64,
-    /// Records set aside in `_rejected`.
+    /// Records written to `_rejected`.
     pub rejected: u64,
     /// Records without a value, left out by policy.
     pub tombstones_skipped: u64,
@@ -94,7 +94,7 @@ const fn is_zero(count: &u64) -> bool {
 }
 
 impl OffsetCounts {
-    /// All offsets accounted for. A manifest from outside may say anything: sums stop at the largest number.
+    /// Returns the sum of all counts. It saturates, because a stored manifest may contain any values.
     #[must_use]
     pub const fn total(&self) -> u64 {
         self.rows
@@ -106,7 +106,7 @@ impl OffsetCounts {
             .saturating_add(self.skipped)
     }
 
-    /// Records that a task read: rows, those set aside, and tombstones left out.
+    /// Returns the records that a task read: rows, rejected records and skipped tombstones.
     #[must_use]
     pub const fn records(&self) -> u64 {
         self.rows
@@ -128,7 +128,7 @@ impl OffsetCounts {
     }
 }
 
-/// One range of offsets `[start, end)` that a run loaded, and what became of it.
+/// An offset range `[start, end)` that a run loaded, with its counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LoadedRange {
@@ -141,7 +141,7 @@ pub struct LoadedRange {
     pub start: i64,
     /// Exclusive end.
     pub end: i64,
-    /// Where the offsets went.
+    /// The offsets by outcome.
     pub counts: OffsetCounts,
     /// Leader epoch of the last batch; −1 when the range held none.
     pub leader_epoch: i32,
@@ -153,7 +153,7 @@ pub struct LoadedRange {
 pub struct PublishedFile {
     /// Path below the run's directory, e.g. `dt=2026-11-30/hour=13/part-….parquet`.
     pub path: String,
-    /// Whether it holds rows or records set aside.
+    /// The kind of content: rows or rejected records.
     pub kind: FileKind,
     /// Rows.
     pub rows: u64,
@@ -163,21 +163,21 @@ pub struct PublishedFile {
     pub checksum: String,
     /// The task that wrote it.
     pub task: u32,
-    /// Smallest event time in milliseconds, where rows have one.
+    /// Smallest event time in milliseconds, if rows have one.
     pub min_event_time_ms: Option<i64>,
-    /// Largest event time in milliseconds (inclusive), where rows have one.
+    /// Largest event time in milliseconds (inclusive), if rows have one.
     pub max_event_time_ms: Option<i64>,
-    /// Which offsets it may hold: one entry a partition, `[start, end)` spanned by its rows.
+    /// The offsets `[start, end)` spanned by its rows, one entry per partition.
     pub ranges: Vec<FileRange>,
 }
 
-/// What a published file holds.
+/// The kind of content in a published file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileKind {
     /// Rows of the table.
     Data,
-    /// Records set aside.
+    /// Rejected records.
     Rejected,
 }
 
@@ -196,7 +196,7 @@ pub struct FileRange {
     pub end: i64,
 }
 
-/// A jump that the operator accepted (I6).
+/// A gap that the operator accepted (I6).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AcceptedGap {
@@ -205,23 +205,23 @@ pub struct AcceptedGap {
     pub topic: TopicName,
     /// Partition.
     pub partition: i32,
-    /// What happened at the source.
+    /// The cause of the gap.
     pub reason: GapReason,
-    /// Where the runs before had ended.
+    /// The end offset of the previous runs.
     pub previous_end: i64,
-    /// Where this run starts.
+    /// The start offset of this run.
     pub start: i64,
 }
 
-/// Why offsets could not go on where the last run ended.
+/// The reason that a partition could not continue from the end of the last run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GapReason {
-    /// The log start lies beyond our end: `[previous_end, start)` is lost.
+    /// The log starts after the dataset's end: `[previous_end, start)` is lost.
     Retention,
-    /// The log was cut below our end; what follows `start` is new data at offsets used before.
+    /// The log was truncated below the dataset's end. From `start` on, new data reuses old offsets.
     Truncation,
-    /// The topic was deleted and made again; offsets start anew.
+    /// The topic was deleted and recreated, so its offsets restart.
     TopicRecreated,
 }
 
@@ -234,7 +234,7 @@ pub struct LeftOut {
     pub topic: TopicName,
     /// Partition.
     pub partition: i32,
-    /// Why.
+    /// The reason.
     pub reason: String,
 }
 
@@ -252,9 +252,9 @@ pub struct HourClaim {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rewound {
-    /// The last run that stays; 0 if none does.
+    /// The last run that is kept; 0 if there is none.
     pub to: RunNumber,
-    /// The runs after it, oldest first, except those that an earlier rewind took back.
+    /// The later runs, oldest first, except runs that were already rewound.
     pub taken_back: Vec<RunRef>,
 }
 
@@ -276,11 +276,11 @@ pub struct Manifest {
     pub planned_at_ms: i64,
     /// Columns of the data files of this run.
     pub schema: TableSchema,
-    /// How rows are grouped into directories.
+    /// The grouping of rows into directories.
     pub grouping: Grouping,
     /// Every partition ever loaded, sorted by key.
     pub partitions: Vec<PartitionState>,
-    /// What this run loaded, sorted; a range without offsets is not listed.
+    /// The ranges that this run loaded, sorted. Empty ranges are omitted.
     pub ranges: Vec<LoadedRange>,
     /// Cluster the ranges came from.
     pub cluster_id: String,
@@ -290,17 +290,17 @@ pub struct Manifest {
     pub accepted_gaps: Vec<AcceptedGap>,
     /// Partitions left out.
     pub left_out: Vec<LeftOut>,
-    /// Fields of records that no column took.
+    /// The number of record fields without a column.
     pub unknown_fields: u64,
-    /// Rows by the source of their event time, in the order of `grouping.event_time`; last, those without.
+    /// Row counts per event time source, in the order of `grouping.event_time`, then rows without a time.
     pub event_time_from: Vec<u64>,
-    /// Whether fewer ranges than planned were published (time budget).
+    /// True if fewer ranges than planned were published (time budget).
     pub partial: bool,
     /// Hours that became complete with this run.
     pub complete_hours: Vec<HourClaim>,
     /// Every hour before this one (milliseconds) has been claimed complete by this run or one before.
     pub complete_before_ms: Option<i64>,
-    /// Everything that was not taken. Since version 2.
+    /// The untaken data. Since version 2.
     #[serde(default, skip_serializing_if = "Untaken::is_empty")]
     pub untaken: Untaken,
     /// Set if this run is a rewind. Since version 2.
@@ -322,7 +322,7 @@ impl Document for Manifest {
 }
 
 impl Manifest {
-    /// How other documents refer to this run.
+    /// Returns the reference that other documents use for this run.
     #[must_use]
     pub const fn run_ref(&self) -> RunRef {
         RunRef {
@@ -331,8 +331,7 @@ impl Manifest {
         }
     }
 
-    /// Whether later runs must keep to this run's columns and grouping. They are free again after
-    /// a rewind of all runs.
+    /// Returns true if this run pins the columns and grouping for later runs. Rewinding all runs unpins them.
     #[must_use]
     pub fn pins(&self) -> bool {
         self.rewind

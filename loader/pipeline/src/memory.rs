@@ -1,14 +1,14 @@
-//! How `engine.memory` is shared out among the tasks that run at once (I8).
+//! Divides `engine.memory` among the concurrent tasks (I8).
 //!
 //! ```text
-//! memory ÷ tasks at once = share ─┬─ 1/16  batches fetched ahead
-//!                                 ├─ 1/16  records decoded and not yet in order (twice while sorted)
-//!                                 └─ the rest of 1/2, less 6 MiB: rows that wait for their row group; then local disk
+//! memory ÷ tasks at once = share ─┬─ 1/16  prefetched batches
+//!                                 ├─ 1/16  decoded, unsorted records (twice that while sorting)
+//!                                 └─ the rest of 1/2, less 6 MiB: rows buffered for a row group; then local disk
 //! among all tasks: 3/8 of the memory for encoders: rows read back, pages, output; beyond it: local disk
 //!                  1/8 for encoded bytes until the store has acknowledged them
 //!                  batches larger than their part: one at a time
 //! ```
-//! No more tasks run at once than have a share of 32 MiB each. Nothing here changes a byte of the output.
+//! Concurrency is capped so that each task gets at least 32 MiB. Nothing here affects the output.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,35 +21,36 @@ use crate::config::EngineConfig;
 use crate::quantity::in_bytes;
 use crate::task::spool::DiskBytes;
 
-/// Most bytes that are worth fetching ahead.
+/// The largest useful prefetch, in bytes.
 const MOST_PREFETCH: usize = 16 << 20;
-/// Most bytes of decoded rows that are worth keeping back before they are sorted.
+/// The largest useful amount of decoded rows to buffer before sorting, in bytes.
 const MOST_PENDING: usize = 16 << 20;
-/// Less than this makes tiny fetches and tiny batches.
+/// A smaller part would cause tiny fetches and tiny batches.
 const LEAST_PART: usize = 256 << 10;
 /// With a smaller share, an ordinary batch of 1 MiB would fill a task's parts.
 const LEAST_SHARE: usize = 32 << 20;
-/// A task takes about this much beside its parts: buffers, and the batch by which each part may overflow.
+/// A task's approximate memory outside its parts: buffers, and the batch by which each part may overflow.
 const TASK_OVERHEAD: usize = 6 << 20;
 /// An encoder needs this much for a page, a dictionary and a compressor, however small the row group.
 const LEAST_ENCODER: usize = 8 << 20;
-/// Most bytes of one file in the store's own queues: HDFS has 200 packets.
+/// The maximum bytes per file in the store's own queues, which hold 200 packets on HDFS.
 const MOST_QUEUED: usize = 14 << 20;
-/// HDFS keeps what does not fill a packet until more comes: at most this much, by `dfs.client-write-packet-size`.
+/// The HDFS client holds back an incomplete packet until more data arrives. This is the packet size
+/// (`dfs.client-write-packet-size`).
 const PACKET: usize = 64 << 10;
 
-/// Bounds for each of the tasks that run at once. Clones share the gates.
+/// The memory limits of each concurrent task. Clones share the semaphores.
 #[derive(Debug, Clone)]
 pub struct TaskMemory {
-    /// Bytes of batches fetched ahead.
+    /// Bytes of prefetched batches.
     pub prefetch_bytes: usize,
-    /// Bytes of records decoded and not yet in order.
+    /// Bytes of decoded, unsorted records.
     pub pending_bytes: usize,
-    /// Bytes of rows that wait for their row group in memory.
+    /// Bytes of rows buffered in memory for their row group.
     pub held_bytes: usize,
-    /// Where rows lie that have no room in memory.
+    /// The directory for rows that do not fit into memory.
     pub spill_dir: PathBuf,
-    /// Most tasks that may run at once, whatever the number of threads.
+    /// The maximum number of concurrent tasks, regardless of the number of threads.
     pub(crate) most_tasks: usize,
     /// Bytes of each encoder.
     encoder_bytes: usize,
@@ -60,7 +61,7 @@ pub struct TaskMemory {
 }
 
 impl TaskMemory {
-    /// The bounds of each of `tasks` tasks whose row groups have `row_group` bytes.
+    /// Computes the limits for `tasks` tasks whose row groups have `row_group` bytes.
     #[must_use]
     pub fn new(engine: &EngineConfig, tasks: usize, row_group: ByteSize) -> Self {
         let memory = in_bytes(engine.memory);
@@ -88,23 +89,24 @@ impl TaskMemory {
         }
     }
 
-    /// Waits until a row group may be encoded; drop the permit when it is. None only if the gate was
-    /// closed, which it never is.
+    /// Acquires a permit to encode one row group. Never returns `None`, because the semaphore is never
+    /// closed.
     pub(crate) async fn encoder(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.encoders).acquire_owned().await.ok()
     }
 
-    /// Most bytes of rows that an encoder reads back from disk at once.
+    /// The maximum bytes of rows that an encoder reads back from disk at once.
     pub(crate) const fn most_read_back(&self) -> usize {
         self.encoder_bytes / 3 * 2
     }
 
-    /// Most bytes of pages, and again of output, that an encoder keeps beside the rows it has read back.
+    /// Returns the maximum bytes of pages, and separately of output, that an encoder keeps in addition to the
+    /// rows it has read back.
     pub(crate) const fn most_encoded(&self, read_back: usize) -> usize {
         self.encoder_bytes.saturating_sub(read_back) / 2
     }
 
-    /// Waits for room for bytes on their way to the store.
+    /// Reserves memory for bytes in flight to the store, waiting if necessary.
     pub(crate) async fn send(&self, bytes: Bytes) -> Piece {
         let mut body = bytes;
         let tail = body.split_off(body.len().saturating_sub(PACKET));
@@ -121,8 +123,8 @@ impl TaskMemory {
         }
     }
 
-    /// Waits for room for as many of these bytes as the store takes in at a time. Room asked for later, read by
-    /// read, could be held by the next piece of the same file.
+    /// Reserves memory up front for as many of these bytes as the store queues at a time. Reserving per read
+    /// could deadlock with the next piece of the same file.
     pub(crate) async fn send_from_disk(&self, bytes: DiskBytes) -> Piece {
         let _room = self.room(bytes.len.min(MOST_QUEUED)).await;
         Piece {
@@ -141,8 +143,8 @@ impl TaskMemory {
             .ok()
     }
 
-    /// Waits until a batch of so many bytes may be decoded. For one that is larger than a task's part it
-    /// returns a guard: keep it until the rows are held or on disk.
+    /// Waits until a batch of this size may be decoded. A batch larger than a task's part gets a guard, which
+    /// the caller must keep until the rows are buffered or spilled.
     pub(crate) async fn admit(&self, bytes: usize) -> Option<OwnedMutexGuard<()>> {
         if bytes <= self.pending_bytes {
             return None;
@@ -151,20 +153,20 @@ impl TaskMemory {
     }
 }
 
-/// Bytes on their way to the store.
+/// Bytes in flight to the store.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Piece {
     /// Bytes on local disk; they come first.
     pub(crate) disk: Option<Arc<Outgoing<DiskBytes>>>,
-    /// Keeps its room until the last clone or slice of it is dropped, in the store's own queues too.
+    /// Keeps its reservation until the last clone or slice is dropped, including in the store's own queues.
     body: Bytes,
-    /// At most [`PACKET`] bytes, without room: the store may hold them until the next piece, which would
-    /// wait for their room.
+    /// At most [`PACKET`] bytes without a reservation. The store may hold them until the next piece arrives,
+    /// and that piece would wait forever for their reservation.
     tail: Bytes,
 }
 
 impl Piece {
-    /// What needs no room: the end of a file.
+    /// Wraps the end of a file, which needs no reservation.
     pub(crate) const fn tail(tail: Bytes) -> Self {
         Self {
             disk: None,
@@ -185,7 +187,7 @@ impl Piece {
     }
 }
 
-/// Bytes with the room that they take.
+/// Bytes with their memory reservation.
 #[derive(Debug)]
 pub(crate) struct Outgoing<T> {
     pub(crate) bytes: T,

@@ -1,7 +1,7 @@
-//! Planning: from the newest manifest and one look at the source to fixed ranges and tasks.
+//! Planning: turns the newest manifest and a snapshot of the source into fixed ranges and tasks.
 //!
-//! [`plan`] is a pure function. What it returns fixes everything the output depends on: the ranges, their
-//! cut into tasks, schema, grouping, policies and the plan time. Nothing is decided later.
+//! [`plan`] is a pure function. Its result fixes everything the output depends on: ranges, tasks, schema,
+//! grouping, policies and the plan time. Nothing is decided later.
 
 mod positions;
 mod tasks;
@@ -32,7 +32,7 @@ use crate::untaken::Kind;
 /// The build that plans and writes: the same plan, data and build give the same bytes.
 pub const BUILD: &str = concat!("logferry ", env!("CARGO_PKG_VERSION"));
 
-/// One run before it happens. Stored as `plan.json` in the run's staging directory.
+/// The plan of one run, stored as `plan.json` in the run's staging directory.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
@@ -44,26 +44,26 @@ pub struct Plan {
     pub fingerprint: String,
     /// Build that made the plan; only the same build resumes it.
     pub build: String,
-    /// Plan time, milliseconds since the epoch: the only clock the output knows.
+    /// Plan time, milliseconds since the epoch. The output depends on no other clock reading.
     pub planned_at_ms: i64,
-    /// Where the data comes from.
+    /// The source cluster.
     pub source: PlannedSource,
     /// Columns of the output.
     pub schema: TableSchema,
     /// Directories of the output.
     pub grouping: Grouping,
-    /// What happens to records that are no rows.
+    /// The policy for tombstones and bad records.
     pub policy: RecordPolicy,
-    /// How files are written.
+    /// The Parquet options.
     pub parquet: ParquetOptions,
-    /// Bounds.
+    /// The limits of the run.
     pub limits: PlannedLimits,
     /// Every partition of this run, sorted by topic and partition; `start == end` for one that was
     /// only seen for the first time.
     pub partitions: Vec<PlannedPartition>,
     /// The work, by task number.
     pub tasks: Vec<Task>,
-    /// Jumps that the operator accepted.
+    /// Gaps that the operator accepted.
     pub accepted_gaps: Vec<AcceptedGap>,
     /// Partitions that could not be planned.
     pub left_out: Vec<LeftOut>,
@@ -95,41 +95,41 @@ impl Document for Plan {
     }
 }
 
-/// How a task reaches the source.
+/// The settings with which a task connects to the source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlannedSource {
     /// Bootstrap brokers.
     pub brokers: Vec<String>,
-    /// TLS to them.
+    /// The TLS settings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
-    /// Name for them, and where the password is; the password itself is never stored.
+    /// The user name and the location of the password. The password itself is never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sasl: Option<SaslConfig>,
-    /// Cluster id; a task that meets another cluster fails.
+    /// Cluster id. A task that reaches a different cluster fails.
     pub cluster_id: String,
-    /// Which records are seen.
+    /// The isolation level.
     pub isolation: Isolation,
-    /// Largest record batch taken.
+    /// The maximum size of a record batch.
     pub max_batch_bytes: u64,
-    /// Request time-out in milliseconds.
+    /// Request timeout in milliseconds.
     pub request_timeout_ms: i64,
     /// Retry deadline in milliseconds.
     pub retry_deadline_ms: i64,
 }
 
-/// Bounds that decide whether a run may be published.
+/// The limits that a run must meet to be published.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlannedLimits {
-    /// Most directories a task may write to.
+    /// The maximum number of directories a task may write to.
     pub max_groups: usize,
-    /// Most records set aside.
+    /// The maximum number of rejected records.
     pub max_rejected: Option<u64>,
-    /// Largest share of records set aside, percent.
+    /// The maximum percentage of rejected records.
     pub max_rejected_percent: f64,
-    /// Most occurrences of each kind of thing not taken. Since version 2.
+    /// The maximum count for each kind of untaken data. Since version 2.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub max_untaken: BTreeMap<Kind, u64>,
 }
@@ -146,7 +146,7 @@ pub struct PlannedPartition {
     pub topic_id: Option<TopicId>,
     /// Partition.
     pub partition: i32,
-    /// Where the dataset stood; `None` for a partition first seen.
+    /// The dataset's previous position; `None` for a new partition.
     pub previous: Option<PreviousPosition>,
     /// First offset to load.
     pub start: i64,
@@ -154,7 +154,7 @@ pub struct PlannedPartition {
     pub end: i64,
     /// Leader epoch at the end when planned; −1 when unknown.
     pub leader_epoch: i32,
-    /// Whether offsets may lack records (compaction).
+    /// True if offsets may lack records (compaction).
     pub holes_allowed: bool,
 }
 
@@ -162,7 +162,7 @@ pub struct PlannedPartition {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PreviousPosition {
-    /// Cluster the position belongs to (another one than the source's after a confirmed move).
+    /// The cluster that the position belongs to. It differs from the source after a confirmed move.
     pub cluster_id: String,
     /// Topic id recorded with it.
     #[serde(with = "crate::text::option")]
@@ -172,7 +172,7 @@ pub struct PreviousPosition {
 }
 
 impl Plan {
-    /// What turns records into rows.
+    /// Returns the specification for converting records to rows.
     #[must_use]
     pub fn transform_spec(&self) -> TransformSpec {
         TransformSpec {
@@ -193,7 +193,7 @@ impl Plan {
         }
     }
 
-    /// Whether there is anything to publish: an end moves, a partition is seen for the first time, a
+    /// Returns true if there is anything to publish: an end moves, a partition is seen for the first time, a
     /// gap was accepted or an hour becomes complete.
     #[must_use]
     pub fn is_worth_publishing(&self) -> bool {
@@ -212,9 +212,9 @@ impl Plan {
             .sum()
     }
 
-    /// Whether the source still looks as it did when this plan was made: a plan made `now` would start
-    /// where this one does, in the same logs, and reach at least as far (I6). A leader that moved may have
-    /// cut its log, so it counts as a change.
+    /// Returns true if the source still matches this plan: a plan made `now` would start at the same offsets,
+    /// in the same logs, and reach at least as far (I6). A leader change counts as a mismatch, because the
+    /// log may have been truncated.
     #[must_use]
     pub fn still_fits(&self, now: &Self) -> bool {
         self.accepted_gaps == now.accepted_gaps
@@ -229,10 +229,10 @@ impl Plan {
             })
     }
 
-    /// Checks that this plan continues `newest`: every position it starts from still stands (I1, I4).
+    /// Checks that this plan continues `newest`: all of its start positions are unchanged (I1, I4).
     ///
     /// # Errors
-    /// The first partition that does not, with both offsets.
+    /// Returns the first partition that has moved, with both offsets.
     pub fn continues(&self, newest: Option<&Manifest>) -> Result<(), Moved> {
         if newest.is_some_and(|run| run.rewind.is_some() && Some(run.run_ref()) != self.base) {
             return Err(Moved::Rewound);
@@ -277,7 +277,7 @@ impl Plan {
     }
 }
 
-/// What is no longer as it was when a plan was made.
+/// A change to the dataset since a plan was made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Moved {
     /// A partition's position.
@@ -308,7 +308,7 @@ fn offset(at: Option<i64>) -> String {
     at.map_or_else(|| "no offset".to_owned(), |at| format!("offset {at}"))
 }
 
-/// Everything [`plan`] decides from.
+/// The inputs of [`plan`].
 #[derive(Debug)]
 pub struct PlanRequest<'a> {
     /// The job.
@@ -319,18 +319,18 @@ pub struct PlanRequest<'a> {
     pub newest: Option<&'a Manifest>,
     /// The source.
     pub source: &'a SourceSnapshot,
-    /// Whether jumps are accepted (`--accept-gap`).
+    /// True if gaps are accepted (`--accept-gap`).
     pub accept_gap: bool,
     /// Plan time, milliseconds since the epoch.
     pub now_ms: i64,
 }
 
-/// Makes the plan of one run.
+/// Plans one run.
 ///
 /// # Errors
-/// [`Error::OffsetsGone`] lists every partition whose offsets cannot go on (I6), unless gaps are
-/// accepted; [`Error::UnknownTopics`] for topics that exist nowhere; [`Error::Config`] for a dataset that
-/// was loaded from another cluster.
+/// [`Error::OffsetsGone`] lists every partition that cannot continue (I6), unless gaps are accepted;
+/// [`Error::UnknownTopics`] for topics unknown to both source and dataset; [`Error::Config`] for a dataset
+/// that was loaded from another cluster.
 pub fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
     let job = request.job;
     let positions = positions::decide(request)?;
@@ -386,7 +386,7 @@ pub fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
 /// a key that does, a resumed run could mix two kinds of files.
 ///
 /// # Errors
-/// When the job cannot be written as JSON.
+/// Fails if the job cannot be serialized as JSON.
 pub fn fingerprint(job: &JobConfig) -> Result<String, Error> {
     let shape = JobConfig {
         engine: crate::config::EngineConfig::default(),

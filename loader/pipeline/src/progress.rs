@@ -1,4 +1,4 @@
-//! How a load tells where it is, without knowing who listens.
+//! Progress reporting for a load.
 
 use std::time::Duration;
 
@@ -8,40 +8,40 @@ use crate::manifest::Manifest;
 use crate::plan::Plan;
 use crate::schema::SchemaChange;
 
-/// What a task's thread computes.
+/// A stage of a task's CPU work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Stage {
-    /// Record batches taken from the fetch: headers counted, decompressed.
+    /// Counting the headers of fetched record batches and decompressing them.
     Unpack,
-    /// Records to columns.
+    /// Decoding records into columns.
     Decode,
-    /// Rows to the order of their directories.
+    /// Sorting rows by directory.
     Group,
-    /// Row groups encoded and handed to the store, rows moved to local disk and back.
+    /// Encoding row groups, passing them to the store, and spilling rows and reading them back.
     Encode,
 }
 
-/// Receives progress. Calls come from several threads and must return at once.
+/// Receives progress. Calls come from several threads and must not block.
 pub trait Progress: Send + Sync + std::fmt::Debug {
-    /// The plan is stored and tasks are about to start; `finished` of them are there already.
+    /// The plan is stored and tasks are about to start; `finished` of them are already done.
     fn planned(&self, plan: &Plan, finished: usize);
-    /// A task moved by so many offsets, in batches of so many bytes as the broker stores them.
+    /// A task advanced by `offsets`, in batches of `bytes` bytes as the broker stores them.
     fn advanced(&self, offsets: u64, bytes: u64);
     /// A task is done.
     fn task_done(&self, task: u32);
-    /// A task failed and is tried again.
+    /// A task failed and is retried.
     fn task_retried(&self, task: u32, error: &crate::error::Error);
     /// All tasks are done; the run is being assembled.
     fn assembling(&self);
     /// The run is published.
     fn published(&self, manifest: &Manifest);
-    /// The published run's columns differ in this way from the run before.
+    /// A column of the published run differs from the previous run.
     fn column_changed(&self, _change: &SchemaChange) {}
-    /// A task's thread spent so much CPU time on a stage.
+    /// A task's thread spent CPU time on a stage.
     fn spent(&self, _stage: Stage, _cpu: Duration) {}
 }
 
-/// Tells what a thread spends on each stage; reads the thread's CPU clock once a lap.
+/// Reports a thread's CPU time per stage. Reads the thread's CPU clock once per lap.
 pub(crate) struct StageClock<'a> {
     progress: &'a dyn Progress,
     last: Duration,
@@ -53,7 +53,7 @@ impl<'a> StageClock<'a> {
         Self { progress, last }
     }
 
-    /// Everything since the last lap was this stage.
+    /// Attributes the time since the last lap to `stage`.
     pub(crate) fn lap(&mut self, stage: Stage) {
         let now = cpu_time(ClockId::ThreadCPUTime);
         self.progress.spent(stage, now.saturating_sub(self.last));
@@ -61,7 +61,7 @@ impl<'a> StageClock<'a> {
     }
 }
 
-/// A clock's reading.
+/// Reads a CPU clock.
 pub(crate) fn cpu_time(clock: ClockId) -> Duration {
     let time = clock_gettime(clock);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
@@ -69,7 +69,7 @@ pub(crate) fn cpu_time(clock: ClockId) -> Duration {
     Duration::new(seconds, nanos)
 }
 
-/// Listens to nothing.
+/// Ignores all progress.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Quiet;
 

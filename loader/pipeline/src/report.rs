@@ -1,4 +1,4 @@
-//! What an attempt of a task did: the document that travels inside its directory.
+//! The report of a task attempt, stored in the attempt's directory.
 
 use std::collections::BTreeMap;
 
@@ -18,23 +18,23 @@ pub const REPORT: &str = "attempt.json";
 pub struct AttemptReport {
     /// Number of the task.
     pub task: u32,
-    /// Its ranges and where their offsets went.
+    /// Its ranges with their offset counts.
     pub ranges: Vec<LoadedRange>,
     /// The files, by the name they have in the attempt's directory.
     pub files: BTreeMap<String, PublishedFile>,
-    /// The first few records set aside, as text with coordinates and reason.
+    /// The first few rejected records, as text with coordinates and reason.
     pub rejected_samples: Vec<String>,
-    /// Fields of records that no column took.
+    /// The number of record fields without a column.
     pub unknown_fields: u64,
-    /// Rows by the source of their event time, in the job's order; last, those without one.
+    /// Row counts per event time source, in the job's order, then rows without a time.
     pub event_time_from: Vec<u64>,
-    /// Everything that was not taken. Since version 2.
+    /// The untaken data. Since version 2.
     #[serde(default, skip_serializing_if = "Untaken::is_empty")]
     pub untaken: Untaken,
 }
 
 impl AttemptReport {
-    /// Whether it reports on exactly the ranges of `task`.
+    /// Returns true if it reports on exactly the ranges of `task`.
     #[must_use]
     pub fn is_of(&self, task: &Task) -> bool {
         let same = |read: &LoadedRange, planned: &TaskRange| {

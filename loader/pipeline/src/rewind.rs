@@ -1,9 +1,9 @@
-//! `logferry rewind`: takes runs back, so that the next load reads their offsets again.
+//! `logferry rewind`: undoes runs, so that the next load reads their offsets again.
 //!
 //! ```text
 //! history (manifests back to the target) ─► sources still hold it all? ─► publish a run without data ─► remove
 //! ```
-//! The steps, and why they survive kills and other runs, are in docs/commit-protocol.md.
+//! docs/commit-protocol.md explains how each step survives kills and concurrent runs.
 
 pub(crate) mod history;
 mod source;
@@ -35,9 +35,9 @@ pub struct Rewind {
     pub job: JobConfig,
     /// Jobs that reach the other clusters from which the runs were loaded.
     pub other_jobs: Vec<JobConfig>,
-    /// The last run that stays; 0 takes all runs back.
+    /// The last run to keep; 0 rewinds all runs.
     pub to: RunNumber,
-    /// Whether the dataset forgets partitions that only the runs taken back knew.
+    /// Forget the partitions that appear only in the rewound runs.
     pub forget: bool,
     /// Check everything and change nothing.
     pub dry_run: bool,
@@ -48,9 +48,9 @@ pub struct Rewind {
 /// The effect of a rewind.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct RewindReport {
-    /// The run that records it; none after a dry run, or if there was nothing to take back.
+    /// The run that records the rewind; `None` after a dry run, or if there was nothing to rewind.
     pub published: Option<RunNumber>,
-    /// The runs taken back, oldest first.
+    /// The rewound runs, oldest first.
     pub taken_back: Vec<RunNumber>,
     /// Their rows.
     pub rows: u64,
@@ -58,7 +58,7 @@ pub struct RewindReport {
     pub partitions: Vec<Move>,
 }
 
-/// The way back of one partition.
+/// The position change of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Move {
     /// The partition.
@@ -71,11 +71,11 @@ pub struct Move {
 }
 
 impl Rewind {
-    /// Takes the runs back. It may be killed at any point, and repeated.
+    /// Rewinds the runs. It can be killed at any point and repeated.
     ///
     /// # Errors
-    /// [`Error::Refused`] for a target that is no live run; [`Error::NotReloadable`] if the source
-    /// lacks records of these runs; [`Error::Fenced`] if another run was published meanwhile.
+    /// [`Error::Refused`] if the target is missing or rewound; [`Error::NotReloadable`] if the source lacks
+    /// records of these runs; [`Error::Fenced`] if another run was published meanwhile.
     pub async fn run(&self, place: &Place) -> Result<RewindReport, Error> {
         Dataset::require(place).await?;
         let newest = newest(place).await?;
@@ -118,7 +118,7 @@ impl Rewind {
         Ok(report)
     }
 
-    /// Describes the run without data. Publishing gives it its uuid.
+    /// Builds the manifest of the rewind, a run without data. Publishing assigns its uuid.
     fn compose(&self, history: &History, newest: &Manifest) -> Manifest {
         let target = history.target.as_ref();
         let pins = target.unwrap_or(newest);

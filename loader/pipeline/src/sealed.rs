@@ -3,8 +3,8 @@
 //! ```text
 //! {"format":"logferry-manifest","version":1,"checksum":"crc32c:9ae0daaf","body":{…}}
 //! ```
-//! The checksum is CRC-32C over the bytes of `body` exactly as they stand in the file, so a document
-//! that was cut short, edited or reformatted is refused rather than half understood.
+//! The checksum is CRC-32C over the exact bytes of `body` in the file, so a truncated, edited or reformatted
+//! document is rejected.
 
 use bytes::Bytes;
 use loader_store::{Store, StorePath};
@@ -50,7 +50,7 @@ pub(crate) fn version_for(schema: &TableSchema, grouping: &Grouping) -> u32 {
     if is_new { 2 } else { 1 }
 }
 
-/// Why a document cannot be trusted.
+/// The reason that a document cannot be trusted.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Damage {
@@ -60,9 +60,9 @@ pub enum Damage {
     /// Another kind of document.
     #[error("is a {found}, not a {expected}")]
     WrongFormat {
-        /// Format the file names.
+        /// The format in the file.
         found: String,
-        /// Format that was asked for.
+        /// The expected format.
         expected: &'static str,
     },
     /// Written by a version this build does not read.
@@ -71,12 +71,12 @@ pub enum Damage {
          a newer one"
     )]
     WrongVersion {
-        /// Version the file names.
+        /// The version in the file.
         found: u32,
         /// The newest version this build reads.
         expected: u32,
     },
-    /// The body is not what was written.
+    /// The body has changed since it was written.
     #[error("checksum mismatch: stored {found}, computed {computed}")]
     Checksum {
         /// Checksum in the file.
@@ -84,7 +84,7 @@ pub enum Damage {
         /// Checksum of the body in the file.
         computed: String,
     },
-    /// The checksum is right, the content is not of this format.
+    /// The checksum matches, but the content does not have this format.
     #[error("its body does not match the format")]
     Body(#[source] serde_json::Error),
 }
@@ -107,19 +107,19 @@ struct EnvelopeIn<'a> {
     body: &'a RawValue,
 }
 
-/// CRC-32C as the documents and manifests spell it.
+/// Computes a CRC-32C in the notation of documents and manifests.
 #[must_use]
 pub fn checksum(bytes: &[u8]) -> String {
     spell_checksum(crc32c::crc32c(bytes))
 }
 
-/// The spelling of a finished CRC-32C.
+/// Formats a finished CRC-32C.
 #[must_use]
 pub fn spell_checksum(crc: u32) -> String {
     format!("crc32c:{crc:08x}")
 }
 
-/// The bytes of a sealed document.
+/// Serializes and seals a document.
 ///
 /// # Errors
 /// [`Error::Internal`], only when the value cannot be expressed as JSON (a map with keys that are not text).
@@ -143,18 +143,18 @@ fn sealed<D: Document>(document: &D) -> Result<Bytes, serde_json::Error> {
     Ok(text.into())
 }
 
-/// Reads the document at `path`; `None` where there is nothing.
+/// Reads the document at `path`. Returns `None` if it does not exist.
 ///
 /// # Errors
-/// [`Error::Damaged`] when it is there and unsound; whatever the store says.
+/// [`Error::Damaged`] if it is invalid, or any store error.
 pub async fn read<D: Document>(store: &dyn Store, path: &StorePath) -> Result<Option<D>, Error> {
     opened(path, steps::persistently(store, || store.read(path)).await)
 }
 
-/// As [`read`], without waiting for trouble of the store that passes.
+/// Like [`read`], but does not retry transient store errors.
 ///
 /// # Errors
-/// As [`read`].
+/// Same as [`read`].
 pub async fn read_once<D: Document>(
     store: &dyn Store,
     path: &StorePath,
@@ -179,7 +179,7 @@ fn opened<D: Document>(
 /// Reads a sealed document back.
 ///
 /// # Errors
-/// [`Damage`] says what is wrong with it.
+/// [`Damage`] describes the problem.
 pub fn unseal<D: Document>(bytes: &[u8]) -> Result<D, Damage> {
     let envelope: EnvelopeIn<'_> = serde_json::from_slice(bytes).map_err(Damage::NotADocument)?;
     if envelope.format != D::FORMAT {
@@ -237,7 +237,7 @@ mod tests {
             let mut changed = bytes.to_vec();
             changed[at] ^= 1;
             if let Ok(read) = unseal::<Sample>(&changed) {
-                // The line end is outside the document, and an older version is read alike.
+                // The newline is outside the document, and an older version parses the same way.
                 let is_harmless = at == bytes.len() - 1 || bytes[..at].ends_with(b"\"version\":");
                 assert_eq!((is_harmless, read.end), (true, 7), "byte {at}");
             }

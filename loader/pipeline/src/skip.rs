@@ -1,4 +1,4 @@
-//! Offsets that the operator tells a load to pass unread: `load --skip topic-0@123..130`.
+//! Offsets that the operator excludes from a load: `load --skip topic-0@123..130`.
 
 use std::fmt;
 use std::ops::Range;
@@ -24,8 +24,8 @@ pub struct Skip {
     pub end: i64,
 }
 
-/// Returns the skips sorted, after checking that each lies inside its partition's range: a mistyped
-/// offset must not pass records that nobody has looked at.
+/// Returns the skips sorted, after checking that each is within its partition's range, so that a mistyped
+/// offset cannot skip records by accident.
 pub(crate) fn checked(skips: &[Skip], partitions: &[PlannedPartition]) -> Result<Vec<Skip>, Error> {
     for skip in skips {
         let range = partitions

@@ -1,7 +1,7 @@
-//! One look at the source before planning: who leads what, and where each log starts and ends.
+//! A snapshot of the source for planning: partition leaders, and the start and end of each log.
 //!
-//! This does the asking; [`crate::plan`] decides. A partition that cannot answer is carried as such
-//! and never guessed.
+//! This module only queries; [`crate::plan`] decides. An unavailable partition is recorded as such, and its
+//! offsets are never guessed.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::config::{Isolation, JobConfig, StartAt};
 use crate::error::Error;
 use crate::manifest::{Manifest, PartitionKey};
 
-/// What the source looked like.
+/// The state of the source.
 #[derive(Debug, Clone)]
 pub struct SourceSnapshot {
     /// Cluster id.
@@ -37,7 +37,7 @@ impl SourceSnapshot {
         }
     }
 
-    /// Every log that answered, with its topic and partition.
+    /// Returns every available log with its topic and partition.
     pub(crate) fn logs(&self) -> impl Iterator<Item = (&TopicSnapshot, i32, &LogOffsets)> {
         self.topics.iter().flat_map(|topic| {
             let partitions = topic.partitions.iter();
@@ -51,9 +51,9 @@ impl SourceSnapshot {
 pub struct TopicSnapshot {
     /// Name.
     pub topic: TopicName,
-    /// Topic id, where the cluster has them.
+    /// Topic id, if the cluster supports them.
     pub topic_id: Option<TopicId>,
-    /// Whether `cleanup.policy` is known to contain `compact`, so that offsets may lack records.
+    /// True if `cleanup.policy` is known to contain `compact`, so that offsets may lack records.
     pub compacted: bool,
     /// Partitions by number.
     pub partitions: Vec<PartitionSnapshot>,
@@ -64,7 +64,7 @@ pub struct TopicSnapshot {
 pub struct PartitionSnapshot {
     /// Partition.
     pub partition: i32,
-    /// Its offsets, or why it could not be asked (no leader).
+    /// Its offsets, or the reason that they are unavailable (no leader).
     pub offsets: Result<LogOffsets, String>,
 }
 
@@ -77,20 +77,20 @@ pub struct LogOffsets {
     pub end: i64,
     /// Leader epoch that goes with `end`; −1 when unknown.
     pub leader_epoch: i32,
-    /// Where the job's `start` lies in this log (only asked for partitions new to the dataset).
+    /// The offset of the job's `start` in this log. Queried only for partitions new to the dataset.
     pub start_at: Option<i64>,
-    /// What the log knows of the leader epoch at which the dataset's range ended.
+    /// The log's end for the leader epoch at which the dataset's range ended.
     pub previous_epoch: Option<EpochEnd>,
     /// First offset stamped at or after the completeness boundary; `end` when there is none.
     pub complete_until: Option<i64>,
-    /// Size of the log in bytes, where the broker tells.
+    /// Size of the log in bytes, if the broker reports it.
     pub bytes: Option<u64>,
 }
 
-/// Asks the source.
+/// Takes a snapshot of the source.
 ///
 /// # Errors
-/// Whatever keeps the whole cluster from answering. A partition without a leader is no error.
+/// Fails if the cluster as a whole cannot be queried. A partition without a leader is not an error.
 pub async fn take(
     client: &Client,
     job: &JobConfig,
@@ -148,7 +148,7 @@ struct Asker<'a> {
     complete_at_ms: Option<i64>,
 }
 
-/// Questions for leader epochs on their way at once.
+/// The maximum number of leader epoch requests in flight.
 const EPOCHS_AT_ONCE: usize = 32;
 
 type Epochs = BTreeMap<i32, Result<Option<EpochEnd>, broker_client::Error>>;
@@ -171,7 +171,8 @@ impl Asker<'_> {
             .filter(|p| known(*p).is_none())
             .collect();
 
-        // In this order: what is deleted in between would otherwise begin behind its end. Not by `log_ranges`, for the epochs.
+        // Query starts before ends, or a deletion in between could put a start after its end. `log_ranges` is
+        // not used because the epochs are needed.
         let mut earliest = self.list(topic, &led, OffsetSpec::Earliest).await?;
         let mut ends = self.list(topic, &led, OffsetSpec::Latest).await?;
         let mut starts = self.starts(topic, &new).await?;
@@ -221,7 +222,8 @@ impl Asker<'_> {
         })
     }
 
-    /// Log sizes, which only shape the tasks: a broker that does not tell them is no error.
+    /// Returns the log sizes. They only affect task sizes, so a broker that does not report them is not an
+    /// error.
     async fn sizes(&self, topic: &TopicName) -> BTreeMap<i32, u64> {
         match self.client.partition_sizes(topic).await {
             Ok(sizes) => sizes,
@@ -262,7 +264,7 @@ impl Asker<'_> {
             .await?)
     }
 
-    /// Where the job's `start` lies, for partitions new to the dataset. `None` inside means the log end.
+    /// Resolves the job's `start` for partitions new to the dataset. An inner `None` means the log end.
     async fn starts(
         &self,
         topic: &TopicName,
@@ -297,7 +299,8 @@ impl Asker<'_> {
             .collect())
     }
 
-    /// Many at once: one after the other, a thousand partitions would wait for a thousand answers.
+    /// Queries the epochs concurrently, so that a thousand partitions do not take a thousand sequential round
+    /// trips.
     async fn previous_epochs(&self, topic: &TopicName, partitions: &[i32]) -> Epochs {
         let asked = partitions.iter().copied();
         let answers = asked.map(move |p| async move { (p, self.previous_epoch(topic, p).await) });
@@ -352,7 +355,7 @@ fn unplannable(error: broker_client::Error) -> Result<String, Error> {
     }
 }
 
-/// The client's isolation level for the job's.
+/// Converts the job's isolation level to the client's.
 pub(crate) const fn isolation(isolation: Isolation) -> IsolationLevel {
     match isolation {
         Isolation::ReadCommitted => IsolationLevel::ReadCommitted,

@@ -1,4 +1,4 @@
-//! `logferry status`: where a dataset stands, read from its newest manifest and one look at the source.
+//! `logferry status`: the state of a dataset, from its newest manifest and a snapshot of the source.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +19,14 @@ use crate::manifest::{HourClaim, LeftOut, OffsetCounts, PartitionState, Rewound}
 use crate::snapshot::{self, SourceSnapshot};
 use crate::untaken::Untaken;
 
-/// Where a dataset stands.
+/// The state of a dataset.
 #[derive(Debug, Clone, Serialize)]
 pub struct Status {
-    /// Where it lies.
+    /// Its location.
     pub location: String,
-    /// Published runs, pruned ones too.
+    /// Published runs, including pruned ones.
     pub runs: usize,
-    /// How many of them, the oldest, were pruned.
+    /// The number of pruned runs, which are always the oldest.
     pub pruned_runs: usize,
     /// Newest run.
     pub newest_run: Option<RunNumber>,
@@ -34,7 +34,7 @@ pub struct Status {
     pub planned_at_ms: Option<i64>,
     /// Start of the last load that published or found nothing to do, milliseconds since the epoch.
     pub last_load_ms: Option<i64>,
-    /// Everything that the newest run did not take.
+    /// The untaken data of the newest run.
     pub untaken: Untaken,
     /// Set if the newest run is a rewind.
     pub rewind: Option<Rewound>,
@@ -46,18 +46,18 @@ pub struct Status {
     pub left_out: Vec<LeftOut>,
     /// Newest hour claimed complete.
     pub complete: Option<HourClaim>,
-    /// Position of each partition that was ever loaded, and of those at the source that never were.
+    /// Every partition that was ever loaded, and the source's partitions that were not.
     pub partitions: Vec<PartitionStatus>,
-    /// Runs at work, or dead and waiting to be taken over.
+    /// Runs that are active, or dead and waiting to be taken over.
     pub staging: Vec<StagingStatus>,
-    /// Why the source could not be asked; lags are unknown then.
+    /// The error from querying the source. If set, lags are unknown.
     pub source_error: Option<String>,
 }
 
 /// Position of one partition.
 #[derive(Debug, Clone, Serialize)]
 pub struct PartitionStatus {
-    /// Cluster the position belongs to; offsets of another one than the job's are not looked up.
+    /// The cluster that the position belongs to. Log offsets are looked up only in the job's cluster.
     pub cluster_id: String,
     /// Topic.
     pub topic: String,
@@ -78,14 +78,15 @@ pub struct PartitionStatus {
 pub struct StagingStatus {
     /// Run uuid.
     pub run: String,
-    /// When its lease was last renewed, by the store's clock; none if it was given up or never taken.
+    /// The time of the last lease renewal by the store's clock; `None` if the lease was released or never
+    /// written.
     pub lease_renewed_ms: Option<i64>,
 }
 
-/// Looks at a dataset and, if it can, at its source.
+/// Reads the state of a dataset and, if possible, of its source.
 ///
 /// # Errors
-/// When the dataset cannot be read. A source that does not answer is part of the status.
+/// Fails if the dataset cannot be read. An unavailable source is reported in the status.
 pub async fn status(
     place: &Place,
     job: &JobConfig,
@@ -136,7 +137,7 @@ pub async fn status(
     })
 }
 
-/// What was loaded beside what the source has, and what the source has besides.
+/// Joins the loaded positions with the source's partitions, including ones that were never loaded.
 fn partitions(
     states: &[PartitionState],
     source: Option<&SourceSnapshot>,

@@ -1,12 +1,12 @@
-//! One attempt of one task: ranges in, files and a report out, all of it or nothing.
+//! One attempt of one task: reads ranges and atomically produces files and a report.
 //!
 //! ```text
 //! fetch range ─► record batches ─► RecordTransform ─► per directory: encoder ─► attempt/00000.part …
 //!                     └ counts by batch headers                                 attempt/attempt.json
 //!                                                                               rename to done
 //! ```
-//! An attempt reads exactly its ranges from their stored starts. It deletes nothing, and its one rename is
-//! to `done`: whoever comes second finds the name taken and changes nothing.
+//! An attempt reads exactly its ranges from their stored starts. It deletes only its own abandoned files, and
+//! its only rename is to `done`. A later attempt finds that name taken and changes nothing.
 
 mod explain;
 mod files;
@@ -39,11 +39,11 @@ use crate::report::{AttemptReport, REPORT};
 use crate::sealed;
 use crate::transform::{Counts, RecordTransform};
 
-/// Rows after which decoded records are put in order, unless their bytes come first: as many as stay in
-/// the processor's caches meanwhile.
+/// The number of decoded rows that triggers a sort, unless the byte limit comes first. Sized to stay in the
+/// CPU caches.
 const DRAIN_ROWS: usize = 16 * 1024;
 
-/// What every attempt of a plan needs.
+/// The context shared by all attempts of a plan.
 #[derive(Debug, Clone)]
 pub struct TaskContext {
     /// The dataset.
@@ -56,17 +56,17 @@ pub struct TaskContext {
     pub client: Client,
     /// The task's part of the memory.
     pub memory: TaskMemory,
-    /// Who is told how far it is.
+    /// The receiver of progress reports.
     pub progress: Arc<dyn Progress>,
 }
 
 /// Runs one attempt and makes it the task's result, unless another attempt was first.
 ///
-/// CPU work happens on the caller's thread: run it where blocking is allowed. Cancel safety: dropping the
-/// future leaves an unfinished attempt directory, which nobody reads.
+/// CPU work happens on the caller's thread, so run it where blocking is allowed. Cancel safety: dropping the
+/// future leaves an unfinished attempt directory, which is never read.
 ///
 /// # Errors
-/// Anything that kept a range from being read and written whole.
+/// Fails if a range cannot be read and written completely.
 pub async fn run_attempt(context: &TaskContext, task: &Task) -> Result<(), Error> {
     let attempt = Uuid::new_v4();
     let directory = context.staging.attempt(task.task, attempt);
@@ -96,7 +96,7 @@ pub async fn run_attempt(context: &TaskContext, task: &Task) -> Result<(), Error
     Ok(())
 }
 
-/// Renames the attempt to `done`. A name that is taken means that another attempt was first.
+/// Renames the attempt to `done`. If that exists, another attempt finished first.
 async fn win(context: &TaskContext, task: u32, directory: &StorePath) -> Result<(), Error> {
     let store = &context.place.store;
     let done = context.staging.done(task);
@@ -111,7 +111,7 @@ async fn win(context: &TaskContext, task: u32, directory: &StorePath) -> Result<
             ref error if error.kind() == loader_store::ErrorKind::Ambiguous => {}
             other => return Err(fenced_if_gone(&context.staging, other)),
         }
-        // Gone or unknown: whoever's attempt is there now is as good as ours.
+        // The source is gone or the outcome is unknown. Any attempt in `done` is as good as this one.
         if store.stat(&done).await?.is_some() {
             return Ok(());
         }
@@ -192,7 +192,7 @@ async fn write_files(
     })
 }
 
-/// Puts what is decoded in order and hands it to the files.
+/// Sorts the decoded rows and passes them to the files.
 async fn drain(
     transform: &mut RecordTransform,
     files: &mut TaskFiles<'_>,

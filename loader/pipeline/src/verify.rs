@@ -1,4 +1,4 @@
-//! `logferry verify`: proves from what lies in the store that nothing is lost or doubled.
+//! `logferry verify`: proves from the store's contents that no record is lost or duplicated.
 //!
 //! ```text
 //! names ─► every number from 1 on is there once, and nothing else that readers see
@@ -29,57 +29,57 @@ use crate::layout::RunNumber;
 use crate::manifest::{Manifest, OffsetCounts};
 use crate::untaken::Untaken;
 
-/// What to look at.
+/// The scope of a verification.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct VerifyOptions {
-    /// Only the newest run, and that it continues the one before.
+    /// Check only the newest run, and that it continues the previous one.
     pub newest_only: bool,
     /// Do not read data files: names and lengths only.
     pub without_data: bool,
-    /// Files read at once.
+    /// The number of files read concurrently.
     pub threads: usize,
 }
 
-/// One thing that is wrong.
+/// A problem found in the dataset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Problem {
-    /// Where.
+    /// The path.
     pub path: String,
-    /// What.
+    /// The description.
     pub problem: String,
 }
 
-/// What was found.
+/// The result of a verification.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct VerifyReport {
     /// Published runs.
     pub runs: usize,
-    /// How many of those looked at were pruned: only their counts can be proved.
+    /// The checked runs that were pruned. Only their counts can be verified.
     pub pruned_runs: usize,
-    /// Runs that a rewind took back. Nothing else in this report counts them.
+    /// Rewound runs. Nothing else in this report counts them.
     pub rewound_runs: usize,
-    /// Everything that the runs looked at did not take.
+    /// The untaken data of the checked runs.
     pub untaken: Untaken,
-    /// Data and reject files read or looked at.
+    /// The data and reject files checked.
     pub files: usize,
-    /// Where the offsets of the runs looked at went.
+    /// The offsets of the checked runs, by outcome.
     pub counts: OffsetCounts,
     /// Gaps that operators accepted.
     pub accepted_gaps: usize,
-    /// Whether the offset of every row that is not pruned was seen; false where a run has no coordinate
-    /// columns or files were not read, so that only counts are proved.
+    /// True if the offset of every unpruned row was checked. If a run has no coordinate columns or files were
+    /// not read, only counts are verified.
     pub offsets_proved: bool,
-    /// Everything wrong; empty for a healthy dataset.
+    /// All problems; empty for a healthy dataset.
     pub problems: Vec<Problem>,
 }
 
 /// Verifies a dataset.
 ///
-/// Memory: two manifests, one bit an offset of the run under inspection, and 16 MiB a file read at once,
-/// whatever the sizes of files.
+/// Memory: two manifests, one bit per offset of the current run, and 16 MiB per file being read, regardless
+/// of its size.
 ///
 /// # Errors
-/// Only what keeps it from looking: no dataset, an unusable store. Damage is reported, not returned.
+/// Fails only if there is no dataset or the store is unusable. Corruption goes into the report.
 pub async fn verify(place: &Place, options: VerifyOptions) -> Result<VerifyReport, Error> {
     let mut audit = Audit {
         place,
@@ -91,7 +91,7 @@ pub async fn verify(place: &Place, options: VerifyOptions) -> Result<VerifyRepor
     };
     let numbers = audit.names().await?;
     let looked_at = if options.newest_only {
-        // With the one before, whose end the newest continues.
+        // Include the previous run, whose end the newest run continues.
         numbers.get(numbers.len().saturating_sub(2)..)
     } else {
         numbers.get(..)
@@ -107,7 +107,7 @@ pub async fn verify(place: &Place, options: VerifyOptions) -> Result<VerifyRepor
             }
         };
         if !options.newest_only || numbers.last() == Some(number) {
-            // Behind a missing run nothing is compared: that it is missing says all.
+            // Skip the comparison after a missing run, which is already reported.
             let before = before.filter(|before| before.number.next() == *number);
             audit.run(&manifest, before.as_ref()).await?;
         }
@@ -116,7 +116,7 @@ pub async fn verify(place: &Place, options: VerifyOptions) -> Result<VerifyRepor
     Ok(audit.report)
 }
 
-/// A verification at work.
+/// A verification in progress.
 struct Audit<'a> {
     place: &'a Place,
     options: VerifyOptions,
@@ -131,7 +131,7 @@ impl Audit<'_> {
         });
     }
 
-    /// Damage is a finding; an unusable store is an error.
+    /// Records corruption as a problem, but returns an unusable store as an error.
     fn add_error(&mut self, error: Error) -> Result<(), Error> {
         match error {
             Error::Damaged { path, damage } => self.add(&path, crate::error::chain(&damage)),
@@ -141,11 +141,11 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// What is in the dataset's directory, and what should not be. Returns the runs.
+    /// Checks the names in the dataset's directory, and returns the runs.
     async fn names(&mut self) -> Result<Vec<RunNumber>, Error> {
         let layout = &self.place.layout;
         let is_there = self.dataset_document().await?;
-        // Before the listing: a run that is published in between must not look like one that vanished.
+        // Read `last` before listing, or a run published in between would appear to be missing.
         let last = match read_last(self.place).await {
             Ok(last) => last,
             Err(error) => {
@@ -181,7 +181,7 @@ impl Audit<'_> {
         Ok(listing.numbers)
     }
 
-    /// Whether `dataset.json` is there; if it is damaged, that is a finding.
+    /// Returns true if `dataset.json` exists. A corrupt one is recorded as a problem.
     async fn dataset_document(&mut self) -> Result<bool, Error> {
         match Dataset::read(self.place).await {
             Ok(dataset) => Ok(dataset.is_some()),
@@ -192,7 +192,7 @@ impl Audit<'_> {
         }
     }
 
-    /// Numbers are given without gaps and never become free, so each up to the newest is there.
+    /// Reports missing runs. Run numbers are consecutive and never freed, so all up to the newest must exist.
     fn missing_numbers(&mut self, numbers: &[RunNumber]) {
         let mut expected = RunNumber(1);
         for number in numbers {
@@ -212,7 +212,7 @@ impl Audit<'_> {
         }
     }
 
-    /// One run: its place in the chain, its counts, its files.
+    /// Checks one run: its place in the chain, its counts and its files.
     async fn run(&mut self, manifest: &Manifest, before: Option<&Manifest>) -> Result<(), Error> {
         let path = self.place.layout.manifest(manifest.number);
         for problem in check_chain(manifest, before) {

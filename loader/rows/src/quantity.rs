@@ -84,8 +84,8 @@ pub fn in_bytes(size: bytesize::ByteSize) -> usize {
     usize::try_from(size.as_u64()).unwrap_or(usize::MAX)
 }
 
-/// Serde adaptor for sizes: read as text (`"256MiB"`) or as a number of bytes, written as a number, since
-/// the text that `ByteSize` writes is rounded and a stored plan must say exactly what was planned.
+/// Serde adaptor for sizes. It reads text (`"256MiB"`) or a number of bytes, but writes a number, because
+/// `ByteSize` rounds its text and a stored plan must be exact.
 pub mod byte_size {
     use bytesize::ByteSize;
     use serde::Serializer;

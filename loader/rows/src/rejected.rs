@@ -1,4 +1,4 @@
-//! Records set aside: as they came, with their coordinates and the reason, in a fixed schema.
+//! Rejected records, stored unchanged with their coordinates and reason in a fixed schema.
 
 use std::sync::{Arc, LazyLock};
 

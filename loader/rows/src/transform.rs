@@ -1,4 +1,4 @@
-//! Kafka records to Arrow rows, sorted by output directory: decode, group, set aside, count.
+//! Converts Kafka records to Arrow rows sorted by output directory: decodes, groups, rejects and counts.
 //!
 //! ```text
 //! push(topic, partition, records, wanted)            drain()
@@ -6,9 +6,8 @@
 //!   ├─ bad, or a tombstone by policy ───────────────► rejected batch, in input order
 //!   └─ offset, timestamp, key ─► coordinate columns
 //! ```
-//! What comes out depends on the records pushed alone: cut into other pushes and drains, the same
-//! rows reach each directory in the same order. Records are kept until the drain, which is where
-//! rejected ones are copied out.
+//! The output depends only on the records: however they are split into pushes and drains, the same rows reach
+//! each directory in the same order. Records are kept until the drain, which copies out the rejected ones.
 
 mod audit;
 mod error;
@@ -41,7 +40,7 @@ use crate::untaken::Untaken;
 /// Default of [`RecordTransform::with_max_pending`].
 const MAX_PENDING_BYTES: usize = 32 << 20;
 
-/// Bound of what one push may hold at all: Arrow's arrays count bytes in 31 bits.
+/// The hard size limit of one push, because Arrow arrays use 31-bit offsets.
 const MAX_PAYLOAD_BYTES: usize = 1 << 30;
 
 /// Rejected records named in a [`Chunk`], for the log.
@@ -50,7 +49,7 @@ const SAMPLES: usize = 10;
 /// Rows between two exact counts of the bytes decoded.
 const COUNT_EVERY: usize = 256;
 
-/// What records become. Pinned in the plan.
+/// The specification of a transform, pinned in the plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TransformSpec {
@@ -58,9 +57,9 @@ pub struct TransformSpec {
     pub schema: TableSchema,
     /// The directories.
     pub grouping: Grouping,
-    /// What happens to tombstones and bad records.
+    /// The policy for tombstones and bad records.
     pub policy: RecordPolicy,
-    /// Time of the plan, milliseconds since 1970: the event time window lies around it.
+    /// The plan time in milliseconds since 1970. The event time window is relative to it.
     pub plan_time_ms: i64,
 }
 
@@ -78,7 +77,7 @@ pub struct Counts {
     pub tombstones_written: u64,
     /// Fields of decoded records that no column takes, dropped or kept in the rest column.
     pub unknown_fields: u64,
-    /// Of `rows`, how many took their event time from each source; the last entry has none.
+    /// A breakdown of `rows` by event time source. The last entry counts rows without a time.
     pub time_from: Vec<u64>,
 }
 
@@ -114,18 +113,18 @@ pub struct RejectSample {
     pub partition: i32,
     /// Its offset.
     pub offset: i64,
-    /// Why.
+    /// The reason.
     pub reason: String,
 }
 
-/// What [`RecordTransform::drain`] hands out.
+/// The result of [`RecordTransform::drain`].
 #[derive(Debug)]
 pub struct Chunk {
-    /// The rows, those of one directory beside each other.
+    /// The rows, grouped by directory.
     pub rows: RecordBatch,
     /// The directories, in order of their first row.
     pub groups: Vec<GroupRows>,
-    /// Records set aside, in input order, in the schema of
+    /// Rejected records, in input order, in the schema of
     /// [`rejected_schema`](crate::rejected::rejected_schema).
     pub rejected: Option<RecordBatch>,
     /// The first few of them.
@@ -145,8 +144,8 @@ impl Chunk {
 /// Decodes and groups the records of one task, piece by piece. CPU-bound: run it off the runtime's
 /// threads.
 ///
-/// Memory: what is pending, bounded by [`Self::with_max_pending`] plus one record, and the same
-/// again while [`Self::drain`] sorts it into groups.
+/// Memory: the pending data, limited to [`Self::with_max_pending`] plus one record, and as much again while
+/// [`Self::drain`] sorts it into groups.
 #[derive(Debug)]
 pub struct RecordTransform {
     spec: Arc<TransformSpec>,
@@ -187,7 +186,7 @@ struct Rows {
     keys: Option<ColumnBuilder>,
 }
 
-/// A record set aside; its content stays in its piece until the drain.
+/// A rejected record. Its content stays in its piece until the drain.
 #[derive(Debug)]
 struct Reject {
     piece: usize,
@@ -204,7 +203,7 @@ struct Pending {
 }
 
 impl RecordTransform {
-    /// A transform by this specification.
+    /// Creates a transform from a specification.
     ///
     /// # Errors
     /// Every problem of the schema, else of the grouping, else of the policy.
@@ -258,7 +257,7 @@ impl RecordTransform {
         self
     }
 
-    /// The account of all records so far; complete after a drain.
+    /// Returns the untaken data of all records so far; complete after a drain.
     #[must_use]
     pub fn untaken(&self) -> Untaken {
         let mut account = self.audit.account(&self.spec.schema.columns);
@@ -278,7 +277,7 @@ impl RecordTransform {
     /// at least one record is taken.
     ///
     /// # Errors
-    /// [`TransformError`]; the transform is then of no further use.
+    /// [`TransformError`]; the transform is then unusable.
     pub fn push(
         &mut self,
         topic: &str,
@@ -337,7 +336,7 @@ impl RecordTransform {
         Ok(left_from)
     }
 
-    /// Whether the bound is reached; never before one record was taken.
+    /// Returns true if the limit is reached and at least one record is pending.
     #[inline]
     fn is_full(&self) -> bool {
         let any = !self.rows.offsets.is_empty() || !self.rejects.is_empty();
@@ -420,8 +419,8 @@ impl RecordTransform {
         }
     }
 
-    /// Counts what a row added: by its length, and now and then exactly, since nested values may
-    /// take more room than their text.
+    /// Estimates a row's size from its length, and periodically recounts exactly, because nested values may
+    /// take more memory than their text.
     #[inline]
     fn count_bytes(&mut self, value_bytes: usize) {
         let rows = self.decoder.rows();
@@ -460,11 +459,11 @@ impl RecordTransform {
         payloads + decoded + rejects + self.rows.offsets.len() * 2 * size_of::<i64>()
     }
 
-    /// Groups what is pending and hands it out; after it nothing is pending.
+    /// Groups and returns all pending rows.
     ///
     /// # Errors
-    /// [`TransformError::BadRecord`] for an event time outside the window where the policy is
-    /// `fail`; the transform is then of no further use.
+    /// [`TransformError::BadRecord`] for an event time outside the window where the policy is `fail`; the
+    /// transform is then unusable.
     pub fn drain(&mut self) -> Result<Chunk, TransformError> {
         let mut columns = self.decoder.finish()?;
         let pieces = std::mem::take(&mut self.pieces);
@@ -512,7 +511,7 @@ impl RecordTransform {
         })
     }
 
-    /// Adds the rows that the partitioner rejected to those the decoder did.
+    /// Adds the partitioner's rejected rows to the decoder's.
     fn reject_outside_window(
         &self,
         assignment: &Assignment,

@@ -1,4 +1,4 @@
-//! The account of everything that a load did not take as the job describes it.
+//! Counts untaken data: everything that a load did not store as the job describes it.
 //!
 //! The decoder, the partitioner and the reader of ranges add to one [`Untaken`]. It travels from
 //! a task's report into the manifest, and from there to `load`, `status` and `verify`.
@@ -8,13 +8,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Most names of one kind that records may bring into an account.
+/// The maximum number of names per kind that may come from records.
 pub const MAX_NAMES: usize = 200;
 
 /// The name that stands for all names beyond [`MAX_NAMES`].
 pub const OTHERS: &str = "(others)";
 
-/// The ways in which something is not taken.
+/// The kinds of untaken data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -27,18 +27,18 @@ pub enum Kind {
     MisfitValues,
     /// Integers that a `float64` column holds only rounded. Named by path.
     RoundedIntegers,
-    /// Columns that are null in every row of a run. Each counts once a run.
+    /// Columns that are null in every row of a run. Each counts once per run.
     EmptyColumns,
-    /// Rows whose event time column holds text that is no time. Named by column.
+    /// Rows whose event time column holds unparsable text. Named by column.
     UnreadableTimes,
-    /// Rows that no source gave an event time. Named by topic.
+    /// Rows without an event time from any source. Named by topic.
     RowsWithoutTime,
     /// Offsets that the operator skipped. Named by range.
     SkippedOffsets,
 }
 
 impl Kind {
-    /// Whether the records choose the names, so that their number needs a bound.
+    /// Returns true if the names come from records, so their number needs a limit.
     const fn is_named_by_records(self) -> bool {
         matches!(self, Self::DroppedFields | Self::RestFields)
     }
@@ -77,13 +77,13 @@ pub struct Tally {
 pub struct Untaken(BTreeMap<Kind, BTreeMap<String, Tally>>);
 
 impl Untaken {
-    /// Whether everything was taken.
+    /// Returns true if everything was taken.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Counts occurrences of a name. Only the first occurrence is asked for its sample.
+    /// Counts occurrences of a name. The sample is computed only for the first.
     pub fn add(
         &mut self,
         kind: Kind,

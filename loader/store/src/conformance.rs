@@ -1,7 +1,7 @@
-//! What every [`Store`] must do, as functions that a test of each implementation runs.
+//! The conformance suite that every [`Store`] implementation must pass.
 //!
-//! A property gets a fresh directory of its own and leaves its files there. They run one after
-//! another or side by side, in an existing directory that nobody else uses:
+//! Each property gets a fresh directory and leaves its files there. Properties can run sequentially or
+//! concurrently, in an existing directory that is otherwise unused:
 //!
 //! ```no_run
 //! # async fn example() -> loader_store::Result<()> {
@@ -21,7 +21,7 @@ mod directories;
 mod files;
 mod renames;
 
-/// One property: panics unless `store` has it. The directory is there and empty.
+/// One property: panics unless `store` has it. The directory exists and is empty.
 pub type Property = for<'a> fn(&'a dyn Store, &'a StorePath) -> BoxFuture<'a, ()>;
 
 macro_rules! properties {
@@ -79,7 +79,7 @@ pub fn all() -> Vec<(&'static str, Property)> {
 /// Runs one property in the new directory `root/name`.
 ///
 /// # Panics
-/// If `store` lacks the property, or the directory cannot be made.
+/// If `store` lacks the property, or the directory cannot be created.
 pub async fn run_one(store: &dyn Store, root: &StorePath, name: &str, property: Property) {
     let directory = root.join(name);
     must(
@@ -89,7 +89,7 @@ pub async fn run_one(store: &dyn Store, root: &StorePath, name: &str, property: 
     property(store, &directory).await;
 }
 
-/// Runs all properties, one after another, in directories below `root`, which is made.
+/// Creates `root` and runs all properties sequentially in directories below it.
 ///
 /// # Panics
 /// At the first property that `store` lacks.
@@ -162,7 +162,7 @@ async fn names(store: &dyn Store, directory: &StorePath) -> Vec<String> {
         .collect()
 }
 
-/// How many of the results are `Ok`; the errors of the others must satisfy `loses`.
+/// Counts the `Ok` results. All errors must satisfy `loses`.
 fn winners<T>(results: &[Result<T>], loses: impl Fn(&Error) -> bool) -> usize {
     for error in results.iter().filter_map(|result| result.as_ref().err()) {
         assert!(loses(error), "a loser got {error:?}");

@@ -1,17 +1,17 @@
-//! What can go wrong in a store, sorted by what the caller can do about it.
+//! Store errors, classified by the action that the caller can take.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::StorePath;
 
-/// The cause of an [`enum@Error`]: an operating system error, or what the NameNode answered.
+/// The cause of an [`enum@Error`]: an operating system error or the NameNode's response.
 pub type Cause = Box<dyn std::error::Error + Send + Sync + 'static>;
 
 /// `Result` of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What was asked of the store; names the call in errors, and selects it in `faulty`.
+/// A store operation. It names the call in errors, and selects it in `faulty`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Operation {
@@ -44,7 +44,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Whether it changes something, so that a lost answer leaves the outcome open.
+    /// Returns true if the operation changes the store, so that a lost response leaves its outcome unknown.
     #[must_use]
     pub fn changes(self) -> bool {
         match self {
@@ -82,67 +82,67 @@ impl fmt::Display for Operation {
     }
 }
 
-/// How to go on after an [`enum@Error`]. Retry loops ask this and nothing else.
+/// The way to proceed after an [`enum@Error`]. Retry loops depend only on this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// The same again may succeed soon; a file is written again *under a new name*.
+    /// A retry may succeed soon. A file must be rewritten *under a new name*.
     Retriable,
-    /// The store is not usable now and someone has to act: unreachable, safe mode, quota,
-    /// permission, disk full. Retrying at once is pointless.
+    /// The store needs an operator: unreachable, safe mode, quota, permission, disk full. An immediate retry
+    /// is pointless.
     Unavailable,
-    /// The caller asked for what cannot be: a missing source, an existing target, a bad path.
+    /// The request is invalid: a missing source, an existing target, a bad path.
     Caller,
-    /// It may or may not have happened. Look before doing anything else.
+    /// The operation may or may not have happened. Check before doing anything else.
     Ambiguous,
 }
 
-/// What went wrong. The cause is in `source()`, not in the text; [`Error::remedy`] says what to do.
+/// A store error. The cause is in `source()`, not in the message, and [`Error::remedy`] suggests a fix.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The path to read, list or rename does not exist.
     #[error("{path} does not exist")]
     NotFound {
-        /// What is missing.
+        /// The missing path.
         path: StorePath,
     },
-    /// Something (a file or a directory, also an empty one) has that name, and nothing was changed.
+    /// A file or directory, even an empty one, already has that name. Nothing was changed.
     #[error("{path} already exists")]
     AlreadyExists {
         /// The name that is taken.
         path: StorePath,
     },
-    /// The directory in which `path` was to be made does not exist. Inside staging this is how a
-    /// driver learns that another one took its directory over.
+    /// The parent directory of `path` does not exist. Inside staging, this means that another driver took the
+    /// directory over.
     #[error("cannot create {path}: its directory does not exist")]
     ParentMissing {
-        /// What was to be made.
+        /// The path to create.
         path: StorePath,
     },
-    /// `path`, or something above it, is a file where a directory is needed.
+    /// `path` or an ancestor is a file where a directory is needed.
     #[error("{path} or one of its ancestors is not a directory")]
     NotADirectory {
-        /// The path asked for.
+        /// The requested path.
         path: StorePath,
     },
     /// `path` is a directory where a file is needed.
     #[error("{path} is a directory, not a file")]
     IsADirectory {
-        /// The path asked for.
+        /// The requested path.
         path: StorePath,
     },
-    /// The store does not take such a name, or a directory was to be moved below itself.
+    /// The store rejects the name, or a directory would be moved into itself.
     #[error("the store rejects the path {path}: {reason}")]
     InvalidPath {
-        /// The path asked for.
+        /// The requested path.
         path: String,
-        /// What is wrong with it.
+        /// The problem.
         reason: String,
     },
     /// A segment is longer than the store allows (255 bytes on Linux and HDFS by default).
     #[error("the path {path} has a name longer than the store allows")]
     NameTooLong {
-        /// The path asked for.
+        /// The requested path.
         path: StorePath,
     },
     /// Source and target are on different volumes, mounts or encryption zones.
@@ -159,95 +159,95 @@ pub enum Error {
         /// The target.
         path: StorePath,
     },
-    /// The user may not do this.
+    /// The user lacks permission.
     #[error("no permission to {operation} {path}")]
     PermissionDenied {
-        /// What was asked.
+        /// The operation.
         operation: Operation,
-        /// Of what.
+        /// The path.
         path: StorePath,
-        /// The store's own words; on HDFS they name user, access and inode.
+        /// The store's message. On HDFS it names the user, access and inode.
         #[source]
         source: Cause,
     },
-    /// A quota of names or of space is used up.
+    /// A name quota or space quota is exceeded.
     #[error("cannot {operation} {path}: quota exceeded")]
     Quota {
-        /// What was asked.
+        /// The operation.
         operation: Operation,
-        /// Of what.
+        /// The path.
         path: StorePath,
-        /// The store's own words; on HDFS they name the directory, its quota and its use.
+        /// The store's message. On HDFS it names the directory, its quota and its usage.
         #[source]
         source: Cause,
     },
-    /// The NameNode is in safe mode: it answers reads and refuses every change.
+    /// The NameNode is in safe mode: it serves reads and rejects all changes.
     #[error("cannot {operation} {path}: the namenode is in safe mode")]
     SafeMode {
-        /// What was asked.
+        /// The operation.
         operation: Operation,
-        /// Of what.
+        /// The path.
         path: StorePath,
-        /// The NameNode's own words.
+        /// The NameNode's message.
         #[source]
         source: Cause,
     },
     /// The device is full.
     #[error("cannot {operation} {path}: no space left")]
     NoSpace {
-        /// What was asked.
+        /// The operation.
         operation: Operation,
-        /// Of what.
+        /// The path.
         path: StorePath,
-        /// The store's own words.
+        /// The store's message.
         #[source]
         source: Cause,
     },
     /// The file system is mounted read-only.
     #[error("cannot {operation} {path}: the file system is read-only")]
     ReadOnly {
-        /// What was asked.
+        /// The operation.
         operation: Operation,
-        /// Of what.
+        /// The path.
         path: StorePath,
-        /// The store's own words.
+        /// The store's message.
         #[source]
         source: Cause,
     },
-    /// No NameNode took the request, so nothing was done.
+    /// No NameNode accepted the request, so nothing was changed.
     #[error("cannot {operation} {path}: no usable namenode at {address}")]
     Unreachable {
-        /// What was asked.
+        /// The operation.
         operation: Operation,
-        /// Of what.
+        /// The path.
         path: StorePath,
         /// `host:port`, or the name service with its addresses.
         address: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: Cause,
     },
-    /// Something that changes nothing was not answered in time.
+    /// A read-only request timed out.
     #[error("no response from {address} within {after:?} to {operation} {path}")]
     Timeout {
-        /// What was asked.
+        /// The operation.
         operation: Operation,
-        /// Of what.
+        /// The path.
         path: StorePath,
-        /// Who did not answer.
+        /// The address that did not respond.
         address: String,
-        /// The time limit that passed.
+        /// The timeout.
         after: Duration,
     },
-    /// A change was asked for and the answer did not come: it has happened, or has not, or *still
-    /// may*. Look before acting on it.
+    /// The response to a change was lost. The change has happened, has not, or *still may*. Check before
+    /// acting on it.
     #[error("outcome unknown: {operation} {path}")]
     OutcomeUnknown {
-        /// What was asked.
+        /// The operation.
         operation: Operation,
-        /// Of what; for a rename the target.
+        /// The path; for a rename, the target.
         path: StorePath,
-        /// How the answer was lost.
+        /// The cause of the lost response.
         #[source]
         source: Cause,
     },
@@ -257,26 +257,26 @@ pub enum Error {
     FileLease {
         /// The file.
         path: StorePath,
-        /// The NameNode's own words; they name the holder.
+        /// The NameNode's message, which names the holder.
         #[source]
         source: Cause,
     },
-    /// The file could not be written to its end. Under its name there may be nothing, or a file of
-    /// any length, whole or not: write it again *under a new name*.
+    /// The file could not be written completely. It may be missing, partial or whole, so rewrite it *under a
+    /// new name*.
     #[error("writing {path} failed; an incomplete file may remain")]
     WriteFailed {
         /// The file.
         path: StorePath,
-        /// Why.
+        /// The cause.
         #[source]
         source: Cause,
     },
-    /// No DataNode gave the content of a file that is there: they are down, or its replicas lost.
+    /// No DataNode could serve an existing file: they are down, or its replicas are lost.
     #[error("cannot read {path}: no datanode can serve its blocks")]
     ReadFailed {
         /// The file.
         path: StorePath,
-        /// Why.
+        /// The cause.
         #[source]
         source: Cause,
     },
@@ -290,12 +290,12 @@ pub enum Error {
         /// The missing feature.
         feature: String,
     },
-    /// The text given to [`crate::open`] is no location, or its store cannot be set up.
+    /// The text given to [`crate::open`] is not a valid location, or its store cannot be set up.
     #[error("cannot use {location:?} as a store: {reason}")]
     Location {
-        /// What was given.
+        /// The location as given.
         location: String,
-        /// What is wrong with it.
+        /// The problem.
         reason: String,
     },
     /// The Hadoop configuration cannot be used.
@@ -303,24 +303,24 @@ pub enum Error {
     HadoopConfig {
         /// File or directory.
         file: String,
-        /// What is wrong with it.
+        /// The problem.
         reason: String,
     },
-    /// Anything else, in the store's own words.
+    /// Any other error.
     #[error("cannot {operation} {path}")]
     Io {
-        /// What was asked.
+        /// The operation.
         operation: Operation,
-        /// Of what.
+        /// The path.
         path: StorePath,
-        /// Why.
+        /// The cause.
         #[source]
         source: Cause,
     },
 }
 
 impl Error {
-    /// How to go on.
+    /// Classifies the error.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         match self {
@@ -351,8 +351,8 @@ impl Error {
         }
     }
 
-    /// Whether the trouble may pass by itself within minutes: a NameNode that restarts, a connection that was
-    /// cut, a DataNode that died. [`crate::Tries`] go on after these only.
+    /// Returns true if the error may clear within minutes: a NameNode restart, a dropped connection, or a
+    /// dead DataNode. [`crate::Tries`] retries only these.
     #[must_use]
     pub fn may_pass(&self) -> bool {
         matches!(
@@ -367,7 +367,7 @@ impl Error {
         )
     }
 
-    /// What the operator can do: one line for `try:`.
+    /// Returns one line of advice for the operator, shown after `try:`.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! A store that misbehaves on demand, around any other.
+//! A wrapper that injects faults into any store.
 //!
 //! ```text
 //!  test ──► FaultyStore ──(first rule that matches the call)──► real store
@@ -9,7 +9,7 @@
 //!              └ PauseAnswer   done, then waits at a Gate
 //! ```
 //!
-//! Rules belong to an instance, so tests run side by side. Every call is recorded.
+//! Rules belong to an instance, so tests can run in parallel. Every call is recorded.
 
 use std::fmt;
 use std::ops::Range;
@@ -26,24 +26,22 @@ use crate::{
 /// One call of a store or a writer, as rules see it and as it is recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// What was asked. `read_range` counts as [`Operation::Read`].
+    /// The operation. `read_range` counts as [`Operation::Read`].
     pub operation: Operation,
-    /// Of what; for a rename the source.
+    /// The path; for a rename, the source.
     pub path: StorePath,
     /// The target of a rename.
     pub target: Option<StorePath>,
 }
 
-/// What happens instead of, before or after the real call.
+/// A fault injected instead of, before or after the real call.
 #[derive(Clone)]
 pub enum Fault {
-    /// The real call is not made, and this error returned.
+    /// Skips the real call and returns this error.
     Fail(Arc<dyn Fn(&Call) -> Error + Send + Sync>),
-    /// The real call is not made, and the caller told [`Error::OutcomeUnknown`] (a read:
-    /// [`Error::Timeout`]).
+    /// Skips the real call and returns [`Error::OutcomeUnknown`], or [`Error::Timeout`] for a read.
     LoseRequest,
-    /// The real call is made, and the caller told what [`Fault::LoseRequest`] says, whatever came of
-    /// it.
+    /// Makes the real call, discards its result, and returns the same error as [`Fault::LoseRequest`].
     LoseAnswer,
     /// The caller waits at the gate; then the real call is made. A caller that is dropped meanwhile
     /// never makes it.
@@ -53,7 +51,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// [`Fault::Fail`] with what `error` makes of the call.
+    /// Returns a [`Fault::Fail`] whose error is built from the call.
     pub fn fail(error: impl Fn(&Call) -> Error + Send + Sync + 'static) -> Self {
         Self::Fail(Arc::new(error))
     }
@@ -71,7 +69,7 @@ impl fmt::Debug for Fault {
     }
 }
 
-/// Where paused callers wait. Once open it stays open.
+/// A barrier at which paused callers wait. Once open it stays open.
 #[derive(Clone, Debug)]
 pub struct Gate {
     waiting: Arc<watch::Sender<usize>>,
@@ -90,7 +88,7 @@ impl Gate {
 
     /// Waits until a caller has come to the gate. Cancel safe.
     pub async fn reached(&self) {
-        // The sender lives as long as self, so this ends by the condition alone.
+        // The sender lives as long as `self`, so only the condition ends this wait.
         drop(
             self.waiting
                 .subscribe()
@@ -99,7 +97,7 @@ impl Gate {
         );
     }
 
-    /// Lets everybody through, now and later.
+    /// Releases all current and future callers.
     pub fn release(&self) {
         self.open.send_replace(true);
     }
@@ -118,7 +116,7 @@ impl Default for Gate {
 
 type Predicate = Arc<dyn Fn(&Call) -> bool + Send + Sync>;
 
-/// Which calls meet a fault: by operation and path, from the nth on, so many times.
+/// Selects the calls that get a fault, by operation, path, position and count.
 #[derive(Clone)]
 pub struct Rule {
     operation: Option<Operation>,
@@ -141,7 +139,7 @@ impl fmt::Debug for Rule {
 }
 
 impl Rule {
-    /// The next call of `operation`, once.
+    /// Matches the next call of `operation`, once.
     #[must_use]
     pub fn on(operation: Operation, fault: Fault) -> Self {
         Self {
@@ -150,7 +148,7 @@ impl Rule {
         }
     }
 
-    /// The next call of any kind, once.
+    /// Matches the next call of any kind, once.
     #[must_use]
     pub fn any(fault: Fault) -> Self {
         Self {
@@ -162,14 +160,14 @@ impl Rule {
         }
     }
 
-    /// Only calls for which this holds.
+    /// Restricts the rule to calls that satisfy `predicate`.
     #[must_use]
     pub fn when(mut self, predicate: impl Fn(&Call) -> bool + Send + Sync + 'static) -> Self {
         self.predicate = Some(Arc::new(predicate));
         self
     }
 
-    /// Only calls whose path, or whose target, holds `text`.
+    /// Restricts the rule to calls whose path or target contains `text`.
     #[must_use]
     pub fn path_contains(self, text: impl Into<String>) -> Self {
         let text = text.into();
@@ -187,7 +185,7 @@ impl Rule {
         self
     }
 
-    /// Holds for so many calls; `usize::MAX` for ever.
+    /// Applies the fault to this many calls; `usize::MAX` means forever.
     #[must_use]
     pub fn times(mut self, times: usize) -> Self {
         self.times = times;
@@ -203,7 +201,7 @@ impl Rule {
                 .is_none_or(|predicate| predicate(call))
     }
 
-    /// Counts a matching call, and says whether the fault holds for it.
+    /// Counts a matching call, and returns true if the fault applies to it.
     fn strikes(&mut self) -> bool {
         if self.skip > 0 {
             self.skip -= 1;
@@ -226,7 +224,7 @@ struct State {
 
 type Shared = Arc<Mutex<State>>;
 
-/// A [`Store`] around another that obeys [`Rule`]s. Clones share rules and record.
+/// A [`Store`] wrapper that applies [`Rule`]s. Clones share the rules and the recorded calls.
 #[derive(Clone, Debug)]
 pub struct FaultyStore {
     inner: Arc<dyn Store>,
@@ -236,7 +234,7 @@ pub struct FaultyStore {
 }
 
 impl FaultyStore {
-    /// Around `inner`; without rules it only records.
+    /// Wraps `inner`. Without rules it only records calls.
     #[must_use]
     pub fn new(inner: Arc<dyn Store>) -> Self {
         Self {
@@ -247,7 +245,7 @@ impl FaultyStore {
         }
     }
 
-    /// As a remote store: with this patience, and what can be seen is durable.
+    /// Simulates a remote store: it has this patience, and its visible state is durable.
     #[must_use]
     pub fn into_remote(mut self, patience: std::time::Duration) -> Self {
         self.patience = Patience::new(patience);
@@ -257,7 +255,7 @@ impl FaultyStore {
         self
     }
 
-    /// Adds a rule behind those there. The first that strikes decides a call; all that match count it.
+    /// Appends a rule. The first rule that fires decides a call, but all matching rules count it.
     pub fn add(&self, rule: Rule) {
         self.lock().rules.push(rule);
     }
@@ -340,7 +338,7 @@ async fn obey<T>(
         Some(Fault::Fail(error)) => Err(error(&call)),
         Some(Fault::LoseRequest) => Err(lost(call)),
         Some(Fault::LoseAnswer) => {
-            // Whatever the real store says is what gets lost.
+            // The real store's result is the response that gets lost.
             drop(real.await);
             Err(lost(call))
         }
@@ -457,7 +455,7 @@ struct FaultyWriter {
 
 impl FaultyWriter {
     fn begin(&mut self) -> Result<()> {
-        // As in a real writer, an error or a dropped call ends it.
+        // An error or a dropped call breaks the writer, like a real one.
         if std::mem::replace(&mut self.broken, true) {
             let source = "an earlier write failed or was cancelled".into();
             return Err(Error::WriteFailed {

@@ -1,9 +1,8 @@
-//! A store on HDFS, by way of the crate hdfs-native.
+//! A store on HDFS, built on the hdfs-native crate.
 //!
-//! What is added to hdfs-native: a time limit on every request (it has none), errors by kind, no
-//! parents made behind the caller's back, Hadoop's umask and ACLs, and a new connection after a NameNode has
-//! stopped answering. Requests that change something are never repeated here; hdfs-native repeats
-//! them only when the NameNode did not take them (refused connection, standby).
+//! This module adds a timeout on every request, classified errors, no implicit creation of parents, Hadoop's
+//! umask and ACLs, and reconnection after a NameNode stops responding. It never retries changes; hdfs-native
+//! retries them only if the NameNode did not accept them (connection refused, standby).
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +42,7 @@ pub struct HdfsStore {
     policy_checked: AtomicBool,
 }
 
-/// What a client is made of, to make another.
+/// The settings needed to create a new client.
 #[derive(Debug)]
 struct Settings {
     conf: HadoopConf,
@@ -75,11 +74,11 @@ impl Settings {
         })
     }
 
-    /// Asks Kerberos who we are; connects to nothing.
+    /// Creates a client. This looks up the Kerberos identity but does not connect.
     fn client(&self, reconnecting: bool) -> Result<Client, HdfsError> {
         let mut builder = ClientBuilder::new()
             .with_url(format!("hdfs://{}", self.cluster.authority))
-            // No file can lie below this path, so hdfs-native reads none.
+            // No file can exist below this path, so hdfs-native reads none.
             .with_config_dir("/dev/null")
             .with_config(self.conf.for_client(&self.cluster, reconnecting));
         if let Some(user) = &self.user {
@@ -97,8 +96,8 @@ impl Settings {
 }
 
 impl HdfsStore {
-    /// The HDFS at `authority` (`host`, `host:port` or a name service), or of `fs.defaultFS`.
-    /// Connects with the first request. `location` is for error messages.
+    /// Opens the HDFS at `authority` (`host`, `host:port` or a name service), or at `fs.defaultFS`. It
+    /// connects on the first request. `location` is for error messages.
     ///
     /// # Errors
     /// [`Error::Location`], [`Error::HadoopConfig`].
@@ -135,8 +134,8 @@ impl HdfsStore {
             .clone()
     }
 
-    /// Gives up the connection of `generation` after a time-out: if its NameNode's machine is gone,
-    /// the kernel would go on trying it for a quarter of an hour. Open files keep theirs.
+    /// Replaces the connection of `generation` after a timeout. If the NameNode's machine is gone, the kernel
+    /// would keep retransmitting for 15 minutes. Open files keep their connection.
     async fn reconnect(&self, path: &StorePath, generation: u64) {
         let settings = Arc::clone(&self.settings);
         let client = blocking(Operation::Open, path, move || Ok(settings.client(true))).await;
@@ -166,7 +165,7 @@ impl HdfsStore {
         }
     }
 
-    /// Asks the NameNode, under the time limit.
+    /// Sends a request to the NameNode, with the timeout.
     async fn ask<T, Answer>(
         &self,
         path: &StorePath,
@@ -305,8 +304,8 @@ impl Store for HdfsStore {
     }
 
     async fn list(&self, directory: &StorePath) -> Result<Vec<Entry>> {
-        // Asks for a page (1,000 entries by default) when it has handed out the one before; the time
-        // limit holds for each.
+        // The iterator fetches one page (1,000 entries by default) at a time, and the timeout applies to
+        // each.
         let pages = Arc::new(
             self.connection()
                 .client
@@ -321,7 +320,7 @@ impl Store for HdfsStore {
                 .map_err(|failure| self.request(Operation::List, directory).error(failure))?;
             let Some(status) = next else { break };
             if status.path == directory.as_str() {
-                // Asked to list a file, HDFS lists the file.
+                // HDFS lists a file as itself.
                 return Err(Error::NotADirectory {
                     path: directory.clone(),
                 });
@@ -338,7 +337,7 @@ impl Store for HdfsStore {
     }
 
     async fn mkdir(&self, directory: &StorePath) -> Result<()> {
-        // HDFS takes an existing directory for success, so look first. See the trait for the race.
+        // HDFS reports success for an existing directory, so check first. See the trait for the race.
         if self.stat(directory).await?.is_some() {
             return Err(Error::AlreadyExists {
                 path: directory.clone(),
@@ -427,7 +426,7 @@ impl Store for HdfsStore {
         let between_zones = matches!(&failure, Failure::Hdfs(HdfsError::RPCError(_, text))
             if text.contains("encryption zone"));
         let error = self.request(Operation::Rename, to).error(failure);
-        // Which of the two lies below a file, it does not say.
+        // HDFS does not report which of the two paths is below a file.
         if matches!(error, Error::NotFound { .. })
             || matches!(error, Error::NotADirectory { .. }) && self.stat(from).await?.is_none()
         {

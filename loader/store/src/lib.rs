@@ -7,16 +7,15 @@
 //!  rename_no_overwrite(out-000042, run=000042)      the commit: atomic, refuses to overwrite
 //! ```
 //!
-//! The commit protocol of `loader-pipeline` rests on what [`Store`] promises, method by method:
-//! nothing overwrites, nothing makes missing parents, a rename moves a whole directory at one
-//! instant, and what returned `Ok` is durable. [`conformance`] (feature `conformance`) tests the same
-//! promises on every implementation, [`faulty`] (feature `faulty`) breaks them on demand. A store
-//! knows nothing of datasets, runs or leases, retries no change whose outcome is unknown, and removes
-//! only what it is told to delete. With [`StoreConfig::patience`] it waits for trouble that passes.
+//! The commit protocol of `loader-pipeline` relies on the guarantees of [`Store`]: nothing overwrites,
+//! nothing creates missing parents, a directory rename is atomic, and a change that returned `Ok` is durable.
+//! [`conformance`] (feature `conformance`) tests these guarantees on every implementation, and [`faulty`]
+//! (feature `faulty`) breaks them on demand. A store knows nothing of datasets, runs or leases, never retries
+//! a change whose outcome is unknown, and deletes only on request. With [`StoreConfig::patience`] it retries
+//! transient errors.
 //!
-//! **Cancel safety**, for all methods alike: dropping a future of a read is harmless. Dropping one of
-//! a change stops the waiting, not the change: it has happened, has not, or still may, as with
-//! [`Error::OutcomeUnknown`].
+//! **Cancel safety**, for all methods: dropping the future of a read is harmless. Dropping the future of a
+//! change does not undo it: it has happened, has not, or still may, as with [`Error::OutcomeUnknown`].
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -46,7 +45,7 @@ pub use local::LocalStore;
 pub use path::{InvalidStorePath, StorePath};
 pub use patience::{Patience, Tries};
 
-/// What is at a path.
+/// The kind of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
     /// A file, or on a local file system anything else that is not a directory.
@@ -58,16 +57,16 @@ pub enum EntryKind {
 /// One file or directory, as [`Store::stat`] and [`Store::list`] report it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Where it is.
+    /// Its path.
     pub path: StorePath,
-    /// What it is.
+    /// Its kind.
     pub kind: EntryKind,
-    /// Length in bytes; 0 for a directory. Of a file that is being written, what the store knows so
-    /// far: HDFS counts whole blocks only.
+    /// Length in bytes; 0 for a directory. For a file that is being written, HDFS counts only complete
+    /// blocks.
     pub len: u64,
-    /// Last change in milliseconds since 1970, by the *store's* clock (HDFS: the NameNode's). Compare
-    /// it with other times of the same store only. A rename keeps it. HDFS sets it when a file is
-    /// made and when it is closed.
+    /// The modification time in milliseconds since 1970, by the *store's* clock (on HDFS, the NameNode's).
+    /// Compare it only with times from the same store. A rename preserves it. HDFS sets it when a file is
+    /// created and when it is closed.
     pub modified_ms: i64,
 }
 
@@ -78,152 +77,148 @@ impl Entry {
         self.path.name()
     }
 
-    /// Whether it is a directory.
+    /// Returns true if it is a directory.
     #[must_use]
     pub fn is_directory(&self) -> bool {
         self.kind == EntryKind::Directory
     }
 }
 
-/// What [`Store::rename_no_overwrite`] can promise here. Publishing needs both.
+/// The guarantees of [`Store::rename_no_overwrite`] on a store. Publishing needs the first two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RenameSemantics {
-    /// A directory with all that is in it changes its name at one instant.
+    /// A directory is renamed atomically with all its contents.
     pub atomic_directory_rename: bool,
-    /// A target that exists is refused by the store itself, also between racing clients.
+    /// The store itself rejects an existing target, even between racing clients.
     pub never_overwrites: bool,
-    /// A rename that can be seen has happened for good. Not so locally: there an answer is lost when the
-    /// directory could not be synced.
+    /// A visible rename is durable. This is false for a local store, where an unknown outcome means that the
+    /// directory's fsync failed.
     pub seen_is_durable: bool,
 }
 
-/// A place for files. Safe to use from many tasks and processes at once.
+/// A file store. Safe for concurrent use by many tasks and processes.
 ///
-/// Every change is durable when it returns `Ok`, except [`Store::create`], which is durable with
-/// [`FileWriter::close`]. What would lie below a file is missing, and making it gives
-/// [`Error::NotADirectory`]. The errors of every method include those about the store's health:
-/// `PermissionDenied`, `Unreachable`, `Io`, and for changes `ReadOnly`, `SafeMode`, `Quota`,
-/// `NoSpace`, `OutcomeUnknown`, for reads `Timeout`; below only what is particular is named. See the
-/// crate's documentation for cancel safety.
+/// Every change is durable when it returns `Ok`, except [`Store::create`], which becomes durable with
+/// [`FileWriter::close`]. A path below a file counts as missing, and creating it returns
+/// [`Error::NotADirectory`]. Every method can fail with `PermissionDenied`, `Unreachable` or `Io`; changes
+/// also with `ReadOnly`, `SafeMode`, `Quota`, `NoSpace` or `OutcomeUnknown`; reads also with `Timeout`. The
+/// methods list only their specific errors. See the crate's documentation for cancel safety.
 #[async_trait]
 pub trait Store: Send + Sync + std::fmt::Debug {
-    /// The store as people write it: `hdfs://nn:8020`, `file://`.
+    /// Returns the store's name for messages: `hdfs://nn:8020`, `file://`.
     fn describe(&self) -> String;
 
-    /// `path` as other programs take it: `hdfs://nn:8020/a/b`, `file:///a/b`. Nothing is escaped.
+    /// Returns `path` as a URI for other programs: `hdfs://nn:8020/a/b`, `file:///a/b`. Nothing is escaped.
     fn uri(&self, path: &StorePath) -> String;
 
-    /// What a rename can promise here. A local store says `true` until its file system has refused
-    /// such a rename (which changes nothing), since only trying tells.
+    /// Returns the guarantees of a rename. A local store can only find out by trying, so it reports `true`
+    /// until its file system has rejected such a rename, which changes nothing.
     fn rename_semantics(&self) -> RenameSemantics;
 
-    /// How long the caller should go on trying what the store cannot repeat by itself: a file that could not be
-    /// written (under another name), a change whose answer was lost (after a look). None by default: trouble
-    /// on a local disk does not pass.
+    /// Returns the caller's retry budget for operations that the store cannot retry itself: a failed write
+    /// (under a new name), or a change whose response was lost (after a check). The default is none, because
+    /// local disk errors are not transient.
     fn patience(&self) -> Patience {
         Patience::default()
     }
 
-    /// What is at `path`; `None` if nothing is. Symbolic links are followed.
+    /// Returns the entry at `path`, or `None` if it does not exist. Follows symbolic links.
     async fn stat(&self, path: &StorePath) -> Result<Option<Entry>>;
 
-    /// The direct children of a directory sorted by name in byte order, hidden ones too.
+    /// Lists the direct children of a directory, including hidden ones, sorted by name in byte order.
     ///
-    /// Holds the whole listing in memory. No snapshot: what is made, renamed or deleted meanwhile may
-    /// or may not be in it; what was there all along is.
+    /// Holds the whole listing in memory. It is not a snapshot: entries created, renamed or deleted during
+    /// the call may or may not appear, but all others do.
     ///
     /// # Errors
     /// [`Error::NotFound`], or [`Error::NotADirectory`] for a file.
     async fn list(&self, directory: &StorePath) -> Result<Vec<Entry>>;
 
-    /// Makes one directory; never its parents.
+    /// Creates one directory, but never its parents.
     ///
-    /// HDFS has no exclusive mkdir: there the name is looked up first, and of two clients that make
-    /// the *same* name at the same moment both may get `Ok`. Use names that nobody else makes (with a
-    /// fresh uuid), or decide by [`Store::rename_no_overwrite`].
+    /// HDFS has no exclusive mkdir. The name is looked up first, so two clients that create the *same* name
+    /// concurrently may both get `Ok`. Use unique names (with a fresh uuid), or decide races with
+    /// [`Store::rename_no_overwrite`].
     ///
     /// # Errors
     /// [`Error::ParentMissing`]; [`Error::AlreadyExists`] if anything has the name.
     async fn mkdir(&self, directory: &StorePath) -> Result<()>;
 
-    /// Makes a directory and what is missing above it; `Ok` if it is there. For a dataset's root only:
-    /// inside staging a path that comes back by itself would break the fence.
+    /// Creates a directory and any missing parents; `Ok` if it exists. Use it only for a dataset's root:
+    /// inside staging, a recreated path would break the fence.
     ///
     /// # Errors
     /// [`Error::AlreadyExists`] if it is a file.
     async fn mkdirs(&self, directory: &StorePath) -> Result<()>;
 
-    /// Makes an empty file and opens it for writing; never overwrites, never makes parents.
+    /// Creates an empty file and opens it for writing. Never overwrites and never creates parents.
     ///
-    /// The file is visible at once and stays if the writer is dropped. If its directory is renamed
-    /// meanwhile, the writer goes on in the renamed directory: open nothing in what is about to be
-    /// published.
+    /// The file is visible immediately and remains if the writer is dropped. The writer follows a rename of
+    /// its directory, so never open a file in a directory that is about to be published.
     ///
     /// # Errors
     /// [`Error::AlreadyExists`], [`Error::FileLease`] if it exists and is being written,
     /// [`Error::ParentMissing`].
     async fn create(&self, file: &StorePath) -> Result<Box<dyn FileWriter>>;
 
-    /// [`Store::create`], write all of `content`, [`FileWriter::close`]. Not atomic: meanwhile, and
-    /// after an error, others may see a file that is empty or cut short.
+    /// Calls [`Store::create`], writes `content`, and calls [`FileWriter::close`]. Not atomic: during the
+    /// call and after an error, other clients may see an empty or partial file.
     ///
     /// # Errors
-    /// Those of [`Store::create`], then those of [`FileWriter`].
+    /// The errors of [`Store::create`] and of [`FileWriter`].
     async fn put(&self, file: &StorePath, content: Bytes) -> Result<()>;
 
-    /// Like [`Store::put`] over whatever file is there, even one that another client is writing. Not
-    /// atomic: others may see no file, or an empty or cut one, so only for advisory files whose
-    /// readers take anything.
+    /// Like [`Store::put`], but overwrites any existing file, even one that another client is writing. Not
+    /// atomic: other clients may see a missing, empty or partial file. Use it only for advisory files whose
+    /// readers tolerate that.
     ///
     /// # Errors
-    /// [`Error::ParentMissing`] (it makes no parents either), [`Error::IsADirectory`].
+    /// [`Error::ParentMissing`] (it does not create parents), [`Error::IsADirectory`].
     async fn replace(&self, file: &StorePath, content: Bytes) -> Result<()>;
 
-    /// The whole file. Memory: its length, so [`Store::stat`] first what may be large.
+    /// Reads the whole file into memory. Call [`Store::stat`] first if it may be large.
     ///
     /// # Errors
     /// [`Error::NotFound`], [`Error::IsADirectory`].
     async fn read(&self, file: &StorePath) -> Result<Bytes>;
 
-    /// The bytes `[range.start, range.end)` of a file, cut at its end: shorter than asked, or empty,
-    /// if the file is. An inverted range is empty. Memory: what is returned.
+    /// Reads the bytes `[range.start, range.end)` of a file. The result is shorter, or empty, if the file
+    /// ends earlier. An inverted range is empty. Memory: the size of the result.
     ///
     /// # Errors
     /// [`Error::NotFound`], [`Error::IsADirectory`].
     async fn read_range(&self, file: &StorePath, range: Range<u64>) -> Result<Bytes>;
 
-    /// Gives a file or a directory with all that is in it another name, at one instant: everybody sees
-    /// it under `from` or under `to`, never both, never in parts. Of many racing renames of one
-    /// source, or to one target, exactly one wins.
+    /// Renames a file or directory atomically: every client sees it under `from` or under `to`, never both
+    /// and never in part. Among racing renames of one source, or to one target, exactly one wins.
     ///
     /// # Errors
-    /// Nothing has changed after: [`Error::NotFound`] (no source; decided first),
-    /// [`Error::AlreadyExists`] (a target: file, directory, even an empty one, or the source itself),
-    /// [`Error::ParentMissing`] of the target, [`Error::InvalidPath`] (into itself),
-    /// [`Error::CrossVolume`], [`Error::RenameUnsupported`]. After [`Error::OutcomeUnknown`]: look.
+    /// These errors change nothing: [`Error::NotFound`] (no source; checked first), [`Error::AlreadyExists`]
+    /// (the target is a file, a directory, even an empty one, or the source itself), [`Error::ParentMissing`]
+    /// of the target, [`Error::InvalidPath`] (into itself), [`Error::CrossVolume`],
+    /// [`Error::RenameUnsupported`]. After [`Error::OutcomeUnknown`], check both paths.
     async fn rename_no_overwrite(&self, from: &StorePath, to: &StorePath) -> Result<()>;
 
-    /// Removes a file, or a directory with all that is in it; `false` if nothing was there. Links are
-    /// removed, not followed. HDFS does it at one instant and bypasses the trash; a local tree goes
-    /// piece by piece, so rename it out of sight first.
+    /// Removes a file, or a directory recursively. Returns `false` if it did not exist. Links are removed,
+    /// not followed. HDFS deletes atomically and bypasses its trash. A local tree is deleted entry by entry,
+    /// so rename it out of sight first.
     ///
     /// # Errors
     /// [`Error::InvalidPath`] for the root.
     async fn delete(&self, path: &StorePath) -> Result<bool>;
 }
 
-/// A file being written, front to back.
+/// A file being written sequentially.
 ///
-/// Dropping it unclosed publishes nothing whole: the file stays under its name with some of the
-/// bytes, and on HDFS its lease is held until the limit (a minute to an hour). After an error, or
-/// after a dropped `write`, all further calls fail: start again under a new name.
+/// Dropping it unclosed leaves a partial file, whose HDFS lease is held until it expires (a minute to an
+/// hour). After an error or a dropped `write`, all further calls fail: start again under a new name.
 ///
-/// Memory: local, none beyond the call's. HDFS: up to 200 packets of 64 KiB not yet acknowledged;
-/// they keep the caller's buffers alive, also the rest of a large one.
+/// Memory: a local writer buffers nothing. An HDFS writer holds up to 200 unacknowledged packets of 64 KiB,
+/// which keep the caller's whole buffers alive.
 #[async_trait]
 pub trait FileWriter: Send + std::fmt::Debug {
-    /// Takes `bytes`, waiting while the store is slower. Not durable before [`FileWriter::close`].
-    /// The time limit of the store holds for each megabyte, not for the call.
+    /// Writes `bytes`, with backpressure. They are not durable before [`FileWriter::close`]. The store's
+    /// timeout applies per megabyte, not per call.
     ///
     /// # Errors
     /// [`Error::WriteFailed`] (write again under a new name), [`Error::NoSpace`], [`Error::Quota`],
@@ -233,22 +228,22 @@ pub trait FileWriter: Send + std::fmt::Debug {
     /// Makes everything written, and the file's name, durable, and returns its length.
     ///
     /// # Errors
-    /// As [`FileWriter::write`]; after an error the file may yet be whole.
+    /// Same as [`FileWriter::write`]. The file may be complete despite an error.
     async fn close(self: Box<Self>) -> Result<u64>;
 }
 
-/// How to use a store. The location says which.
+/// The settings of a store. The location selects the store itself.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// How long one request to HDFS may take (a large read or write is many requests). Default 60 s.
-    /// Local file systems have no limit: a hung mount cannot be given up.
+    /// The timeout of one HDFS request (a large read or write is many requests). Default 60 s. Local file
+    /// systems have no timeout, because a call to a hung mount cannot be cancelled.
     pub operation_timeout: Duration,
-    /// How long trouble of HDFS that passes by itself is waited for, once HDFS has answered: a NameNode that
-    /// restarts, a DataNode that died and that the NameNode does not know of yet. Default: not at all. Stores
-    /// that are opened with clones of one end it together.
+    /// The retry budget for transient HDFS errors, such as a NameNode restart or an undetected dead DataNode.
+    /// It applies once HDFS has responded. Default: no retries. Stores opened with clones of one value give
+    /// up together.
     pub patience: Patience,
-    /// Where core-site.xml and hdfs-site.xml are. Default: `HADOOP_CONF_DIR`, then
-    /// `HADOOP_HOME/etc/hadoop`, as Hadoop does, else none.
+    /// The directory of core-site.xml and hdfs-site.xml. Default: `HADOOP_CONF_DIR`, then
+    /// `HADOOP_HOME/etc/hadoop`, as in Hadoop; otherwise none.
     pub hadoop_conf_dir: Option<PathBuf>,
     /// The user on HDFS (under Kerberos: the user to act for). Default: `HADOOP_USER_NAME`, then the
     /// operating system's.

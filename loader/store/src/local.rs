@@ -1,8 +1,7 @@
 //! A store in local directories.
 //!
-//! Requests go to the kernel by their whole path, in one system call each: a path that another
-//! process renamed away is found missing even if this process was stopped in between. Directories are
-//! opened beside that only to fsync them.
+//! Each operation is one system call with the full path. A path that another process renamed away is
+//! therefore missing, even if this process was paused in between. Directories are opened only to fsync them.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -45,7 +44,7 @@ impl Default for LocalStore {
     }
 }
 
-/// Runs system calls on tokio's blocking pool. They go on to their end if the future is dropped.
+/// Runs system calls on tokio's blocking pool. They run to completion even if the future is dropped.
 pub(crate) async fn blocking<T: Send + 'static>(
     operation: Operation,
     path: &StorePath,
@@ -65,7 +64,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     }
 }
 
-/// The error of a system call on `path`, by its number.
+/// Maps the errno of a system call on `path`.
 fn from_io(operation: Operation, path: &StorePath, error: io::Error) -> Error {
     let path = path.clone();
     let errno = Errno::from_io_error(&error);
@@ -104,7 +103,7 @@ fn from_io(operation: Operation, path: &StorePath, error: io::Error) -> Error {
     }
 }
 
-/// Whether there is nothing at the path, be it that something above it is a file.
+/// Returns true if the path does not exist, including when an ancestor is a file.
 fn is_missing(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -112,7 +111,7 @@ fn is_missing(error: &io::Error) -> bool {
     )
 }
 
-/// [`from_io`] of a call on something that should be there.
+/// [`from_io`] for a call on a path that should exist.
 fn from_finding(operation: Operation, path: &StorePath, error: io::Error) -> Error {
     match is_missing(&error) {
         true => Error::NotFound { path: path.clone() },
@@ -120,7 +119,7 @@ fn from_finding(operation: Operation, path: &StorePath, error: io::Error) -> Err
     }
 }
 
-/// [`from_io`] of a call that makes `path`: what is missing then is its directory.
+/// [`from_io`] for a call that creates `path`, where "not found" means a missing parent.
 fn from_making(operation: Operation, path: &StorePath, error: io::Error) -> Error {
     let error = from_io(operation, path, error);
     if let Error::NotFound { path } = error {
@@ -130,7 +129,7 @@ fn from_making(operation: Operation, path: &StorePath, error: io::Error) -> Erro
     }
 }
 
-/// [`from_io`] of a write or fsync: what is not the disk being full means "again, by a new name".
+/// [`from_io`] for a write or fsync. Any error but a full disk means "retry under a new name".
 fn from_writing(operation: Operation, path: &StorePath, error: io::Error) -> Error {
     let error = from_io(operation, path, error);
     if let Error::Io { path, source, .. } = error {
@@ -143,7 +142,7 @@ fn from_writing(operation: Operation, path: &StorePath, error: io::Error) -> Err
 fn open_parent(path: &StorePath) -> io::Result<File> {
     let parent = path.parent().unwrap_or_else(StorePath::root);
     let directory = File::open(&parent)?;
-    // A file opens too, but nothing can be in it; say so as the kernel would.
+    // Opening also succeeds for a file, so return the error that the kernel would.
     if directory.metadata()?.is_dir() {
         Ok(directory)
     } else {
@@ -203,8 +202,8 @@ fn list(directory: &StorePath) -> Result<Vec<Entry>> {
                 reason: "the name is not UTF-8".to_owned(),
             });
         };
-        // A link is an entry of its own and never followed: it may lead out of the directory, or in a
-        // circle. What was deleted since is none.
+        // Links are never followed, because they may lead outside the directory or form a cycle. Entries
+        // deleted in the meantime are skipped.
         match std::fs::symlink_metadata(&path) {
             Ok(metadata) => entries.push(entry(path, &metadata)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -252,8 +251,7 @@ enum Mode {
     Overwrite,
 }
 
-/// An open file and the directory it was made in. The directory's descriptor follows a rename, as
-/// does the file's.
+/// An open file and its parent directory. Both descriptors follow a rename.
 #[derive(Debug)]
 struct OpenFile {
     file: File,
@@ -313,7 +311,7 @@ fn write_whole(operation: Operation, path: &StorePath, content: &[u8], mode: Mod
 
 fn read(path: &StorePath, range: Range<u64>) -> Result<Bytes> {
     let from = |error| from_finding(Operation::Read, path, error);
-    // A pipe in place of the file must not be waited for.
+    // Do not block if the path is a FIFO.
     let mut file = File::options()
         .read(true)
         .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
@@ -347,7 +345,7 @@ fn rename(from: &StorePath, to: &StorePath, supported: &AtomicBool) -> Result<()
     }
     let source_directory =
         open_parent(from).map_err(|e| from_finding(Operation::Rename, from, e))?;
-    // A missing source is said before a missing target directory, as HDFS does.
+    // Report a missing source before a missing target directory, as HDFS does.
     std::fs::symlink_metadata(from).map_err(|e| from_finding(Operation::Rename, from, e))?;
     let target_directory = open_parent(to).map_err(|e| from_making(Operation::Rename, to, e))?;
     match renameat_with(CWD, from.as_str(), CWD, to.as_str(), RenameFlags::NOREPLACE) {
@@ -374,8 +372,8 @@ fn rename(from: &StorePath, to: &StorePath, supported: &AtomicBool) -> Result<()
     sync_change(Operation::Rename, to, &source_directory)
 }
 
-/// `Some(true)` once it is removed, `Some(false)` if it was not there, `None` if others were removing
-/// parts of it at the same time.
+/// Returns `Some(true)` if the path was removed, `Some(false)` if it did not exist, and `None` if another
+/// process was removing parts of it concurrently.
 fn try_delete(path: &StorePath) -> Result<Option<bool>> {
     let from = |error| from_io(Operation::Delete, path, error);
     let metadata = match std::fs::symlink_metadata(path) {
@@ -518,7 +516,7 @@ impl Store for LocalStore {
     }
 }
 
-/// `open` is away while a write runs, and stays away after an error or a dropped call.
+/// `open` is `None` during a write, and permanently after an error or a dropped call.
 #[derive(Debug)]
 struct LocalWriter {
     path: StorePath,

@@ -1,16 +1,16 @@
-//! Locations as people write them, to store and path.
+//! Parses a user-supplied location into a store and a path.
 
 use std::path::{Component, Path, PathBuf};
 
 use crate::local::blocking;
 use crate::{Error, Operation, Result, Store, StorePath};
 
-/// A location taken apart.
+/// A parsed location.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Location {
     /// A local path, possibly relative.
     Local {
-        /// As given, without the scheme.
+        /// The path as given, without the scheme.
         path: PathBuf,
     },
     /// A path on HDFS.
@@ -29,7 +29,7 @@ fn refuse(location: &str, reason: impl Into<String>) -> Error {
     }
 }
 
-/// Sorts `location` by its scheme. No I/O.
+/// Parses `location` by its scheme. No I/O.
 pub(crate) fn parse(location: &str) -> Result<Location> {
     if location.is_empty() || location.contains('\0') {
         return Err(refuse(location, "it is empty or contains a NUL byte"));
@@ -113,8 +113,8 @@ pub(crate) async fn check_variables(
     }
 }
 
-/// Refuses `~/a` and `hdfs:/a` while a local directory has that very name. Earlier versions loaded into such
-/// directories, and a second dataset elsewhere would leave their data behind unnoticed.
+/// Rejects `~/a` and `hdfs:/a` while a local directory has that literal name. It may hold a dataset, whose
+/// data a second dataset elsewhere would silently orphan.
 pub(crate) async fn check_namesake(location: &str) -> Result<()> {
     let short_hdfs = location.starts_with("hdfs:") && !location.contains("://");
     if (short_hdfs || location.starts_with('~')) && tokio::fs::metadata(location).await.is_ok() {
@@ -127,7 +127,7 @@ pub(crate) async fn check_namesake(location: &str) -> Result<()> {
     Ok(())
 }
 
-/// Drops empty and `.` segments; `..` is an error, since nothing here knows what links are.
+/// Drops empty and `.` segments. `..` is an error, because links cannot be resolved here.
 fn clean(location: &str, path: &str) -> Result<StorePath> {
     let mut cleaned = StorePath::root();
     for segment in path
@@ -141,7 +141,7 @@ fn clean(location: &str, path: &str) -> Result<StorePath> {
     Ok(cleaned)
 }
 
-/// Makes a local path absolute. `..` goes up from where the path before it really leads.
+/// Makes a local path absolute. Links are resolved before each `..`.
 pub(crate) async fn absolute(location: &str, path: PathBuf) -> Result<StorePath> {
     let location = location.to_owned();
     blocking(Operation::Open, &StorePath::root(), move || {

@@ -9,7 +9,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StorePath(String);
 
-/// Why a text is not a [`StorePath`].
+/// The reason that a text is not a [`StorePath`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidStorePath {
     /// The text does not begin with `/`.
@@ -47,7 +47,7 @@ impl StorePath {
         Self("/".to_owned())
     }
 
-    /// Checks and takes an absolute path. Strict: a trailing or double `/` is refused, not repaired.
+    /// Validates an absolute path. A trailing or double `/` is rejected, not repaired.
     ///
     /// # Errors
     /// [`InvalidStorePath`] says which segment is wrong.
@@ -66,15 +66,15 @@ impl StorePath {
     /// The path of a child: `relative` is one segment or several separated by `/`.
     ///
     /// # Errors
-    /// [`InvalidStorePath`] if a segment is empty, `.`, `..` or holds NUL; so data that names a
-    /// directory can never lead out of it.
+    /// [`InvalidStorePath`] if a segment is empty, `.` or `..`, or contains NUL. A name derived from data can
+    /// therefore never escape the directory.
     pub fn try_join(&self, relative: &str) -> Result<Self, InvalidStorePath> {
         check_segments(relative, relative)?;
         Ok(self.push(relative))
     }
 
-    /// [`StorePath::try_join`] for names known to be sound: literals, numbers, uuids, names that came
-    /// from a listing.
+    /// [`StorePath::try_join`] for names known to be valid: literals, numbers, uuids and names from a
+    /// listing.
     ///
     /// # Panics
     /// If a segment is empty, `.`, `..` or holds NUL. Use [`StorePath::try_join`] for names from data.
@@ -114,14 +114,14 @@ impl StorePath {
         &self.0
     }
 
-    /// Whether this is `ancestor` or lies below it, by whole segments.
+    /// Returns true if this path is `ancestor` or below it, comparing whole segments.
     #[must_use]
     pub fn starts_with(&self, ancestor: &Self) -> bool {
         self.relative_to(ancestor).is_some()
     }
 
-    /// What follows `ancestor`, without a leading `/` (empty for `ancestor` itself); `None` if this
-    /// does not lie below it.
+    /// Returns the path relative to `ancestor` (empty for `ancestor` itself), or `None` if it is not below
+    /// it.
     #[must_use]
     pub fn relative_to(&self, ancestor: &Self) -> Option<&str> {
         let parent = ancestor.0.strip_suffix('/').unwrap_or(&ancestor.0);

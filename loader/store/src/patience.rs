@@ -1,17 +1,17 @@
-//! Waiting for trouble that passes by itself.
+//! Retries for transient store errors.
 //!
 //! ```text
 //!  caller ──► PatientStore ──► HdfsStore
-//!                │ nothing was done, and the store was well before: the same call again, with pauses
-//!                └ anything else: handed on
+//!                │ nothing was changed, and the store was healthy before: retry with backoff
+//!                └ anything else: return the error
 //! ```
-//! A NameNode that restarts refuses connections and is then in safe mode for a while; a dropped connection
-//! costs one answer. None of that should end a load that has hours of work behind it. But a store that was
-//! never reached is said to be unreachable at once: waiting for a misspelt address helps nobody.
+//! A restarting NameNode refuses connections and then stays in safe mode for a while, and a dropped
+//! connection loses one response. Neither should fail a load after hours of work. A store that has never
+//! responded fails immediately, however, because its address is probably wrong.
 //!
-//! Only what certainly changed nothing is repeated here. A change whose answer was lost, and a file that
-//! could not be written or read, are the caller's to look at, to write again under another name, or to do
-//! without; its [`Tries`] share the same bound.
+//! This module retries only calls that certainly changed nothing. After a lost response or a failed write or
+//! read, the caller must check the outcome, rewrite under a new name, or do without. Its [`Tries`] share the
+//! same limit.
 
 use std::hash::{BuildHasher as _, Hasher as _};
 use std::ops::Range;
@@ -28,13 +28,12 @@ use crate::{
     Entry, Error, FileWriter, Operation, RenameSemantics, Result, Store, StorePath, chain,
 };
 
-/// First pause; each is twice as long as the one before.
+/// The initial backoff, which doubles with each retry.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// Longest pause.
+/// The maximum backoff.
 const LONGEST_PAUSE: Duration = Duration::from_secs(15);
 
-/// How long trouble that passes by itself is waited for. Clones share its end: where one has waited in
-/// vain, the others do not begin, and those that wait stop.
+/// The time budget for retrying transient errors. Once one clone has exhausted it, all clones stop retrying.
 #[derive(Clone, Debug, Default)]
 pub struct Patience {
     limit: Duration,
@@ -46,20 +45,20 @@ pub struct Patience {
 /// mode, and are not retried.
 #[derive(Debug, Default)]
 struct Seen {
-    /// It has answered once.
+    /// The store has responded at least once.
     answer: AtomicBool,
-    /// It has carried out a change once: safe mode is something new then.
+    /// The store has applied a change, so any safe mode began afterwards.
     change: AtomicBool,
 }
 
 impl Patience {
-    /// Up to `limit` for each trouble.
+    /// Retries each failure for up to `limit`.
     #[must_use]
     pub fn new(limit: Duration) -> Self {
         Self::until(limit, &CancellationToken::new())
     }
 
-    /// Up to `limit` for each trouble, and none any more once `stop` is cancelled.
+    /// Retries each failure for up to `limit`, until `stop` is cancelled.
     #[must_use]
     pub fn until(limit: Duration, stop: &CancellationToken) -> Self {
         Self {
@@ -69,20 +68,20 @@ impl Patience {
         }
     }
 
-    /// How long each trouble is waited for.
+    /// Returns the time limit for retrying one failure.
     #[must_use]
     pub const fn limit(&self) -> Duration {
         self.limit
     }
 
-    /// Whether there is any: local stores have none, and it is used up by waiting in vain.
+    /// Returns true if any budget is left. Local stores have none.
     #[must_use]
     pub fn is_left(&self) -> bool {
         !self.limit.is_zero() && !self.over.is_cancelled()
     }
 
-    /// The tries of one call or file; the time runs from the first failure. Having waited in vain ends all
-    /// patience.
+    /// Starts the retries of one call or file. The time runs from the first failure, and exceeding it
+    /// exhausts the patience of all clones.
     #[must_use]
     pub fn tries(&self) -> Tries {
         Tries {
@@ -93,8 +92,8 @@ impl Patience {
         }
     }
 
-    /// As [`Patience::tries`], for work that is long itself: its second failure may be another trouble, and
-    /// tells nothing of the patience of others.
+    /// Like [`Patience::tries`], for long-running work. Its second failure may be unrelated to the first, so
+    /// exceeding the limit does not affect the clones.
     #[must_use]
     pub fn tries_of_long_work(&self) -> Tries {
         Tries {
@@ -132,9 +131,9 @@ pub struct Tries {
 }
 
 impl Tries {
-    /// After `error`: waits a moment and says whether to try again. `false` at once for what does not pass by
-    /// itself ([`Error::may_pass`]), for a store that was not well before, and when the patience is over.
-    /// Cancel safe.
+    /// Backs off after `error` and returns true if the caller should retry. Returns false immediately if the
+    /// error is not transient ([`Error::may_pass`]), the store was never healthy, or the patience is
+    /// exhausted. Cancel safe.
     pub async fn again(&mut self, error: &Error) -> bool {
         if !self.patience.is_left() || !self.patience.waits_after(error) {
             return false;
@@ -162,15 +161,15 @@ impl Tries {
     }
 }
 
-/// Between three quarters and five quarters of `pause`.
+/// Returns a random duration between 75% and 125% of `pause`.
 fn jittered(pause: Duration) -> Duration {
-    // Keyed afresh for every hasher, which is all the chance that is needed here.
+    // Each hasher gets a new key, which is random enough for jitter.
     let chance = std::hash::RandomState::new().build_hasher().finish() % 512;
     let quarters = u32::try_from(chance).unwrap_or(0);
     pause * (768 + quarters) / 1024
 }
 
-/// See the module.
+/// A store wrapper that retries; see the module documentation.
 #[derive(Debug)]
 pub(crate) struct PatientStore {
     inner: Arc<dyn Store>,
@@ -216,8 +215,8 @@ impl PatientStore {
     }
 }
 
-/// Whether it is sure that nothing was done. Reads are repeated by the caller: what is only advice need not
-/// be waited for.
+/// Returns true if the call certainly changed nothing. Callers retry reads themselves, because advisory files
+/// are not worth waiting for.
 const fn changed_nothing(error: &Error) -> bool {
     matches!(
         error,

@@ -13,8 +13,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-/// One for all tests: hdfs-native shares connections to datanodes between clients, and they die with
-/// the runtime that made them.
+/// One runtime for all tests: hdfs-native shares datanode connections between clients, and they die with the
+/// runtime that created them.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
 
 fn config(hdfs: &Hdfs) -> StoreConfig {
@@ -44,7 +44,7 @@ fn bytes(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 
-/// What the error says with all its causes, on one line.
+/// Formats the error and all its causes on one line.
 fn chain(error: &Error) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);
@@ -64,7 +64,7 @@ fn hdfs_conforms() {
     });
 }
 
-/// The NameNode checks more for those who are not superusers, and says it in other words.
+/// The NameNode applies more checks to ordinary users, and words its errors differently.
 #[test]
 fn hdfs_conforms_for_an_ordinary_user() {
     RUNTIME.block_on(async {
@@ -238,7 +238,7 @@ fn a_file_that_another_client_writes_is_leased() {
     RUNTIME.block_on(async {
         let hdfs = test_support::hdfs();
         let (store, root) = scratch().await;
-        // A name that appears in HDFS's words for a lease.
+        // This name also appears in HDFS's lease error messages.
         let file = root.join("lease");
         let mut writer = store.create(&file).await.unwrap();
         writer.write(bytes("first")).await.unwrap();
@@ -299,18 +299,18 @@ fn an_unknown_host_is_unreachable() {
     });
 }
 
-/// What a [`Proxy`] does with the next answer from the server.
+/// The action that a [`Proxy`] takes on the server's next response.
 #[derive(Clone, Copy)]
 enum Answers {
-    /// Passes it on.
+    /// Forwards it.
     Pass,
     /// Ends the connection instead.
     Cut,
-    /// Never passes anything on that connection again, and leaves it open: a machine that is gone.
+    /// Stops forwarding but leaves the connection open, like a dead machine.
     Freeze,
 }
 
-/// Passes connections on to a server.
+/// Forwards connections to a server.
 struct Proxy {
     port: u16,
     answers: watch::Sender<Answers>,
@@ -387,7 +387,7 @@ fn a_namenode_that_vanished_is_given_up_for_a_new_connection() {
         for error in [one.unwrap_err(), two.unwrap_err()] {
             assert!(matches!(error, Error::Timeout { .. }), "{error:?}");
         }
-        // Somebody serves at that address again; the old connection stays dead.
+        // The address is served again, but the old connection stays dead.
         proxy.answers.send_replace(Answers::Pass);
         assert!(store.stat(&root).await.unwrap().is_some());
     });
@@ -402,7 +402,7 @@ fn a_connection_lost_in_mid_change_leaves_the_outcome_open() {
         let store = proxy.store(&config(hdfs)).await;
         let (from, to) = (root.join("from"), root.join("to"));
         direct.mkdir(&from).await.unwrap();
-        // Connects; then what the NameNode answers gets lost.
+        // Connect first, then lose the NameNode's response.
         assert!(store.stat(&from).await.unwrap().is_some());
         proxy.answers.send_replace(Answers::Cut);
         let error = store.rename_no_overwrite(&from, &to).await.unwrap_err();
@@ -412,7 +412,7 @@ fn a_connection_lost_in_mid_change_leaves_the_outcome_open() {
         );
         assert_eq!(error.kind(), ErrorKind::Ambiguous);
         chain(&error);
-        // It has been done, once.
+        // The rename happened exactly once.
         assert!(direct.stat(&to).await.unwrap().is_some());
         assert!(direct.stat(&from).await.unwrap().is_none());
         let error = store.delete(&to).await.unwrap_err();
@@ -425,13 +425,13 @@ fn a_connection_lost_in_mid_change_leaves_the_outcome_open() {
         assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
         let error = store.stat(&to).await.unwrap_err();
         assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
-        // The same store goes on when the network does.
+        // The same store recovers with the network.
         proxy.answers.send_replace(Answers::Pass);
         assert!(store.stat(&to).await.unwrap().is_none());
     });
 }
 
-/// All that needs a cluster of its own, one after another on one, since starting takes long.
+/// The cases that need a dedicated cluster run in sequence on one, because startup is slow.
 #[test]
 fn a_cluster_in_trouble_is_told_by_kind() {
     RUNTIME.block_on(async {
@@ -501,7 +501,7 @@ async fn stopped_namenode(hdfs: &mut Hdfs) {
         assert!(chain(&error).contains(&hdfs.address()), "{}", chain(&error));
     }
     hdfs.resume(HdfsNode::NameNode).unwrap();
-    // The request lay in the NameNode's socket: it happens now, after we were told "unknown".
+    // The request was queued in the NameNode's socket and executes now, after the store returned "unknown".
     let patience = Duration::from_secs(30);
     let moved = || async { matches!(store.stat(&new).await, Ok(Some(_))) };
     test_support::wait_until_async(patience, moved)
@@ -537,7 +537,7 @@ async fn too_few_datanodes(hdfs: &mut Hdfs) {
     assert!(matches!(error, Error::WriteFailed { .. }), "{error:?}");
     assert_eq!(error.kind(), ErrorKind::Retriable);
     chain(&error);
-    // Names need no datanode.
+    // Namespace operations need no datanode.
     store
         .rename_no_overwrite(&root.join("file"), &root.join("renamed"))
         .await

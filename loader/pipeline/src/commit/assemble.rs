@@ -1,5 +1,5 @@
-//! Assembling a run: the winners' files are moved into `out-N`, the manifest is written beside it and
-//! renamed in, and what lies there is compared with what the manifest says.
+//! Assembles a run: moves the files of the winning attempts into `out-N`, writes the manifest outside it and
+//! renames it in, then compares the directory with the manifest.
 //!
 //! No file is ever opened inside `out-N`: an open file follows a rename, so a paused writer could modify a
 //! published run. Every step can be repeated after a crash, by this driver or by one that took over.
@@ -22,18 +22,18 @@ use crate::report::{AttemptReport, REPORT};
 use crate::sealed;
 use crate::untaken::Untaken;
 
-/// The tasks that count, and how far they bring each partition.
+/// The tasks selected for publishing.
 #[derive(Debug, Default)]
 pub struct Selection {
-    /// Reports of the tasks that count, by task.
+    /// The reports of the selected tasks, by task number.
     pub reports: BTreeMap<u32, AttemptReport>,
-    /// Whether tasks of the plan are missing.
+    /// True if some tasks of the plan are missing.
     pub partial: bool,
 }
 
 impl Selection {
-    /// Which finished tasks count: per partition those contiguous with its start, behind a missing one
-    /// none; a packed task only if it is contiguous for all its partitions.
+    /// Selects, per partition, the finished tasks that are contiguous with its start. A task with several
+    /// partitions must be contiguous for all of them.
     #[must_use]
     pub fn choose(plan: &Plan, mut done: BTreeMap<u32, AttemptReport>) -> Self {
         let mut selection = Self {
@@ -76,7 +76,7 @@ impl Selection {
         )
     }
 
-    /// Refuses the run if it left more untaken than the job allows.
+    /// Fails if the run exceeds `limits.max_untaken`.
     pub(crate) fn check_untaken(&self, plan: &Plan) -> Result<(), Error> {
         let untaken = self.untaken();
         for (&kind, &allowed) in &plan.limits.max_untaken {
@@ -92,7 +92,7 @@ impl Selection {
         Ok(())
     }
 
-    /// Refuses the run if more records were set aside than the job allows.
+    /// Fails if more records were rejected than the job allows.
     ///
     /// # Errors
     /// [`Error::TooManyRejected`].
@@ -131,7 +131,7 @@ impl Selection {
     }
 }
 
-/// The manifest that the selected tasks give on top of `base`.
+/// Builds the manifest of the selected tasks on top of `base`.
 #[must_use]
 pub fn compose(plan: &Plan, selection: &Selection, run: Uuid, base: Option<&Manifest>) -> Manifest {
     let ranges = merge_ranges(selection);
@@ -152,7 +152,7 @@ pub fn compose(plan: &Plan, selection: &Selection, run: Uuid, base: Option<&Mani
         let key = plan.key(&planned.topic, planned.partition);
         let before = planned.previous.as_ref().and_then(|previous| {
             let cluster_id = previous.cluster_id.clone();
-            // A confirmed move: the position goes on under the new cluster's id.
+            // A confirmed move: the position continues under the new cluster id.
             partitions.remove(&crate::manifest::PartitionKey {
                 cluster_id,
                 ..key.clone()
@@ -211,7 +211,7 @@ fn event_time_from(selection: &Selection) -> Vec<u64> {
     sums
 }
 
-/// The claims that hold on top of `base`: none by a partial run, none that base has made already.
+/// Returns the claims that `base` has not already made. A partial run makes none.
 fn claims(
     plan: &Plan,
     selection: &Selection,
@@ -241,7 +241,7 @@ fn moved_state(
         // The epoch of the last batch read may end inside skipped offsets, which would look like a truncation.
         _ if loaded.is_some_and(|range| range.counts.skipped > 0) => planned.leader_epoch,
         (Some(epoch), _) => epoch,
-        // Nothing was read: what was known still holds, unless the log is another one now.
+        // Nothing was read, so the previous epoch still holds unless there is a gap.
         (None, Some(before)) if before.end == planned.start => before.leader_epoch,
         (None, Some(_)) => -1,
         (None, None) => planned.leader_epoch,
@@ -255,7 +255,7 @@ fn moved_state(
     }
 }
 
-/// Ranges of the selected tasks, joined where one ends where the next starts.
+/// Returns the ranges of the selected tasks, with adjacent ranges merged.
 fn merge_ranges(selection: &Selection) -> Vec<LoadedRange> {
     let mut all: Vec<_> = selection
         .reports
@@ -286,7 +286,7 @@ fn merge_ranges(selection: &Selection) -> Vec<LoadedRange> {
 /// Reads the reports of all finished tasks.
 ///
 /// # Errors
-/// A `done` without a sound report is damage: an attempt writes its report before its rename.
+/// Fails if a `done` directory has no valid report, because an attempt writes its report before its rename.
 pub async fn finished(
     place: &Place,
     staging: &Staging,
@@ -310,8 +310,8 @@ pub async fn finished(
 /// Moves everything into `out-N` for `manifest`'s number and writes the manifest.
 ///
 /// # Errors
-/// [`Error::Fenced`] when the staging directory was taken over meanwhile; [`Error::Inconsistent`] when a
-/// file is neither where the attempt left it nor, with its length, where it belongs.
+/// [`Error::Fenced`] if the staging directory was taken over; [`Error::Inconsistent`] if a file is neither in
+/// its attempt's directory nor at its target with the right length.
 pub async fn assemble(
     place: &Place,
     staging: &Staging,
@@ -340,7 +340,7 @@ struct Assembly<'a> {
 }
 
 impl Assembly<'_> {
-    /// Makes `out-N`, or gives an `out-…` begun for another number this one's name.
+    /// Creates `out-N`, or renames an `out-…` that was started for another run number.
     async fn take_out_directory(&self) -> Result<(), Error> {
         let store = &self.place.store;
         for entry in store.list(self.staging.paths().directory()).await? {
@@ -353,7 +353,7 @@ impl Assembly<'_> {
         self.mkdir(&self.out).await
     }
 
-    /// One level; one that is there is fine.
+    /// Creates one directory unless it exists.
     async fn mkdir(&self, path: &StorePath) -> Result<(), Error> {
         steps::make_directory(&*self.place.store, path)
             .await
@@ -374,7 +374,7 @@ impl Assembly<'_> {
         Ok(())
     }
 
-    /// The directories between `out-N` and a file, one by one.
+    /// Creates the directories between `out-N` and a file, one by one.
     async fn make_directories(&self, file: &str, made: &mut BTreeSet<String>) -> Result<(), Error> {
         for (at, _) in file.match_indices('/') {
             let directory = file.get(..at).unwrap_or_default();
@@ -385,7 +385,7 @@ impl Assembly<'_> {
         Ok(())
     }
 
-    /// Source there: moved. Target there with its length: done before. Anything else is an error.
+    /// Moves a file. A missing source is accepted only if the target already exists with the right length.
     async fn move_file(&self, from: &StorePath, to: &StorePath, length: u64) -> Result<(), Error> {
         let store = &self.place.store;
         let refused = match steps::rename_ours(&**store, from, to).await {
@@ -410,7 +410,7 @@ impl Assembly<'_> {
         }
     }
 
-    /// Manifest and `_SUCCESS` are written beside `out-N`, closed, and renamed into it.
+    /// Writes the manifest and `_SUCCESS` next to `out-N`, closes them, and renames them into it.
     async fn write_documents(&self, manifest: &Manifest) -> Result<(), Error> {
         self.write_beside(MANIFEST, sealed::seal(manifest)?).await?;
         failpoint!("assemble.manifest_in");
@@ -427,7 +427,7 @@ impl Assembly<'_> {
         failpoint!("assemble.document_beside");
         match steps::rename_ours(&**store, &beside, &target).await {
             Err(loader_store::Error::AlreadyExists { .. }) => {
-                // From an earlier assembly for another base or by a dead driver: out of the way first.
+                // Left by an assembly for another base or by a dead driver, so move it away first.
                 let old = staging.join(&format!("old-{}{name}", Uuid::new_v4()));
                 steps::rename_ours(&**store, &target, &old).await?;
                 failpoint!("assemble.document_out");
@@ -438,7 +438,7 @@ impl Assembly<'_> {
         Ok(())
     }
 
-    /// The exact set of names and lengths in `out-N` is what the manifest says.
+    /// Checks that the names and lengths in `out-N` match the manifest exactly.
     async fn compare(&self, manifest: &Manifest) -> Result<(), Error> {
         let found = list_files(self.place, &self.out).await?.files;
         let mut expected: BTreeMap<String, Option<u64>> = manifest
@@ -471,19 +471,19 @@ impl Assembly<'_> {
     }
 }
 
-/// Everything below a directory, by its path below it.
+/// The recursive contents of a directory, by relative path.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Tree {
     /// Files with their lengths.
     pub files: BTreeMap<String, u64>,
-    /// Directories, empty ones too.
+    /// Directories, including empty ones.
     pub directories: BTreeSet<String>,
 }
 
-/// Lists all that is below `directory`.
+/// Lists `directory` recursively.
 ///
 /// # Errors
-/// Whatever the store says.
+/// Any store error.
 pub async fn list_files(place: &Place, directory: &StorePath) -> Result<Tree, Error> {
     let mut tree = Tree::default();
     let mut open = vec![(directory.clone(), String::new())];

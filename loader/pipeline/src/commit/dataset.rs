@@ -1,4 +1,4 @@
-//! Making a dataset, once, and which jobs fit it.
+//! Creates a dataset, and checks that a job is compatible with it.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -17,19 +17,19 @@ use crate::sealed::{self, Document};
 pub struct Dataset {
     /// Unique id.
     pub uuid: Uuid,
-    /// Job that made it.
+    /// The job that created it.
     pub job: String,
     /// Cluster it was first loaded from.
     pub cluster_id: String,
-    /// Layout of the runs; `runs` is the one there is.
+    /// The layout of the runs; always `runs`.
     pub layout: String,
-    /// Columns that it was made with. Only a published run pins columns, in its manifest.
+    /// The columns at creation. Only a published run pins columns, in its manifest.
     pub schema: TableSchema,
-    /// Whether the columns were inferred from records.
+    /// True if the columns were inferred from records.
     pub schema_inferred: bool,
-    /// Grouping that it was made with; pinned in the same way.
+    /// The grouping at creation; pinned in the same way.
     pub grouping: Grouping,
-    /// When it was made, milliseconds since the epoch.
+    /// The creation time in milliseconds since the epoch.
     pub made_at_ms: i64,
 }
 
@@ -42,17 +42,17 @@ impl Document for Dataset {
     }
 }
 
-/// How the name of a `dataset.json` that is still beside its place ends.
+/// The suffix of a temporary `dataset.json` that has not been renamed into place yet.
 pub(super) const BESIDE: &str = "-dataset.json";
 
-/// The only layout there is.
+/// The only supported layout.
 pub const LAYOUT: &str = "runs";
 
 impl Dataset {
-    /// Reads `dataset.json`; `None` where there is no dataset.
+    /// Reads `dataset.json`. Returns `None` if there is no dataset.
     ///
     /// # Errors
-    /// When it is there and unsound.
+    /// Fails if the file exists but is invalid.
     pub async fn read(place: &Place) -> Result<Option<Self>, Error> {
         sealed::read(&*place.store, &place.layout.dataset()).await
     }
@@ -64,10 +64,10 @@ impl Dataset {
         })
     }
 
-    /// Makes the dataset, unless another driver does so first: then that one's is returned.
+    /// Creates the dataset. If another driver does so first, returns that driver's dataset.
     ///
     /// # Errors
-    /// Whatever the store says; a store whose rename could overwrite or is not atomic is refused.
+    /// Any store error. Also fails if the store's rename could overwrite or is not atomic.
     pub async fn make(self, place: &Place) -> Result<Self, Error> {
         let semantics = place.store.rename_semantics();
         if !semantics.atomic_directory_rename || !semantics.never_overwrites {
@@ -90,18 +90,20 @@ impl Dataset {
             Err(loader_store::Error::AlreadyExists { .. }) => {
                 steps::delete(&**store, &beside).await?;
             }
-            // After a long sleep: another load cleared it away, having made the dataset itself.
+            // During a long pause, another load created the dataset and removed the temporary file.
             Err(loader_store::Error::NotFound { .. }) => {}
             Err(error) => return Err(error.into()),
         }
-        // Whoever's it is: a lost answer does not tell, since others may clear away what lies beside.
+        // Read back the winner. After a lost response, a missing temporary file does not prove that this
+        // driver won, because other loads may remove it.
         Self::read(place).await?.ok_or_else(|| Error::Inconsistent {
             path: place.layout.dataset(),
             problem: "disappeared after it was created".to_owned(),
         })
     }
 
-    /// Lists the parts of a job that contradict `columns_now` or the grouping that the dataset was made with.
+    /// Lists the parts of a job that contradict `columns_now` or the grouping that the dataset was created
+    /// with.
     #[must_use]
     pub fn contradictions(&self, job: &JobConfig, columns_now: &TableSchema) -> Vec<String> {
         self.contradictions_to(job, Some((columns_now, &self.grouping)))
@@ -136,16 +138,16 @@ impl Dataset {
     }
 }
 
-/// Whether both put a row into the same directory. The window only says which records are taken,
-/// and may follow a job's backlog.
+/// Returns true if both put a row into the same directory. The time window is ignored: it only decides which
+/// records are accepted, and may change with a job's backlog.
 pub(crate) fn is_same_grouping(one: &Grouping, other: &Grouping) -> bool {
     (&one.keys, &one.event_time, &one.zone) == (&other.keys, &other.event_time, &other.zone)
 }
 
-/// Makes the working directories where they are missing: nothing in them is needed to go on.
+/// Creates any missing working directories. A load does not depend on their earlier contents.
 ///
 /// # Errors
-/// Whatever the store says.
+/// Any store error.
 pub async fn make_directories(place: &Place) -> Result<(), Error> {
     for directory in [place.layout.all_staging(), place.layout.trash()] {
         if place.store.stat(&directory).await?.is_none() {

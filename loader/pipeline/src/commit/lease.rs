@@ -1,5 +1,5 @@
-//! The lease of a staging directory: a file that its owner rewrites while it lives. It only tells the living
-//! from the dead; nobody's correctness rests on it.
+//! The lease of a staging directory: a file that its owner rewrites periodically. It only detects dead runs;
+//! correctness does not depend on it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Place;
 
-/// A heartbeat's call is given at least this long.
+/// The minimum timeout of one renewal.
 const SHORTEST_BEAT: Duration = Duration::from_secs(5);
 
-/// What a lease says. Its age is that of the file.
+/// The contents of a lease file. The file's modification time gives the lease's age.
 #[derive(Debug, Serialize, Deserialize)]
 struct LeaseText {
     pid: u32,
-    /// Older than this, its owner is dead.
+    /// The age beyond which the owner counts as dead.
     timeout_ms: u64,
 }
 
@@ -28,18 +28,18 @@ pub(super) fn text(timeout: Duration) -> bytes::Bytes {
         pid: std::process::id(),
         timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
     };
-    // Numbers only: it cannot fail; and an empty lease is one whose owner says nothing.
+    // Serializing numbers cannot fail, and an empty lease only means that the timeout is unknown.
     serde_json::to_vec(&text).unwrap_or_default().into()
 }
 
-/// How old a lease may get by its owner's word; `unknown` where it cannot be read, as while it is rewritten.
+/// Returns the timeout stored in a lease, or `unknown` if it is unreadable, for example during a renewal.
 pub(super) async fn timeout_of(store: &dyn Store, lease: &Entry, unknown: Duration) -> Duration {
     let read = store.read(&lease.path).await.ok();
     read.and_then(|text| serde_json::from_slice::<LeaseText>(&text).ok())
         .map_or(unknown, |text| Duration::from_millis(text.timeout_ms))
 }
 
-/// A lease that was not renewed in time when it was looked at.
+/// A lease that had expired when it was checked.
 #[derive(Debug)]
 pub(super) struct Silent {
     path: StorePath,
@@ -60,13 +60,13 @@ impl Silent {
         self.timeout
     }
 
-    /// Within which a living owner is heard again once the store answers: the rest of a beat that fails, and
-    /// the next one.
+    /// Returns the time that a live owner needs to renew once the store recovers: the rest of a failing
+    /// heartbeat, plus the next one.
     pub(super) fn next_beat(&self) -> Duration {
         self.timeout / 2
     }
 
-    /// Whether it has still not been renewed. One that is gone was given up.
+    /// Returns true if the lease has still not been renewed. A missing lease was released.
     pub(super) async fn is_still(&self, store: &dyn Store) -> loader_store::Result<bool> {
         let now = store.stat(&self.path).await?;
         Ok(now.is_none_or(|lease| lease.modified_ms == self.modified_ms))
@@ -101,8 +101,8 @@ impl Lease {
         }
     }
 
-    /// Stops the heartbeat between two beats. A beat that is cut off leaves an open file on HDFS, and may write the
-    /// lease again after its owner has deleted it.
+    /// Stops the heartbeat between two renewals. A cancelled renewal would leave an open file on HDFS, and
+    /// could recreate the lease after its owner has deleted it.
     pub(super) async fn end(self) {
         self.ending.cancel();
         if tokio::time::timeout(SHORTEST_BEAT, self.heartbeat)
@@ -127,7 +127,7 @@ async fn heartbeat(
     ticks.tick().await;
     let mut troubled = false;
     while ending.run_until_cancelled(ticks.tick()).await.is_some() {
-        // A call that hangs must not cost the beats after it.
+        // A hung call must not block later renewals.
         let beat = store.replace(&path, text(timeout));
         match tokio::time::timeout(every.max(SHORTEST_BEAT), beat).await {
             Ok(Ok(())) => {
@@ -139,7 +139,7 @@ async fn heartbeat(
                 lost.cancel();
                 return;
             }
-            // One line for a series: an outage lasts for many beats.
+            // Log once per outage, not once per renewal.
             _ if std::mem::replace(&mut troubled, true) => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot renew the lease, retrying"),
             Err(_) => tracing::warn!("lease renewal timed out, retrying"),

@@ -11,22 +11,22 @@ use crate::layout::RunNumber;
 use crate::manifest::Manifest;
 use crate::sealed;
 
-/// What lies in a dataset's directory.
+/// The contents of a dataset's directory.
 #[derive(Debug, Default)]
 pub struct RunListing {
     /// Published runs, ascending.
     pub numbers: Vec<RunNumber>,
-    /// What begins with `run=` and is not a run: another spelling, or a file.
+    /// Entries that begin with `run=` but are not runs: misspelled names and files.
     pub misspelt: Vec<StorePath>,
-    /// What readers see and is none of logferry's.
+    /// Entries that are visible to readers but do not belong to the dataset.
     pub foreign: Vec<StorePath>,
 }
 
 impl RunListing {
-    /// Looks.
+    /// Lists the dataset's directory.
     ///
     /// # Errors
-    /// Whatever the store says.
+    /// Any store error.
     pub async fn read(place: &Place) -> Result<Self, Error> {
         let mut listing = Self::default();
         for entry in place.store.list(place.layout.root()).await? {
@@ -34,7 +34,7 @@ impl RunListing {
             match RunNumber::from_directory(name) {
                 Some(number) if entry.is_directory() => listing.numbers.push(number),
                 _ if name.starts_with("run=") => listing.misspelt.push(entry.path),
-                // Readers skip names that begin so.
+                // Readers skip names with these prefixes.
                 _ if name.starts_with(['.', '_']) => {}
                 _ => listing.foreign.push(entry.path),
             }
@@ -47,8 +47,8 @@ impl RunListing {
 /// Numbers of all published runs, ascending.
 ///
 /// # Errors
-/// A `run=` name that is not in our spelling, or is a file, is an error: it may be a run that someone
-/// renamed, and taking the one before it for the newest would load everything again.
+/// Fails on a `run=` entry that is misspelled or is a file. It may be a renamed run, and treating the
+/// previous run as the newest would load its records again.
 pub async fn run_numbers(place: &Place) -> Result<Vec<RunNumber>, Error> {
     let listing = RunListing::read(place).await?;
     match listing.misspelt.into_iter().next() {
@@ -67,13 +67,13 @@ pub(crate) fn misspelt(path: StorePath) -> Error {
     }
 }
 
-/// All runs, of which the last is the newest.
+/// Returns all runs, oldest first.
 ///
 /// # Errors
-/// See [`run_numbers`]; also when the highest lies below the number in `last`, since then a published
-/// run has vanished.
+/// See [`run_numbers`]. Also fails if the highest number is below `last`, because a published run is then
+/// missing.
 pub async fn runs(place: &Place) -> Result<Vec<RunNumber>, Error> {
-    // Before the listing: a run that is published in between must not look like one that vanished.
+    // Read `last` before listing, or a run published in between would appear to be missing.
     let last = read_last(place).await?;
     let numbers = run_numbers(place).await?;
     match vanished(place, &numbers, last) {
@@ -82,7 +82,7 @@ pub async fn runs(place: &Place) -> Result<Vec<RunNumber>, Error> {
     }
 }
 
-/// What `last` says against the runs that are there.
+/// Checks `last` against the existing runs.
 pub(crate) fn vanished(
     place: &Place,
     numbers: &[RunNumber],
@@ -102,7 +102,7 @@ pub(crate) fn vanished(
         })
 }
 
-/// The newest run's number: the highest there is.
+/// Returns the highest run number.
 ///
 /// # Errors
 /// See [`runs`].
@@ -113,8 +113,8 @@ pub async fn newest_number(place: &Place) -> Result<Option<RunNumber>, Error> {
 /// The newest run's manifest.
 ///
 /// # Errors
-/// See [`newest_number`]; a manifest that is missing or unsound is an error, never a reason to fall back
-/// to the run before.
+/// See [`newest_number`]. A missing or invalid manifest is an error, never a reason to fall back to the
+/// previous run.
 pub async fn newest(place: &Place) -> Result<Option<Manifest>, Error> {
     match newest_number(place).await? {
         Some(number) => read_manifest(place, number).await.map(Some),
@@ -125,7 +125,7 @@ pub async fn newest(place: &Place) -> Result<Option<Manifest>, Error> {
 /// The manifest of one run.
 ///
 /// # Errors
-/// [`Error::Damaged`] when it is unsound, [`Error::Inconsistent`] when it is missing or another run's.
+/// [`Error::Damaged`] if it is invalid, [`Error::Inconsistent`] if it is missing or belongs to another run.
 pub async fn read_manifest(place: &Place, number: RunNumber) -> Result<Manifest, Error> {
     let path = place.layout.manifest(number);
     let Some(manifest) = sealed::read::<Manifest>(&*place.store, &path).await? else {
@@ -143,10 +143,10 @@ pub async fn read_manifest(place: &Place, number: RunNumber) -> Result<Manifest,
     Ok(manifest)
 }
 
-/// The number in `last`: a lower bound of the newest run's, never the truth.
+/// Reads `last`, which is only a lower bound of the newest run number.
 ///
 /// # Errors
-/// When it holds something else.
+/// Fails if the file does not contain a run number.
 pub(crate) async fn read_last(place: &Place) -> Result<Option<RunNumber>, Error> {
     let path = place.layout.last();
     match steps::persistently(&*place.store, || place.store.read(&path)).await {
@@ -184,7 +184,7 @@ pub(super) async fn write_last(place: &Place, number: RunNumber) {
     }
 }
 
-/// Whether something has this path.
+/// Returns true if the path exists.
 pub(super) async fn is_there(place: &Place, path: &StorePath) -> Result<bool, Error> {
     Ok(place.store.stat(path).await?.is_some())
 }

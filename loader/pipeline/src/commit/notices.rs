@@ -25,7 +25,7 @@ pub(crate) async fn write_claims(place: &Place, manifest: &Manifest) {
             }
         }
     }
-    // A load that slept after its rename may wake up after its run was taken back.
+    // The run may have been rewound while this load was paused after its rename.
     if !manifest.complete_hours.is_empty()
         && matches!(is_taken_back(place, manifest.number).await, Ok(true))
         && let Err(error) = withdraw_claims(place, manifest).await
@@ -57,7 +57,7 @@ pub(super) async fn withdraw_claims(place: &Place, manifest: &Manifest) -> Resul
     Ok(())
 }
 
-/// Notes that a load found nothing to do, so that a quiet topic does not look like a dead job.
+/// Records that a load found nothing to do, so that an idle topic does not look like a dead job.
 pub(crate) async fn write_looked(place: &Place, now_ms: i64) {
     if let Err(error) = place
         .store
@@ -68,7 +68,7 @@ pub(crate) async fn write_looked(place: &Place, now_ms: i64) {
     }
 }
 
-/// Returns the time that [`write_looked`] noted last, if it can be read.
+/// Returns the time last recorded by [`write_looked`], if it is readable.
 pub(crate) async fn read_looked(place: &Place) -> Option<i64> {
     let text = place.store.read(&place.layout.looked()).await.ok()?;
     std::str::from_utf8(&text).ok()?.trim().parse().ok()

@@ -14,10 +14,10 @@ use crate::error::Error;
 use crate::failpoint::failpoint;
 use crate::layout::{DOCUMENTS, RunNumber};
 
-/// Tries to place a marker; each but the last met a load that emptied the trash.
+/// The maximum attempts to place a marker. An attempt fails when a load empties the trash concurrently.
 const MARK_ATTEMPTS: u32 = 10;
 
-/// One run that is not the newest, as its directory looked.
+/// A listing of a run other than the newest.
 pub(super) struct OldRun<'a> {
     place: &'a Place,
     directory: StorePath,
@@ -58,7 +58,8 @@ impl<'a> OldRun<'a> {
         while !is_there(self.place, &target).await? {
             match self.place_marker(marker.clone(), &target).await {
                 Ok(()) => break,
-                // A load emptied the trash, another process was faster, or nobody knows: look again.
+                // A load emptied the trash, another process was faster, or the outcome is unknown: check
+                // again.
                 Err(NotFound { .. } | AlreadyExists { .. } | OutcomeUnknown { .. })
                     if attempts < MARK_ATTEMPTS =>
                 {
@@ -71,7 +72,7 @@ impl<'a> OldRun<'a> {
         Ok(())
     }
 
-    /// Writes the marker elsewhere and renames it, so that it is whole or not there.
+    /// Writes the marker elsewhere and renames it in, so that it appears atomically.
     async fn place_marker(&self, marker: Bytes, target: &StorePath) -> loader_store::Result<()> {
         let store = &self.place.store;
         let beside = self.place.layout.trash().join(&Uuid::new_v4().to_string());

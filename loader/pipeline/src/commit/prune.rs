@@ -2,12 +2,12 @@
 //! and the chain of manifests stays whole.
 //!
 //! ```text
-//! oldest run first:  _pruned.json (beside, then renamed in) ─► each directory of data to the trash, by one rename
-//!                    nothing of the next run is touched before
+//! oldest run first:  _pruned.json (written, then renamed in) ─► each data directory to the trash, by one rename
+//!                    only then the next run
 //! ```
-//! The whole run cannot be renamed away and put back without its data: in between its number would be free, and
-//! a load that sleeps before its rename could publish there. So the marker comes first: a run without it is
-//! whole, one with it is no longer to be read. Whatever stops a prune, the next one goes on where it was.
+//! The run itself is never renamed away and put back without its data: its number would be free in between,
+//! and a load paused before its rename could publish there. Instead the marker comes first. A run without it
+//! is complete, and a run with it must not be read. The next prune resumes an interrupted one.
 
 use std::time::Duration;
 
@@ -30,11 +30,11 @@ use crate::sealed::{self, Document};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PrunedRun {
-    /// Which run.
+    /// The pruned run.
     pub run: RunRef,
-    /// Files it had.
+    /// The number of files it had.
     pub files: usize,
-    /// Their bytes.
+    /// Their total size.
     pub bytes: u64,
     /// Build that pruned it.
     pub build: String,
@@ -55,10 +55,10 @@ impl PrunedRun {
         }
     }
 
-    /// The marker of the run that `manifest` describes; `None` if its data is to be there.
+    /// Reads the marker of the run that `manifest` describes. Returns `None` if the run is not pruned.
     ///
     /// # Errors
-    /// [`Error::Damaged`] when it is unsound, [`Error::Inconsistent`] when it is another run's.
+    /// [`Error::Damaged`] if it is invalid, [`Error::Inconsistent`] if it belongs to another run.
     pub async fn read(place: &Place, manifest: &Manifest) -> Result<Option<Self>, Error> {
         let path = place.layout.run(manifest.number).join(PRUNED);
         let Some(marker) = sealed::read::<Self>(&*place.store, &path).await? else {
@@ -76,34 +76,35 @@ impl PrunedRun {
     }
 }
 
-/// Which runs keep their data. The newest always does.
+/// The runs that keep their data. The newest always does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Keep {
-    /// The newest so many.
+    /// The newest N runs.
     Runs(usize),
-    /// Those whose manifest was written less than this ago, and all after the first such.
+    /// The first run whose manifest is younger than this, and all later runs.
     Younger(Duration),
 }
 
-/// How to prune.
+/// The options of a prune.
 #[derive(Debug, Clone, Copy)]
 pub struct PruneOptions {
-    /// What stays.
+    /// The runs to keep.
     pub keep: Keep,
-    /// Only say what would go.
+    /// Report without deleting.
     pub dry_run: bool,
-    /// This machine's time, milliseconds since the epoch: for a dry run, which may not ask the store's.
+    /// The local time in milliseconds since the epoch. A dry run uses it, because reading the store's clock
+    /// requires a write.
     pub now_ms: i64,
 }
 
-/// What was pruned, or would be.
+/// The result of a prune or of its dry run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct PruneReport {
-    /// Runs whose data went, oldest first; those that an earlier prune had begun count.
+    /// The pruned runs, oldest first, including any that an earlier prune left unfinished.
     pub runs: Vec<RunNumber>,
-    /// Files of theirs.
+    /// The number of files in these runs.
     pub files: usize,
-    /// Bytes of theirs.
+    /// Their total size.
     pub bytes: u64,
     /// Runs that had been pruned before.
     pub pruned_before: usize,
@@ -113,11 +114,12 @@ pub struct PruneReport {
 
 /// Deletes the data of old runs.
 ///
-/// Safe beside loads, other prunes and readers, and repeated after any stop. Cancel safety: as a kill.
+/// Safe to run concurrently with loads, other prunes and readers, and to repeat after an interruption. Cancel
+/// safety: dropping the future is equivalent to a kill.
 ///
 /// # Errors
-/// [`Error::NoDataset`]; a newest run that is unsound, since then nothing may be deleted; the first old run
-/// that is unsound (those before it are pruned); whatever the store says.
+/// [`Error::NoDataset`] or any store error. If the newest run is invalid, nothing is deleted. An invalid old
+/// run stops the prune after the runs before it.
 pub async fn prune(place: &Place, options: PruneOptions) -> Result<PruneReport, Error> {
     Dataset::require(place).await?;
     let mut report = PruneReport::default();
@@ -145,7 +147,7 @@ pub async fn prune(place: &Place, options: PruneOptions) -> Result<PruneReport, 
             report.pruned_before += 1;
             continue;
         }
-        // One that was begun is finished whatever this prune is to keep.
+        // A marked run is always finished, regardless of `keep`.
         if !is_marked && (*number >= kept_from || is_young(&run, options.keep, now_ms)) {
             break;
         }
@@ -157,7 +159,7 @@ pub async fn prune(place: &Place, options: PruneOptions) -> Result<PruneReport, 
             report.bytes += gone.bytes;
         }
         if !options.dry_run {
-            // A marker that is there already must be sound, and this run's.
+            // An existing marker must be valid and belong to this run.
             PrunedRun::read(place, &manifest).await?;
             run.mark(PRUNED, sealed::seal(&gone)?).await?;
             run.delete_data().await?;
@@ -168,11 +170,11 @@ pub async fn prune(place: &Place, options: PruneOptions) -> Result<PruneReport, 
     Ok(report)
 }
 
-/// How many runs were pruned. Prunes go from the oldest on and finish a run before they mark the next, so a
-/// search by halves tells: a few looks, whatever the number of runs.
+/// Counts the pruned runs by binary search. This works because prunes start with the oldest run and finish
+/// each run before they mark the next.
 ///
 /// # Errors
-/// Whatever the store says.
+/// Any store error.
 pub async fn count_pruned(place: &Place, numbers: &[RunNumber]) -> Result<usize, Error> {
     let (mut low, mut high) = (0, numbers.len());
     while let Some(number) = numbers.get(low + (high - low) / 2).filter(|_| low < high) {
@@ -186,25 +188,24 @@ pub async fn count_pruned(place: &Place, numbers: &[RunNumber]) -> Result<usize,
     Ok(low)
 }
 
-/// The store's clock, with which the times of its files can be compared.
+/// Reads the store's clock, for comparison with its modification times.
 async fn store_time_ms(place: &Place) -> Result<i64, Error> {
     let probe = place.layout.trash().join(&Uuid::new_v4().to_string());
     place.store.mkdir(&probe).await?;
     let made = place.store.stat(&probe).await?;
     place.store.delete(&probe).await?;
-    // Emptied by a load in between: so old is nothing.
+    // If a load emptied the trash in between, return a time at which no run is old enough.
     Ok(made.map_or(i64::MIN, |made| made.modified_ms))
 }
 
-/// Returns the oldest run that keeps its data if `count` runs do. Rewinds and the runs that they took
-/// back hold no data, and do not count.
+/// Returns the oldest of the `count` runs to keep. Rewinds and rewound runs have no data and do not count.
 async fn oldest_kept(
     place: &Place,
     numbers: &[RunNumber],
     count: usize,
 ) -> Result<RunNumber, Error> {
     let mut left = count;
-    // The run after one that was taken back is the rewind, or was taken back too.
+    // The run after a rewound run is either the rewind or also rewound.
     for number in numbers.iter().rev() {
         if !is_taken_back(place, *number).await?
             && !is_taken_back(place, RunNumber(number.0 - 1)).await?
@@ -218,7 +219,7 @@ async fn oldest_kept(
     Ok(RunNumber(0))
 }
 
-/// Whether a run is too young to go. A copy that was put back is as young as its times say.
+/// Returns true if a run is too young to prune. A restored copy is judged by its modification times.
 fn is_young(run: &OldRun<'_>, keep: Keep, now_ms: i64) -> bool {
     let Keep::Younger(age) = keep else {
         return false;

@@ -1,12 +1,12 @@
-//! Publishing: `rename(out-N, run=N)`, and nothing else makes a run visible.
+//! Publishes a run with `rename(out-N, run=N)`. Nothing else makes a run visible.
 //!
 //! ```text
 //! rename ──► Ok ───────────────────────────────────────────────► published
-//!    ├─────► target exists: ours ─────────────────────────────► published (the answer had been lost)
-//!    │                      another's, our starts still stand ► rebase onto it, rename again
-//!    │                      another's, our starts moved ──────► fenced (75)
+//!    ├─────► target exists: ours ─────────────────────────────► published (a response was lost)
+//!    │                      another run, starts unchanged ────► rebase onto it, rename again
+//!    │                      another run, starts moved ────────► fenced (75)
 //!    ├─────► source gone: our uuid in the target ─────────────► published;  else fenced (75)
-//!    └─────► no answer: one acknowledged write in staging, then look as above;
+//!    └─────► no response: one acknowledged write in staging, then check as above;
 //!            source still there and target free ──────────────► the same rename again
 //! ```
 
@@ -24,18 +24,18 @@ use crate::manifest::Manifest;
 use crate::plan::Plan;
 use crate::schema::{SchemaChange, check_change};
 
-/// Renames of one publish before it gives up; each but the last met another run or lost its answer.
+/// The maximum renames per publish. A rename is retried after a conflict with another run or a lost response.
 const MAX_RENAMES: u32 = 100;
-/// Pause before a rename that did not happen is repeated, longer each time.
+/// The backoff step before retrying a rename that did not happen.
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// Assembles and publishes what was selected, rebasing as often as other runs come first.
+/// Assembles and publishes the selected tasks, and rebases whenever another run publishes first.
 ///
-/// `base` is the newest manifest as last read. Cancel safety: dropping the future leaves either nothing
-/// or a whole run published; which of them, only a look at the dataset tells.
+/// `base` is the newest manifest as last read. Cancel safety: dropping the future publishes either nothing or
+/// the whole run, and only the dataset shows which.
 ///
 /// # Errors
-/// [`Error::Fenced`] or [`Error::Moved`] when another run took this one's place (nothing was published).
+/// [`Error::Fenced`] or [`Error::Moved`] if another run superseded this one. Nothing was published then.
 pub async fn publish(
     place: &Place,
     staging: &Staging,
@@ -118,7 +118,7 @@ enum Outcome {
     Published,
     /// Another run has the number.
     Taken,
-    /// It did not happen and may be tried again.
+    /// The rename did not happen and can be retried.
     Again,
 }
 
@@ -178,8 +178,8 @@ impl Publisher<'_> {
         })
     }
 
-    /// The source of the rename is gone: published, or taken over by another driver. `out-N` is only
-    /// ever renamed to `run=N`, and earlier numbers were seen to be other runs'.
+    /// Handles a missing rename source: the run was either published or taken over. Checking `run=N` is
+    /// enough, because `out-N` is only ever renamed to it and earlier numbers belong to other runs.
     async fn look_for_ours(&self, number: RunNumber) -> Result<Outcome, Error> {
         if is_there(self.place, &self.place.layout.run(number)).await?
             && let Outcome::Published = self.look_at_target(number).await?

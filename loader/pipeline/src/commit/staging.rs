@@ -1,8 +1,8 @@
-//! One run's private directory: made, leased, taken over when its run died, and cleaned up.
+//! A run's private staging directory: creation, lease, takeover after a crash, and cleanup.
 //!
-//! A staging directory is fenced by renaming it: whoever lost it finds every one of its paths gone, since
-//! nothing inside staging ever creates missing parents. The lease only tells the living from the dead;
-//! nobody's correctness rests on it.
+//! A staging directory is fenced by renaming it. The previous owner then finds all of its paths missing,
+//! because nothing inside staging creates missing parents. The lease only detects dead runs; correctness does
+//! not depend on it.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -29,19 +29,19 @@ pub struct Staging {
     place: Place,
     run: Uuid,
     paths: StagingLayout,
-    /// The store's clock when the directory was made, in milliseconds.
+    /// The directory's creation time by the store's clock, in milliseconds.
     made_at_ms: i64,
-    /// How old this run's lease may get before others take it for dead; written into it.
+    /// The lease age beyond which other loads treat this run as dead. It is stored in the lease.
     lease_timeout: Duration,
     lease: Option<Lease>,
 }
 
 impl Staging {
-    /// Makes a fresh staging directory under a new uuid.
+    /// Creates a staging directory under a new uuid.
     ///
     /// # Errors
-    /// Whatever the store says. On a full quota or disk room is made first: by emptying the trash, then by
-    /// throwing away what runs of this job left for the next one.
+    /// Any store error. If the quota or disk is full, it first tries to free space by emptying the trash,
+    /// then by discarding this job's dead runs.
     pub async fn create(place: &Place, job: &str, lease_timeout: Duration) -> Result<Self, Error> {
         let mut made = Self::make(place, lease_timeout).await;
         if is_full(&made) {
@@ -75,7 +75,7 @@ impl Staging {
         match staging.renew_lease().await {
             Ok(()) => Ok(staging),
             Err(error) => {
-                // So that a full quota is not filled further by each try.
+                // Otherwise each attempt would use up more of a full quota.
                 discard(place, staging.paths.directory()).await;
                 Err(error)
             }
@@ -101,16 +101,16 @@ impl Staging {
         &self.paths
     }
 
-    /// Starts the heartbeat unless it runs. The token is cancelled when the directory turns out to be gone.
+    /// Starts the heartbeat if it is not running. The token is cancelled if the directory disappears.
     pub fn keep_lease(&mut self) -> CancellationToken {
         let start = || Lease::keep(&self.place, self.paths.lease(), self.lease_timeout);
         self.lease.get_or_insert_with(start).lost.clone()
     }
 
-    /// Stores the plan: the acknowledged write that proves the newest manifest read before it durable.
+    /// Stores the plan. This acknowledged write also proves that the manifest read before it is durable.
     ///
     /// # Errors
-    /// Whatever the store says.
+    /// Any store error.
     pub async fn write_plan(&self, plan: &Plan) -> Result<(), Error> {
         failpoint!("plan.before_write");
         // Create `tasks/` before the plan. Otherwise a run that takes the plan over could find no directory
@@ -131,10 +131,10 @@ impl Staging {
         Ok(())
     }
 
-    /// Throws away a plan that does not hold any more, and what was made for it.
+    /// Discards an outdated plan and everything created for it.
     ///
     /// # Errors
-    /// Whatever the store says.
+    /// Any store error.
     pub async fn drop_plan(&self) -> Result<(), Error> {
         let store = &*self.place.store;
         steps::delete(store, &self.paths.plan()).await?;
@@ -153,7 +153,7 @@ impl Staging {
         }
     }
 
-    /// Ends the lease but leaves plan and finished tasks for the next run to take over at once.
+    /// Releases the lease but keeps the plan and finished tasks, so the next run can take over immediately.
     pub async fn leave_for_next(mut self) {
         self.end_lease().await;
         if let Err(error) = self.place.store.delete(&self.paths.lease()).await {
@@ -172,14 +172,13 @@ impl Staging {
 
     /// Takes over a dead run of the same job and build whose plan still continues the newest run.
     ///
-    /// What counts is what lies in the directory after the claiming rename: until then a driver that was
-    /// only slow may have planned anew. On success the dead run's directory has a new name, `self`'s own
-    /// empty directory is thrown away, and the stored plan is returned. `None` when there is nothing to
-    /// take over.
+    /// Only the directory's contents after the claiming rename count, because until then a slow driver may
+    /// replan. On success the dead run's directory has a new name, `self`'s empty directory is discarded, and
+    /// the stored plan is returned. Returns `None` if there is nothing to take over.
     ///
     /// # Errors
-    /// Whatever the store says while looking; this run's own directory is thrown away then. A claim that
-    /// another driver won is no error.
+    /// Any store error during the search, after which this run's own directory is discarded. Losing a claim
+    /// to another driver is not an error.
     pub async fn take_over(self, fingerprint: &str) -> Result<(Self, Option<TakenOver>), Error> {
         match self.taken_from_the_dead(fingerprint).await {
             Ok(Some((claimed, taken))) => {
@@ -259,7 +258,7 @@ impl Staging {
         Ok(counted.into_iter().map(|(_, entry)| entry).collect())
     }
 
-    /// A dead run's plan, if it is this job's and build's and continues the newest run.
+    /// Accepts a dead run's plan if it belongs to this job and build and continues the newest run.
     async fn resumed(&self, plan: Plan, fingerprint: &str) -> Result<Option<TakenOver>, Error> {
         let newest = newest(&self.place).await?;
         let ours = plan.fingerprint == fingerprint && plan.build == BUILD;
@@ -290,12 +289,12 @@ impl Staging {
         if let Err(error) = claimed.clear_attempts().await {
             tracing::warn!(%error, "cannot delete unfinished attempts");
         }
-        // At once: without a lease it looks as if it had been given up.
+        // Renew immediately: a directory without a lease looks abandoned.
         claimed.renew_lease().await?;
         Ok(Some(claimed))
     }
 
-    /// Deletes attempts that did not end: nobody can go on with them, and they may be what fills the quota or disk.
+    /// Deletes unfinished attempts. They cannot be resumed and may be filling the quota or disk.
     async fn clear_attempts(&self) -> Result<(), Error> {
         let store = &*self.place.store;
         let tasks = match store.list(&self.paths.tasks()).await {
@@ -312,13 +311,13 @@ impl Staging {
         Ok(())
     }
 
-    /// Moves dead staging directories that nobody can take over to the trash, and empties it: before
-    /// planning, so that a full quota cannot lock the job out.
+    /// Moves dead staging directories that cannot be taken over to the trash, and empties it. This happens
+    /// before planning, so that a full quota cannot lock the job out.
     ///
-    /// Dead runs of other jobs, and those whose plan this build cannot read, are left alone for a day.
+    /// A dead run is kept for a day if it belongs to another job or this build cannot read its plan.
     ///
     /// # Errors
-    /// Whatever the store says while looking.
+    /// Any store error during the search.
     pub async fn clean_up(&self, job: &str) -> Result<(), Error> {
         const LEFT_TO_OTHERS: Duration = Duration::from_secs(24 * 3600);
         empty_trash(&self.place).await;
@@ -342,7 +341,7 @@ impl Staging {
         Ok(())
     }
 
-    /// A load that died while it made the dataset left its `dataset.json` beside the place.
+    /// Removes temporary `dataset.json` files of loads that died while creating the dataset.
     async fn clear_unborn_datasets(&self) {
         let entries = match self.place.store.list(&self.place.layout.hidden()).await {
             Ok(entries) => entries,
@@ -382,7 +381,7 @@ impl Staging {
                     }
                     Some(silent)
                 }
-                // The lease was given up: take over at once.
+                // The lease was released, so take over immediately.
                 None if is_planned => None,
                 // No lease and no plan: its driver may have just started, so only age can show that it is
                 // dead.
@@ -395,7 +394,8 @@ impl Staging {
         Ok(dead)
     }
 
-    /// Those that are still silent a beat later: when a store comes back, every lease looks old.
+    /// Returns the runs whose lease is still stale one heartbeat later. Right after a store outage, every
+    /// lease looks stale.
     async fn still_dead(&self, dead: Vec<Dead>) -> Result<Vec<Entry>, Error> {
         let silent = dead.iter().filter_map(|dead| dead.silent.as_ref());
         if let Some(beat) = silent.map(Silent::next_beat).max() {
@@ -420,7 +420,7 @@ impl Staging {
         Duration::from_millis(u64::try_from(ms).unwrap_or(0))
     }
 
-    /// The error of a driver whose directory is no longer its own.
+    /// Returns the error for a driver that has lost its directory.
     #[must_use]
     pub fn gone(&self) -> Error {
         taken_over(&self.paths)
@@ -438,10 +438,10 @@ impl Staging {
         missing && matches!(self.is_there().await, Ok(false))
     }
 
-    /// Whether the directory is still this driver's.
+    /// Returns true if this driver still owns the directory.
     ///
     /// # Errors
-    /// Whatever the store says.
+    /// Any store error.
     pub async fn is_there(&self) -> Result<bool, Error> {
         is_there(&self.place, self.paths.directory()).await
     }
@@ -460,7 +460,7 @@ pub(crate) fn fenced_if_gone(paths: &StagingLayout, error: loader_store::Error) 
     }
 }
 
-/// The error of a driver or task whose staging directory is no longer its own.
+/// Returns the error for a driver or task that has lost its staging directory.
 pub(crate) fn taken_over(paths: &StagingLayout) -> Error {
     Error::Fenced {
         what: format!("{} was taken over or removed", paths.directory()),
@@ -471,7 +471,7 @@ pub(crate) fn taken_over(paths: &StagingLayout) -> Error {
 #[derive(Debug)]
 struct Dead {
     entry: Entry,
-    /// Its lease, unless it was given up or never written.
+    /// Its lease, unless it was released or never written.
     silent: Option<Silent>,
 }
 
@@ -484,17 +484,17 @@ pub struct TakenOver {
     pub newest: Option<Manifest>,
 }
 
-/// What a staging directory holds for a plan.
+/// The state of the plan in a staging directory.
 enum StoredPlan {
-    /// There is none: its driver died before it had planned.
+    /// The driver died before it stored a plan.
     None,
-    /// One that this build reads.
+    /// A plan that this build can read.
     Sound(Box<Plan>),
-    /// One that it does not: damaged, another version, or the store does not answer.
+    /// The plan is corrupt or has an unsupported version, or the store did not respond.
     Unreadable,
 }
 
-/// Reads once: a plan that nobody may need is not waited for.
+/// Reads a plan without retrying, because it may not be needed.
 async fn stored_plan(place: &Place, paths: &StagingLayout) -> StoredPlan {
     match sealed::read_once(&*place.store, &paths.plan()).await {
         Ok(None) => StoredPlan::None,
@@ -509,7 +509,7 @@ async fn stored_plan(place: &Place, paths: &StagingLayout) -> StoredPlan {
 /// Reads the plan of a staging directory.
 ///
 /// # Errors
-/// When it is missing or unsound.
+/// Fails if the plan is missing or invalid.
 pub async fn read_plan(place: &Place, paths: &StagingLayout) -> Result<Plan, Error> {
     let path = paths.plan();
     match sealed::read(&*place.store, &path).await? {
@@ -523,11 +523,10 @@ fn is_full<T>(made: &Result<T, Error>) -> bool {
     matches!(made, Err(Error::Store(Quota { .. } | NoSpace { .. })))
 }
 
-/// Throws away dead runs of this job: their finished tasks are worth less than a job that is locked out by its
-/// own leftovers.
+/// Discards this job's dead runs. Losing their finished tasks is better than letting them lock the job out.
 ///
-/// Without a directory of ours there is no clock to tell how old a lease is: dead is who does not renew it for
-/// as long as it lasts, which is waited for.
+/// Without a directory of its own, this load cannot read the store's clock to compute a lease's age. It waits
+/// for the lease timeout instead, and treats a run that has not renewed by then as dead.
 async fn give_way(place: &Place, job: &str, lease_timeout: Duration) -> Result<(), Error> {
     let store = &*place.store;
     let mut leased = Vec::new();
@@ -557,7 +556,7 @@ async fn give_way(place: &Place, job: &str, lease_timeout: Duration) -> Result<(
     Ok(())
 }
 
-/// Gives the owner of a stale lease time to renew it, and tells the operator why nothing happens.
+/// Gives the owner of a stale lease time to renew it, and logs the reason for the wait.
 async fn wait_for_lease(time: Duration) {
     tracing::warn!(
         "an earlier load did not finish; waiting {time:?} to confirm that it is dead (see engine.lease_timeout)"

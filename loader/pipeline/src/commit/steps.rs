@@ -1,17 +1,17 @@
-//! Single steps inside staging that go on after trouble that passes.
+//! Store operations inside staging that retry on transient errors.
 //!
-//! The store repeats by itself only what certainly changed nothing. Here is the rest, which needs to know what
-//! the names mean: a directory or file under a fresh uuid is ours alone, so a lost answer to its making is settled
-//! by making it again, and one to its rename by a look at both ends. A request that comes late, after its
-//! answer was given up, does no harm: its source is gone, or its name is one that nobody uses any more.
+//! The store itself retries only requests that certainly changed nothing. This module handles the rest,
+//! relying on the fact that a path with a fresh uuid belongs to this run alone. After a lost response, a
+//! create is repeated, and a rename is resolved by checking source and target. A delayed request is harmless:
+//! its source is gone, or its name is no longer in use.
 //!
-//! All are bounded by [`Store::patience`]; without any each step is tried once.
+//! Retries are limited by [`Store::patience`]. Without patience, each step is tried once.
 
 use bytes::Bytes;
 use loader_store::{Error, Result, Store, StorePath};
 use uuid::Uuid;
 
-/// Calls until it is done or the store's patience is over.
+/// Retries `call` until it succeeds or the store's patience runs out.
 pub(crate) async fn persistently<T, Call>(store: &dyn Store, call: impl Fn() -> Call) -> Result<T>
 where
     Call: Future<Output = Result<T>>,
@@ -25,7 +25,7 @@ where
     }
 }
 
-/// Makes a directory that only this run uses; one that is there is as good.
+/// Creates a directory that only this run uses, unless it exists.
 pub(crate) async fn make_directory(store: &dyn Store, path: &StorePath) -> Result<()> {
     match persistently(store, || store.mkdir(path)).await {
         Err(Error::AlreadyExists { .. }) => Ok(()),
@@ -33,8 +33,8 @@ pub(crate) async fn make_directory(store: &dyn Store, path: &StorePath) -> Resul
     }
 }
 
-/// Makes a directory in `parent` under a new name; each try another, so that the change that was acknowledged is
-/// surely one of now. A directory needs no DataNode.
+/// Creates a directory in `parent`. Each attempt uses a new name, so success acknowledges a change made just
+/// now. Creating a directory needs no DataNode.
 pub(crate) async fn make_fresh_directory(
     store: &dyn Store,
     parent: &StorePath,
@@ -47,23 +47,23 @@ pub(crate) async fn make_fresh_directory(
     .await
 }
 
-/// Makes a directory and those above it, wherever they are missing.
+/// Creates a directory and any missing parents.
 pub(crate) async fn make_all_directories(store: &dyn Store, path: &StorePath) -> Result<()> {
     persistently(store, || store.mkdirs(path)).await
 }
 
-/// Overwrites an advisory file, whatever there is.
+/// Overwrites an advisory file.
 pub(crate) async fn overwrite(store: &dyn Store, path: &StorePath, bytes: Bytes) -> Result<()> {
     persistently(store, || store.replace(path, bytes.clone())).await
 }
 
-/// Deletes what only this run knows of, if it is there.
+/// Deletes a path that only this run uses, if it exists.
 pub(crate) async fn delete(store: &dyn Store, path: &StorePath) -> Result<()> {
     persistently(store, || store.delete(path)).await.map(drop)
 }
 
-/// Writes a whole file into `directory` under a name of its own that ends in `name`, each try under another:
-/// under that of a failed one there may be anything. Returns the path.
+/// Writes a file into `directory` under a unique name that ends in `name`, and returns its path. Each attempt
+/// uses a new name, because a failed one may leave arbitrary content.
 pub(crate) async fn write_beside(
     store: &dyn Store,
     directory: &StorePath,
@@ -73,7 +73,7 @@ pub(crate) async fn write_beside(
     persistently(store, || async {
         let path = directory.join(&format!("new-{}{name}", Uuid::new_v4()));
         if let Err(error) = store.put(&path, bytes.clone()).await {
-            // HDFS charges the quota for a file which nobody closed. An error here says nothing new.
+            // An unclosed file counts against the HDFS quota. An error here adds no information.
             drop(store.delete(&path).await);
             return Err(error);
         }
@@ -82,9 +82,10 @@ pub(crate) async fn write_beside(
     .await
 }
 
-/// Renames what only this run knows of. `NotFound` means that neither end is there.
+/// Renames a path that only this run uses. `NotFound` means that neither source nor target exists.
 ///
-/// A lost answer is settled by a look at both ends where what can be seen is durable, whatever the patience.
+/// If the store's visible state is durable, a lost response is resolved by checking both paths, even without
+/// patience.
 pub(crate) async fn rename_ours(store: &dyn Store, from: &StorePath, to: &StorePath) -> Result<()> {
     let mut tries = store.patience().tries();
     let can_look = store.rename_semantics().seen_is_durable;
@@ -95,7 +96,7 @@ pub(crate) async fn rename_ours(store: &dyn Store, from: &StorePath, to: &StoreP
             Err(error) => error,
         };
         in_doubt |= matches!(error, Error::OutcomeUnknown { .. });
-        // Only after a lost answer can it be ours that is there: it came late, or the look came early.
+        // The target can be ours only after a lost response, if that rename took effect after the check.
         let may_be_done =
             in_doubt && matches!(error, Error::OutcomeUnknown { .. } | Error::NotFound { .. });
         if can_look && may_be_done && has_moved(store, from, to).await {
@@ -107,7 +108,7 @@ pub(crate) async fn rename_ours(store: &dyn Store, from: &StorePath, to: &StoreP
     }
 }
 
-/// Whether the source is gone and the target there; `false` too where the store does not say.
+/// Returns true if the source is gone and the target exists. Returns false on a store error.
 async fn has_moved(store: &dyn Store, from: &StorePath, to: &StorePath) -> bool {
     matches!(store.stat(from).await, Ok(None)) && matches!(store.stat(to).await, Ok(Some(_)))
 }
@@ -192,7 +193,7 @@ mod tests {
         store.mkdir(&from).await.unwrap();
         let (old, new) = (from.to_string(), to.to_string());
         store.add(Rule::on(Operation::Rename, Fault::LoseRequest));
-        // It is carried out only when the second request arrives.
+        // The rename takes effect only when the second request arrives.
         store.add(
             Rule::on(
                 Operation::Rename,

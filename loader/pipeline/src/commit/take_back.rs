@@ -1,7 +1,7 @@
-//! The second half of a rewind: the data of the runs that it lists is removed.
+//! The second half of a rewind: removes the data of the rewound runs.
 //!
-//! Every command that finds a rewind as the newest run calls [`finish`] before it publishes or
-//! deletes anything. So a killed rewind is completed, and no offset is ever there twice.
+//! Every command that finds a rewind as the newest run calls [`finish`] before it publishes or deletes
+//! anything. This completes a killed rewind, so no offset is ever visible twice.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ use crate::layout::{REWOUND, RunNumber};
 use crate::manifest::{Manifest, RunRef};
 use crate::sealed::{self, Document};
 
-/// `_rewound.json`: a rewind took this run back.
+/// `_rewound.json`: marks a rewound run.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RewoundRun {
@@ -30,12 +30,12 @@ impl Document for RewoundRun {
     const VERSION: u32 = 1;
 }
 
-/// Whether a run has the marker of a rewind.
+/// Returns true if a run has the marker of a rewind.
 pub(crate) async fn is_taken_back(place: &Place, number: RunNumber) -> Result<bool, Error> {
     is_there(place, &place.layout.run(number).join(REWOUND)).await
 }
 
-/// Removes all that is left of the runs that `newest` takes back. Does nothing unless it is a rewind.
+/// Removes the remaining data of the runs that `newest` rewinds. Does nothing unless it is a rewind.
 pub(crate) async fn finish(place: &Place, newest: &Manifest) -> Result<(), Error> {
     let Some(rewind) = &newest.rewind else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The commit protocol against a store that fails or loses answers at a chosen call.
+//! Tests the commit protocol against a store that fails or loses responses at a chosen call.
 
 mod leftovers;
 mod prune;
@@ -34,7 +34,7 @@ struct Bench {
     place: Place,
 }
 
-/// A store that does not answer.
+/// Simulates a store that does not respond.
 fn no_answer() -> Fault {
     Fault::fail(|call| loader_store::Error::OutcomeUnknown {
         operation: call.operation,
@@ -62,7 +62,7 @@ impl Bench {
         }
     }
 
-    /// A run that sees partitions for the first time: the smallest there is to publish.
+    /// Stages the smallest publishable run: one that sees its partitions for the first time.
     async fn staged(&self, cluster: &str) -> (Staging, Plan, Option<Manifest>) {
         let base = newest(&self.place).await.unwrap();
         let plan = first_sight(cluster, base.as_ref());
@@ -207,7 +207,7 @@ async fn a_lost_answer_after_which_another_driver_took_the_directory_is_a_fence(
     let staged = bench.staged("c").await;
     let taken = staged.0.paths().directory().to_string();
     let aside = bench.place.layout.trash().join("taken").to_string();
-    // The rename did not happen, its answer was lost, and then another driver claimed the directory.
+    // The rename did not happen, its response was lost, and then another driver claimed the directory.
     let lost = Fault::fail(move |call| {
         std::fs::rename(&taken, &aside).unwrap();
         loader_store::Error::OutcomeUnknown {
@@ -252,7 +252,7 @@ async fn a_store_that_cannot_be_asked_after_a_lost_answer_is_said_to_be_unknown(
 async fn a_directory_in_which_a_slow_driver_planned_anew_is_not_run_by_the_old_plan() {
     let bench = Bench::new().await;
     let (sleeper, plan, _) = bench.staged("c").await;
-    // The claimer looks, finds a plan that fits …, and meanwhile the directory gets another one.
+    // The claiming driver finds a matching plan, which is replaced before its rename.
     let other = first_sight("d", None);
     let rewritten = crate::sealed::seal(&other).unwrap();
     let path = sleeper.paths().plan().to_string();
@@ -309,7 +309,7 @@ async fn a_broken_newest_manifest_is_an_error_and_never_a_fall_back() {
     std::fs::write(&path, sound).unwrap();
     newest(&bench.place).await.unwrap();
 
-    // The newest run gone: `last` knows better.
+    // `last` reveals that the newest run is missing.
     std::fs::remove_dir_all(bench.place.layout.run(RunNumber(2)).to_string()).unwrap();
     let error = newest(&bench.place).await.unwrap_err().to_string();
     assert!(error.contains("was published but is missing"), "{error}");
@@ -329,7 +329,8 @@ async fn a_run_published_between_two_looks_is_no_run_that_vanished() {
     let bench = Bench::new().await;
     bench.publish(&bench.staged("c").await).await.unwrap();
     let second = bench.staged("d").await;
-    // A look at the newest run is held up behind its first call; meanwhile run 2 is published and noted.
+    // A lookup of the newest run pauses after its first call, while run 2 is published and recorded in
+    // `last`.
     let gate = Gate::new();
     bench
         .faults

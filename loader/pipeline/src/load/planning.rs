@@ -1,4 +1,4 @@
-//! The planning of a load: the job is checked against the dataset, and the columns are decided.
+//! Plans a load: checks the job against the dataset and determines the columns.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::plan::{Plan, PlanRequest, plan};
 use crate::schema::{Column, ColumnType, REST, TableSchema};
 use crate::{claims, infer, skip, snapshot};
 
-/// Rounds of planning before giving up because other runs keep coming first.
+/// The maximum planning attempts while other runs keep publishing first.
 const MAX_PLANS: u32 = 20;
 
 impl Load {
@@ -35,7 +35,7 @@ impl Load {
         self.new_dataset(client).await?.make(place).await
     }
 
-    /// What `dataset.json` would say; columns are inferred where the job declares none.
+    /// Builds the contents of `dataset.json`, inferring columns if the job declares none.
     pub(super) async fn new_dataset(&self, client: &Client) -> Result<Dataset, Error> {
         let snapshot = snapshot::take(client, &self.job, &self.topics, None, None).await?;
         let snapshot = snapshot.without_missing()?;
@@ -56,7 +56,7 @@ impl Load {
         })
     }
 
-    /// Refuses a schema and job that do not fit together, naming every problem.
+    /// Checks the schema against the job and reports every problem.
     fn check(&self, schema: &TableSchema) -> Result<(), Error> {
         let mut problems = Vec::new();
         if let Err(found) = schema.validate(self.job.path_keys()) {
@@ -154,7 +154,7 @@ impl Load {
         }
         for number in (1..=newest.number.0).rev() {
             let run = match read_manifest(place, RunNumber(number)).await {
-                // A load has never needed more than the newest manifest to be sound.
+                // A load requires only the newest manifest to be valid.
                 Err(Error::Damaged { .. } | Error::Inconsistent { .. }) => continue,
                 read => read?,
             };
@@ -173,7 +173,7 @@ impl Load {
         Ok(())
     }
 
-    /// Read, plan, write, read again, until the newest run stands still.
+    /// Reads the newest run, plans, stores the plan and reads again, until the newest run is unchanged.
     pub(super) async fn stored_plan(
         &self,
         driver: &Driver,
@@ -198,8 +198,8 @@ impl Load {
     }
 }
 
-/// Names the inferred columns that make no record bad: those added to the `first` ones, and
-/// decimals, whose scale may be too small for a later fraction.
+/// Returns the inferred columns that never make a record bad: columns added after `first`, and decimals,
+/// whose scale may be too small for a later value.
 fn guessed(schema: &TableSchema, first: &TableSchema) -> BTreeSet<String> {
     let first: BTreeSet<_> = first.columns.iter().map(|column| &column.name).collect();
     let has_decimal = |column: &Column| {

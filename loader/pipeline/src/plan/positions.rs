@@ -1,4 +1,4 @@
-//! Where each partition starts and ends in a plan, and what keeps it from going on.
+//! Determines the start and end of each partition in a plan, and detects gaps.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ pub(super) fn decide(request: &PlanRequest<'_>) -> Result<Positions, Error> {
     Ok(positions)
 }
 
-/// What the dataset knows of the job's topics, from this cluster or the one it continues.
+/// The dataset's positions for the job's topics, from this cluster or the one it continues.
 struct Known<'a> {
     states: BTreeMap<(&'a TopicName, i32), &'a PartitionState>,
 }
@@ -128,7 +128,8 @@ impl<'a> Known<'a> {
         !self.states.keys().any(|(known, _)| *known == topic)
     }
 
-    /// Topics that exist no more: lost if they were loaded, a mistake in the job if they never were.
+    /// Checks topics that do not exist. They are lost if they were loaded before, and a mistake in the job
+    /// otherwise.
     fn missing_topics(&self, request: &PlanRequest<'_>) -> Result<Vec<LostOffsets>, Error> {
         let (new, gone): (Vec<_>, Vec<_>) = request
             .source
@@ -175,7 +176,7 @@ enum Decision {
     Lost(LostOffsets),
 }
 
-/// One partition under decision.
+/// One partition being planned.
 struct At<'a> {
     topic: &'a TopicSnapshot,
     partition: i32,
@@ -186,7 +187,7 @@ struct At<'a> {
 impl At<'_> {
     fn decide(&self, previous: Option<&PartitionState>, topic_is_new: bool) -> Decision {
         let Some(previous) = previous else {
-            // I7: only a topic's first sight asks the job where to start.
+            // I7: the job's `start` applies only to a topic's first load.
             let asked = if topic_is_new {
                 self.log.start_at
             } else {
@@ -242,7 +243,7 @@ impl At<'_> {
     }
 }
 
-/// Whether the log no longer continues the dataset (I6), and where it could be taken up again.
+/// Detects that the log no longer continues the dataset (I6), and finds the offset at which it could resume.
 pub(crate) fn break_after(
     previous: &PartitionState,
     topic: &TopicSnapshot,

@@ -1,4 +1,4 @@
-//! Cutting ranges into tasks of about equal input bytes, and packing small ones.
+//! Splits ranges into tasks of about equal input size, and packs small ranges together.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::PlannedPartition;
 use crate::snapshot::SourceSnapshot;
 
-/// Assumed when nothing is known of a partition's size.
+/// The estimate for a partition of unknown size.
 const DEFAULT_BYTES_PER_OFFSET: u64 = 200;
 
-/// Unit of work: it is done whole or not at all, anywhere, as often as needed.
+/// An atomic unit of work that can run anywhere, any number of times.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Task {
@@ -34,16 +34,16 @@ pub struct TaskRange {
     pub start: i64,
     /// Exclusive end.
     pub end: i64,
-    /// Whether offsets may lack records.
+    /// True if offsets may lack records.
     pub holes_allowed: bool,
 }
 
-/// Estimated input bytes an offset stands for.
+/// Estimated input bytes per offset.
 #[derive(Debug, Default)]
 pub(super) struct BytesPerOffset(BTreeMap<(TopicName, i32), u64>);
 
 impl BytesPerOffset {
-    /// From log sizes, where the brokers tell them.
+    /// Estimates from the log sizes, if the brokers report them.
     pub(super) fn new(source: &SourceSnapshot) -> Self {
         let mut estimates = BTreeMap::new();
         for topic in &source.topics {
@@ -72,8 +72,8 @@ impl BytesPerOffset {
     }
 }
 
-/// Cuts `partitions` (sorted by topic and partition) into tasks of about `task_bytes`. A task holds
-/// ranges of one topic only, one a partition. The result depends on its arguments alone.
+/// Splits `partitions` (sorted by topic and partition) into tasks of about `task_bytes`. A task covers one
+/// topic, with one range per partition. The result depends only on the arguments.
 pub(super) fn cut(
     partitions: &[PlannedPartition],
     task_bytes: u64,

@@ -129,7 +129,7 @@ fn lost(result: Result<Plan, Error>) -> Vec<LostOffsets> {
     }
 }
 
-/// A source that deletes records or loses its end while it is asked.
+/// The source may delete records or truncate its log during the snapshot.
 #[test]
 fn a_log_that_ends_before_it_begins_is_taken_as_empty() {
     let job = job("");
@@ -464,7 +464,7 @@ fn hours_become_complete_once_every_log_is_loaded_past_the_grace() {
         plan.complete_before_ms.unwrap()
     );
     assert!(plan.complete_before_ms.unwrap() + 15 * 60_000 <= NOW);
-    // A run that claims no further hour still says which was the last.
+    // A run without new claims still records the last claimed hour.
     let mut next = loaded(&plan, None);
     next.complete_hours.clear();
     assert_eq!(claims::newest(&next).as_ref(), Some(hour));

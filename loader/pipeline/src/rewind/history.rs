@@ -9,14 +9,14 @@ use crate::manifest::{Manifest, PartitionState, RunRef};
 /// The part of a dataset's history that a rewind concerns.
 #[derive(Debug)]
 pub(crate) struct History {
-    /// The last run that stays; never a rewind.
+    /// The last run to keep; never a rewind.
     pub(crate) target: Option<Manifest>,
     /// The runs after it that still count, oldest first, without their lists of files.
     pub(crate) taken_back: Vec<Manifest>,
 }
 
 impl History {
-    /// Reads the manifests from `newest` back to `to`, passing the runs that earlier rewinds took back.
+    /// Reads the manifests from `newest` back to `to`, skipping runs that were already rewound.
     pub(crate) async fn read(
         place: &Place,
         newest: RunNumber,

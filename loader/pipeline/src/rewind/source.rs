@@ -1,7 +1,7 @@
-//! The proof that the sources still hold every record that a rewind would delete.
+//! Checks that the sources still have every record that a rewind would delete.
 //!
-//! Log starts and leader epochs show retention and truncation. Only reading shows compaction and
-//! damage, so the records of each range are counted.
+//! Log starts and leader epochs reveal retention and truncation. Only reading reveals compaction and
+//! corruption, so the records of each range are counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,14 +28,14 @@ pub(super) struct Source {
     pub(super) cluster_id: String,
 }
 
-/// A range that a run loaded, and the position of its partition today.
+/// A range that a run loaded, and the current position of its partition.
 struct Loaded<'a> {
     run: &'a Manifest,
     range: &'a LoadedRange,
     now: &'a PartitionState,
 }
 
-/// Fails unless every range of the runs taken back can be loaded again.
+/// Fails unless every range of the rewound runs can be loaded again.
 pub(super) async fn prove_reloadable(
     sources: &[Source],
     history: &History,
@@ -83,7 +83,7 @@ pub(super) async fn prove_reloadable(
         for loaded in &ranges {
             source.check_records(loaded).await?;
         }
-        // Retention went on while the records were read.
+        // Check again: retention continued while the records were read.
         source.check_logs(&ranges, newest).await?;
     }
     Ok(())
@@ -106,7 +106,7 @@ impl Source {
         let client = Client::connect(client_config(job)).await?;
         let cluster_id = client.cluster().await?.cluster_id.unwrap_or_default();
         let mut job = job.clone();
-        // A snapshot would ask a consumer group where new partitions start, and may fail on that.
+        // Otherwise the snapshot could fail on fetching a consumer group's offsets for new partitions.
         job.source.start = StartAt::Earliest;
         Ok(Self {
             job,
@@ -119,7 +119,7 @@ impl Source {
         self.cluster_id == cluster || self.job.source.continues_cluster.as_deref() == Some(cluster)
     }
 
-    /// The topics of the partitions that lie in this cluster.
+    /// Returns the topics of the partitions in this cluster.
     pub(super) fn topics<'a>(
         &self,
         states: impl IntoIterator<Item = &'a PartitionState>,

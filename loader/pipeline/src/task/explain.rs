@@ -1,4 +1,4 @@
-//! Asks the source about a range that could not be read, so that the error can name the way out.
+//! Queries the source about an unreadable range, so that the error can suggest a fix.
 
 use broker_client::FetchOptions;
 
@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::skip::Skip;
 use crate::snapshot::{is_compacted, isolation};
 
-/// Returns `error`, or a more exact one.
+/// Returns `error`, or a more specific one.
 pub(super) async fn explained(context: &TaskContext, error: Error) -> Error {
     match error {
         Error::Source(source) => match damaged_offsets(context, &source).await {
@@ -37,8 +37,8 @@ pub(super) async fn explained(context: &TaskContext, error: Error) -> Error {
     }
 }
 
-/// Finds the planned offsets of a damaged batch. Its own header cannot be trusted, so a binary
-/// search finds the first offset for which the broker serves another batch.
+/// Finds the planned offsets of a corrupt batch. Its own header cannot be trusted, so a binary search finds
+/// the first offset for which the broker serves another batch.
 async fn damaged_offsets(context: &TaskContext, error: &broker_client::Error) -> Option<Skip> {
     let broker_client::Error::CorruptBatch {
         topic,

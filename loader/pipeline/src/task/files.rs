@@ -1,11 +1,11 @@
 //! The files of one attempt: one per directory of the output.
 //!
 //! ```text
-//! chunk ─► rows held per file (memory, beyond a bound local disk)
+//! chunk ─► rows buffered per file (in memory, spilling to local disk)
 //!              └ row group full, or the end ─► encoder ─► sink ─► store
 //! ```
-//! Between row groups a file costs little more than its rows. Names inside the attempt are `00000.part`,
-//! `00001.part` … in the order in which directories were first met.
+//! Between row groups a file costs little more than its rows. Within the attempt, files are named
+//! `00000.part`, `00001.part` … in the order in which their directories first appear.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,9 +32,9 @@ use crate::rejected::rejected_schema;
 use crate::sealed::spell_checksum;
 use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform};
 
-/// Ending of the files: the one format there is.
+/// The extension of the only supported file format.
 const EXTENSION: &str = "parquet";
-/// Files that are being made durable at once: each waits for the disk, or for its replicas.
+/// The maximum number of files being closed concurrently. Each waits for the disk or for its replicas.
 const MOST_CLOSING: usize = 16;
 /// Reasons kept in the report.
 const MAX_SAMPLES: usize = 10;
@@ -51,7 +51,7 @@ pub(super) struct TaskFiles<'a> {
     context: &'a TaskContext,
     task: u32,
     directory: StorePath,
-    /// Name of every file of this task: it follows from the plan alone.
+    /// The final name of every file of this task. It depends only on the plan.
     name: String,
     schema: SchemaRef,
     held: HeldRows,
@@ -95,7 +95,7 @@ impl<'a> TaskFiles<'a> {
         }
     }
 
-    /// Takes what the transform has decoded; writes the row groups that are full.
+    /// Buffers a decoded chunk and writes any full row groups.
     pub(super) async fn write(&mut self, chunk: Chunk) -> Result<(), Error> {
         self.count(&chunk)?;
         let batch = self.held.hold(chunk.rows);
@@ -115,14 +115,14 @@ impl<'a> TaskFiles<'a> {
             self.add(FileKind::Rejected, group, &batch)?;
         }
         if oversize {
-            // Not even until the row groups before it are written.
+            // An oversize chunk must not stay in memory even while earlier row groups are written.
             self.spill_all()?;
         }
         self.write_full().await?;
         self.make_room(0)
     }
 
-    /// Moves the rows that wait to local disk if so many bytes more would be too many. Blocks.
+    /// Spills the buffered rows if `bytes` more would exceed the limit. Blocks.
     pub(super) fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
         if self.held.is_full(bytes) {
             self.spill_all()?;
@@ -237,7 +237,7 @@ impl<'a> TaskFiles<'a> {
         })
     }
 
-    /// Writes what waits and closes every file.
+    /// Writes the buffered rows and closes every file.
     pub(super) async fn close(mut self) -> Result<Written, Error> {
         let mut files = BTreeMap::new();
         let mut closing = JoinSet::new();
@@ -298,9 +298,9 @@ struct OpenFile {
     kind: FileKind,
     schema: SchemaRef,
     cut: RowGroupCut,
-    /// Row groups that are to be written.
+    /// Full row groups, pending a write.
     full: Vec<WaitingRows>,
-    /// The row group that fills.
+    /// The row group being filled.
     waiting: WaitingRows,
     encoder: Box<ParquetEncoder<Spool>>,
     sink: Sink,
@@ -330,7 +330,7 @@ impl OpenFile {
         }
     }
 
-    /// Encodes rows as one row group and waits for room for its bytes; none without rows.
+    /// Encodes the rows, if any, as one row group and reserves memory for its bytes.
     async fn encode(
         &mut self,
         rows: WaitingRows,
@@ -342,7 +342,7 @@ impl OpenFile {
         }
         let memory = &context.memory;
         let failed = |error| blame(&memory.spill_dir, error);
-        // Kept until there is room: what was encoded and waits counts as being encoded.
+        // Hold the permit until the reservation succeeds, so that the encoded bytes are always accounted for.
         let _permit = memory.encoder().await;
         let mut rows = held.take(rows, &self.schema, memory).map_err(failed)?;
         let limit = Limit {
@@ -361,8 +361,7 @@ impl OpenFile {
         })
     }
 
-    /// Ends the file's bytes, `last` being those of its last row group; what is left is to make them
-    /// durable.
+    /// Writes the `last` row group and the footer. The file is not durable yet.
     async fn end(
         self,
         last: Piece,

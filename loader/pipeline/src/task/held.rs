@@ -1,13 +1,12 @@
-//! Rows that wait for their row group: in memory up to a bound, beyond it on local disk.
+//! Rows buffered for their row group: in memory up to a limit, then on local disk.
 //!
 //! ```text
-//! sorted batch ─► Arc<HeldBatch> ◄── pieces of file A, B, C …    (memory goes with the last of them)
-//!                      │ over the bound
+//! sorted batch ─► Arc<HeldBatch> ◄── pieces of file A, B, C …    (freed with the last piece)
+//!                      │ over the limit
 //!                      ▼
 //!                 spill file: one segment per file, in the order of its rows
 //! ```
-//! What lies where changes nothing in the output: a file's pieces are taken back in the order in which
-//! they were added.
+//! Spilling does not affect the output: a file's pieces are read back in the order in which they were added.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,12 +21,12 @@ use super::spill::{Segment, SpillFile};
 use crate::encode::{EncodeError, bytes_of};
 use crate::memory::TaskMemory;
 
-/// Pieces are put together on disk up to this size.
+/// Small pieces are merged on disk up to this size.
 const SMALL_BYTES: usize = 1 << 20;
 /// A row group that does not fit into memory is sorted by leaf in blocks of this size.
 const BLOCK_BYTES: usize = 4 << 20;
 
-/// The rows of an attempt that wait.
+/// The buffered rows of an attempt.
 pub(super) struct HeldRows {
     bytes: Arc<AtomicUsize>,
     most_bytes: usize,
@@ -37,12 +36,12 @@ pub(super) struct HeldRows {
 /// A batch in memory; its bytes are counted until its last piece is gone.
 pub(super) struct HeldBatch {
     pub(super) rows: RecordBatch,
-    /// Memory that it takes.
+    /// Its size in memory.
     pub(super) bytes: usize,
     total: Arc<AtomicUsize>,
 }
 
-/// Rows of one file that follow each other.
+/// Consecutive rows of one file.
 enum Piece {
     Memory {
         batch: Arc<HeldBatch>,
@@ -51,7 +50,7 @@ enum Piece {
     Disk(Segment),
 }
 
-/// The rows of one file that wait, in order: what is on disk, then what is in memory.
+/// The buffered rows of one file, in order: first on disk, then in memory.
 #[derive(Default)]
 pub(super) struct WaitingRows {
     pieces: Vec<Piece>,
@@ -66,7 +65,7 @@ impl HeldRows {
         }
     }
 
-    /// Takes a batch in, for files to hold pieces of.
+    /// Registers a batch, so that files can hold pieces of it.
     pub(super) fn hold(&self, rows: RecordBatch) -> Arc<HeldBatch> {
         let bytes = rows.get_array_memory_size();
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -77,18 +76,18 @@ impl HeldRows {
         })
     }
 
-    /// Whether so many bytes more would be too many.
+    /// Returns true if `more` bytes would exceed the limit.
     pub(super) fn is_full(&self, more: usize) -> bool {
         self.bytes.load(Ordering::Relaxed).saturating_add(more) > self.most_bytes
     }
 
-    /// Bytes that went to local disk.
+    /// Returns the bytes spilled to local disk.
     pub(super) const fn spilled_bytes(&self) -> u64 {
         self.spill.bytes()
     }
 
-    /// Moves a file's rows from memory to disk: small pieces together, large ones as they are, so that no
-    /// second copy of them is made. Blocks.
+    /// Spills a file's rows. Small pieces are merged; large ones are written as they are, to avoid a copy.
+    /// Blocks.
     pub(super) fn spill(
         &mut self,
         waiting: &mut WaitingRows,
@@ -130,7 +129,7 @@ impl HeldRows {
         Ok(())
     }
 
-    /// Takes a file's rows back, in order, within the memory of one encoder. Blocks where they are on disk.
+    /// Takes a file's rows, in order, within the memory of one encoder. Blocks if they are on disk.
     pub(super) fn take(
         &mut self,
         waiting: WaitingRows,

@@ -17,7 +17,7 @@ use crate::snapshot::isolation;
 use crate::transform::Counts;
 use crate::untaken::{Kind, Untaken};
 
-/// Data records of one batch, and which of its offsets belong to the range.
+/// The data records of one batch, and its offsets within the range.
 pub(super) struct RangeRecords {
     pub(super) records: Records,
     pub(super) wanted: Range<i64>,
@@ -124,13 +124,13 @@ impl<'a> RangeReader<'a> {
     /// Ends the range.
     ///
     /// # Errors
-    /// Offsets without a record on a topic where there may be none.
+    /// Fails if an offset has no record and the topic does not allow holes.
     pub(super) fn finish(self) -> Result<Tally, Error> {
         self.tally.finish(self.range)
     }
 }
 
-/// The records of a batch, decompressed within a bound.
+/// Returns the records of a batch, decompressed within a size limit.
 pub(crate) fn records_of(
     range: &TaskRange,
     batch: &KafkaRecordBatch,
@@ -154,7 +154,7 @@ fn bad_batch(
     })
 }
 
-/// A batch may decompress to a multiple of its size; beyond this it is refused as a bomb.
+/// Returns the maximum decompressed size of a batch, which guards against decompression bombs.
 pub(crate) const fn decompressed_cap(max_batch_bytes: usize) -> usize {
     let floor = 256 << 20;
     let cap = max_batch_bytes.saturating_mul(4);
@@ -173,7 +173,7 @@ pub(crate) fn count_in(
     Ok(count)
 }
 
-/// Where the offsets of a range went so far.
+/// The running offset counts of a range.
 #[derive(Debug, Clone)]
 pub(super) struct Tally {
     pub(super) loaded: LoadedRange,
@@ -182,7 +182,7 @@ pub(super) struct Tally {
     position: i64,
     /// End of the part that is being read.
     part_end: i64,
-    /// Records in data batches: what the transform must account for.
+    /// Records in data batches, which the transform must account for.
     data: u64,
 }
 
@@ -214,7 +214,7 @@ impl Tally {
         (start < end).then_some(start..end)
     }
 
-    /// Ends a batch of which `records` lie in `wanted`; the other offsets of `wanted` are holes.
+    /// Ends a batch that has `records` records in `wanted`. The other offsets in `wanted` are holes.
     fn leave(&mut self, wanted: &Range<i64>, kind: BatchKind, records: u64, leader_epoch: i32) {
         let counts = &mut self.loaded.counts;
         match kind {
@@ -267,7 +267,7 @@ impl Tally {
         Ok(self)
     }
 
-    /// Takes over what the transform did with the data records.
+    /// Takes the transform's counts for the data records.
     pub(super) const fn take_counts(&mut self, counts: &Counts) {
         self.loaded.counts.rows = counts.rows;
         self.loaded.counts.rejected = counts.rejected;
@@ -278,7 +278,7 @@ impl Tally {
 /// The ranges of a task, once every offset is accounted for (I2).
 ///
 /// # Errors
-/// When the sums do not match: a bug, and better found here than in an audit.
+/// Fails if the sums do not match, which indicates a bug.
 pub(super) fn settle(tallies: Vec<Tally>) -> Result<Vec<LoadedRange>, Error> {
     for tally in &tallies {
         let loaded = &tally.loaded;
@@ -339,7 +339,7 @@ mod tests {
         tally.leave(&(3..8), BatchKind::Data, 2, 0);
         assert_eq!(tally.enter(10..11), Some(10..11));
         tally.leave(&(10..11), BatchKind::Control, 1, 0);
-        // A batch wholly behind the end still proves the hole before it.
+        // A batch entirely after the end still proves the hole before it.
         assert_eq!(tally.enter(25..30), None);
         let tally = tally.finish(&range).unwrap();
         assert_eq!(tally.loaded.counts.holes, 3 + 3 + 2 + 9);

@@ -1,7 +1,7 @@
-//! A row group on its way into the encoder.
+//! A row group as input to the encoder.
 //!
-//! Rows wait on disk with all their columns together, and the encoder wants one leaf after the other. Rows that
-//! do not fit into memory are therefore written once more, leaf by leaf.
+//! Spilled rows keep all their columns together, but the encoder reads one leaf at a time. Rows that do not
+//! fit into memory are therefore rewritten leaf by leaf.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::encode::{EncodeError, Leaf, LeafSource};
 /// The rows of one row group: first the blocks on disk, then the batches in memory.
 pub(super) struct RowGroup {
     file: SpillFile,
-    /// For each block one segment a leaf.
+    /// One segment per leaf for each block.
     blocks: Vec<Vec<Segment>>,
     batches: Vec<RecordBatch>,
     /// Memory of the batches that were read back from disk.

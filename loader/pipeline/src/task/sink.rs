@@ -1,14 +1,15 @@
-//! Where the bytes of one file go: checksummed as they pass, written while the next are encoded.
+//! The output of one file. Bytes are checksummed, and written while the next ones are encoded.
 //!
 //! ```text
 //! put ─► channel ─► background: create 00000.part with the first, write … close
-//!                     first bytes fail ─► again as 00000-1.part, with pauses
-//!                     later bytes fail ─► the attempt fails, and is run again
-//! end, where nothing was put before ─► background: the whole file, again under another name if it fails
+//!                     first bytes fail ─► retry as 00000-1.part, with backoff
+//!                     later bytes fail ─► the attempt fails and is retried
+//! end without an earlier put ─► background: the whole file, retried under a new name if it fails
 //! ```
-//! HDFS names a dead `DataNode` for new blocks until its `NameNode` has noticed, and a file whose pipeline broke
-//! cannot be mended: it is written again under another name, within the store's patience. Only bytes that
-//! are at hand are: those of a file's first piece, and all of a file that fits into one row group.
+//! The `NameNode` keeps assigning a dead `DataNode` to new blocks until it detects the failure, and a file
+//! with a broken pipeline cannot be repaired. The sink rewrites the file under a new name, within the store's
+//! patience. That is possible only while it still has the bytes: a file's first piece, or all of a file with
+//! a single row group.
 
 use std::sync::Arc;
 
@@ -21,12 +22,12 @@ use crate::error::Error;
 use crate::layout::StagingLayout;
 use crate::memory::Piece;
 
-/// Pieces of one file that wait; the room for their bytes is the real bound.
+/// The queued pieces per file. The memory reservation for their bytes is the real limit.
 const PIECES: usize = 2;
 /// Bytes of a piece on local disk that are read at a time.
 const READ_BYTES: usize = 1 << 20;
 
-/// Where the files of an attempt go.
+/// The destination of an attempt's files.
 #[derive(Debug, Clone)]
 pub(super) struct Target {
     pub(super) store: Arc<dyn Store>,
@@ -41,7 +42,7 @@ pub(super) struct Sink {
     upload: Option<Upload>,
 }
 
-/// A file whose last bytes were handed over.
+/// A file whose last bytes have been submitted.
 pub(super) struct Ending {
     sink: Sink,
 }
@@ -53,17 +54,17 @@ pub(super) struct Closed {
     pub(super) crc: u32,
 }
 
-/// A file of an attempt, by its number; each try to write it has a name of its own.
+/// A numbered file of an attempt. Each retry writes it under a new name.
 #[derive(Debug, Clone)]
 struct AttemptFile {
     directory: StorePath,
     number: usize,
-    /// Tries that failed.
+    /// The number of failed writes.
     failed: u32,
 }
 
 struct Upload {
-    /// None where the file was handed over whole.
+    /// `None` if the whole file was submitted at once.
     pieces: Option<mpsc::Sender<Piece>>,
     done: AbortOnDropHandle<Result<(String, u64), Error>>,
 }
@@ -82,7 +83,7 @@ impl Sink {
         }
     }
 
-    /// Hands bytes over. An error of the background shows here or in [`Ending::finish`].
+    /// Submits bytes. An error of the background writer surfaces here or in [`Ending::finish`].
     pub(super) async fn put(&mut self, target: &Target, piece: Piece) -> Result<(), Error> {
         if piece.len() == 0 {
             return Ok(());
@@ -93,7 +94,7 @@ impl Sink {
             None => Upload::in_pieces(target.clone(), self.file.clone()),
         };
         if !upload.send(piece).await {
-            // It stopped taking bytes: it has failed, and says why.
+            // The writer stopped accepting bytes, so it has failed. Return its error.
             upload.finish().await?;
             return Err(self.inconsistent("its writer ended early".to_owned()));
         }
@@ -101,7 +102,7 @@ impl Sink {
         Ok(())
     }
 
-    /// Hands the last bytes over: all of the file, if nothing was put before.
+    /// Submits the last bytes, which are the whole file if nothing was put before.
     pub(super) async fn end(mut self, target: &Target, last: [Piece; 2]) -> Result<Ending, Error> {
         if self.upload.is_some() {
             for piece in last {
@@ -133,7 +134,7 @@ impl Sink {
 }
 
 impl Ending {
-    /// Waits until the file is durable and has the length that was handed over.
+    /// Waits until the file is durable, and checks its length.
     pub(super) async fn finish(self) -> Result<Closed, Error> {
         let mut sink = self.sink;
         let mut name = sink.file.name();
@@ -178,7 +179,7 @@ impl AttemptFile {
         Ok(writer)
     }
 
-    /// Gives up a name, and the quota that HDFS charges for a file which nobody closed.
+    /// Abandons a name and frees the HDFS quota that the unclosed file uses.
     async fn give_up(&mut self, store: &dyn Store) {
         if let Err(error) = store.delete(&self.path()).await {
             tracing::debug!(%error, path = %self.path(), "cannot delete an abandoned file");
@@ -186,7 +187,7 @@ impl AttemptFile {
         self.failed += 1;
     }
 
-    /// Writes all of the file and closes it; its length.
+    /// Writes the whole file, closes it and returns its length.
     async fn write_whole(&mut self, store: &dyn Store, all: &[Piece]) -> loader_store::Result<u64> {
         let mut tries = store.patience().tries();
         loop {
@@ -199,7 +200,7 @@ impl AttemptFile {
         }
     }
 
-    /// Writes pieces as they come, closes the file; its length.
+    /// Writes pieces as they arrive, closes the file and returns its length.
     async fn write_pieces(
         &mut self,
         store: &dyn Store,
@@ -266,7 +267,7 @@ impl Upload {
         Self { pieces: None, done }
     }
 
-    /// Whether the background still takes pieces.
+    /// Sends a piece. Returns false if the background writer has stopped.
     async fn send(&self, piece: Piece) -> bool {
         match &self.pieces {
             Some(pieces) => pieces.send(piece).await.is_ok(),

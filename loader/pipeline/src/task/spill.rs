@@ -1,6 +1,6 @@
-//! Rows on local disk that have no room in memory: Arrow's IPC messages end to end in one nameless file.
+//! Rows spilled to local disk, as consecutive Arrow IPC messages in one file.
 //!
-//! The file has no name, so that it is gone with the process, however that ends.
+//! The file is unnamed, so it disappears however the process ends.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -20,7 +20,7 @@ use parquet::errors::ParquetError;
 use crate::encode::EncodeError;
 use crate::error::Error;
 
-/// Bytes gathered before they are written.
+/// The size of the write buffer.
 const WRITE_BYTES: usize = 256 << 10;
 
 /// The spill file of one attempt.
@@ -34,7 +34,7 @@ pub(super) struct SpillFile {
     options: IpcWriteOptions,
 }
 
-/// Where a batch lies in the file.
+/// The position of a batch in the file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Segment {
     offset: u64,
@@ -63,7 +63,7 @@ impl SpillFile {
 
     /// Appends a batch. Blocks.
     ///
-    /// Memory: one copy of it, meanwhile.
+    /// Memory: one temporary copy of the batch.
     pub(super) fn append(&mut self, batch: &RecordBatch) -> Result<Segment, ArrowError> {
         let mut file = match self.file.take() {
             Some(file) => file,
@@ -123,7 +123,7 @@ impl SpillFile {
     }
 }
 
-/// Tells trouble of the local disk at `directory` from a defect: spilling and encoding do no other I/O.
+/// Distinguishes a disk error in `directory` from a bug. Spilling and encoding do no other I/O.
 pub(super) fn blame(directory: &Path, error: EncodeError) -> Error {
     let source = match error {
         EncodeError::Arrow(ArrowError::IoError(_, source)) => source,

@@ -1,4 +1,4 @@
-//! Encoded bytes of one row group: in memory up to a limit, beyond it in nameless files on local disk.
+//! Encoded bytes of one row group: in memory up to a limit, beyond it in unnamed files on local disk.
 //!
 //! ```text
 //! leaf ─► Pages (until the leaf ends, because its dictionary goes first) ─► Spool (until the store takes them)
@@ -20,7 +20,7 @@ pub(super) struct Limit {
     pub(super) directory: PathBuf,
 }
 
-/// Bytes in a nameless file.
+/// Bytes in an unnamed file.
 #[derive(Debug)]
 pub(crate) struct DiskBytes {
     file: File,
@@ -30,7 +30,7 @@ pub(crate) struct DiskBytes {
 }
 
 impl DiskBytes {
-    /// The file in `place`, made at the first call.
+    /// Returns the file in `place`, creating it on the first call.
     fn open<'a>(place: &'a mut Option<Self>, limit: &Limit) -> io::Result<&'a mut Self> {
         let disk = match place.take() {
             Some(disk) => disk,

@@ -1,4 +1,4 @@
-//! A file of a store as the Parquet reader wants it, read in blocks of which only a few are held.
+//! Adapts a file in a store to the Parquet reader, with a small block cache.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 
 /// Bytes read at once.
 const BLOCK: u64 = 4 << 20;
-/// Blocks held: three coordinate columns are read side by side, and one to spare.
+/// The number of cached blocks: one for each of the three coordinate columns, and a spare.
 const HELD: usize = 4;
 
 /// A file, for threads that may block. Clones share the blocks.
@@ -28,7 +28,7 @@ struct Source {
     runtime: Handle,
     len: u64,
     block: u64,
-    /// The blocks used last, by number, the newest at the end.
+    /// The cached blocks by number, most recently used last.
     held: Mutex<Vec<(u64, Bytes)>>,
     /// The store's error, kept here because the Parquet reader passes on only its text. Lock order: `held`,
     /// then `failure`.
@@ -56,7 +56,7 @@ impl Blocks {
         }
     }
 
-    /// Takes the error of the store that ended the reading, if one did.
+    /// Takes the store error that ended the read, if any.
     pub(super) fn failure(&self) -> Option<loader_store::Error> {
         let mut failure = self
             .file
@@ -69,7 +69,7 @@ impl Blocks {
     /// CRC-32C of the whole file.
     ///
     /// # Errors
-    /// When the store does not give all of it; see [`Blocks::failure`].
+    /// Fails if the store cannot return the whole file; see [`Blocks::failure`].
     pub(super) fn crc32c(&self) -> io::Result<u32> {
         let blocks = self.file.len.div_ceil(self.file.block);
         (0..blocks).try_fold(0, |crc, number| {
@@ -113,7 +113,7 @@ impl Blocks {
         said
     }
 
-    /// What is at `start`, up to the end of its block; empty at the end of the file.
+    /// Returns the bytes from `start` to the end of its block; empty at the end of the file.
     fn from(&self, start: u64) -> io::Result<Bytes> {
         if start >= self.file.len {
             return Ok(Bytes::new());
@@ -175,7 +175,7 @@ impl ChunkReader for Blocks {
     }
 }
 
-/// Reads on from one place.
+/// Reads sequentially from a position.
 #[derive(Debug)]
 pub(super) struct BlockReader {
     blocks: Blocks,

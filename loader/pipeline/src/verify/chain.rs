@@ -1,4 +1,4 @@
-//! I1 and I2 over the manifests alone.
+//! Checks I1 and I2 using only the manifests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ use crate::manifest::{
 use crate::schema::check_change;
 use crate::untaken::Kind;
 
-/// Checks one manifest, and that it continues the one before; `before` is `None` for the first run and after a
-/// run that is missing or unreadable (reported by itself).
+/// Checks one manifest, and that it continues the previous one. `before` is `None` for the first run and
+/// after a missing or unreadable run, which is reported separately.
 pub(super) fn check_chain(manifest: &Manifest, before: Option<&Manifest>) -> Vec<String> {
     let ranges = manifest.ranges.iter();
     let mut check = Check {
@@ -134,7 +134,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// The ranges are those by which the partitions moved.
+    /// The ranges match the partitions' position changes.
     fn ranges(&mut self) {
         let manifest = self.manifest;
         let mut listed = BTreeSet::new();
@@ -165,7 +165,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Each file lies where its kind belongs and holds offsets of this run's ranges.
+    /// Each file is in the directory for its kind and holds only offsets of this run's ranges.
     fn files(&mut self) {
         let manifest = self.manifest;
         for file in &manifest.files {
@@ -193,7 +193,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// I1: every partition starts where the run before ended, or at a gap that was accepted.
+    /// I1: every partition starts where the previous run ended, or at a gap that was accepted.
     fn contiguous(&mut self, before: &Manifest) {
         for old in &before.partitions {
             let now = self.states.get(&old.key).copied();
@@ -226,7 +226,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Where a partition went on under another cluster id (a confirmed move).
+    /// Finds the partition under another cluster id, after a confirmed move.
     fn moved_to(&self, old: &PartitionState) -> Option<&'a PartitionState> {
         self.manifest.partitions.iter().find(|now| {
             now.key.topic == old.key.topic
@@ -244,7 +244,7 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// Each gap that was accepted is a jump that was made.
+    /// Each accepted gap matches an actual jump in position.
     fn gaps(&mut self, before: &Manifest) {
         for gap in &self.manifest.accepted_gaps {
             let at = (&gap.topic, gap.partition);

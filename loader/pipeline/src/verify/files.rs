@@ -1,4 +1,4 @@
-//! One file: its checksum, its footer, its coordinate columns.
+//! Checks one file: its checksum, its footer and its coordinate columns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use crate::rejected::rejected_schema;
 use crate::schema::{OFFSET, PARTITION, TOPIC, TableSchema};
 use crate::sealed;
 
-/// Reads a file whose length is known to be the manifest's. With an audit its offsets are given to it.
+/// Reads a file whose length matches the manifest, and passes its offsets to the audit, if any.
 ///
 /// # Errors
-/// A store that is not usable; what is wrong with the file is returned as problems.
+/// Fails if the store is unusable. Defects of the file are returned as problems.
 pub(super) async fn check_file(
     place: &Place,
     path: StorePath,
@@ -140,7 +140,7 @@ impl Inspection {
         Ok(())
     }
 
-    /// What the file holds against what the manifest says it does.
+    /// Compares the file's offsets with the manifest.
     fn offsets(&mut self, found: &FileOffsets) {
         for ((topic, partition), held) in found {
             for (count, what) in held.problems() {
@@ -150,7 +150,7 @@ impl Inspection {
             }
         }
         if self.file.kind == FileKind::Rejected && self.file.ranges.is_empty() {
-            // Tasks note no spans of what they set aside.
+            // Tasks record no spans for rejected records.
             return;
         }
         let spans = self.file.ranges.iter();

@@ -1,4 +1,4 @@
-//! Every offset in the files of a run: inside the range it belongs to, and none twice.
+//! Checks that every offset in a run's files is within its range and occurs only once.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,7 +19,7 @@ pub(super) struct OffsetSet {
 }
 
 impl OffsetSet {
-    /// Adds an offset; false if it was there.
+    /// Adds an offset. Returns false if it was already present.
     pub(super) fn insert(&mut self, offset: i64) -> bool {
         let at = offset.cast_unsigned();
         let chunk = self
@@ -40,14 +40,14 @@ impl OffsetSet {
     }
 }
 
-/// Takes the offsets of a run's files, of several at once. Memory: one bit an offset of the run's ranges; where
-/// compaction left few of them, up to half a kilobyte a row.
+/// Collects the offsets of a run's files, concurrently. Memory: one bit per offset of the run's ranges, or up
+/// to half a kilobyte per row in a heavily compacted range.
 #[derive(Debug)]
 pub(super) struct OffsetAudit {
     partitions: BTreeMap<(String, i32), Partition>,
 }
 
-/// One loaded range, and what the files hold of it.
+/// One loaded range, and its offsets found in the files.
 #[derive(Debug)]
 struct Partition {
     range: Range<i64>,
@@ -62,7 +62,7 @@ struct Seen {
     rejected: u64,
 }
 
-/// What one file holds of one partition.
+/// The offsets of one partition in one file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Held {
     pub(super) smallest: i64,
@@ -71,7 +71,7 @@ pub(super) struct Held {
     twice: u64,
 }
 
-/// What one file holds, by topic and partition.
+/// The offsets in one file, by topic and partition.
 pub(super) type FileOffsets = BTreeMap<(String, i32), Held>;
 
 impl OffsetAudit {
@@ -89,7 +89,7 @@ impl OffsetAudit {
         }
     }
 
-    /// Takes offsets of one partition from a file of `kind`, and notes in `file` what is wrong with them.
+    /// Adds offsets of one partition from a file of `kind`, and records their problems in `file`.
     pub(super) fn add(
         &self,
         kind: FileKind,
@@ -117,7 +117,7 @@ impl OffsetAudit {
         }
     }
 
-    /// Compares what was found with the manifest's counts; call once all files were added.
+    /// Compares the offsets found with the manifest's counts. Call it after all files were added.
     pub(super) fn finish(&self, path: &str) -> Vec<Problem> {
         let mut problems = Vec::new();
         for ((topic, number), partition) in &self.partitions {
@@ -153,7 +153,7 @@ impl Default for Held {
 }
 
 impl Held {
-    /// What is wrong, in words.
+    /// Returns the count and description of each problem.
     pub(super) fn problems(&self) -> impl Iterator<Item = (u64, &'static str)> {
         [
             (self.outside, "are outside the run's range"),

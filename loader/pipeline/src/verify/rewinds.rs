@@ -12,7 +12,7 @@ pub(super) const UNFINISHED: &str =
     "was rewound but still exists; the next `logferry load` finishes the rewind";
 
 impl Audit<'_> {
-    /// Computes a rewind again from the manifests before it. Does nothing for other runs.
+    /// Recomputes a rewind from the earlier manifests. Does nothing for other runs.
     pub(super) async fn check_rewind(&mut self, manifest: &Manifest) -> Result<(), Error> {
         let Some(rewind) = &manifest.rewind else {
             return Ok(());

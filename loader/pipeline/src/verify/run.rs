@@ -1,4 +1,4 @@
-//! One run's directory against its manifest: the exact set of names, lengths, and what the files hold.
+//! Checks a run's directory against its manifest: the exact set of names, lengths and file contents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::layout::{DOCUMENTS, MANIFEST, PRUNED, REWOUND, SUCCESS};
 use crate::manifest::{Manifest, PublishedFile};
 
-/// How often a run is looked at whose directories vanish meanwhile.
+/// The maximum attempts to list a run whose directories keep disappearing.
 const LOOKS: u32 = 100;
 
 /// The state of a run's data, by its markers.
@@ -38,7 +38,7 @@ impl Fate {
 }
 
 impl Audit<'_> {
-    /// Everything in a run. A prune beside us may take directories away while they are listed.
+    /// Lists a run recursively. A concurrent prune may remove directories during the listing.
     async fn tree(&self, directory: &StorePath) -> Result<Tree, Error> {
         for _ in 1..LOOKS {
             match list_files(self.place, directory).await {
@@ -49,7 +49,7 @@ impl Audit<'_> {
         list_files(self.place, directory).await
     }
 
-    /// The files of one run, or that a run that was pruned or taken back has none.
+    /// Checks the files of a run, or that a pruned or rewound run has none.
     pub(super) async fn check_run(&mut self, manifest: &Manifest) -> Result<Fate, Error> {
         let directory = self.place.layout.run(manifest.number);
         let mut tree = self.tree(&directory).await?;
@@ -62,7 +62,7 @@ impl Audit<'_> {
             if Fate::of(&tree) == Fate::Whole {
                 return Ok(Fate::Whole);
             }
-            // Marked while it was looked at: then the missing files are no damage.
+            // The run was marked during the check, so missing files are expected.
             self.report.files = files;
             self.report.problems.truncate(problems);
         }
@@ -107,7 +107,7 @@ impl Audit<'_> {
         }
     }
 
-    /// Names and lengths, then what the files hold.
+    /// Checks names and lengths, then file contents.
     async fn check_files(
         &mut self,
         manifest: &Manifest,
@@ -119,7 +119,7 @@ impl Audit<'_> {
         self.report.files += manifest.files.len();
         let mut present = Vec::new();
         for file in &manifest.files {
-            // A path that leads elsewhere is the manifest's problem.
+            // The manifest check reports paths that lead outside the run.
             let Ok(path) = directory.try_join(&file.path) else {
                 continue;
             };
@@ -156,7 +156,7 @@ impl Audit<'_> {
         ))
     }
 
-    /// What lies there and is not in the manifest.
+    /// Reports entries that are not in the manifest.
     fn check_strangers(&mut self, manifest: &Manifest, directory: &StorePath, tree: &Tree) {
         let mut directories = BTreeSet::new();
         let mut files = BTreeSet::from([MANIFEST, SUCCESS]);

@@ -1,4 +1,4 @@
-//! Column builders that can be cut back to any earlier row, which Arrow's own cannot.
+//! Column builders that, unlike Arrow's, can be truncated to any earlier row.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ use super::object::ObjectBuilder;
 use super::{Fault, FaultKind};
 use crate::schema::{Column, ColumnType, ELEMENT, struct_fields};
 
-/// Most bytes that a column keeps ready for its next chunk.
+/// The maximum bytes that a column preallocates for its next chunk.
 const MOST_ROOM: usize = 4 << 20;
 
-/// Values of one column, a row each, null or not.
+/// The values of one column, one per row, including nulls.
 #[derive(Debug)]
 pub(crate) struct ColumnBuilder {
     validity: Validity,
@@ -50,12 +50,12 @@ pub(crate) enum Values {
     Struct(Box<StructBuilder>),
 }
 
-/// Elements of lists, and where each list ends.
+/// The elements of lists, and the end offset of each list.
 #[derive(Debug)]
 pub(crate) struct ListBuilder {
     offsets: Vec<i32>,
     field: Arc<Field>,
-    /// Primitive cells one element takes, for the bound on what a record may grow to.
+    /// The primitive cells per element, used to limit a record's decoded size.
     pub(super) cells: usize,
     pub(super) nullable: bool,
     pub(super) element: ColumnBuilder,
@@ -68,14 +68,14 @@ pub(crate) struct StructBuilder {
     pub(super) object: ObjectBuilder,
 }
 
-/// Which rows are not null; a bitmap only once there was a null.
+/// The validity of each row. The bitmap is allocated at the first null.
 #[derive(Debug, Default)]
 struct Validity {
     len: usize,
     bits: Option<BooleanBufferBuilder>,
 }
 
-/// Byte strings end to end.
+/// Concatenated byte strings.
 #[derive(Debug)]
 pub(crate) struct Variable {
     offsets: Vec<i32>,
@@ -170,11 +170,11 @@ impl Variable {
     }
 }
 
-/// Hands out the values, and leaves room for about as many: the next chunk is like this one, and growing
-/// step by step would copy it twice over.
+/// Takes the values and preallocates about as many. The next chunk will be similar, and growing step by step
+/// would copy it twice over.
 pub(crate) fn take_with_room<T>(values: &mut Vec<T>) -> Vec<T> {
     let room = values.len() + values.len() / 8;
-    // What one large value took is not kept.
+    // Do not keep the capacity that one large value needed.
     let room = if room * size_of::<T>() > MOST_ROOM {
         0
     } else {
@@ -183,7 +183,7 @@ pub(crate) fn take_with_room<T>(values: &mut Vec<T>) -> Vec<T> {
     std::mem::replace(values, Vec::with_capacity(room))
 }
 
-/// Offsets start with 0 and only grow, as every method here keeps them.
+/// Every method here keeps the offsets starting at 0 and non-decreasing.
 fn offset_buffer(offsets: Vec<i32>) -> OffsetBuffer<i32> {
     OffsetBuffer::new(ScalarBuffer::from(offsets))
 }
@@ -323,7 +323,7 @@ impl ColumnBuilder {
         }
     }
 
-    /// Cuts back to the first `len` rows, whatever state a row behind them was left in.
+    /// Truncates to the first `len` rows, even if a later row is incomplete.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.validity.truncate(len);
         match &mut self.values {
@@ -365,7 +365,7 @@ impl ColumnBuilder {
         values + self.validity.bits.as_ref().map_or(0, |bits| bits.len() / 8)
     }
 
-    /// Hands out the rows as an array and starts anew.
+    /// Returns the rows as an array and resets the builder.
     pub(crate) fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
         let rows = self.validity.len;
         let nulls = self.validity.finish();

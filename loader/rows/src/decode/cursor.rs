@@ -1,11 +1,11 @@
-//! A strict JSON reader over one record (RFC 8259): grammar, strings, numbers, nothing of schemas.
+//! A strict JSON reader for one record (RFC 8259). It handles grammar, strings and numbers, but no schemas.
 
 use std::str;
 
-/// How deep arrays and objects may be nested, the record itself counted.
+/// The maximum nesting depth of arrays and objects, including the record itself.
 pub(crate) const MAX_DEPTH: usize = 128;
 
-/// Why a value cannot be read; turned into words only when a record is set aside.
+/// The reason that a value cannot be read. It is formatted only when a record is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FaultKind {
     /// No bytes at all.
@@ -20,7 +20,7 @@ pub(crate) enum FaultKind {
     Truncated,
     /// Something follows the record.
     Trailing,
-    /// The grammar wants something else.
+    /// The grammar expects another token.
     Expected(&'static str),
     /// Nested deeper than [`MAX_DEPTH`].
     TooDeep,
@@ -30,9 +30,9 @@ pub(crate) enum FaultKind {
     Null,
     /// A required column has no field.
     Missing,
-    /// Another type than the column's.
+    /// The value does not have the column's type.
     NotA(&'static str),
-    /// The right type, but beyond what the column holds.
+    /// The right type, but outside the column's range.
     OutOfRange(&'static str),
     /// A value that the column could only hold rounded.
     Inexact(&'static str),
@@ -56,7 +56,7 @@ pub(crate) struct NumberText<'a> {
 }
 
 impl NumberText<'_> {
-    /// Whether this is an integer that changes when it becomes a double.
+    /// Returns true if this is an integer that changes when it becomes a double.
     #[inline]
     pub(crate) fn is_rounded_as_double(&self) -> bool {
         // A double holds every integer of 15 digits.
@@ -69,7 +69,7 @@ impl NumberText<'_> {
     }
 }
 
-/// Position in one record. Every byte before `at` is read and found good.
+/// A position in one record. Every byte before `at` has been validated.
 #[derive(Debug, Clone)]
 pub(crate) struct Cursor<'a> {
     text: &'a str,
@@ -78,7 +78,7 @@ pub(crate) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// Checks the record's UTF-8, so that all that follows may copy strings as they are.
+    /// Validates the record's UTF-8, so that strings can later be copied unchanged.
     pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, Fault> {
         match simdutf8::basic::from_utf8(bytes) {
             Ok(text) => Ok(Self { text, bytes, at: 0 }),
@@ -120,7 +120,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Takes `byte` if it is next.
+    /// Consumes `byte` if it is next.
     #[inline]
     pub(crate) fn accept(&mut self, byte: u8) -> bool {
         let found = self.peek() == Some(byte);
@@ -128,7 +128,7 @@ impl<'a> Cursor<'a> {
         found
     }
 
-    /// Takes `token` if it is next.
+    /// Consumes `token` if it is next.
     #[inline]
     pub(crate) fn accept_all(&mut self, token: &[u8]) -> bool {
         let found = self
@@ -150,7 +150,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// After a member or an element: true behind a comma, false behind `close`.
+    /// Consumes the delimiter after a member or element. Returns true for a comma and false for `close`.
     #[inline]
     pub(crate) fn more(&mut self, close: u8, name: &'static str) -> Result<bool, Fault> {
         self.skip_space();
@@ -161,8 +161,8 @@ impl<'a> Cursor<'a> {
         self.expect(close, name).map(|()| false)
     }
 
-    /// Reads a string; its content if it has no escapes, otherwise None and the content in
-    /// `unescaped` (cleared first).
+    /// Reads a string and returns its content if it has no escapes. Otherwise returns `None` and replaces
+    /// `unescaped` with the content.
     #[inline]
     pub(crate) fn string(&mut self, unescaped: &mut String) -> Result<Option<&'a str>, Fault> {
         self.expect(b'"', "a string")?;
@@ -216,7 +216,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Behind `\u`: four digits, and a second escape where the first is a high surrogate.
+    /// Reads the four digits after `\u`, and a second escape if the first is a high surrogate.
     fn unicode_escape(&mut self, escape_at: usize) -> Result<char, Fault> {
         const LONE: FaultKind = FaultKind::Expected("a pair of surrogates");
         let first = self.four_hex_digits()?;
@@ -278,7 +278,7 @@ impl<'a> Cursor<'a> {
         if digits == 0 || matches!(self.peek(), Some(b'.' | b'e' | b'E')) {
             return Err(self.mismatch(start, wanted));
         }
-        // 18 digits cannot have wrapped; more are rare, and read again with care.
+        // Up to 18 digits cannot overflow. Longer numbers are rare and are parsed again with checks.
         match i64::try_from(value) {
             Ok(value) if digits <= 18 => Ok(if negative { -value } else { value }),
             Ok(_) | Err(_) => {
@@ -291,8 +291,8 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The fault of the value at `start`, which is not the `wanted` type: broken JSON is told from
-    /// a sound value of another type, so that the reason is the right one.
+    /// Returns the fault for the value at `start`, which is not of the `wanted` type. It distinguishes
+    /// malformed JSON from a valid value of another type.
     #[cold]
     pub(crate) fn mismatch(&mut self, start: usize, wanted: &'static str) -> Fault {
         self.at = start;
@@ -344,8 +344,8 @@ impl<'a> Cursor<'a> {
         self.at - start
     }
 
-    /// Reads any one value and checks its grammar, strings and depth included. `depth` is that of
-    /// the value around it.
+    /// Reads any one value and checks its grammar, strings and depth. `depth` is the depth of the enclosing
+    /// value.
     pub(crate) fn skip_value(&mut self, depth: usize) -> Result<(), Fault> {
         match self.peek() {
             Some(b'"') => self.skip_string(),
@@ -391,7 +391,7 @@ impl<'a> Cursor<'a> {
         Ok(self.since(start))
     }
 
-    /// Takes the bracket that opens a value inside one of depth `depth`.
+    /// Consumes the opening bracket of a value whose parent has depth `depth`.
     pub(crate) fn enter(&mut self, depth: usize) -> Result<(), Fault> {
         if depth >= MAX_DEPTH {
             return Err(self.fault(FaultKind::TooDeep));
@@ -420,8 +420,8 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// First byte at or after `at` that is a quote, a backslash or a control character; the length
-/// where there is none. Eight bytes at a time.
+/// First byte at or after `at` that is a quote, a backslash or a control character; the length if there is
+/// none. Eight bytes at a time.
 #[inline]
 fn plain_end(bytes: &[u8], mut at: usize) -> usize {
     const ONES: u64 = 0x0101_0101_0101_0101;

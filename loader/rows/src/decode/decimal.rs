@@ -1,13 +1,13 @@
-//! Exact decimals from their text.
+//! Exact parsing of decimals.
 
-/// Why a text is no `decimal(p,s)`.
+/// The reason that a text is not a `decimal(p,s)`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DecimalFault {
     /// Not `[+-] digits [. digits] [e [+-] digits]`.
     NotANumber,
-    /// More digits in front of the point than the type has.
+    /// More digits before the point than the type allows.
     OutOfRange,
-    /// Digits behind the point that the scale would cut off, other than zeros.
+    /// Non-zero fractional digits beyond the scale.
     Inexact,
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn parse_decimal(text: &str, precision: u8, scale: u8) -> Result<i128
     let shift = mantissa_exponent
         .saturating_add(exponent)
         .saturating_add(i64::from(scale));
-    // The mantissa ends in another digit than zero, so a negative shift would cut it off.
+    // The mantissa ends in a non-zero digit, which a negative shift would drop.
     let shift = u32::try_from(shift).map_err(|_| DecimalFault::Inexact)?;
     let limit = 10_i128.pow(u32::from(precision.min(38)));
     let value = 10_i128
@@ -45,7 +45,7 @@ pub(crate) fn parse_decimal(text: &str, precision: u8, scale: u8) -> Result<i128
     }
 }
 
-/// Digits and at most one point as `mantissa × 10^exponent`, the mantissa without zeros at its end.
+/// Parses digits with at most one point as `mantissa × 10^exponent`. The mantissa has no trailing zeros.
 fn parse_mantissa(digits: &[u8]) -> Result<(i128, i64), DecimalFault> {
     let mut mantissa: i128 = 0;
     let mut zeros: u32 = 0;

@@ -1,10 +1,10 @@
-//! One JSON object per record value, strictly along the target schema.
+//! Decodes one JSON object per record value, strictly according to the target schema.
 //!
-//! Refused, each with its reason: no bytes, blanks, anything that is not exactly one object, bytes
-//! that are not UTF-8, lone surrogates, nesting beyond 128, a key that appears twice among a
-//! schema's keys (or among the top-level keys that the rest column keeps, compared as written), null or nothing for a
-//! required column, a value of another type, a number that the column cannot hold exactly. Unknown
-//! keys are dropped and counted, or kept; of what is dropped only the grammar is checked.
+//! The decoder rejects, each with its own reason: empty or blank values, anything but exactly one object,
+//! invalid UTF-8, lone surrogates, nesting beyond 128, a duplicate among a schema's keys (or among the
+//! top-level keys that the rest column keeps, compared as written), a null or missing required column, a
+//! value of the wrong type, and a number that the column cannot hold exactly. Unknown keys are counted, and
+//! dropped or kept. Dropped values are checked only for grammar.
 
 use arrow_array::ArrayRef;
 use arrow_schema::ArrowError;
@@ -36,7 +36,7 @@ impl JsonDecoder {
         }
     }
 
-    /// Reads times that name no zone in this one instead of UTC.
+    /// Sets the zone for times without one. The default is UTC.
     pub(crate) fn in_zone(mut self, zone: TimeZone) -> Self {
         self.scratch.zone = zone;
         self
@@ -60,11 +60,11 @@ impl JsonDecoder {
         self.scratch.counters.report(account);
     }
 
-    /// Appends exactly one row, or nothing. Returns the number of unknown fields met, at the top
-    /// and inside structs, kept or dropped.
+    /// Appends exactly one row, or nothing. Returns the number of unknown fields, top-level or nested, kept
+    /// or dropped.
     ///
     /// # Errors
-    /// The reason for which the record is bad; the rows before it are untouched.
+    /// Returns the reason that the record is bad. Earlier rows are untouched.
     pub fn decode(&mut self, value: &[u8]) -> Result<u64, Reject> {
         let rows = self.rows();
         self.scratch.start_record();
@@ -120,7 +120,7 @@ impl JsonDecoder {
         }
     }
 
-    /// Cuts back to the first `rows` rows.
+    /// Truncates to the first `rows` rows.
     fn truncate(&mut self, rows: usize) {
         self.columns.truncate(rows);
         if let Some(column) = &mut self.rest {
@@ -140,10 +140,10 @@ impl JsonDecoder {
         self.columns.bytes() + self.rest.as_ref().map_or(0, ColumnBuilder::bytes)
     }
 
-    /// Hands out all rows, one array per column (the rest column last), and starts anew.
+    /// Returns all rows, one array per column with the rest column last, and resets the decoder.
     ///
     /// # Errors
-    /// Arrow's refusal of the buffers, which would be a defect here.
+    /// Fails if Arrow rejects the buffers, which indicates a bug.
     pub fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
         let mut arrays = self.columns.finish()?;
         if let Some(column) = &mut self.rest {
@@ -153,7 +153,7 @@ impl JsonDecoder {
     }
 }
 
-/// The reason in words. `path` holds the keys from the fault outwards.
+/// Formats the reason. `path` holds the keys from the fault outwards.
 fn describe(fault: Fault, value: &[u8], path: &[String]) -> String {
     let at = fault.at;
     let column = path_text(path);
@@ -224,7 +224,7 @@ fn path_text(path: &[String]) -> String {
     }
 }
 
-/// The value at `at`, or what stands there if it is none, shortened for a message.
+/// Returns the value at `at`, or the raw text if it is malformed, shortened for a message.
 fn excerpt(value: &[u8], at: usize) -> String {
     const CHARS: usize = 40;
     let rest = value.get(at..).unwrap_or_default();

@@ -55,8 +55,8 @@ impl Rest {
     }
 }
 
-/// Counters of leftovers. Objects remember the numbers of their counters, so counting a field
-/// costs no second look-up.
+/// Counters of leftovers. Objects remember the numbers of their counters, so counting a field costs no second
+/// lookup.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     numbers: HashMap<(Kind, String), usize>,
@@ -76,7 +76,7 @@ impl Counters {
         })
     }
 
-    /// Whether a key from a record may have a counter of its own.
+    /// Returns true if a key from a record may have a counter of its own.
     pub(super) const fn has_room_for(&self, key: &str) -> bool {
         self.tallies.len() < MAX_NAMES && key.len() <= MAX_KEY_BYTES
     }

@@ -1,9 +1,9 @@
 //! Record values to Arrow columns.
 //!
 //! ```text
-//! value bytes ─► Decoder (JSON now; Avro, text and raw as further variants)
+//! value bytes ─► Decoder (JSON)
 //!                  ├─ one row appended to the builders, or
-//!                  └─ Reject, and the builders as they were before the record
+//!                  └─ Reject, with the builders unchanged
 //! ```
 //! A decoder is strict by construction: it reads each value in one pass along the target schema,
 //! keeps no document tree and allocates nothing per record once its buffers have grown.
@@ -20,8 +20,7 @@ mod value;
 pub(crate) use cursor::{Cursor, Fault, FaultKind, MAX_DEPTH};
 pub(crate) use decimal::parse_decimal;
 
-/// Why a record was set aside, for the operator: names the column and shows the start of the
-/// offending value.
+/// The reason that a record was rejected. It names the column and shows the start of the offending value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reject {
     /// One line, lower case, no offset or topic (the caller knows them).

@@ -1,4 +1,4 @@
-//! JSON objects into builders: each key finds its column, or becomes a leftover.
+//! Decodes JSON objects into builders. Each key maps to a column or becomes a leftover.
 
 use std::collections::{HashMap, HashSet};
 
@@ -20,8 +20,8 @@ pub(crate) struct ObjectBuilder {
     lookup: HashMap<Box<str>, Key>,
     /// The path of the object with a dot; empty at the top.
     prefix: String,
-    /// Per field (and at the end for the start of an object), the field that came next last time:
-    /// producers write keys in one order, so that the next key is nearly always known.
+    /// The field that last followed each field; the final entry is for the start of an object. Producers
+    /// write keys in a fixed order, so this nearly always predicts the next key.
     follow: Vec<usize>,
     len: usize,
 }
@@ -29,7 +29,7 @@ pub(crate) struct ObjectBuilder {
 #[derive(Debug)]
 struct FieldBuilder {
     key: Box<str>,
-    /// The key with its quotes, as it stands in a record that escapes nothing.
+    /// The quoted key, as it appears in a record without escapes.
     quoted: Box<[u8]>,
     path: String,
     nullable: bool,
@@ -46,7 +46,7 @@ enum Key {
     Unknown(usize),
 }
 
-/// The state of the decoder beside its columns; reused from record to record.
+/// The decoder's scratch state, reused across records.
 #[derive(Debug)]
 pub(super) struct Scratch {
     pub(super) unescaped: String,
@@ -58,7 +58,7 @@ pub(super) struct Scratch {
     pub(super) rounded: usize,
     pub(super) rest: Rest,
     pub(super) counters: Counters,
-    /// The zone of times that name none.
+    /// The zone for times without one.
     pub(super) zone: TimeZone,
 }
 
@@ -143,9 +143,8 @@ impl ObjectBuilder {
         }
     }
 
-    /// Reads one object and appends one row to every column. `depth` is that of the value around
-    /// it, 0 at the top. On a fault some columns may have
-    /// grown: the caller cuts the whole record back.
+    /// Reads one object and appends one row to every column. `depth` is the depth of the enclosing value, 0
+    /// at the top. After a fault some columns may have grown, and the caller must truncate them.
     pub(super) fn decode(
         &mut self,
         cursor: &mut Cursor<'_>,
@@ -304,8 +303,8 @@ impl ObjectBuilder {
         Ok(())
     }
 
-    /// Appends a row of nulls, required columns included: the row around it is null, or the caller
-    /// has made sure that there are none.
+    /// Appends a row of nulls, even to required columns. Either the enclosing row is null, or the caller has
+    /// checked that no column is required.
     pub(crate) fn push_nulls(&mut self) {
         for field in &mut self.fields {
             field.column.push_null();
@@ -341,8 +340,8 @@ impl FieldBuilder {
     fn new(column: &Column, prefix: &str) -> Self {
         let key: Box<str> = column.json_key().into();
         let path = format!("{prefix}{key}");
-        // A key with a quote or a backslash never stands in a record as it is, so that this text
-        // then matches nothing and the look-up decides.
+        // A key with a quote or a backslash is always escaped in a record, so it must never match the fast
+        // path and goes through the lookup.
         let plain = !key
             .bytes()
             .any(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1F));
@@ -406,7 +405,7 @@ fn unknown_member(
     let value = cursor.value_text(depth + 1)?;
     scratch.unknown_fields += 1;
     scratch.rest.push(value);
-    // A column would say no more about a null than its absence does.
+    // A null carries no more information than a missing field.
     if value != "null" {
         scratch.counters.hits.push(counter);
     }

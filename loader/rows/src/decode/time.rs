@@ -1,4 +1,4 @@
-//! Dates and times from their text, exactly. RFC 3339 has a fast path of its own.
+//! Exact parsing of dates and times, with a fast path for RFC 3339.
 
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
@@ -10,11 +10,11 @@ pub(crate) struct Instant {
     pub(crate) seconds: i64,
     /// 0 to 999,999,999.
     pub(crate) nanos: u32,
-    /// Whether digits behind the ninth were not all zero.
+    /// True if any digit after the ninth was non-zero.
     pub(crate) finer: bool,
 }
 
-/// Days since 1970-01-01 of `YYYY-MM-DD`; None if it is no date of the Gregorian calendar.
+/// Parses `YYYY-MM-DD` into days since 1970-01-01. Returns `None` if it is not a valid Gregorian date.
 pub(crate) fn parse_date(text: &str) -> Option<i32> {
     let (days, rest) = leading_date(text.as_bytes())?;
     rest.is_empty().then_some(days)

@@ -1,4 +1,4 @@
-//! One JSON value into one column, strictly by the column's type.
+//! Decodes one JSON value into one column, strictly by the column's type.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,11 +9,11 @@ use super::object::Scratch;
 use super::time::{Instant, parse_date, parse_time};
 use super::{Cursor, Fault, FaultKind};
 
-/// Cells that the lists of one record may hold together. It bounds what a small record such as
-/// `[{},{},…]` can grow to in a wide struct: 16 Mi cells are at most 256 MiB.
+/// The maximum total cells in the lists of one record. It limits the expansion of a small record such as
+/// `[{},{},…]` in a wide struct: 16 Mi cells are at most 256 MiB.
 const MAX_LIST_CELLS: usize = 16 << 20;
 
-/// Reads one value into a column. `depth` is that of the value around it.
+/// Reads one value into a column. `depth` is the depth of the enclosing value.
 #[inline(always)]
 pub(super) fn decode_value(
     column: &mut ColumnBuilder,
@@ -163,7 +163,7 @@ fn string<'a: 's, 's>(
     Ok(plain.unwrap_or(&scratch.unescaped))
 }
 
-/// How a timestamp column counts.
+/// The resolution of a timestamp column.
 struct Resolution {
     per_second: i64,
     nanos_per_tick: u32,

@@ -13,10 +13,10 @@ use super::{EncodeError, Leaf, LeafSource};
 
 /// The rows of a sample.
 const SAMPLE_ROWS: usize = 8_192;
-/// A dictionary pays while values repeat: at most this share of the sampled values is distinct.
+/// A dictionary is worthwhile if at most this percentage of the sampled values is distinct.
 const MAX_DISTINCT_PERCENT: usize = 50;
 
-/// Facts about the first values of a column that is not nested. The same rows always give the same facts.
+/// Deterministic statistics of the first values of a non-nested column.
 pub(super) struct Sample {
     values: usize,
     seen: Distinct,
@@ -39,7 +39,7 @@ impl Sample {
         Ok(Self { values, seen })
     }
 
-    /// Whether at most half of the values are distinct, by an estimate.
+    /// Returns true if at most half of the values are estimated to be distinct.
     pub(super) fn repeats(&self) -> bool {
         self.seen.slots_taken() * 100 <= self.values * MAX_DISTINCT_PERCENT
     }
@@ -50,8 +50,8 @@ impl Sample {
     }
 }
 
-/// Counts distinct values by the slots that their hashes take: a few percent too low, without
-/// keeping the values. The hash is our own, so that no library decides what files look like.
+/// Estimates distinct values by counting occupied hash slots, which is a few percent too low but stores no
+/// values. The hash is implemented here so that the output does not depend on a library's.
 struct Distinct {
     slots: Vec<bool>,
     shift: u32,
@@ -59,7 +59,7 @@ struct Distinct {
 }
 
 impl Distinct {
-    /// Room for `values` values, with eight slots for each.
+    /// Allocates eight slots for each of `values` values.
     fn new(values: usize) -> Self {
         let slots = values.saturating_mul(8).next_power_of_two().max(64);
         Self {

@@ -13,9 +13,9 @@ use arrow_select::concat::concat;
 use super::row_groups::column_bytes;
 use super::{EncodeError, RowGroupCut};
 
-/// Most rows of a step: as many as the Parquet writer puts into a page.
+/// The maximum number of rows of a step: as many as the Parquet writer puts into a page.
 const STEP_ROWS: usize = 20_000;
-/// Most bytes of a step, unless it is a single row. A step stays in the processor's cache.
+/// The maximum bytes of a step, unless it is a single row. A step stays in the processor's cache.
 const STEP_BYTES: usize = 256 << 10;
 
 /// One leaf of a schema.

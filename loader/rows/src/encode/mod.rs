@@ -3,11 +3,10 @@
 //! ```text
 //! rows of a directory ─► RowGroupCut (by rows and bytes of the input) ─► FileEncoder ─► bytes
 //! ```
-//! A file's bytes follow from its rows alone, not from how they were handed over: row groups end where
-//! [`RowGroupCut`] says, each is encoded [`Leaf`] by leaf in steps that its values decide,
-//! and an encoder writes no clock and no build.
-//! Between row groups an encoder holds nothing but the footer's entries, so that the rows waiting for
-//! the next one may lie anywhere, on disk too.
+//! A file's bytes depend only on its rows, not on their batching: [`RowGroupCut`] ends the row groups, each
+//! is encoded [`Leaf`] by leaf in steps determined by its values, and an encoder writes no time or build
+//! information. Between row groups an encoder holds only the footer's entries. Pending data stays in plain
+//! rows, which can spill to disk, unlike encoder state.
 
 mod dictionary;
 mod leaves;
@@ -27,44 +26,44 @@ pub use row_groups::{GroupPiece, RowGroupCut};
 
 /// Writes the rows of one file. Not async and CPU-bound: run it off the runtime's threads.
 pub trait FileEncoder: Send + Debug {
-    /// Encodes one row group (block) from batches that follow each other, and returns the bytes that
-    /// are ready for the file. How the rows are spread over batches changes nothing.
+    /// Encodes one row group from consecutive batches, and returns the bytes that are ready for the file.
+    /// Batch boundaries do not affect the result.
     ///
     /// # Errors
-    /// Another schema than the file's, or a value the format cannot hold. The encoder is then of
-    /// no further use.
+    /// Fails if the schema differs from the file's, or the format cannot hold a value. The encoder is then
+    /// unusable.
     fn write_row_group(&mut self, rows: &[RecordBatch]) -> Result<Bytes, EncodeError>;
 
     /// Ends the file.
     ///
     /// # Errors
-    /// As [`Self::write_row_group`].
+    /// Same as [`Self::write_row_group`].
     fn close(self: Box<Self>) -> Result<EncodedTail, EncodeError>;
 }
 
 /// The end of a file.
 #[derive(Debug, Clone)]
 pub struct EncodedTail {
-    /// The last bytes, behind everything that row groups gave.
+    /// The last bytes, which follow all row groups.
     pub bytes: Bytes,
     /// Rows of the whole file.
     pub rows: u64,
 }
 
-/// An encoder's failure: an I/O error of its source or output, or else a defect of this program.
+/// An encoder error: an I/O error of its source or output, or a bug.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum EncodeError {
-    /// Rows could not be cut or put together.
+    /// Rows could not be sliced or concatenated.
     #[error("rows could not be prepared for the file")]
     Arrow(#[from] ArrowError),
-    /// The Parquet writer refused.
+    /// The Parquet writer failed.
     #[error("the Parquet writer failed")]
     Parquet(#[from] ::parquet::errors::ParquetError),
     /// A level or size out of its range.
     #[error("invalid Parquet option: {problem}")]
     Options {
-        /// What is wrong.
+        /// The problem.
         problem: String,
     },
 }

@@ -1,9 +1,8 @@
-//! Parquet files that are the same bytes for the same rows.
+//! Deterministic Parquet files: the same rows give the same bytes.
 //!
-//! What could differ is pinned: a row group is encoded leaf by leaf, in fixed steps; which columns get a
-//! dictionary follows from the file's first rows; the name of the writer has no version of a build, and
-//! there is no Arrow schema in the footer, whose encoding belongs to the library. Types are carried by
-//! Parquet's own logical types.
+//! A row group is encoded leaf by leaf, in fixed steps. The file's first rows decide which columns get a
+//! dictionary. The writer name has no build version, and the footer has no Arrow schema, whose encoding
+//! depends on the library version. Parquet's own logical types carry the types.
 //!
 //! One leaf at a time also means that one page, one dictionary and one compressor are alive at a time,
 //! however many columns and files there are.
@@ -32,16 +31,15 @@ use super::dictionary::Sample;
 use super::{EncodeError, EncodedTail, FileEncoder, Leaf, LeafSource, RowGroupCut};
 use crate::quantity::in_bytes;
 
-/// Name of the writer in the footer. The number changes when the same rows give other bytes. The
-/// form is the one that readers parse; some ignore the statistics of files whose writer they
-/// cannot parse.
+/// The writer name in the footer. Increase the number when the same rows give different bytes. Keep this
+/// format: some readers ignore the statistics of files whose writer name they cannot parse.
 pub const CREATED_BY: &str = "logferry version 3";
 
-/// How pages are compressed. Text form: `none`, `snappy`, `lz4`, `gzip`, `zstd`, the last two with
-/// a level if wanted: `zstd:1`.
+/// The page compression. Text form: `none`, `snappy`, `lz4`, `gzip` or `zstd`, the last two with an optional
+/// level: `zstd:1`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     None,
     /// Snappy.
     Snappy,
@@ -53,16 +51,16 @@ pub enum Compression {
     Zstd(u8),
 }
 
-/// When values are written as a dictionary and indexes into it.
+/// The rule for using dictionary encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DictionaryRule {
     /// Per column: if at most half of the values in the file's first 8,192 rows are distinct.
     #[default]
     Auto,
-    /// For every column.
+    /// Every column gets a dictionary.
     Always,
-    /// For none.
+    /// No column gets a dictionary.
     Never,
 }
 
@@ -70,13 +68,12 @@ pub enum DictionaryRule {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ParquetOptions {
-    /// Default `zstd:1`: on pages of columns its files are about as small as those of level 3, for two thirds
-    /// of the CPU time.
+    /// Default `zstd:1`, which compresses column pages about as well as level 3 in two thirds of the CPU
+    /// time.
     pub compression: Compression,
     /// A row group ends at this many rows. Default 1,048,576.
     pub row_group_rows: usize,
-    /// A row group ends before its values, as they are before encoding, exceed this. At most
-    /// 512 MiB. Default 64 MiB.
+    /// The maximum unencoded size of a row group's values. At most 512 MiB. Default 64 MiB.
     #[serde(with = "crate::quantity::byte_size")]
     pub row_group_bytes: ByteSize,
     /// Size of a data page before compression. Default 1 MiB.
@@ -132,14 +129,14 @@ impl ParquetOptions {
     }
 }
 
-/// Writes one Parquet file, handing its bytes out row group by row group, each time in a `W`.
+/// Writes one Parquet file, and returns the bytes of each row group in a `W`.
 ///
 /// Memory: while a row group is encoded, one page, a dictionary of up to 1 MiB, and whatever the page store and `W`
 /// keep; between row groups only the footer's entries.
 pub struct ParquetEncoder<W: Write = Vec<u8>> {
     schema: SchemaRef,
     options: ParquetOptions,
-    /// Made at the first row group, which decides its properties.
+    /// Created at the first row group, which decides its properties.
     file: Option<SerializedFileWriter<W>>,
     rows: u64,
 }
@@ -154,7 +151,7 @@ impl<W: Write> fmt::Debug for ParquetEncoder<W> {
 }
 
 impl ParquetEncoder {
-    /// A file of rows with this schema.
+    /// Creates an encoder for rows with this schema.
     ///
     /// # Errors
     /// Options out of range.
@@ -164,7 +161,7 @@ impl ParquetEncoder {
 }
 
 impl<W: Write + Send + Default> ParquetEncoder<W> {
-    /// As [`ParquetEncoder::new`], for any kind of output.
+    /// Like [`ParquetEncoder::new`], for any kind of output.
     ///
     /// # Errors
     /// Options out of range.
@@ -182,7 +179,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     /// wait in a store from `pages` until the leaf ends.
     ///
     /// # Errors
-    /// As [`FileEncoder::write_row_group`], and the errors of `rows`, `pages` and `output`.
+    /// Same as [`FileEncoder::write_row_group`], and the errors of `rows`, `pages` and `output`.
     pub fn write_leaves(
         &mut self,
         rows: &mut dyn LeafSource,
@@ -214,7 +211,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     /// Ends the file. Returns its last bytes in a default `W`, and the number of its rows.
     ///
     /// # Errors
-    /// As [`FileEncoder::close`].
+    /// Same as [`FileEncoder::close`].
     pub fn finish(mut self) -> Result<(W, u64), EncodeError> {
         let mut no_rows: &[RecordBatch] = &[];
         let mut file = self.take_file(&mut no_rows, &[])?;
@@ -307,8 +304,8 @@ fn begin<W: Write + Send>(
     )?)
 }
 
-/// The library makes the writers of all columns of a file at once, each with a compressor and a hash table. A
-/// throwaway file of one leaf gives that leaf's writer alone.
+/// The library creates the writers of all columns of a file at once, each with a compressor and a hash table.
+/// A throwaway file with one leaf yields only that leaf's writer.
 fn writers_of(
     leaf: &Leaf,
     properties: &Arc<WriterProperties>,
@@ -322,7 +319,7 @@ fn writers_of(
         .create_column_writers(0)?)
 }
 
-/// Whether Parquet stores the type as INT32 or INT64.
+/// Returns true if Parquet stores the type as INT32 or INT64.
 const fn is_integer(data_type: &DataType) -> bool {
     matches!(
         data_type,
@@ -331,7 +328,7 @@ const fn is_integer(data_type: &DataType) -> bool {
 }
 
 impl ParquetOptions {
-    /// Where row groups end.
+    /// Returns the splitter for these row group limits.
     #[must_use]
     pub fn row_group_cut(&self) -> RowGroupCut {
         let bytes = in_bytes(self.row_group_bytes);

@@ -1,4 +1,4 @@
-//! Where row groups end: at places that depend on the rows alone.
+//! Row group boundaries, which depend only on the rows.
 
 use std::ops::Range;
 
@@ -6,9 +6,8 @@ use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, OffsetSizeTrait, RecordBatch};
 use arrow_schema::DataType;
 
-/// Cuts a file's rows into row groups: the most rows whose values stay within `bytes` bytes, and never
-/// more than `rows`; a single row may be larger. Where a group ends follows from the rows, not from the
-/// batches they come in.
+/// Splits a file's rows into row groups of at most `rows` rows and `bytes` bytes of values. A single row may
+/// be larger. The boundaries do not depend on the batches in which the rows arrive.
 #[derive(Debug, Clone)]
 pub struct RowGroupCut {
     most_rows: usize,
@@ -20,9 +19,9 @@ pub struct RowGroupCut {
 /// Rows of a batch that go into one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupPiece {
-    /// Which rows (half open).
+    /// The half-open range of rows.
     pub rows: Range<usize>,
-    /// Whether the group before them is full, so that they begin the next.
+    /// True if the previous group is full, so these rows start the next.
     pub starts_group: bool,
 }
 
@@ -38,12 +37,12 @@ impl RowGroupCut {
         }
     }
 
-    /// Splits `rows` of `batch` into pieces that each lie in one group.
+    /// Splits `rows` of `batch` into pieces that each belong to one group.
     pub fn split(&mut self, batch: &RecordBatch, rows: Range<usize>) -> Vec<GroupPiece> {
         self.split_by(rows, |start, end| bytes_of(batch, start, end))
     }
 
-    /// As [`Self::split`], with a function that gives the bytes of the rows from a start to an end.
+    /// Like [`Self::split`], with a function that returns the size of a range of rows.
     pub(super) fn split_by(
         &mut self,
         mut rows: Range<usize>,
@@ -69,8 +68,8 @@ impl RowGroupCut {
         pieces
     }
 
-    /// Takes the first of `rows` into the group at hand, as many as fit; returns how many. A group without
-    /// rows takes at least one.
+    /// Adds as many leading `rows` as fit to the current group, and returns their number. An empty group
+    /// takes at least one.
     fn take(&mut self, rows: Range<usize>, bytes_in: impl Fn(usize, usize) -> usize) -> usize {
         let room = self.most_bytes.saturating_sub(self.bytes);
         let size = |count: usize| bytes_in(rows.start, rows.start + count);
@@ -133,7 +132,7 @@ pub(super) fn column_bytes(array: &ArrayRef, start: usize, end: usize) -> usize 
     }
 }
 
-/// Where the values of rows `start..end` begin, and how many there are.
+/// Returns the first index and the number of the values in rows `start..end`.
 fn extent<O: OffsetSizeTrait>(offsets: &[O], start: usize, end: usize) -> (usize, usize) {
     let at = |row: usize| offsets.get(row).map_or(0, |offset| offset.as_usize());
     (at(start), at(end).saturating_sub(at(start)))
@@ -169,7 +168,7 @@ mod tests {
 
     #[test]
     fn groups_end_where_the_rows_say_whatever_the_pieces() {
-        // Four bytes of offset a row: 14, 14, 104, 14, 14, 4 …
+        // Each row adds four bytes for its offset: 14, 14, 104, 14, 14, 4 …
         let lengths = [10, 10, 100, 10, 10, 0, 0, 50, 7, 200, 1];
         for piece in 1..=lengths.len() {
             let sizes = groups(&lengths, piece, RowGroupCut::new(4, 60));

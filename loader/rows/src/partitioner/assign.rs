@@ -1,4 +1,4 @@
-//! The group of each row of a decoded batch.
+//! Assigns each row of a decoded batch to a group.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -21,7 +21,7 @@ use super::{
 };
 use crate::schema::{ColumnType, TableSchema};
 
-/// Longest name of one directory that HDFS and Linux take, in bytes.
+/// The maximum length of a directory name on HDFS and Linux, in bytes.
 const MAX_SEGMENT_BYTES: usize = 255;
 
 /// Assigns rows to directories.
@@ -31,9 +31,9 @@ pub(crate) struct Partitioner {
     sources: Vec<Source>,
     segments: TimeSegments,
     pub(crate) zone: TimeZone,
-    /// Whether any level needs the event time.
+    /// True if any level needs the event time.
     pub(crate) by_time: bool,
-    /// Whether all levels are times: then the directory follows from the time's number alone.
+    /// True if all levels are times, so the index of the time segments alone determines the directory.
     only_time: bool,
     earliest_ms: i64,
     latest_ms: i64,
@@ -60,20 +60,20 @@ struct Source {
     shown: String,
 }
 
-/// What [`Partitioner::assign`] found, row by row.
+/// The per-row result of [`Partitioner::assign`].
 #[derive(Debug, Default)]
 pub(crate) struct Assignment {
     /// Directories in order of their first row.
     pub(crate) directories: Vec<Arc<str>>,
-    /// Per row the index of its directory; [`Assignment::REJECTED`] for rejected rows.
+    /// The directory index of each row; [`Assignment::REJECTED`] for rejected rows.
     pub(crate) group_of_row: Vec<u32>,
-    /// Per row its event time; None without one.
+    /// The event time of each row, if it has one.
     pub(crate) event_time_ms: Vec<Option<i64>>,
-    /// Per row the index of the source its time came from; one beyond the last without one.
+    /// The index of each row's time source, or one past the last source if it has no time.
     pub(crate) source_of_row: Vec<u8>,
-    /// Rejected rows, ascending, and why.
+    /// Rejected rows in ascending order, with their reasons.
     pub(crate) rejects: Vec<(usize, String)>,
-    /// Row and column of each text that should have been an event time and is none.
+    /// The row and column of each unparsable event time.
     pub(crate) unreadable: Vec<(usize, usize)>,
 }
 
@@ -214,7 +214,7 @@ impl Partitioner {
                 Found::Time(time) if (self.earliest_ms..=self.latest_ms).contains(&time) => {
                     return Ok((index, Some(time)));
                 }
-                // Without a level of time nobody asked for a judgement.
+                // The window applies only if a grouping key uses the time.
                 Found::Time(_) | Found::Beyond if !self.by_time => {}
                 // Falling through to the next source would put the record into the wrong hour.
                 Found::Time(time) => return Err(self.outside(time, &source.shown)),
@@ -277,7 +277,7 @@ impl Partitioner {
     }
 }
 
-/// The assignment while it grows.
+/// An assignment under construction.
 struct Groups {
     found: Assignment,
     by_path: HashMap<Arc<str>, u32>,

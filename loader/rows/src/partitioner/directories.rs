@@ -6,15 +6,15 @@ use std::fmt::Write as _;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// Spans of event time whose segments are kept. Beyond it they are forgotten and made again.
+/// The maximum number of time spans with cached segments. The cache is cleared beyond it.
 const MAX_KNOWN: usize = 1 << 16;
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const DAY_MS: i64 = 24 * HOUR_MS;
 
-/// The shortest time after which a format may give another text; None if the format uses anything
-/// but `%Y %m %d %j %H %M` and plain characters, or no time at all.
+/// Returns the shortest interval at which a format's output may change. Returns `None` if the format has no
+/// time, or uses anything but `%Y %m %d %j %H %M` and plain characters.
 pub(super) fn step_ms(format: &str) -> Option<i64> {
     let mut step = None;
     let mut rest = format.chars();
@@ -43,7 +43,7 @@ pub(super) struct TimeSegments {
     formats: Vec<(String, String)>,
     zone: TimeZone,
     step_ms: i64,
-    /// Start of each known span, its end (exclusive) and where its segments are.
+    /// Maps the start of each cached span to its exclusive end and the index of its segments.
     known: BTreeMap<i64, (i64, usize)>,
     segments: Vec<Vec<String>>,
     last: (i64, i64, usize),
@@ -53,7 +53,7 @@ impl TimeSegments {
     /// `formats` are key names and formats that [`step_ms`] accepts.
     pub(super) fn new(formats: Vec<(String, String)>, zone: TimeZone) -> Self {
         let steps = formats.iter().filter_map(|(_, format)| step_ms(format));
-        // Zones change their offset within a day; hours are short enough to cut around it.
+        // A zone's offset can change within a day, so spans are limited to an hour.
         let longest = if zone == TimeZone::UTC {
             DAY_MS
         } else {
@@ -71,8 +71,8 @@ impl TimeSegments {
         }
     }
 
-    /// A number for the segments of `time_ms`, good until [`Self::forget`]; None beyond the years
-    /// that have a calendar.
+    /// Returns the index of the segments of `time_ms`, valid until [`Self::forget_if_large`] clears the
+    /// cache. Returns `None` outside the calendar's range.
     #[inline]
     pub(super) fn find(&mut self, time_ms: i64) -> Option<usize> {
         let (start, end, index) = self.last;
@@ -87,7 +87,7 @@ impl TimeSegments {
         self.segments.get(index).map_or(&[], Vec::as_slice)
     }
 
-    /// Drops what is known if it grew too large. Numbers given before lose their meaning.
+    /// Clears the cache if it is too large, which invalidates earlier indexes.
     pub(super) fn forget_if_large(&mut self) -> bool {
         let large = self.segments.len() > MAX_KNOWN;
         if large {

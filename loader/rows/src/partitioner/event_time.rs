@@ -17,9 +17,9 @@ use crate::decode::time::parse_time;
 #[derive(Clone, Copy)]
 pub(super) enum Found {
     Time(i64),
-    /// A number that milliseconds cannot count.
+    /// A number that overflows in milliseconds.
     Beyond,
-    /// Text that is no time.
+    /// Text that is not a time.
     Unreadable,
     Nothing,
 }
@@ -105,7 +105,7 @@ impl<'a> TimeValues<'a> {
     }
 }
 
-/// Reads `whole` units and so many `thousandths` of one.
+/// Converts `whole` units plus `thousandths` of a unit.
 #[inline]
 fn number(whole: i64, thousandths: i64, unit: TimeUnit) -> Found {
     if matches!((whole, thousandths), (0 | -1, 0)) {

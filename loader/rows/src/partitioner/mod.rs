@@ -29,21 +29,20 @@ pub const DEFAULT_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 /// Text of [`EventTimeSource::RecordTimestamp`] in job files.
 pub const RECORD_TIMESTAMP: &str = "record timestamp";
 
-/// How rows are grouped into directories.
+/// The grouping of rows into directories.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Grouping {
     /// The levels of the path, outermost first; empty: all rows in the run's own directory.
     /// Default `dt` and `hour`.
     pub keys: Vec<GroupKey>,
-    /// Where the event time comes from: the first source that holds a usable time. Default: the
-    /// record timestamp.
+    /// The sources of the event time; the first with a usable time wins. Default: the record timestamp.
     pub event_time: Vec<EventTimeSource>,
     /// Time zone of the time keys: `UTC` (default) or an IANA name.
     pub zone: String,
-    /// Rows with an event time longer before the plan's time are rejected. Default 30 days.
+    /// Rows whose event time is more than this before the plan time are rejected. Default 30 days.
     pub max_past: Period,
-    /// Rows with an event time longer after the plan's time are rejected. Default 1 day.
+    /// Rows whose event time is more than this after the plan time are rejected. Default 1 day.
     pub max_future: Period,
 }
 
@@ -79,8 +78,8 @@ pub enum TimeUnit {
     Nanoseconds,
 }
 
-/// Where an event time may come from. Text form: a column's name, `"record timestamp"`, or
-/// `{ column = "ts", unit = "s" }`.
+/// A source of the event time. Text form: a column name, `"record timestamp"`, or `{ column = "ts", unit =
+/// "s" }`.
 ///
 /// These values fall through to the next source: null, text that is not ISO 8601, and the integers 0 and -1
 /// (also as the record timestamp). Producers write these two for "unknown", and as times they would create
@@ -91,24 +90,24 @@ pub enum EventTimeSource {
     Column {
         /// Its name.
         column: String,
-        /// For numbers only.
+        /// The unit; applies only to numbers.
         unit: TimeUnit,
     },
     /// The record's own timestamp.
     RecordTimestamp,
 }
 
-/// One thing wrong with a grouping.
+/// A problem with a grouping.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum GroupingProblem {
-    /// Neither or both.
+    /// A key sets neither or both of `time` and `column`.
     #[error("grouping key `{key}` needs exactly one of time and column")]
     OneOf {
         /// The key.
         key: String,
     },
-    /// The name cannot be a directory that readers see.
+    /// The name is not valid for a directory that is visible to readers.
     #[error(
         "grouping key `{key}` must be a word of letters, digits, `_` and `-` that starts with a letter"
     )]
@@ -116,7 +115,7 @@ pub enum GroupingProblem {
         /// The key.
         key: String,
     },
-    /// Two levels of one name.
+    /// Two levels with the same name.
     #[error("grouping key `{key}` is declared twice")]
     Duplicate {
         /// The key.
@@ -139,7 +138,7 @@ pub enum GroupingProblem {
         /// The column.
         column: String,
     },
-    /// A column whose type does not serve.
+    /// A column of an unsuitable type.
     #[error("grouping cannot use the column `{column}` of type {found} as {role}")]
     ColumnType {
         /// The column.
@@ -234,8 +233,8 @@ impl Grouping {
         self.keys.iter().map(|key| key.name.as_str())
     }
 
-    /// Reports every problem of the grouping with the schema it is to work on. Names that are both
-    /// key and column are found by [`TableSchema::validate`].
+    /// Validates the grouping against a schema. [`TableSchema::validate`] detects names that are both a key
+    /// and a column.
     ///
     /// # Errors
     /// All problems found.

@@ -331,7 +331,7 @@ fn ungrouped_rows_are_not_judged_by_their_time() {
 
 #[test]
 fn zones_follow_their_rules_on_every_side_of_a_change() {
-    // The end of summer time in Berlin; a zone between hours; a change of half an hour.
+    // The end of summer time in Berlin; a zone with a fractional offset; a half-hour transition.
     for (zone, cases) in [
         (
             "Europe/Berlin",
@@ -364,7 +364,7 @@ fn zones_follow_their_rules_on_every_side_of_a_change() {
             max_past: Period::days(365),
             ..Grouping::default()
         };
-        // Both ways, since what was looked up before is kept.
+        // Test both orders, because lookups are cached.
         for backwards in [false, true] {
             let mut cases = cases.clone();
             if backwards {

@@ -1,4 +1,4 @@
-//! What makes a schema wrong, and which changes between two runs are allowed.
+//! Validation of schemas and of their changes between runs.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -8,10 +8,10 @@ use thiserror::Error;
 use super::text::MAX_TYPE_DEPTH;
 use super::{COORDINATES, Column, ColumnType, TableSchema};
 
-/// Most columns of a schema, the fields of structs counted.
+/// The maximum number of columns in a schema, including struct fields.
 const MAX_COLUMNS: usize = 20_000;
 
-/// One thing wrong with a schema or with its change.
+/// A problem with a schema or a schema change.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SchemaProblem {
@@ -24,7 +24,7 @@ pub enum SchemaProblem {
          in a rest_column"
     )]
     TooWide {
-        /// Columns, the fields of structs counted.
+        /// The number of columns, including struct fields.
         found: usize,
     },
     /// A column without a name.
@@ -49,7 +49,7 @@ pub enum SchemaProblem {
         /// The JSON key.
         field: String,
     },
-    /// A column named as a partition key, which readers take from the path.
+    /// A column with the name of a partition key, which readers take from the path.
     #[error(
         "column `{column}` has the name of a partition key: rename the column (name = …, \
          field = \"{column}\") or the key"
@@ -58,7 +58,7 @@ pub enum SchemaProblem {
         /// The column.
         column: String,
     },
-    /// A column named as a coordinate.
+    /// A column with the name of a coordinate column.
     #[error(
         "column `{column}` has the name of a coordinate column: rename it, or set coordinates = false"
     )]
@@ -138,13 +138,13 @@ pub enum SchemaChange {
         /// The column, dotted inside structs.
         column: String,
     },
-    /// A type takes more values than before, all old ones among them, or nulls as well.
+    /// A type accepts all of its old values and more, or became nullable.
     Widened {
         /// The column.
         column: String,
-        /// Before.
+        /// The old type.
         from: String,
-        /// Now.
+        /// The new type.
         to: String,
     },
     /// A column is gone; earlier runs keep it.
@@ -297,12 +297,10 @@ fn validate_type(
     }
 }
 
-/// Compares the schemas of two runs by column name. A column may be added if it is nullable,
-/// dropped, made nullable, or widened: int32 to int64 or float64, an integer to a decimal that holds
-/// it, a decimal to more digits in front of the point,
-/// and the same inside lists and structs. int64 to float64 is no widening, since it is not
-/// exact. Which JSON key a column reads may change freely: files do not show it. Order counts for
-/// nothing.
+/// Compares the schemas of two runs by column name, ignoring order. A column may be added if it is nullable,
+/// dropped, made nullable, or widened: int32 to int64 or float64, an integer to a decimal that holds it, a
+/// decimal to more digits before the point, and the same inside lists and structs. int64 to float64 is
+/// inexact and not a widening. A column's JSON key may change freely, because files do not record it.
 ///
 /// # Errors
 /// Every change that is not allowed, naming its column.

@@ -1,4 +1,4 @@
-//! The growth of an inferred schema: new fields at the top become columns, under names that are free.
+//! Grows an inferred schema: new top-level fields become columns with unused names.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use super::{COORDINATES, Column, ColumnType, Sampler, TableSchema};
 /// The rest column of an inferred schema.
 pub const REST: &str = "_rest";
 
-/// Most columns that inference gives a schema. Further fields stay in the rest column.
+/// The maximum number of columns that inference gives a schema. Further fields stay in the rest column.
 pub const MAX_INFERRED_COLUMNS: usize = 1_000;
 
 /// A new struct that would make the schema wider than this, all fields counted, becomes `json`.

@@ -5,11 +5,11 @@ use std::collections::{HashMap, HashSet};
 use super::{Column, ColumnType, ELEMENT};
 use crate::decode::{Cursor, Fault, FaultKind, parse_decimal};
 
-/// An object with more fields is taken for a map with data as keys, and becomes `json`.
+/// An object with more fields is treated as a map with data as keys, and becomes `json`.
 const MAX_FIELDS: usize = 1_000;
 /// Structs nested deeper than this are `json`.
 const MAX_STRUCT_DEPTH: usize = 8;
-/// Nested fields remembered in all, which bounds the memory of a [`Sampler`].
+/// The maximum total of nested fields tracked, which limits the memory of a [`Sampler`].
 const MAX_NESTED_FIELDS: usize = 30_000;
 /// A longer key gets no column.
 const MAX_KEY_BYTES: usize = 255;
@@ -23,7 +23,7 @@ pub struct Inferred {
     pub columns: Vec<Column>,
     /// Samples that were one JSON object each.
     pub used: u64,
-    /// Samples that were not, and count for nothing.
+    /// The other samples, which are ignored.
     pub unusable: u64,
 }
 
@@ -45,9 +45,9 @@ pub fn infer<'s>(samples: impl IntoIterator<Item = &'s [u8]>) -> Inferred {
 
 /// Learns the types of fields from one record after another, in bounded memory.
 ///
-/// Integers are `int64`, and `float64` beside fractions; where a double would round one of the
-/// integers, both become a decimal. Text is `string` whatever it looks like. Arrays and objects are
-/// lists and structs. Everything else is `json`, which takes any value verbatim.
+/// Integers are `int64`, or `float64` if mixed with fractions, or a decimal if a double would round one of
+/// them. Text is always `string`. Arrays and objects are lists and structs. Everything else is `json`, which
+/// holds any value verbatim.
 #[derive(Debug, Default)]
 pub struct Sampler {
     /// Keys that have a column already.
@@ -66,7 +66,7 @@ enum Seen {
     Text,
     Array(Box<Self>),
     Object(Fields),
-    /// Values that only `json` takes together.
+    /// A mix of values that only `json` can hold.
     Any,
 }
 
@@ -179,14 +179,14 @@ impl Fields {
         self.seen.get_mut(index).map(|(_, seen)| seen)
     }
 
-    /// Makes columns; `unseen` is the type of a field that showed none.
+    /// Builds the columns. A field of unknown type gets the type `unseen`.
     fn columns(&self, unseen: Option<&ColumnType>) -> Vec<Column> {
         let column =
             |(name, seen): &(String, Seen)| Some(Column::new(name, seen.column_type(unseen)?));
         self.seen.iter().filter_map(column).collect()
     }
 
-    /// Whether the keys can be the names of a struct's fields, whose case readers ignore.
+    /// Returns true if the keys can be the names of a struct's fields, whose case readers ignore.
     fn fit_a_struct(&self) -> bool {
         let names: HashSet<_> = self.index.keys().map(|key| key.to_lowercase()).collect();
         names.len() == self.seen.len() && names.len() <= MAX_FIELDS && !names.contains("")

@@ -1,4 +1,4 @@
-//! The target schema of a dataset: what a record becomes, column by column.
+//! The target schema of a dataset, which maps a record to columns.
 //!
 //! ```text
 //! job file (TOML) or inference ─► TableSchema ─► pinned in the plan and the manifest (JSON)
@@ -28,11 +28,11 @@ pub const TOPIC: &str = "_topic";
 pub const PARTITION: &str = "_partition";
 /// The record's offset, an int64.
 pub const OFFSET: &str = "_offset";
-/// The record's own timestamp, a `timestamp_ms`; null where the record has none (-1).
+/// The record's own timestamp, a `timestamp_ms`; null if the record has none (-1).
 pub const TIMESTAMP: &str = "_timestamp";
-/// The record's key as bytes; null where the record has none.
+/// The record's key as bytes; null if the record has none.
 pub const KEY: &str = "_key";
-/// The coordinate columns in their order behind the job's columns.
+/// The coordinate columns, in the order in which they follow the job's columns.
 pub const COORDINATES: [&str; 5] = [TOPIC, PARTITION, OFFSET, TIMESTAMP, KEY];
 
 /// The columns of a dataset.
@@ -46,8 +46,8 @@ pub struct TableSchema {
     /// JSON object, values verbatim and nested ones under their path. Without it they are dropped and counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rest_column: Option<String>,
-    /// Whether the columns of [`COORDINATES`] are appended. Default true; without them offsets in
-    /// files cannot be proved, only counts.
+    /// Append the columns of [`COORDINATES`]. Default true. Without them only counts can be verified, not
+    /// offsets.
     #[serde(default = "yes")]
     pub coordinates: bool,
 }
@@ -65,14 +65,14 @@ pub struct Column {
     /// The type, as text: see [`ColumnType`].
     #[serde(rename = "type")]
     pub column_type: ColumnType,
-    /// Whether null or a missing field becomes null. Default true; otherwise the record is bad.
+    /// True if null or a missing field becomes null. Default true; otherwise the record is bad.
     #[serde(default = "yes")]
     pub nullable: bool,
 }
 
-/// The type of a column. The text form is what `Display` and `FromStr` speak:
-/// `int64`, `decimal(38,10)`, `list<string not null>`, `struct<id: int64, tags: list<string>>`
-/// (a field name that is not a plain word goes in backticks).
+/// The type of a column. `Display` and `FromStr` use its text form: `int64`, `decimal(38,10)`, `list<string
+/// not null>`, `struct<id: int64, tags: list<string>>` (a field name that is not a plain word goes in
+/// backticks).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ColumnType {
     /// `boolean`: `true` or `false`.
@@ -98,12 +98,12 @@ pub enum ColumnType {
     TimestampNs,
     /// `decimal(p,s)`: a JSON number, or a string holding one, that fits exactly.
     Decimal {
-        /// Digits in all, 1 to 38.
+        /// Total digits, 1 to 38.
         precision: u8,
-        /// Digits behind the point, at most `precision`.
+        /// Digits after the point, at most `precision`.
         scale: u8,
     },
-    /// `list<T>`: a JSON array. The element's name is always `element`, as Parquet wants it.
+    /// `list<T>`: a JSON array. The element is always named `element`, as Parquet requires.
     List(Box<Column>),
     /// `struct<a: T, …>`: a JSON object; keys it does not name are fields without a column.
     Struct(Vec<Column>),
@@ -158,9 +158,8 @@ impl TableSchema {
             .sum()
     }
 
-    /// Reports every problem of the schema, among them names that two columns share (without
-    /// regard to case, since Hive, Spark and Impala see none) or that are taken by a partition key
-    /// of the path. Pass `run` and the grouping's key names.
+    /// Reports every problem of the schema, including duplicate names (ignoring case, as Hive, Spark and
+    /// Impala do) and names used by a partition key. Pass `run` and the grouping's key names.
     ///
     /// # Errors
     /// All problems found, in column order.

@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use super::{Column, ColumnType, ELEMENT};
 
-/// How deep types may be nested.
+/// The maximum nesting depth of a type.
 pub(super) const MAX_TYPE_DEPTH: usize = 32;
 
 /// A text that is not a column type.

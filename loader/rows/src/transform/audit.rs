@@ -1,4 +1,4 @@
-//! Finds in decoded rows the columns that stay empty and the event times that are missing.
+//! Finds empty columns and missing event times in decoded rows.
 
 use arrow_array::ArrayRef;
 use arrow_array::cast::AsArray;
@@ -15,7 +15,7 @@ const SHOWN: usize = 40;
 #[derive(Debug, Default)]
 pub(super) struct RowAudit {
     times: Untaken,
-    /// Per column whether a row has filled it; empty before the first row.
+    /// True for each column that some row has filled; empty before the first row.
     filled: Vec<bool>,
 }
 
@@ -61,7 +61,7 @@ impl RowAudit {
         }
     }
 
-    /// Counts texts that are no times, and rows that got no time.
+    /// Counts unparsable times and rows without a time.
     pub(super) fn note_times(&mut self, rows: &Decoded<'_>) {
         for &(row, index) in &rows.assignment.unreadable {
             let Some(column) = rows.schema.get(index).filter(|_| rows.is_kept(row)) else {

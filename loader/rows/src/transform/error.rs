@@ -10,7 +10,7 @@ use super::PolicyProblem;
 use crate::partitioner::GroupingProblems;
 use crate::schema::SchemaProblems;
 
-/// Why records cannot be transformed. The transform is then of no further use: its attempt fails.
+/// An error that leaves the transform unusable and fails its attempt.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TransformError {
@@ -23,7 +23,7 @@ pub enum TransformError {
         partition: i32,
         /// Its offset.
         offset: i64,
-        /// Why it is bad.
+        /// The reason.
         reason: String,
     },
     /// A record without a value, and the policy is `fail`.
@@ -36,14 +36,14 @@ pub enum TransformError {
         /// Its offset.
         offset: i64,
     },
-    /// A batch whose records cannot be told apart.
+    /// A batch that cannot be split into records.
     #[error("malformed record batch in {topic}-{partition}")]
     Undecodable {
         /// Its topic.
         topic: Arc<str>,
         /// Its partition.
         partition: i32,
-        /// What is wrong.
+        /// The problem.
         source: record::Error,
     },
     /// A batch too large to be decoded.
@@ -65,7 +65,7 @@ pub enum TransformError {
     /// The policy does not fit the schema.
     #[error("invalid record policy")]
     Policy(#[from] PolicyProblem),
-    /// Arrays that do not fit together: a defect of this program.
+    /// Inconsistent arrays, which indicate a bug.
     #[error("the decoded columns are inconsistent")]
     Arrow(#[from] ArrowError),
 }

@@ -1,4 +1,4 @@
-//! A decoded batch, its rows in order of their directories.
+//! Sorts the rows of a decoded batch by directory.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use crate::partitioner::Assignment;
 /// The rows of one directory.
 #[derive(Debug)]
 pub struct GroupRows {
-    /// Path below the run's directory, `dt=2026-11-30/hour=13`; empty where nothing is grouped.
+    /// Path below the run's directory, `dt=2026-11-30/hour=13`; empty if nothing is grouped.
     pub directory: Arc<str>,
-    /// Where they are in the chunk's batch (half open), in input order.
+    /// Their half-open range in the chunk's batch, in input order.
     pub rows: Range<usize>,
     /// Least and greatest event time, both inclusive, milliseconds since 1970; None if no row has
     /// one.
     pub event_time_ms: Option<(i64, i64)>,
-    /// Which offsets the rows come from, sorted by topic and partition.
+    /// The offsets of the rows, sorted by topic and partition.
     pub spans: Vec<PartitionSpan>,
 }
 
-/// Where rows of one partition begin and end.
+/// The offset span of one partition's rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionSpan {
     /// The topic.
@@ -39,7 +39,7 @@ pub struct PartitionSpan {
     pub rows: u64,
 }
 
-/// Where rows come from.
+/// The origin of the rows.
 pub(super) struct Spans<'a> {
     pieces: &'a [Piece],
     offsets: &'a [i64],
@@ -51,8 +51,8 @@ impl<'a> Spans<'a> {
     }
 }
 
-/// Brings the rows of `batch` into the order of their directories, input order within each; rejected rows
-/// are left out. Rows that are in that order already are not copied.
+/// Sorts the rows of `batch` stably by directory and drops rejected rows. Rows that are already sorted are
+/// not copied.
 pub(super) fn sort(
     batch: RecordBatch,
     assignment: &Assignment,
@@ -106,7 +106,7 @@ fn in_order(batch: RecordBatch, runs: &[Range<usize>]) -> Result<RecordBatch, Ar
     take_record_batch(&batch, &UInt64Array::from_iter_values(rows))
 }
 
-/// Rows that follow each other and have one group.
+/// Consecutive rows of the same group.
 struct Run {
     group: u32,
     rows: Range<usize>,

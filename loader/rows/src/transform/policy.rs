@@ -1,4 +1,4 @@
-//! What happens to records that are no rows.
+//! The policy for tombstones and bad records.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -16,7 +16,7 @@ pub enum TombstonePolicy {
     Skip,
     /// Written as a row of nulls with its coordinates and key.
     Write,
-    /// Set aside with the rejected records.
+    /// Written to the rejected records.
     Reject,
 }
 
@@ -27,11 +27,11 @@ pub enum BadRecordPolicy {
     /// The run fails (default).
     #[default]
     Fail,
-    /// Set aside with the rejected records.
+    /// Written to the rejected records.
     Reject,
 }
 
-/// What happens to records that are no rows.
+/// The policy for tombstones and bad records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RecordPolicy {
@@ -41,7 +41,7 @@ pub struct RecordPolicy {
     pub bad_records: BadRecordPolicy,
 }
 
-/// A policy that the schema cannot serve.
+/// A policy that conflicts with the schema.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum PolicyProblem {
@@ -51,16 +51,16 @@ pub enum PolicyProblem {
         /// The first required column.
         column: String,
     },
-    /// A row of nulls without its key says nothing.
+    /// A row of nulls is meaningless without its key.
     #[error("tombstones = \"write\" needs the coordinate columns, which hold the key")]
     NoCoordinates,
 }
 
 impl RecordPolicy {
-    /// Checks that the schema can hold what the policy writes.
+    /// Checks that the schema can hold the rows that the policy writes.
     ///
     /// # Errors
-    /// What is in the way.
+    /// Returns the conflict.
     pub fn validate(&self, schema: &TableSchema) -> Result<(), PolicyProblem> {
         if self.tombstones != TombstonePolicy::Write {
             return Ok(());

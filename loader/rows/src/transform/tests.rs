@@ -170,7 +170,7 @@ fn only_wanted_offsets_are_taken() {
 #[test]
 fn rejected_records_keep_everything_in_input_order() {
     let mut transform = transform(spec(&[("n", "int64")], reject_all()));
-    // A decoder's reject, a window's reject, a tombstone: found in another order than they came.
+    // A decode error, a time outside the window and a tombstone, which are detected out of input order.
     let records = batch(
         0,
         &[
@@ -362,7 +362,7 @@ fn without_coordinates_and_columns_only_counts_remain() {
     assert_eq!(chunk.groups[0].spans[0].first_offset, 0);
 }
 
-/// Everything pushed with the given bound, drained whenever it is reached, put together again.
+/// Pushes all batches with the given limit, drains whenever it is reached, and concatenates the results.
 fn collect(spec: &TransformSpec, batches: &[(i32, Records)], bound: usize) -> Collected {
     let mut transform = RecordTransform::new(Arc::new(spec.clone()))
         .unwrap()
@@ -414,7 +414,7 @@ impl Collected {
     }
 }
 
-/// Case 42: a day of shuffled event times; case 25: bad records among them.
+/// A day of shuffled event times, with bad records among them.
 fn shuffled(count: i64) -> (TransformSpec, Vec<(i32, Records)>) {
     let mut spec = spec(&[("ts", "int64"), ("name", "string")], reject_all());
     spec.grouping.event_time = vec![
@@ -503,7 +503,7 @@ fn a_batch_of_tiny_records_cannot_exceed_the_bound_by_much() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(40) })]
 
-    /// I2 for what is decided here: every wanted record is a row, rejected or skipped, once.
+    /// I2 for the transform: every wanted record is counted once, as a row, rejected or skipped.
     #[test]
     fn every_record_is_accounted_for_once(
         values in prop::collection::vec(

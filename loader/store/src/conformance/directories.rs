@@ -6,7 +6,7 @@ use futures::future::join_all;
 use super::{assert_error, holds, is_there, mkdir, must, names, put, rename, stat};
 use crate::{EntryKind, Error, Store, StorePath};
 
-/// Names that shells, URLs, globs, Hive and Spark each find something special in.
+/// Names with characters that are special to shells, URLs, globs, Hive or Spark.
 const ODD_NAMES: &[&str] = &[
     " leading space",
     "two  spaces",

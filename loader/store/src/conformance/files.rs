@@ -111,7 +111,7 @@ pub(super) async fn an_empty_file_is_a_file(store: &dyn Store, dir: &StorePath) 
 
 pub(super) async fn twenty_megabytes_in_odd_pieces_read_back(store: &dyn Store, dir: &StorePath) {
     const LEN: usize = 20_000_003;
-    // No period of packet, checksum chunk or block divides 251.
+    // The period 251 does not align with packets, checksum chunks or blocks.
     let content: Bytes = (0..LEN)
         .map(|i| u8::try_from(i % 251).unwrap_or(0))
         .collect();

@@ -27,7 +27,7 @@ async fn a_lost_answer_is_of_something_done_and_a_lost_request_is_not() {
         assert!(matches!(&result, Err(Error::OutcomeUnknown { path, .. }) if *path == b));
         assert_eq!(store.stat(&b).await.unwrap().is_some(), is_done);
     }
-    // Both rules have had their turn.
+    // Both rules are used up.
     store.rename_no_overwrite(&b, &a).await.unwrap();
 }
 

@@ -16,7 +16,7 @@ const FAILOVER_RANDOM_ORDER: &str = "dfs.client.failover.random.order";
 
 const AUTHENTICATION: &str = "hadoop.security.authentication";
 
-/// Hadoop's port of a NameNode that is named without one.
+/// Hadoop's default NameNode port.
 const DEFAULT_PORT: u16 = 8020;
 
 /// The properties of core-site.xml and hdfs-site.xml.
@@ -26,12 +26,12 @@ pub(crate) struct HadoopConf {
     properties: Site,
 }
 
-/// Whom to talk to.
+/// The NameNodes to connect to.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Cluster {
     /// `host:port`, or the name service.
     pub(crate) authority: String,
-    /// For people: the authority, with the addresses of a name service.
+    /// The authority for messages, including the addresses of a name service.
     pub(crate) address: String,
     /// The name service, if it is one.
     pub(crate) nameservice: Option<String>,
@@ -59,7 +59,7 @@ fn authority_of(uri: &str) -> Option<&str> {
 }
 
 impl HadoopConf {
-    /// Reads the configuration where `config` or Hadoop's own environment variables say.
+    /// Reads the configuration from the directory in `config` or in Hadoop's environment variables.
     pub(crate) fn load(config: &StoreConfig) -> Result<Self> {
         let from_env = || {
             let home = || std::env::var_os("HADOOP_HOME").map(|h| Path::new(&h).join("etc/hadoop"));
@@ -191,11 +191,11 @@ impl HadoopConf {
         all
     }
 
-    /// Our defaults for hdfs-native where the files say nothing. `reconnecting` after a NameNode stopped
-    /// answering: begin with any of them, since hdfs-native would begin with the same one again.
+    /// Returns defaults for hdfs-native for keys that the files do not set. When `reconnecting`, the client
+    /// starts with a random NameNode, because it would otherwise pick the unresponsive one again.
     fn overrides(&self, cluster: &Cluster, reconnecting: bool) -> Vec<(String, String)> {
-        // One NameNode: tries after 1 s and 2 s, then it is unreachable. Several: some 30 s, which
-        // outlasts a failover.
+        // A single NameNode is retried after 1 s and 2 s, then counts as unreachable. Several are retried for
+        // about 30 s, which outlasts a failover.
         let attempts = match cluster.namenodes.len() {
             0 | 1 => 2,
             several => several.saturating_mul(5),
@@ -215,7 +215,7 @@ impl HadoopConf {
         overrides
     }
 
-    /// `fs.permissions.umask-mode`, by default 022 as in Hadoop. hdfs-native knows none.
+    /// `fs.permissions.umask-mode`, by default 022 as in Hadoop. hdfs-native has no umask.
     pub(crate) fn umask(&self) -> Result<u32> {
         const KEY: &str = "fs.permissions.umask-mode";
         let Some(value) = self.get(KEY) else {
@@ -225,7 +225,7 @@ impl HadoopConf {
             .ok_or_else(|| self.refuse_value(KEY, value, "write it as 022 or as u=rwx,g=rx,o=rx"))
     }
 
-    /// Whether a default ACL takes the place of the umask, as it does by default since Hadoop 3.
+    /// Returns true if a default ACL takes the place of the umask, as it does by default since Hadoop 3.
     pub(crate) fn acls_decide(&self) -> bool {
         self.get("dfs.namenode.posix.acl.inheritance.enabled")
             .is_none_or(|value| !value.eq_ignore_ascii_case("false"))

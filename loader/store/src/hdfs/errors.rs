@@ -1,4 +1,4 @@
-//! From hdfs-native's errors, by the Java class in them, to ours.
+//! Maps hdfs-native's errors to store errors, by their Java exception class.
 
 use std::io::ErrorKind as IoErrorKind;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use hdfs_native::HdfsError;
 
 use crate::{Cause, Error, Operation, StorePath};
 
-/// Why a request has no good answer.
+/// The reason that a request failed.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// Our time limit passed; the request may still be carried out.
+    /// The request timed out, but may still be executed.
     NoAnswer(Duration),
     /// hdfs-native gave up, or the NameNode refused.
     Hdfs(HdfsError),
@@ -21,11 +21,11 @@ pub(super) enum Failure {
 pub(super) struct Request<'a> {
     pub(super) operation: Operation,
     pub(super) path: &'a StorePath,
-    /// Of the NameNode, or of all of a name service.
+    /// The address of the NameNode, or all addresses of a name service.
     pub(super) address: &'a str,
 }
 
-/// What the NameNode said, without its stack trace.
+/// The NameNode's message, without its stack trace.
 #[derive(Debug, thiserror::Error)]
 #[error("{message} ({class})")]
 struct Remote {
@@ -40,12 +40,12 @@ struct NoAnswer {
     after: Duration,
 }
 
-/// What went wrong between us and a DataNode.
+/// An error in a data transfer with a DataNode.
 #[derive(Debug, thiserror::Error)]
 #[error("data transfer failed: {0}")]
 struct Transfer(String);
 
-/// hdfs-native appends everything it knows of each DataNode; the debug log gets it.
+/// Strips the DataNode details that hdfs-native appends, and logs them at debug level.
 fn in_short(text: &str) -> String {
     tracing::debug!(text, "data transfer failed");
     let line = first_line(text);
@@ -62,14 +62,14 @@ pub(super) fn simple_name(class: &str) -> &str {
     class.rsplit(['.', '$']).next().unwrap_or(class)
 }
 
-/// What the NameNode said, in one line. The whole trace goes to the debug log.
+/// Returns the NameNode's message on one line, and logs the whole trace at debug level.
 fn remote(class: &str, trace: &str) -> Cause {
     tracing::debug!(class, trace, "the namenode rejected a request");
     let (class, message) = (simple_name(class).to_owned(), first_line(trace).to_owned());
     Box::new(Remote { class, message })
 }
 
-/// Whether the connection was never made, so that the request cannot have been carried out.
+/// Returns true if the connection was never established, so the request cannot have been executed.
 fn never_sent(error: &std::io::Error) -> bool {
     matches!(
         error.kind(),
@@ -110,7 +110,7 @@ impl Request<'_> {
         }
     }
 
-    /// The answer was lost: of a change we know nothing.
+    /// Returns the error for a lost response, which leaves the outcome of a change unknown.
     fn lost(&self, source: Cause) -> Error {
         let (operation, path) = (self.operation, self.path.clone());
         match self.operation.changes() {
@@ -197,8 +197,8 @@ impl Request<'_> {
         }
     }
 
-    /// A superuser asking for what lies below a file is told that it is missing, others that the file
-    /// is no directory. Make it one answer.
+    /// Normalizes the error for a path below a file. HDFS reports "missing" to a superuser and "not a
+    /// directory" to other users.
     fn below_a_file(&self) -> Error {
         let path = self.path.clone();
         match self.operation.changes() && self.operation != Operation::Delete {
@@ -207,7 +207,7 @@ impl Request<'_> {
         }
     }
 
-    /// Of a `FileNotFoundException`: whether what is missing is the directory of what is to be made.
+    /// Returns true if a `FileNotFoundException` refers to the parent of the path being created.
     fn parent_is_missing(&self, text: &str) -> bool {
         let makes = matches!(
             self.operation,
@@ -220,7 +220,7 @@ impl Request<'_> {
         makes || text.starts_with("rename destination parent")
     }
 
-    /// The NameNode answered with a Java exception.
+    /// Maps a Java exception from the NameNode.
     fn refused(&self, class: &str, trace: &str) -> Error {
         let source = remote(class, trace);
         let (class, text) = (simple_name(class), first_line(trace));
@@ -247,7 +247,7 @@ impl Request<'_> {
                 path,
                 source,
             },
-            // With HA the exception of a NameNode that is starting comes wrapped.
+            // With HA, a starting NameNode wraps the exception.
             "RetriableException" if text.contains("SafeModeException") => Error::SafeMode {
                 operation,
                 path,
@@ -264,7 +264,7 @@ impl Request<'_> {
                 path,
                 source,
             },
-            // The target is there and of the other kind, file or directory.
+            // The target exists and is of the other kind, file or directory.
             "IOException" if text.ends_with("must both be directories") => {
                 Error::AlreadyExists { path }
             }
@@ -277,8 +277,8 @@ impl Request<'_> {
         }
     }
 
-    /// The error of sending data: what names no reason of its own means "again, by a new name". A
-    /// lost answer is no riddle here, since the file is given up either way.
+    /// Maps an error in sending data. Without a specific cause it means "retry under a new name". A lost
+    /// response is not ambiguous here, because the file is abandoned either way.
     pub(super) fn write_error(&self, failure: Failure) -> Error {
         let error = self.error(failure);
         if let Error::OutcomeUnknown { path, source, .. }

@@ -12,7 +12,7 @@ use hdfs_native::{Client, HdfsError};
 use super::errors::simple_name;
 use crate::StorePath;
 
-/// Most directories that are remembered.
+/// The maximum number of cached directories.
 const MOST_KNOWN: usize = 4_096;
 
 /// Chooses the umask for each new path.
@@ -20,8 +20,8 @@ const MOST_KNOWN: usize = 4_096;
 pub(super) struct Modes {
     umask: u32,
     acls_decide: bool,
-    /// Directories without a default ACL. The opposite is never remembered: after the removal of an ACL, new files
-    /// would be writable by everybody.
+    /// Directories without a default ACL. The opposite is never cached: after an ACL is removed, new files
+    /// would be world-writable.
     plain: Mutex<BTreeSet<StorePath>>,
 }
 
@@ -50,7 +50,7 @@ impl Modes {
                     "AclException"
                     | "UnsupportedOperationException"
                     | "RpcNoSuchMethodException" => Vec::new(),
-                    // The request that follows meets the same refusal and reports it for the right path.
+                    // The following request fails in the same way and reports the right path.
                     "AccessControlException" | "ParentNotDirectoryException" => break,
                     _ => return Err(HdfsError::RPCError(class, text)),
                 },
@@ -68,7 +68,7 @@ impl Modes {
         Ok(self.umask)
     }
 
-    /// Notes a directory that this client has just made: it has no default ACL if its parent has none.
+    /// Records a directory that this client has just created. It has no default ACL if its parent has none.
     pub(super) fn made(&self, directory: &StorePath) {
         if directory
             .parent()

@@ -8,13 +8,13 @@ use hdfs_native::{Client, HdfsError};
 
 use crate::StorePath;
 
-/// Whether a file of this length shows its number of parity blocks. It must fit into one cell of Hadoop's own
-/// policies, and must not fill whole cells of a custom one.
+/// Returns true if a file of this length shows its number of parity blocks. It must fit into one cell of
+/// Hadoop's own policies, and must not fill whole cells of a custom one.
 pub(super) const fn shows_parity(len: u64) -> bool {
     len < 1 << 20 && !len.is_multiple_of(1 << 10)
 }
 
-/// Whether a closed file of `len` bytes has no second replica and yet takes twice its length.
+/// Returns true if a closed file of `len` bytes has no second replica and yet takes twice its length.
 pub(super) async fn is_xor(client: Client, file: &StorePath, len: u64) -> Result<bool, HdfsError> {
     if client.get_file_info(file.as_str()).await?.replication > Some(1) {
         return Ok(false);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! core-site.xml, hdfs-site.xml ─► xml: properties in order, includes in their place
-//!                                  └► deprecated: today's names ─► the last value wins, or the first final one
+//!                                  └► deprecated: current names ─► the last value wins, or the first final one
 //! get ─► variables: ${key}, ${env.NAME:-default} ─► trimmed
 //! ```
 //! The tests give the same files to Hadoop and compare every value. This module knows no key's meaning and has none
@@ -72,7 +72,7 @@ impl Site {
         Ok(expanded.collect())
     }
 
-    /// The value of a key. A variable without a value is still in it, as in Hadoop.
+    /// Returns the value of a key. Unset variables stay unexpanded, as in Hadoop.
     pub(super) fn get(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(String::as_str)
     }
@@ -90,13 +90,13 @@ impl FromIterator<(String, String)> for Site {
     }
 }
 
-/// The items of a list, which commas or line ends separate.
+/// Splits a list at commas and newlines.
 pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
     let items = list.split([',', '\n']).map(str::trim_ascii);
     items.filter(|item| !item.is_empty())
 }
 
-/// Reads a umask: octal (`027`), or the rights that it leaves (`u=rwx,g=rx,o=`).
+/// Parses a umask: octal (`027`), or the permissions that it allows (`u=rwx,g=rx,o=`).
 pub(super) fn umask(text: &str) -> Option<u32> {
     if let Ok(umask) = u32::from_str_radix(text, 8) {
         return (umask <= 0o777).then_some(umask);

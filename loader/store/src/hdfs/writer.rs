@@ -10,8 +10,7 @@ use hdfs_native::file::FileWriter as NativeWriter;
 use super::errors::{Failure, Request};
 use crate::{Error, FileWriter, Operation, Result, StorePath};
 
-/// How much is handed over under one time limit: a slow cluster is not mistaken for a dead one
-/// because a caller's buffer is large.
+/// The bytes written per timeout, so that a large buffer does not make a slow cluster look dead.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// An open file. hdfs-native cuts the stream into packets and blocks, and queues at most 100 packets
@@ -21,7 +20,7 @@ pub(super) struct HdfsWriter {
     address: String,
     timeout: Duration,
     len: u64,
-    /// Away while a write runs, and for good after an error or a dropped call.
+    /// `None` during a write, and permanently after an error or a dropped call.
     native: Option<NativeWriter>,
 }
 

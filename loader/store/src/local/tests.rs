@@ -204,7 +204,7 @@ fn inner_directory() -> StorePath {
     StorePath::new(std::env::var(DIRECTORY).unwrap()).unwrap()
 }
 
-/// This test binary again, to run one ignored test.
+/// Returns a command that runs one ignored test of this binary.
 fn inner_test(name: &str, directory: &StorePath) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--ignored", "--exact", &format!("local::tests::{name}")]);
@@ -237,7 +237,7 @@ fn the_owner_of_a_directory_decides_who_may_write() {
     let closed = root.join("closed");
     let mut command = inner_test("inner_unprivileged", &closed);
     if rustix::process::geteuid().is_root() {
-        // That user may not enter the folder of the builds, which may lie in somebody's home.
+        // That user may not have access to the build directory, which can be inside a home directory.
         let open = temp.path().join("test");
         std::fs::copy(command.get_program(), &open).unwrap();
         let mut copied = Command::new(&open);
@@ -270,8 +270,8 @@ async fn inner_unprivileged() {
     assert_eq!(store.list(&closed).await.unwrap().len(), 1);
 }
 
-/// A shell that has `directory` to itself as a tmpfs of 1 MiB, goes on with `then`, and runs a test.
-/// The mount is gone with the process.
+/// Returns a shell that mounts a private 1 MiB tmpfs on `directory`, runs `then`, and runs a test. The mount
+/// disappears with the process.
 fn in_small_tmpfs(name: &str, directory: &StorePath, then: &str) -> Command {
     let test = inner_test(name, directory);
     let mut command = Command::new("unshare");

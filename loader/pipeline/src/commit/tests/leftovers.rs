@@ -1,4 +1,4 @@
-//! What dead runs leave, and what becomes of it.
+//! Tests the cleanup and takeover of dead runs.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ async fn a_lease_is_judged_by_its_owners_word() {
     let owner = Staging::create(&bench.place, JOB, LEASE).await.unwrap();
     let plan = first_sight("c", None);
     owner.write_plan(&plan).await.unwrap();
-    // Another job file may say that leases are stale at once.
+    // Another job may be configured with a lease timeout of zero.
     let impatient = Staging::create(&bench.place, JOB, Duration::ZERO)
         .await
         .unwrap();
@@ -31,9 +31,9 @@ async fn a_lease_is_judged_by_its_owners_word() {
             .await
             .unwrap()
             .is_some(),
-        "a live run was cleared away"
+        "a live run was removed"
     );
-    // One whose owner says so, or says nothing, is dead by then.
+    // A lease with that timeout, or without one, has expired by then.
     bench
         .place
         .store
@@ -51,7 +51,7 @@ async fn a_load_that_fails_while_it_looks_for_the_dead_leaves_nothing_behind() {
     dead.0.leave_for_next().await;
     for (operation, path) in [
         (Operation::List, "staging"),
-        // The second look, after the claim.
+        // The second read, after the claim.
         (Operation::Read, "plan.json"),
     ] {
         let staging = Staging::create(&bench.place, JOB, LEASE).await.unwrap();
@@ -148,7 +148,7 @@ async fn a_quota_or_disk_that_only_our_own_leftovers_fill_locks_nobody_out() {
         let _lost = at_work.keep_lease();
         staged.pop().unwrap().leave_for_next().await;
         let rule = Rule::on(operation, full(of_quota));
-        // The heartbeat of the run at work is not meant.
+        // Exempt the heartbeat of the active run.
         let at_work_name = at_work.paths().directory().name().to_owned();
         bench.faults.add(
             rule.times(2)
@@ -159,7 +159,7 @@ async fn a_quota_or_disk_that_only_our_own_leftovers_fill_locks_nobody_out() {
         for path in &paths {
             there.push(bench.place.store.stat(path).await.unwrap().is_some());
         }
-        // Killed, given up, at work.
+        // Killed, released, active.
         assert_eq!(there, [false, false, true], "{operation}");
     }
 }
@@ -171,7 +171,7 @@ async fn a_lease_that_is_renewed_within_a_beat_is_that_of_a_living_run() {
     let short = Duration::from_millis(600);
     let owner = Staging::create(&bench.place, JOB, short).await.unwrap();
     owner.write_plan(&plan).await.unwrap();
-    // As after an outage in which nobody could renew anything.
+    // Simulates an outage during which no lease could be renewed.
     tokio::time::sleep(short).await;
     let other = Staging::create(&bench.place, JOB, short).await.unwrap();
     let renewed = async {
@@ -213,8 +213,8 @@ async fn two_that_make_a_dataset_at_once_go_on_with_the_one_that_is_there() {
         store: std::sync::Arc::new(bench.faults.clone().into_remote(Duration::from_secs(5))),
         ..bench.place.clone()
     };
-    // The request never arrives; before it is repeated another makes the dataset and clears away what lies
-    // beside.
+    // The request never arrives. Before the retry, another load creates the dataset and removes the temporary
+    // file.
     bench
         .faults
         .add(Rule::on(Operation::Rename, Fault::LoseRequest));
@@ -270,7 +270,7 @@ async fn attempts_that_did_not_end_make_room_for_the_next_driver() {
         bench.place.store.put(&file, bytes).await.unwrap();
     }
     dead.leave_for_next().await;
-    // The disk is full as long as the attempt lies there: for the second lease, that of the claimed run.
+    // While the attempt exists, the disk is full for the second lease, which belongs to the claimed run.
     let staging = bench.place.layout.all_staging().to_string();
     let name = attempt.name().to_owned();
     let is_full = move |_: &loader_store::faulty::Call| {

@@ -1,4 +1,4 @@
-//! Pruning against a store that fails, loses answers, or in which others empty the trash.
+//! Tests pruning with store errors, lost responses, and concurrent emptying of the trash.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const KEEP_ONE: PruneOptions = PruneOptions {
 };
 
 impl Bench {
-    /// A dataset with so many runs of two directories each.
+    /// Creates a dataset with `count` runs of two directories each.
     pub(super) async fn with_runs(count: u64) -> Self {
         let bench = Self::new().await;
         dataset("j").make(&bench.place).await.unwrap();
@@ -105,7 +105,7 @@ async fn a_run_that_is_not_sound_keeps_its_data_and_so_do_those_after_it() {
     for number in 2..=4 {
         assert_eq!(bench.names(number), [SUCCESS, MANIFEST, "dt=1", "dt=2"]);
     }
-    // A marker that is another run's says nothing about this one.
+    // Another run's marker does not apply to this run.
     std::fs::write(&second, &sound).unwrap();
     let marker = |number| bench.place.layout.run(RunNumber(number)).join(PRUNED);
     std::fs::copy(marker(1).as_str(), marker(2).as_str()).unwrap();

@@ -1,4 +1,4 @@
-//! What the number of runs costs: a listing, and nothing for each run.
+//! Checks that the number of store calls does not grow with the number of runs.
 
 use loader_store::faulty::Call;
 
@@ -11,7 +11,7 @@ use crate::verify::{VerifyOptions, verify};
 const MANY: u64 = 40;
 
 impl Bench {
-    /// Calls made by some work.
+    /// Returns the store calls that `work` makes.
     async fn calls_of<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Vec<Call> {
         let before = self.faults.calls().len();
         work.await.unwrap();
@@ -73,7 +73,7 @@ async fn verifying_the_newest_run_reads_two_manifests_and_one_run() {
         path.contains("run=") && !path.contains("run=000040")
     });
     assert_eq!(others.count(), 1, "the manifest before: {calls:?}");
-    // All of them are read without the option.
+    // Without the option, all runs are read.
     let calls = bench
         .calls_of(verify(&bench.place, VerifyOptions::default()))
         .await;

@@ -168,7 +168,7 @@ fn any_record() -> impl Strategy<Value = Vec<(String, Doc)>> {
         .prop_shuffle()
 }
 
-/// What the column must hold for the document, None if the record must be refused.
+/// Returns the expected column value for the document, or `None` if the record must be rejected.
 fn expected(column_type: &ColumnType, nullable: bool, doc: &Doc, raw: &str) -> Option<Cell> {
     if matches!(doc, Doc::Null) {
         return nullable.then_some(Cell::Null);
@@ -238,7 +238,7 @@ fn expected(column_type: &ColumnType, nullable: bool, doc: &Doc, raw: &str) -> O
     })
 }
 
-/// By hand: the digits moved by the exponent, then two places.
+/// An independent parser: shifts the digits by the exponent, then by two places.
 fn decimal_10_2(text: &str) -> Option<i128> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let shape_ok = |part: &str| {
@@ -409,7 +409,7 @@ proptest! {
         }
     }
 
-    /// Whatever a bad record was, the rows around it are as if it had not been there.
+    /// A bad record never affects the rows around it.
     #[test]
     fn mutated_records_leave_the_rest_intact(
         records in prop::collection::vec(any_record(), 1..6),

@@ -11,7 +11,7 @@ use arrow_schema::{DataType, TimeUnit};
 use super::*;
 use crate::schema::Column;
 
-/// `!` behind a name makes the column required.
+/// `!` after a name makes the column required.
 pub(super) fn schema(columns: &[(&str, &str)]) -> TableSchema {
     let columns = columns.iter().map(|(name, column_type)| {
         let column = Column::new(name.trim_end_matches('!'), column_type.parse().unwrap());
@@ -68,7 +68,7 @@ pub(super) fn cell(array: &ArrayRef, row: usize) -> Cell {
     }
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "no schema here makes other types"
+        reason = "no schema produces other types"
     )]
     match array.data_type() {
         DataType::Boolean => Cell::Bool(array.as_boolean().value(row)),
@@ -444,7 +444,7 @@ fn small_records_cannot_grow_without_bound() {
 fn a_rejected_record_leaves_no_trace_whatever_was_written_of_it() {
     let schema = every_type();
     let good = r#"{"b":7,"a":1,"c":1.5,"d":"x","e":true,"f":1.25,"g":5,"h":"2026-11-30","i":[1,2],"j":{"x":1,"y":["p"]},"k":[1],"l":"AAA=","new":1}"#;
-    // Every prefix is a bad record that stops somewhere else.
+    // Every prefix is a bad record that fails at a different place.
     let bad: Vec<&str> = (0..good.len())
         .map(|end| good.get(..end).unwrap())
         .collect();

@@ -44,7 +44,7 @@ fn options() -> ParquetOptions {
     }
 }
 
-/// The file of `batch` handed over in pieces of the given sizes (repeated).
+/// Encodes `batch`, submitted in pieces of the given sizes (repeated).
 fn file(batch: &RecordBatch, options: &ParquetOptions, sizes: &[usize]) -> Vec<u8> {
     let mut encoder = Box::new(ParquetEncoder::new(batch.schema(), options).unwrap());
     let mut cut = options.row_group_cut();
@@ -90,7 +90,7 @@ fn read(bytes: Vec<u8>) -> (Vec<RecordBatch>, ParquetMetaData) {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(24) })]
 
-    /// I5: the bytes follow from the rows, however they are handed over.
+    /// I5: the bytes depend only on the rows, not on their batching.
     #[test]
     fn same_rows_give_the_same_bytes_whatever_the_batches(
         count in 0_usize..6_000,
@@ -268,7 +268,7 @@ fn the_footer_names_no_build_and_types_are_parquets_own() {
     assert_eq!(logical[3], Some(LogicalType::decimal(2, 9)));
     assert_eq!(logical[4], Some(LogicalType::decimal(10, 38)));
     assert_eq!(logical[5], Some(LogicalType::String));
-    // And they come back as what they were without an Arrow schema in the footer.
+    // The types round-trip without an Arrow schema in the footer.
     let reader =
         ParquetRecordBatchReaderBuilder::try_new(Bytes::from(file(&batch, &options(), &[1])));
     assert_eq!(reader.unwrap().schema().fields(), schema.fields());

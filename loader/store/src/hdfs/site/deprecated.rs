@@ -1,6 +1,6 @@
 //! Keys that Hadoop has renamed. A test compares this table with the one in Hadoop's jars.
 
-/// Today's name of a key.
+/// Returns the current name of a key.
 pub(super) fn current_name(key: &str) -> &str {
     let renamed = RENAMED.iter().find(|(old, _)| *old == key);
     renamed.map_or(key, |(_, new)| new)

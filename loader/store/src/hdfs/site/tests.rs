@@ -151,7 +151,7 @@ fn entities_and_encodings() -> TempDir {
     dir
 }
 
-/// Our reading in the form in which `ReadSite.java` prints Hadoop's.
+/// Parses the directory into the form that `ReadSite.java` prints for Hadoop.
 fn ours(dir: &Path) -> BTreeMap<String, String> {
     let environment = Environment(ENVIRONMENT.map(|(k, v)| (k.into(), v.into())).into());
     let Ok(site) = Site::read(dir, &environment) else {

@@ -51,7 +51,7 @@ impl Environment {
 }
 
 /// Replaces variables from left to right, inner ones first, and stops at the first that has no value. A value
-/// whose variables form a circle stays as it was written.
+/// whose variables form a cycle stays as it was written.
 pub(super) fn expand<'a>(
     written: &str,
     environment: &Environment,

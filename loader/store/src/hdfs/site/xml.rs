@@ -10,9 +10,9 @@ use roxmltree::{Document, Node, ParsingOptions};
 use super::refuse;
 use crate::Result;
 
-/// Deepest nesting of elements and includes together; only a circle of includes reaches it.
+/// The maximum combined depth of elements and includes. Only an include cycle reaches it.
 const MOST_DEPTH: usize = 64;
-/// Most external entities of one file.
+/// The maximum number of external entities of one file.
 const MOST_ENTITIES: usize = 64;
 const MOST_FILE_BYTES: u64 = 16 << 20;
 
