@@ -46,7 +46,7 @@ pub use loader_rows::{
     decode, encode, partitioner, quantity, rejected, schema, transform, untaken,
 };
 
-/// Spawns a background task that is aborted when its handle is dropped. No other code in this crate does so.
+/// Spawns a background task that is aborted when its handle is dropped. The crate's only `tokio::task::spawn`.
 #[expect(clippy::disallowed_methods, reason = "the handle aborts it on drop")]
 fn spawn<F>(activity: F) -> tokio_util::task::AbortOnDropHandle<F::Output>
 where

@@ -240,7 +240,7 @@ mod tests {
         let first = memory.send(bytes(1 << 20)).await;
         let tail = first.tail.clone();
         drop(first);
-        assert!(!waits(&memory, 1 << 20).await, "a tail kept its room");
+        assert!(!waits(&memory, 1 << 20).await, "a tail kept its reservation");
         assert_eq!(tail.len(), PACKET);
     }
 

@@ -95,7 +95,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// I2: all offsets of each range are accounted for, and the files hold what was counted.
+    /// I2: all offsets of each range are accounted for, and the files hold the counted rows.
     fn counts(&mut self) {
         let manifest = self.manifest;
         for range in &manifest.ranges {

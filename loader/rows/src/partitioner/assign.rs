@@ -154,7 +154,7 @@ impl Partitioner {
         })
     }
 
-    /// Assigns every row. `columns` are those of the schema in order; the record timestamps have
+    /// Assigns every row. `columns` are in schema order; the record timestamps have
     /// one entry per row, -1 for none.
     pub(crate) fn assign(
         &mut self,
