@@ -240,7 +240,10 @@ mod tests {
         let first = memory.send(bytes(1 << 20)).await;
         let tail = first.tail.clone();
         drop(first);
-        assert!(!waits(&memory, 1 << 20).await, "a tail kept its reservation");
+        assert!(
+            !waits(&memory, 1 << 20).await,
+            "a tail kept its reservation"
+        );
         assert_eq!(tail.len(), PACKET);
     }
 
