@@ -1,4 +1,4 @@
-//! What can go wrong in a load, by what the caller can do about it.
+//! The errors of a load, classified by the action that the caller can take.
 
 use broker_client::protocol::ids::TopicName;
 use loader_store::StorePath;
@@ -12,18 +12,18 @@ use crate::transform::TransformError;
 
 pub use loader_store::chain;
 
-/// Exit status of a load (design section 6).
+/// The exit status of a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Exit {
     /// Failed: newest manifest unreadable, internal error.
     Failed,
     /// Usage or configuration.
     Usage,
-    /// Data: rejected over the threshold, bad CRC, unknown codec, oversize record, damage found.
+    /// Bad data: too many rejected records, bad CRC, unknown codec, oversize record, or corruption.
     Data,
     /// Offsets no longer at the source.
     OffsetsGone,
-    /// Source, registry or store not usable now.
+    /// The source or the store is unavailable.
     Unavailable,
     /// Fenced by another run.
     Fenced,
@@ -54,7 +54,7 @@ impl Exit {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The job file, or the job file against the dataset. Lists every problem.
+    /// The job file is invalid or conflicts with the dataset.
     #[error("the job cannot run as configured: {}", problems.join("; "))]
     Config {
         /// Every problem.
@@ -65,24 +65,24 @@ pub enum Error {
     Refused {
         /// The reason.
         problem: String,
-        /// The way out.
+        /// The suggested fix.
         remedy: String,
     },
     /// A rewind would delete records that cannot be loaded again.
-    #[error("the source no longer holds all that these runs loaded: {problem}")]
+    #[error("the source no longer has all the records that these runs loaded: {problem}")]
     NotReloadable {
         /// The partition and its loss.
         problem: String,
     },
-    /// A record batch at the source is damaged.
+    /// A record batch at the source is corrupt.
     #[error("cannot read from the source")]
     DamagedBatch {
         /// Its offsets.
         skip: Skip,
-        /// The damage.
+        /// The cause.
         source: Box<broker_client::Error>,
     },
-    /// A run left more untaken than the job allows.
+    /// A run exceeded `limits.max_untaken`.
     #[error("the run exceeds `limits.max_untaken`: {found} found, {allowed} allowed: {line}")]
     TooMuchUntaken {
         /// Occurrences.
@@ -101,7 +101,7 @@ pub enum Error {
     /// There is no dataset at the path.
     #[error("there is no dataset at {location}")]
     NoDataset {
-        /// Where it was looked for.
+        /// The location that was checked.
         location: String,
     },
     /// `start = "group:…"`, and the group has no offset for a partition.
@@ -117,24 +117,24 @@ pub enum Error {
     /// Offsets are no longer at the source (I6).
     #[error("offsets are no longer at the source: {}", list(lost))]
     OffsetsGone {
-        /// Every partition that cannot go on.
+        /// Every partition that cannot continue.
         lost: Vec<LostOffsets>,
     },
     /// A document of the commit protocol cannot be trusted.
     #[error("{path} cannot be trusted")]
     Damaged {
-        /// Which document.
+        /// The document.
         path: StorePath,
-        /// What is wrong.
+        /// The problem.
         #[source]
         damage: Damage,
     },
-    /// The dataset's directory holds something that should not be there or lacks something that should.
+    /// The dataset's directory has an unexpected or missing entry.
     #[error("{path}: {problem}")]
     Inconsistent {
-        /// Where.
+        /// The path.
         path: StorePath,
-        /// What is wrong.
+        /// The problem.
         problem: String,
     },
     /// A range could not be read as planned.
@@ -146,13 +146,13 @@ pub enum Error {
         partition: i32,
         /// Offset.
         offset: i64,
-        /// What is wrong.
+        /// The problem.
         problem: String,
     },
-    /// More records were set aside than the job allows.
-    #[error("{rejected} of {records} records were set aside, the job allows {allowed}; first: {}", samples.join("; "))]
+    /// More records were rejected than the job allows.
+    #[error("{rejected} of {records} records were rejected, but the job allows {allowed}; first: {}", samples.join("; "))]
     TooManyRejected {
-        /// Records set aside.
+        /// Rejected records.
         rejected: u64,
         /// Records read.
         records: u64,
@@ -169,68 +169,68 @@ pub enum Error {
         /// `limits.max_groups`.
         limit: usize,
     },
-    /// Another run has taken this one's place.
+    /// Another run has superseded this one.
     #[error("fenced by another run: {what}")]
     Fenced {
-        /// How that showed.
+        /// The symptom.
         what: String,
     },
-    /// No answer to the publishing rename, and the store does not answer the question what became of it.
+    /// The response to the publishing rename was lost, and its outcome cannot be checked.
     #[error(
-        "it is unknown whether run {number} was published: the answer was lost and the store cannot be asked"
+        "it is unknown whether run {number} was published: the response was lost and the store is unavailable"
     )]
     PublishUnknown {
         /// The run.
         number: crate::layout::RunNumber,
-        /// Why it cannot be asked.
+        /// The error that prevented the check.
         #[source]
         source: loader_store::Error,
     },
     /// Another run moved a partition of this plan.
     #[error("fenced by run {number}")]
     Moved {
-        /// The run that did.
+        /// The other run.
         number: crate::layout::RunNumber,
-        /// What moved.
+        /// The change.
         #[source]
         moved: Moved,
     },
     /// Stopped by a signal.
-    #[error("stopped; the plan and the finished tasks stay for the next run")]
+    #[error("stopped; the plan and the finished tasks are kept for the next run")]
     Stopped,
-    /// The brokers belong to another cluster than the plan.
-    #[error("the brokers belong to cluster `{found}`, the plan was made for `{planned}`")]
+    /// The brokers do not belong to the plan's cluster.
+    #[error("the brokers belong to cluster `{found}`, but the plan is for `{planned}`")]
     WrongCluster {
         /// Cluster of the plan.
         planned: String,
-        /// Cluster that answered.
+        /// The brokers' cluster.
         found: String,
     },
-    /// The source.
+    /// Reading from the source failed.
     #[error("cannot read from the source")]
     Source(#[from] broker_client::Error),
-    /// The store.
+    /// A store operation failed.
     #[error("cannot use the store")]
     Store(#[from] loader_store::Error),
-    /// The local disk for rows that have no room in memory.
-    #[error("cannot keep rows on local disk in {}", directory.display())]
+    /// Spilling rows to local disk failed.
+    #[error("cannot spill rows to local disk in {}", directory.display())]
     Spill {
         /// `engine.spill_dir`.
         directory: std::path::PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// Records to rows.
-    #[error("cannot turn records into rows")]
+    /// Converting records to rows failed.
+    #[error("cannot convert records to rows")]
     Transform(#[from] TransformError),
-    /// Rows to files.
+    /// Encoding rows failed.
     #[error("cannot encode rows")]
     Encode(#[from] EncodeError),
-    /// A bug of ours, or of a library.
+    /// A bug in logferry or in a library.
     #[error("{what}")]
     Internal {
-        /// What failed.
+        /// A description of the failure.
         what: String,
         /// Cause.
         #[source]
@@ -238,20 +238,20 @@ pub enum Error {
     },
 }
 
-/// Offsets that cannot go on where the newest run ended.
+/// A partition that cannot continue from the end of the newest run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LostOffsets {
-    /// The log starts beyond our end, was cut below it, or is another log.
+    /// The log starts after the dataset's end, was truncated below it, or was recreated.
     Broken {
         /// Topic.
         topic: TopicName,
         /// Partition.
         partition: i32,
-        /// What happened.
+        /// The cause of the gap.
         reason: GapReason,
         /// End of the newest run.
         previous_end: i64,
-        /// Where `--accept-gap` would go on.
+        /// The offset from which `--accept-gap` would continue.
         start: i64,
         /// Log start offset now.
         log_start: i64,
@@ -297,16 +297,18 @@ impl std::fmt::Display for LostOffsets {
                 match reason {
                     GapReason::Retention => write!(
                         f,
-                        "the log now starts at {log_start}: offsets {previous_end} to {log_start} (exclusive) are lost"
+                        "but the log now starts at {log_start}: offsets {previous_end} to {log_start} \
+                         (exclusive) are lost"
                     ),
                     GapReason::Truncation => write!(
                         f,
-                        "the log was cut below that, to offset {start} (log end now {log_end}): records \
-                         loaded from there on are not in the log any more"
+                        "but the log was truncated to offset {start} (log end now {log_end}): the records \
+                         loaded from that offset on are no longer in the log"
                     ),
                     GapReason::TopicRecreated => write!(
                         f,
-                        "the topic was deleted and made again (another topic id; offsets {log_start} to {log_end} now)"
+                        "but the topic was deleted and recreated (new topic id; offsets now {log_start} to \
+                         {log_end})"
                     ),
                 }
             }
@@ -316,7 +318,7 @@ impl std::fmt::Display for LostOffsets {
                 previous_end,
             } => write!(
                 f,
-                "{topic}-{partition} was loaded to offset {previous_end}, the topic exists no more"
+                "{topic}-{partition} was loaded to offset {previous_end}, but the topic no longer exists"
             ),
             Self::PartitionGone {
                 topic,
@@ -324,7 +326,7 @@ impl std::fmt::Display for LostOffsets {
                 previous_end,
             } => write!(
                 f,
-                "{topic}-{partition} was loaded to offset {previous_end}, the topic has no such partition any more"
+                "{topic}-{partition} was loaded to offset {previous_end}, but the partition no longer exists"
             ),
         }
     }
@@ -339,7 +341,7 @@ fn list<T: std::fmt::Display>(items: &[T]) -> String {
 }
 
 impl Error {
-    /// The exit status this error ends a command with.
+    /// Returns the exit status for this error.
     #[must_use]
     pub fn exit(&self) -> Exit {
         match self {
@@ -368,7 +370,7 @@ impl Error {
         }
     }
 
-    /// Whether another attempt of the same task may succeed.
+    /// Returns true if another attempt of the same task may succeed.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -381,14 +383,14 @@ impl Error {
         }
     }
 
-    /// Whether plan and finished tasks are worth keeping for the next run. After any other error they are
-    /// not: the next run plans anew, so that nothing broken can be resumed for ever.
+    /// Returns true if the plan and finished tasks should be kept for the next run. After any other error the
+    /// next run replans, so that a plan that can never succeed is not resumed forever.
     #[must_use]
     pub fn leaves_work(&self) -> bool {
         matches!(self.exit(), Exit::Unavailable | Exit::Stopped)
     }
 
-    /// What the operator can do about it.
+    /// Returns advice for the operator.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
         let text = match self {
@@ -396,13 +398,13 @@ impl Error {
                 "correct the job file; `logferry docs job-file` describes every key"
             }
             Self::UnknownTopics { .. } => {
-                "check `source.topics` and `source.brokers`; `logferry topics` lists what there is"
+                "check `source.topics` and `source.brokers`; `logferry topics` lists the topics"
             }
             Self::NoDataset { .. } => {
-                "check `output.dataset`; a dataset is made by its first run: `logferry load JOB --create`"
+                "check `output.dataset`; to create the dataset, run `logferry load JOB --create`"
             }
             Self::NoCommittedOffset { .. } => {
-                "commit an offset for every partition, or name another `source.start` for the first run"
+                "commit an offset for every partition, or use a different `source.start` for the first run"
             }
             Self::OffsetsGone { lost } => return Some(lost_remedy(lost)),
             Self::Refused { remedy, .. } => remedy,
@@ -411,8 +413,9 @@ impl Error {
             }
             Self::DamagedBatch { skip, .. } => {
                 return Some(format!(
-                    "the broker's copy is damaged; check it with kafka-dump-log, or move leadership to another \
-                 replica. If no replica is good, give these records up: load once with --skip {skip}"
+                    "the broker's copy is corrupt; check it with kafka-dump-log, or move leadership to \
+                     another replica. If no replica is intact, skip these records: load once with --skip \
+                     {skip}"
                 ));
             }
             Self::TooMuchUntaken { .. } => {
@@ -423,15 +426,13 @@ impl Error {
                 ..
             } => "upgrade logferry on this machine; nothing was changed",
             Self::Damaged { .. } => {
-                "restore the file from a copy or snapshot; nothing was published, and no earlier run is \
-                 taken instead"
+                "restore the file from a backup or snapshot; nothing was published, and logferry never \
+                 falls back to an earlier run"
             }
-            Self::Inconsistent { .. } => {
-                "look at the path; `logferry verify` lists all that is wrong"
-            }
+            Self::Inconsistent { .. } => "inspect the path; `logferry verify` lists all problems",
             Self::Range { .. } => {
-                "if the topic was compacted at some time, set `source.allow_holes = true`; otherwise the \
-                 log has lost records"
+                "if the topic was ever compacted, set `source.allow_holes = true`; otherwise the log has \
+                 lost records"
             }
             Self::TooManyRejected { .. } => {
                 "correct the producer or the columns, or raise `limits.max_rejected` and \
@@ -441,18 +442,18 @@ impl Error {
                 "raise `limits.max_groups`, group more coarsely, or narrow the time window in `grouping`"
             }
             Self::Fenced { .. } | Self::Moved { .. } => {
-                "nothing is wrong: the next run goes on from what the other run published"
+                "nothing is wrong: the next run continues where the other run ended"
             }
-            Self::Stopped => "run the same command again to go on",
-            Self::WrongCluster { .. } => "give the task the brokers of the plan's cluster",
+            Self::Stopped => "run the same command again to resume",
+            Self::WrongCluster { .. } => "point the task at the brokers of the plan's cluster",
             Self::Source(error) => return source_remedy(error),
             Self::PublishUnknown { .. } => {
-                "bring the store back and run again: the next run finds out and goes on from there"
+                "run again when the store is available: the next run determines the outcome and continues"
             }
             Self::Store(error) => error.remedy(),
             Self::Spill { .. } => {
-                "make room there, name another `engine.spill_dir`, or raise `engine.memory`; a run that \
-                 failed so is taken up again by the next"
+                "free space there, change `engine.spill_dir`, or raise `engine.memory`; the next load \
+                 resumes this run"
             }
             Self::Transform(error) => return transform_remedy(error),
             Self::Encode(_) | Self::Internal { .. } => {
@@ -468,10 +469,10 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
         .iter()
         .any(|l| !matches!(l, LostOffsets::Broken { .. }));
     if gone {
-        "take the topic out of `source.topics` if it is gone for good; its runs stay".to_owned()
+        "remove the topic from `source.topics` if it is gone for good; its runs are kept".to_owned()
     } else {
-        "restore the offsets at the source if you can; to go on without them run once with --accept-gap: \
-         the manifest records the gap"
+        "restore the offsets at the source if you can; to continue without them, run once with \
+         --accept-gap: the manifest records the gap"
             .to_owned()
     }
 }
@@ -496,16 +497,16 @@ fn source_remedy(error: &broker_client::Error) -> Option<String> {
             "retention overtook the load; run again to see which offsets are lost"
         }
         Source::UnknownTopic { .. } | Source::TopicReplaced { .. } => {
-            "the topic was deleted while it was loaded; run again"
+            "the topic was deleted during the load; run again"
         }
         Source::CorruptBatch { .. } => {
-            "the broker's copy is damaged; check it with kafka-dump-log, or move leadership to another \
+            "the broker's copy is corrupt; check it with kafka-dump-log, or move leadership to another \
              replica. Nothing after this batch was loaded"
         }
         Source::BatchTooLarge { .. } => "raise `source.max_batch_bytes`",
         Source::Unreachable { .. } | Source::Disconnected { .. } | Source::NoAnswer { .. } => {
-            "check `source.brokers`, that the brokers run, and that the addresses they advertise can be \
-             reached from here"
+            "check `source.brokers`, that the brokers are running, and that their advertised addresses are \
+             reachable from this machine"
         }
         other => other.remedy(),
     };
@@ -538,21 +539,21 @@ fn transform_exit(error: &TransformError) -> Exit {
 fn transform_remedy(error: &TransformError) -> Option<String> {
     let text = match error {
         TransformError::BadRecord { .. } => {
-            "correct the producer or the columns, for old or future event times raise `grouping.max_past` or \
-             `grouping.max_future`, or set aside such records with `records.bad_records = \"reject\"`; nothing was \
-             published. A field that changed its type needs a column of another name, such as \
-             { name = \"price_v2\", field = \"price\", type = \"float64\" }; `--dry-run` prints inferred columns \
-             for the job file"
+            "correct the producer or the columns, raise `grouping.max_past` or `grouping.max_future` for \
+             old or future event times, or reject such records with `records.bad_records = \"reject\"`; \
+             nothing was published. A field whose type changed needs a new column name, such as { name = \
+             \"price_v2\", field = \"price\", type = \"float64\" }; `--dry-run` prints inferred columns for \
+             the job file"
         }
         TransformError::Tombstone { .. } => {
-            "say what to do with records without a value: `records.tombstones = \"skip\"`, \"write\" or \
+            "choose a policy for records without a value: `records.tombstones = \"skip\"`, \"write\" or \
              \"reject\"; nothing was published"
         }
         TransformError::Undecodable { .. } => {
-            "the broker's copy of the batch is damaged or uses an unknown codec; check it with \
+            "the broker's copy of the batch is corrupt or uses an unknown codec; check it with \
              kafka-dump-log"
         }
-        TransformError::TooLarge { .. } => "have the producer send smaller batches",
+        TransformError::TooLarge { .. } => "configure the producer to send smaller batches",
         _ => "this is a bug in logferry; please report it",
     };
     Some(text.to_owned())

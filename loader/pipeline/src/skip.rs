@@ -1,4 +1,4 @@
-//! Offsets that the operator tells a load to pass unread: `load --skip topic-0@123..130`.
+//! Offsets that the operator excludes from a load: `load --skip topic-0@123..130`.
 
 use std::fmt;
 use std::ops::Range;
@@ -24,8 +24,8 @@ pub struct Skip {
     pub end: i64,
 }
 
-/// Returns the skips sorted, after checking that each lies inside its partition's range: a mistyped
-/// offset must not pass records that nobody has looked at.
+/// Returns the skips sorted, after checking that each is within its partition's range, so that a mistyped
+/// offset cannot skip records by accident.
 pub(crate) fn checked(skips: &[Skip], partitions: &[PlannedPartition]) -> Result<Vec<Skip>, Error> {
     for skip in skips {
         let range = partitions
@@ -38,7 +38,7 @@ pub(crate) fn checked(skips: &[Skip], partitions: &[PlannedPartition]) -> Result
         };
         return Err(Error::Refused {
             problem: format!("cannot skip {skip}: this run loads {loads} of that partition"),
-            remedy: "name offsets that are not loaded yet; `--dry-run` prints the ranges"
+            remedy: "specify offsets that are not loaded yet; `--dry-run` prints the ranges"
                 .to_owned(),
         });
     }
@@ -91,8 +91,8 @@ impl FromStr for Skip {
             })
         };
         parse().ok_or_else(|| {
-            "write TOPIC-PARTITION@FIRST..END, where END is the first offset to load again: \
-             events-0@123..130 skips seven offsets, events-0@123 one"
+            "expected TOPIC-PARTITION@FIRST..END, where END is exclusive: events-0@123..130 skips seven \
+             offsets, events-0@123 skips one"
                 .to_owned()
         })
     }

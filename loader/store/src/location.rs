@@ -1,16 +1,16 @@
-//! Locations as people write them, to store and path.
+//! Parses a user-supplied location into a store and a path.
 
 use std::path::{Component, Path, PathBuf};
 
 use crate::local::blocking;
 use crate::{Error, Operation, Result, Store, StorePath};
 
-/// A location taken apart.
+/// A parsed location.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Location {
     /// A local path, possibly relative.
     Local {
-        /// As given, without the scheme.
+        /// The path as given, without the scheme.
         path: PathBuf,
     },
     /// A path on HDFS.
@@ -29,14 +29,14 @@ fn refuse(location: &str, reason: impl Into<String>) -> Error {
     }
 }
 
-/// Sorts `location` by its scheme. No I/O.
+/// Parses `location` by its scheme. No I/O.
 pub(crate) fn parse(location: &str) -> Result<Location> {
     if location.is_empty() || location.contains('\0') {
-        return Err(refuse(location, "it is empty or holds a NUL byte"));
+        return Err(refuse(location, "it is empty or contains a NUL byte"));
     }
     let Some((scheme, authority, path)) = split_uri(location) else {
         if location.starts_with("hdfs:") {
-            return Err(refuse(location, "a path on hdfs begins with a slash"));
+            return Err(refuse(location, "an hdfs path must begin with a slash"));
         }
         let path = expand_home(location)?;
         return Ok(Location::Local { path });
@@ -50,20 +50,17 @@ pub(crate) fn parse(location: &str) -> Result<Location> {
         }
         "file" => Err(refuse(
             location,
-            "a file location has three slashes: file:///path",
+            "a file location needs three slashes: file:///path",
         )),
         "hdfs" if authority.contains('@') => Err(refuse(
             location,
-            "the user is not part of the location: set HADOOP_USER_NAME",
+            "a location cannot include a user: set HADOOP_USER_NAME",
         )),
         "hdfs" => Ok(Location::Hdfs {
             authority: (!authority.is_empty()).then(|| authority.to_owned()),
             path: clean(location, path)?,
         }),
-        _ => Err(refuse(
-            location,
-            format!("there is no store for the scheme {scheme:?}"),
-        )),
+        _ => Err(refuse(location, format!("unsupported scheme {scheme:?}"))),
     }
 }
 
@@ -96,7 +93,7 @@ fn expand_home(location: &str) -> Result<PathBuf> {
 fn refuse_variable(location: &str, name: &str) -> Error {
     refuse(
         location,
-        format!("variables are not expanded: write the value of `{name}` in its place"),
+        format!("variables are not expanded: replace `{name}` with its value"),
     )
 }
 
@@ -116,21 +113,21 @@ pub(crate) async fn check_variables(
     }
 }
 
-/// Refuses `~/a` and `hdfs:/a` while a local directory has that very name. Earlier versions loaded into such
-/// directories, and a second dataset elsewhere would leave their data behind unnoticed.
+/// Rejects `~/a` and `hdfs:/a` while a local directory has that literal name. It may hold a dataset, whose
+/// data a second dataset elsewhere would silently orphan.
 pub(crate) async fn check_namesake(location: &str) -> Result<()> {
     let short_hdfs = location.starts_with("hdfs:") && !location.contains("://");
     if (short_hdfs || location.starts_with('~')) && tokio::fs::metadata(location).await.is_ok() {
         let reason = format!(
-            "the working directory holds a directory of this very name: move it to the place you meant, \
-             or write \"./{location}\" to go on using it"
+            "the working directory contains a directory with this literal name: move it to the intended \
+             location, or write \"./{location}\" to keep using it"
         );
         return Err(refuse(location, reason));
     }
     Ok(())
 }
 
-/// Drops empty and `.` segments; `..` is an error, since nothing here knows what links are.
+/// Drops empty and `.` segments. `..` is an error, because links cannot be resolved here.
 fn clean(location: &str, path: &str) -> Result<StorePath> {
     let mut cleaned = StorePath::root();
     for segment in path
@@ -144,7 +141,7 @@ fn clean(location: &str, path: &str) -> Result<StorePath> {
     Ok(cleaned)
 }
 
-/// Makes a local path absolute. `..` goes up from where the path before it really leads.
+/// Makes a local path absolute. Links are resolved before each `..`.
 pub(crate) async fn absolute(location: &str, path: PathBuf) -> Result<StorePath> {
     let location = location.to_owned();
     blocking(Operation::Open, &StorePath::root(), move || {

@@ -20,15 +20,17 @@ pub(crate) async fn write_claims(place: &Place, manifest: &Manifest) {
         };
         match written.await {
             Ok(()) | Err(loader_store::Error::AlreadyExists { .. }) => {}
-            Err(error) => tracing::warn!(%error, hour = claim.directory, "cannot copy a claim out"),
+            Err(error) => {
+                tracing::warn!(%error, hour = claim.directory, "cannot write a completeness marker")
+            }
         }
     }
-    // A load that slept after its rename may wake up after its run was taken back.
+    // The run may have been rewound while this load was paused after its rename.
     if !manifest.complete_hours.is_empty()
         && matches!(is_taken_back(place, manifest.number).await, Ok(true))
         && let Err(error) = withdraw_claims(place, manifest).await
     {
-        tracing::warn!(%error, "cannot withdraw the claims of a run that was taken back");
+        tracing::warn!(%error, "cannot remove the completeness markers of a rewound run");
     }
 }
 
@@ -55,18 +57,18 @@ pub(super) async fn withdraw_claims(place: &Place, manifest: &Manifest) -> Resul
     Ok(())
 }
 
-/// Notes that a load found nothing to do, so that a quiet topic does not look like a dead job.
+/// Records that a load found nothing to do, so that an idle topic does not look like a dead job.
 pub(crate) async fn write_looked(place: &Place, now_ms: i64) {
     if let Err(error) = place
         .store
         .replace(&place.layout.looked(), format!("{now_ms}\n").into())
         .await
     {
-        tracing::warn!(%error, "cannot note the time of this load");
+        tracing::warn!(%error, "cannot record the time of this load");
     }
 }
 
-/// Returns the time that [`write_looked`] noted last, if it can be read.
+/// Returns the time last recorded by [`write_looked`], if it is readable.
 pub(crate) async fn read_looked(place: &Place) -> Option<i64> {
     let text = place.store.read(&place.layout.looked()).await.ok()?;
     std::str::from_utf8(&text).ok()?.trim().parse().ok()

@@ -1,12 +1,12 @@
-//! Publishing: `rename(out-N, run=N)`, and nothing else makes a run visible.
+//! Publishes a run with `rename(out-N, run=N)`. Nothing else makes a run visible.
 //!
 //! ```text
 //! rename ──► Ok ───────────────────────────────────────────────► published
-//!    ├─────► target exists: ours ─────────────────────────────► published (the answer had been lost)
-//!    │                      another's, our starts still stand ► rebase onto it, rename again
-//!    │                      another's, our starts moved ──────► fenced (75)
+//!    ├─────► target exists: ours ─────────────────────────────► published (a response was lost)
+//!    │                      another run, starts unchanged ────► rebase onto it, rename again
+//!    │                      another run, starts moved ────────► fenced (75)
 //!    ├─────► source gone: our uuid in the target ─────────────► published;  else fenced (75)
-//!    └─────► no answer: one acknowledged write in staging, then look as above;
+//!    └─────► no response: one acknowledged write in staging, then check as above;
 //!            source still there and target free ──────────────► the same rename again
 //! ```
 
@@ -24,18 +24,18 @@ use crate::manifest::Manifest;
 use crate::plan::Plan;
 use crate::schema::{SchemaChange, check_change};
 
-/// Renames of one publish before it gives up; each but the last met another run or lost its answer.
+/// The maximum renames per publish. A rename is retried after a conflict with another run or a lost response.
 const MAX_RENAMES: u32 = 100;
-/// Pause before a rename that did not happen is repeated, longer each time.
+/// The backoff step before retrying a rename that did not happen.
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// Assembles and publishes what was selected, rebasing as often as other runs come first.
+/// Assembles and publishes the selected tasks, and rebases whenever another run publishes first.
 ///
-/// `base` is the newest manifest as last read. Cancel safety: dropping the future leaves either nothing
-/// or a whole run published; which of them, only a look at the dataset tells.
+/// `base` is the newest manifest as last read. Cancel safety: dropping the future publishes either nothing or
+/// the whole run, and only the dataset shows which.
 ///
 /// # Errors
-/// [`Error::Fenced`] or [`Error::Moved`] when another run took this one's place (nothing was published).
+/// [`Error::Fenced`] or [`Error::Moved`] if another run superseded this one. Nothing was published then.
 pub async fn publish(
     place: &Place,
     staging: &Staging,
@@ -53,11 +53,11 @@ pub async fn publish(
         if let Some(published) = publish_as(place, staging, selection, manifest).await? {
             return Ok(published);
         }
-        tracing::info!(%number, "another run came first, rebasing");
+        tracing::info!(%number, "another run was published first, rebasing");
         base = newest(place).await?;
     }
     Err(Error::Fenced {
-        what: format!("{MAX_RENAMES} renames met another run"),
+        what: format!("{MAX_RENAMES} renames conflicted with another run"),
     })
 }
 
@@ -84,7 +84,7 @@ pub(crate) async fn publish_as(
         }
     }
     Err(Error::Fenced {
-        what: format!("{MAX_RENAMES} renames lost their answer"),
+        what: format!("{MAX_RENAMES} renames got no response"),
     })
 }
 
@@ -118,7 +118,7 @@ enum Outcome {
     Published,
     /// Another run has the number.
     Taken,
-    /// It did not happen and may be tried again.
+    /// The rename did not happen and can be retried.
     Again,
 }
 
@@ -137,7 +137,7 @@ impl Publisher<'_> {
             loader_store::Error::AlreadyExists { .. } => self.look_at_target(number).await,
             loader_store::Error::NotFound { .. } => self.look_for_ours(number).await,
             ref error if error.kind() == loader_store::ErrorKind::Ambiguous => {
-                tracing::warn!(%error, "no answer to the publishing rename, looking what happened");
+                tracing::warn!(%error, "no response to the publishing rename, checking its outcome");
                 self.settle(number).await.map_err(|error| match error {
                     Error::Store(source) => Error::PublishUnknown { number, source },
                     other => other,
@@ -147,7 +147,8 @@ impl Publisher<'_> {
         }
     }
 
-    /// After a lost answer: an acknowledged write orders our look behind whatever the rename did.
+    /// Determines the outcome of a rename whose response was lost. The rename may still be in flight, so one
+    /// acknowledged write comes first, which orders the check after it.
     async fn settle(&self, number: RunNumber) -> Result<Outcome, Error> {
         let directory = self.staging.paths().directory();
         match steps::make_fresh_directory(&*self.place.store, directory, "settle-").await {
@@ -166,6 +167,8 @@ impl Publisher<'_> {
         self.look_for_ours(number).await
     }
 
+    /// Checks which run holds the target. It may be this one, if the response to an earlier rename was lost,
+    /// and only the uuid in the manifest can show that.
     async fn look_at_target(&self, number: RunNumber) -> Result<Outcome, Error> {
         let theirs = read_manifest(self.place, number).await?;
         Ok(if theirs.uuid == self.staging.run() {
@@ -175,8 +178,8 @@ impl Publisher<'_> {
         })
     }
 
-    /// The source of the rename is gone: published, or taken over by another driver. `out-N` is only
-    /// ever renamed to `run=N`, and earlier numbers were seen to be other runs'.
+    /// Handles a missing rename source: the run was either published or taken over. Checking `run=N` is
+    /// enough, because `out-N` is only ever renamed to it and earlier numbers belong to other runs.
     async fn look_for_ours(&self, number: RunNumber) -> Result<Outcome, Error> {
         if is_there(self.place, &self.place.layout.run(number)).await?
             && let Outcome::Published = self.look_at_target(number).await?

@@ -9,14 +9,14 @@ use crate::manifest::{Manifest, PartitionState, RunRef};
 /// The part of a dataset's history that a rewind concerns.
 #[derive(Debug)]
 pub(crate) struct History {
-    /// The last run that stays; never a rewind.
+    /// The last run to keep; never a rewind.
     pub(crate) target: Option<Manifest>,
     /// The runs after it that still count, oldest first, without their lists of files.
     pub(crate) taken_back: Vec<Manifest>,
 }
 
 impl History {
-    /// Reads the manifests from `newest` back to `to`, passing the runs that earlier rewinds took back.
+    /// Reads the manifests from `newest` back to `to`, skipping runs that were already rewound.
     pub(crate) async fn read(
         place: &Place,
         newest: RunNumber,
@@ -48,13 +48,13 @@ impl History {
         }
         if number != to {
             let problem = match history.taken_back.last() {
-                Some(rewind) => format!("{} has taken it back", rewind.number.directory()),
+                Some(rewind) => format!("it was rewound by {}", rewind.number.directory()),
                 None => "there is no such run".to_owned(),
             };
             return Err(Error::Refused {
                 problem: format!("cannot rewind to {}: {problem}", to.directory()),
                 remedy: format!(
-                    "name the last run that is to stay; the nearest one before is --to {}",
+                    "specify the last run to keep; the nearest earlier one is --to {}",
                     number.0
                 ),
             });

@@ -1,7 +1,7 @@
-//! The proof that the sources still hold every record that a rewind would delete.
+//! Checks that the sources still have every record that a rewind would delete.
 //!
-//! Log starts and leader epochs show retention and truncation. Only reading shows compaction and
-//! damage, so the records of each range are counted.
+//! Log starts and leader epochs reveal retention and truncation. Only reading reveals compaction and
+//! corruption, so the records of each range are counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,14 +28,14 @@ pub(super) struct Source {
     pub(super) cluster_id: String,
 }
 
-/// A range that a run loaded, and the position of its partition today.
+/// A range that a run loaded, and the current position of its partition.
 struct Loaded<'a> {
     run: &'a Manifest,
     range: &'a LoadedRange,
     now: &'a PartitionState,
 }
 
-/// Fails unless every range of the runs taken back can be loaded again.
+/// Fails unless every range of the rewound runs can be loaded again.
 pub(super) async fn prove_reloadable(
     sources: &[Source],
     history: &History,
@@ -61,7 +61,7 @@ pub(super) async fn prove_reloadable(
                     .find(|now| now.is_same_partition(then))
             });
             let now = now.ok_or_else(|| Error::NotReloadable {
-                problem: format!("{name} loaded {key}, which the newest run does not know"),
+                problem: format!("{name} loaded {key}, which the newest run does not list"),
             })?;
             by_cluster
                 .entry(&now.key.cluster_id)
@@ -75,15 +75,15 @@ pub(super) async fn prove_reloadable(
             .find(|source| source.holds(cluster))
             .ok_or_else(|| Error::Refused {
                 problem: format!(
-                    "these runs hold records of cluster `{cluster}`, which the job does not reach"
+                    "these runs contain records from cluster `{cluster}`, which the job does not connect to"
                 ),
-                remedy: "name a job file with that cluster's brokers: --also JOB".to_owned(),
+                remedy: "add a job file with that cluster's brokers: --also JOB".to_owned(),
             })?;
         source.check_logs(&ranges, newest).await?;
         for loaded in &ranges {
             source.check_records(loaded).await?;
         }
-        // Retention went on while the records were read.
+        // Check again: retention continued while the records were read.
         source.check_logs(&ranges, newest).await?;
     }
     Ok(())
@@ -106,7 +106,7 @@ impl Source {
         let client = Client::connect(client_config(job)).await?;
         let cluster_id = client.cluster().await?.cluster_id.unwrap_or_default();
         let mut job = job.clone();
-        // A snapshot would ask a consumer group where new partitions start, and may fail on that.
+        // Otherwise the snapshot could fail on fetching a consumer group's offsets for new partitions.
         job.source.start = StartAt::Earliest;
         Ok(Self {
             job,
@@ -119,7 +119,7 @@ impl Source {
         self.cluster_id == cluster || self.job.source.continues_cluster.as_deref() == Some(cluster)
     }
 
-    /// The topics of the partitions that lie in this cluster.
+    /// Returns the topics of the partitions in this cluster.
     pub(super) fn topics<'a>(
         &self,
         states: impl IntoIterator<Item = &'a PartitionState>,
@@ -146,9 +146,9 @@ impl Source {
             };
             let cause = match break_after(loaded.now, topic, log) {
                 Some((GapReason::TopicRecreated, _)) => {
-                    "the topic was deleted and made again".to_owned()
+                    "the topic was deleted and recreated".to_owned()
                 }
-                Some((GapReason::Truncation, at)) => format!("the log was cut at {at}"),
+                Some((GapReason::Truncation, at)) => format!("the log was truncated to {at}"),
                 _ if log.earliest > loaded.range.start => {
                     format!("the log now starts at {}", log.earliest)
                 }
@@ -206,7 +206,7 @@ impl Source {
                         .records(cap)
                         .and_then(|records| count_in(&records, &part));
                     count += found
-                        .map_err(|error| loaded.lost(&format!("a batch is damaged: {error}")))?;
+                        .map_err(|error| loaded.lost(&format!("a batch is corrupt: {error}")))?;
                 }
             }
         }

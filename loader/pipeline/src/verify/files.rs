@@ -1,4 +1,4 @@
-//! One file: its checksum, its footer, its coordinate columns.
+//! Checks one file: its checksum, its footer and its coordinate columns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use crate::rejected::rejected_schema;
 use crate::schema::{OFFSET, PARTITION, TOPIC, TableSchema};
 use crate::sealed;
 
-/// Reads a file whose length is known to be the manifest's. With an audit its offsets are given to it.
+/// Reads a file whose length matches the manifest, and passes its offsets to the audit, if any.
 ///
 /// # Errors
-/// A store that is not usable; what is wrong with the file is returned as problems.
+/// Fails if the store is unusable. Defects of the file are returned as problems.
 pub(super) async fn check_file(
     place: &Place,
     path: StorePath,
@@ -126,9 +126,7 @@ impl Inspection {
         let found = names(reader.schema());
         if found != *expected {
             let (found, expected) = (found.join(", "), expected.join(", "));
-            self.add(format!(
-                "has the columns {found}; they are to be {expected}"
-            ));
+            self.add(format!("has the columns {found}; expected {expected}"));
         }
         let Some(audit) = self.audit.clone() else {
             return Ok(());
@@ -142,7 +140,7 @@ impl Inspection {
         Ok(())
     }
 
-    /// What the file holds against what the manifest says it does.
+    /// Compares the file's offsets with the manifest.
     fn offsets(&mut self, found: &FileOffsets) {
         for ((topic, partition), held) in found {
             for (count, what) in held.problems() {
@@ -152,7 +150,7 @@ impl Inspection {
             }
         }
         if self.file.kind == FileKind::Rejected && self.file.ranges.is_empty() {
-            // Tasks note no spans of what they set aside.
+            // Tasks record no spans for rejected records.
             return;
         }
         let spans = self.file.ranges.iter();
@@ -197,13 +195,15 @@ fn collect(
         return Err("a coordinate column is missing".into());
     };
     let topic = arrow_cast::cast(topic, &arrow_schema::DataType::Utf8)?;
-    let topics: &StringArray = topic.as_string_opt().ok_or("the topic column is no text")?;
+    let topics: &StringArray = topic
+        .as_string_opt()
+        .ok_or("the topic column is not a string")?;
     let partitions = partition
         .as_primitive_opt::<Int32Type>()
-        .ok_or("the partition column is no int32")?;
+        .ok_or("the partition column is not an int32")?;
     let offsets = offset
         .as_primitive_opt::<Int64Type>()
-        .ok_or("the offset column is no int64")?;
+        .ok_or("the offset column is not an int64")?;
     if topics.null_count() + partitions.null_count() + offsets.null_count() > 0 {
         return Err("a coordinate is null".into());
     }

@@ -13,9 +13,9 @@ use arrow_select::concat::concat;
 use super::row_groups::column_bytes;
 use super::{EncodeError, RowGroupCut};
 
-/// Most rows of a step: as many as the Parquet writer puts into a page.
+/// The maximum number of rows of a step: as many as the Parquet writer puts into a page.
 const STEP_ROWS: usize = 20_000;
-/// Most bytes of a step, unless it is a single row. A step stays in the processor's cache.
+/// The maximum bytes of a step, unless it is a single row. A step stays in the processor's cache.
 const STEP_BYTES: usize = 256 << 10;
 
 /// One leaf of a schema.
@@ -183,5 +183,8 @@ fn reduce(array: &ArrayRef, field: &Field, path: &[usize]) -> Result<ArrayRef, A
 }
 
 fn misfit(field: &Field) -> ArrowError {
-    ArrowError::SchemaError(format!("the rows do not fit the field `{}`", field.name()))
+    ArrowError::SchemaError(format!(
+        "the rows do not match the field `{}`",
+        field.name()
+    ))
 }

@@ -29,21 +29,20 @@ pub const DEFAULT_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 /// Text of [`EventTimeSource::RecordTimestamp`] in job files.
 pub const RECORD_TIMESTAMP: &str = "record timestamp";
 
-/// How rows are grouped into directories.
+/// The grouping of rows into directories.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Grouping {
     /// The levels of the path, outermost first; empty: all rows in the run's own directory.
     /// Default `dt` and `hour`.
     pub keys: Vec<GroupKey>,
-    /// Where the event time comes from: the first source that holds a usable time. Default: the
-    /// record timestamp.
+    /// The sources of the event time; the first with a usable time wins. Default: the record timestamp.
     pub event_time: Vec<EventTimeSource>,
     /// Time zone of the time keys: `UTC` (default) or an IANA name.
     pub zone: String,
-    /// Rows with an event time longer before the plan's time are rejected. Default 30 days.
+    /// Rows whose event time is more than this before the plan time are rejected. Default 30 days.
     pub max_past: Period,
-    /// Rows with an event time longer after the plan's time are rejected. Default 1 day.
+    /// Rows whose event time is more than this after the plan time are rejected. Default 1 day.
     pub max_future: Period,
 }
 
@@ -79,36 +78,36 @@ pub enum TimeUnit {
     Nanoseconds,
 }
 
-/// Where an event time may come from. Text form: a column's name, `"record timestamp"`, or
-/// `{ column = "ts", unit = "s" }`.
+/// A source of the event time. Text form: a column name, `"record timestamp"`, or `{ column = "ts", unit =
+/// "s" }`.
 ///
-/// Not a usable time, so that the next source is asked: null, text that is not ISO 8601, and the
-/// integers 0 and -1, which producers write for "unknown" (also as the record timestamp). Any
-/// other integer is a time, however unlikely; the window judges it.
+/// These values fall through to the next source: null, text that is not ISO 8601, and the integers 0 and -1
+/// (also as the record timestamp). Producers write these two for "unknown", and as times they would create
+/// directories in 1970. Any other integer is a time and is checked against the window.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EventTimeSource {
     /// A column: a number, a timestamp, a date (its midnight in UTC) or ISO 8601 text.
     Column {
         /// Its name.
         column: String,
-        /// For numbers only.
+        /// The unit; applies only to numbers.
         unit: TimeUnit,
     },
     /// The record's own timestamp.
     RecordTimestamp,
 }
 
-/// One thing wrong with a grouping.
+/// A problem with a grouping.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum GroupingProblem {
-    /// Neither or both.
+    /// A key sets neither or both of `time` and `column`.
     #[error("grouping key `{key}` needs exactly one of time and column")]
     OneOf {
         /// The key.
         key: String,
     },
-    /// The name cannot be a directory that readers see.
+    /// The name is not valid for a directory that is visible to readers.
     #[error(
         "grouping key `{key}` must be a word of letters, digits, `_` and `-` that starts with a letter"
     )]
@@ -116,7 +115,7 @@ pub enum GroupingProblem {
         /// The key.
         key: String,
     },
-    /// Two levels of one name.
+    /// Two levels with the same name.
     #[error("grouping key `{key}` is declared twice")]
     Duplicate {
         /// The key.
@@ -124,7 +123,8 @@ pub enum GroupingProblem {
     },
     /// A format that cannot be used.
     #[error(
-        "grouping key `{key}`: the format `{format}` may use %Y %m %d %j %H %M, at least one of them"
+        "grouping key `{key}`: the format `{format}` must use at least one of %Y %m %d %j %H %M, and no \
+         other specifier"
     )]
     Format {
         /// The key.
@@ -133,12 +133,12 @@ pub enum GroupingProblem {
         format: String,
     },
     /// No such column.
-    #[error("grouping names the column `{column}`, which the schema does not have")]
+    #[error("grouping uses the column `{column}`, which is not in the schema")]
     NoColumn {
         /// The column.
         column: String,
     },
-    /// A column whose type does not serve.
+    /// A column of an unsuitable type.
     #[error("grouping cannot use the column `{column}` of type {found} as {role}")]
     ColumnType {
         /// The column.
@@ -149,13 +149,13 @@ pub enum GroupingProblem {
         role: &'static str,
     },
     /// A unit for a column that has one of its own.
-    #[error("grouping gives a unit for `{column}`, but only numbers take one")]
+    #[error("grouping sets a unit for `{column}`, but only numeric columns take one")]
     Unit {
         /// The column.
         column: String,
     },
     /// No such zone.
-    #[error("grouping names the time zone `{zone}`, which is not an IANA name known to this build")]
+    #[error("grouping uses the time zone `{zone}`, which is not an IANA name known to this build")]
     Zone {
         /// The name.
         zone: String,
@@ -233,8 +233,8 @@ impl Grouping {
         self.keys.iter().map(|key| key.name.as_str())
     }
 
-    /// Reports every problem of the grouping with the schema it is to work on. Names that are both
-    /// key and column are found by [`TableSchema::validate`].
+    /// Validates the grouping against a schema. [`TableSchema::validate`] detects names that are both a key
+    /// and a column.
     ///
     /// # Errors
     /// All problems found.

@@ -331,7 +331,7 @@ fn ungrouped_rows_are_not_judged_by_their_time() {
 
 #[test]
 fn zones_follow_their_rules_on_every_side_of_a_change() {
-    // The end of summer time in Berlin; a zone between hours; a change of half an hour.
+    // The end of summer time in Berlin; a zone with a fractional offset; a half-hour transition.
     for (zone, cases) in [
         (
             "Europe/Berlin",
@@ -364,7 +364,7 @@ fn zones_follow_their_rules_on_every_side_of_a_change() {
             max_past: Period::days(365),
             ..Grouping::default()
         };
-        // Both ways, since what was looked up before is kept.
+        // Test both orders, because lookups are cached.
         for backwards in [false, true] {
             let mut cases = cases.clone();
             if backwards {
@@ -486,12 +486,12 @@ fn every_problem_of_a_grouping_is_reported() {
         "grouping key `dt`: the format `%S`",
         "grouping key `DT` is declared twice",
         "cannot use the column `x` of type float64 as a key",
-        "names the column `nope`",
+        "uses the column `nope`",
         "grouping key `b` needs exactly one",
-        "names the column `missing`",
-        "gives a unit for `ts`",
+        "uses the column `missing`",
+        "sets a unit for `ts`",
         "cannot use the column `y` of type json as an event time",
-        "names the time zone `Mars/Olympus`",
+        "uses the time zone `Mars/Olympus`",
     ] {
         assert!(text.contains(expected), "{expected}: {text}");
     }
