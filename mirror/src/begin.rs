@@ -121,7 +121,7 @@ fn copies<P>(placed: &[Placed<P>]) -> impl Iterator<Item = (&Wanted<P>, &Copy<P>
 }
 
 fn said<P>(ends: &Offsets, copy: &Copy<P>) -> Result<i64, Halt> {
-    let unclear = "the source does not say where its log begins and ends";
+    let unclear = "the source did not return its log start and end offsets";
     let end = ends.get(&copy.partition);
     end.map_or_else(|| Err(Halt::Unclear(unclear.to_owned())), Clone::clone)
 }
@@ -206,8 +206,7 @@ fn tell_lost<P>(copy: &Copy<P>, start: &Result<i64, Halt>) {
     let position = copy.position;
     if let Some(start) = start.as_ref().ok().filter(|start| **start > position) {
         let (topic, partition) = (&copy.topic, copy.partition);
-        warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; the copy, which is \
-            empty, begins behind them");
+        warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; the copy is empty and starts after them");
     }
 }
 
@@ -266,8 +265,7 @@ async fn skip<T: Target>(
             keeps_offsets: T::KEEPS_OFFSETS,
         });
     }
-    warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; the copy goes on behind \
-        them, since it accepts gaps");
+    warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; the copy accepts gaps and continues after them");
     copy.place.note(|status| status.log_end_offset = start);
     (copy.position, copy.skips) = (start, true);
     Ok(())

@@ -220,10 +220,10 @@ impl Place {
         let (topic, partition) = (&self.topic, self.partition);
         match state {
             State::Retrying { reason } if trouble.is_due(is_new) => {
-                warn!(%topic, partition, reason, "copying is retried");
+                warn!(%topic, partition, reason, "copying failed, retrying");
             }
             State::Retrying { reason } if is_new => {
-                debug!(%topic, partition, reason, "copying is retried");
+                debug!(%topic, partition, reason, "copying failed, retrying");
             }
             State::Stopped { reason } if is_new => {
                 trouble.told_at = Some(Instant::now());
@@ -232,7 +232,7 @@ impl Place {
             State::Following => {
                 let before = std::mem::take(&mut *trouble);
                 if before.told_at.is_some() {
-                    info!(%topic, partition, "copying goes on");
+                    info!(%topic, partition, "copying has resumed");
                 }
             }
             State::Retrying { .. }

@@ -119,7 +119,7 @@ impl<P> Copy<P> {
         let mut batches = record::batches_of_any_format(fetched.records.clone(), largest);
         if batches.is_legacy() && !std::mem::replace(&mut self.told_legacy, true) {
             let (topic, partition) = (&self.topic, self.partition);
-            info!(%topic, partition, "messages of before Kafka 0.11 are converted to record batches");
+            info!(%topic, partition, "converting pre-0.11 Kafka messages to record batches");
         }
         let mut taken = Vec::new();
         let mut position = self.position;
@@ -179,7 +179,7 @@ impl<P> Copy<P> {
 
 fn no_batch(position: i64, error: &record::Error) -> String {
     format!(
-        "the source's bytes at offset {position} are no batch: {error}; look into the source's log there"
+        "the source returned a malformed batch at offset {position}: {error}; inspect the source's log at that offset"
     )
 }
 
@@ -189,8 +189,7 @@ fn check(batch: &RecordBatch, position: i64, begins_inside: bool) -> Result<(), 
     let base_offset = header.base_offset;
     if base_offset < position && header.next_offset() > position && !begins_inside {
         return Err(format!(
-            "the source's batch at offset {base_offset} reaches over the end of the copy, {position}: they are not the \
-             same log"
+            "the source's batch at offset {base_offset} spans the end of the copy, {position}: the logs have diverged"
         ));
     }
     Ok(())

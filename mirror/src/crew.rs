@@ -74,7 +74,7 @@ impl<T: Target> Crew<T> {
             return std::future::pending().await;
         };
         let failed = ended.err()?;
-        error!(error = %failed, "a follower failed; its partitions are begun anew");
+        error!(error = %failed, "a follower failed; restarting its partitions");
         let whose = |member: &Member<_>| member.task == failed.id();
         let node_id = *self.by_node.iter().find(|(_, member)| whose(member))?.0;
         self.by_node.remove(&node_id);

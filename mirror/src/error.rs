@@ -10,14 +10,14 @@ use crate::target::TargetError;
 #[non_exhaustive]
 pub enum Error {
     /// No broker of the source tells about its cluster.
-    #[error("the source does not answer")]
+    #[error("the source does not respond")]
     Source(#[from] broker_client::Error),
     /// The source is older than cluster ids.
     #[error("the source has no cluster id; brokers of version 0.10.1 and later have one")]
     NoClusterId,
     /// It would copy into itself.
     #[error(
-        "source and target are the same cluster, {cluster_id}; name the brokers of another one"
+        "source and target are the same cluster, {cluster_id}; specify the brokers of a different cluster"
     )]
     SameCluster {
         /// The id that both have.
@@ -40,9 +40,9 @@ impl Error {
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Halt {
     #[error(
-        "the source's log begins at offset {start} now: the records from {position} on are gone there before they were \
-         copied; to go on without them{}",
-        if *.keeps_offsets { ": logferry mirror resume --accept-gaps" } else { ", delete the copy and have it made anew" }
+        "the source's log now begins at offset {start}: records from offset {position} were deleted before they \
+         were copied; to continue without them{}",
+        if *.keeps_offsets { ": logferry mirror resume --accept-gaps" } else { ", delete the copy so that the mirror recreates it" }
     )]
     Overtaken {
         start: i64,
@@ -51,12 +51,12 @@ pub(crate) enum Halt {
         keeps_offsets: bool,
     },
     #[error(
-        "the source's leader epoch {epoch} ends at offset {end}, and the copy has records of it up to {position}: the \
-         source has lost records that were copied (an unclean leader election); promote the copy to keep them, or delete it and have \
-         it made anew"
+        "the source's leader epoch {epoch} ends at offset {end}, but the copy has records of that epoch up to \
+         {position}: the source has lost records that were copied (an unclean leader election); promote the copy \
+         to keep them, or delete it so that the mirror recreates it"
     )]
     OtherLog { epoch: i32, end: i64, position: i64 },
-    #[error("the batch at offset {offset} has {size} bytes, and no more than {largest} are copied")]
+    #[error("the batch at offset {offset} has {size} bytes, above the mirror's limit of {largest}")]
     TooLarge {
         offset: i64,
         size: usize,
@@ -65,7 +65,7 @@ pub(crate) enum Halt {
     /// A batch that cannot be copied.
     #[error("{0}")]
     Batch(String),
-    #[error("the batch at offset {offset} is not taken: {error}")]
+    #[error("the target refused the batch at offset {offset}: {error}")]
     Refused { offset: i64, error: TargetError },
     #[error(transparent)]
     Target(#[from] TargetError),

@@ -248,7 +248,7 @@ impl<T: Target> Follower<T> {
                 return None;
             }
             Some(code) => {
-                copy.halt(&Halt::Unclear(format!("the source answers {code}")), PAUSE);
+                copy.halt(&Halt::Unclear(format!("the source returned {code}")), PAUSE);
                 self.common.refresh.notify_one();
                 return None;
             }
@@ -297,7 +297,7 @@ impl<T: Target> Follower<T> {
         match self.common.target.advance_log_start(&copy.to, start).await {
             Ok(()) => copy.log_start = start,
             Err(error) if error.is_retriable() => {
-                debug!(topic = %copy.topic, partition = copy.partition, %error, "log start not followed");
+                debug!(topic = %copy.topic, partition = copy.partition, %error, "cannot advance the log start offset");
             }
             Err(error) => copy.halt(&Halt::Target(error), PAUSE),
         }
@@ -360,13 +360,13 @@ impl<T: Target> Follower<T> {
         let (node_id, reason) = (self.node_id, in_full(error));
         if self.failing.as_ref() != Some(&reason) {
             if error.kind() == ErrorKind::Retriable {
-                info!(node_id, reason, "the source does not answer, retrying");
+                info!(node_id, reason, "the source does not respond, retrying");
             } else {
                 warn!(
                     node_id,
                     reason,
                     remedy = error.remedy(),
-                    "the source does not let its partitions be read"
+                    "the source refuses to serve its partitions"
                 );
             }
         }
@@ -386,7 +386,7 @@ impl<T: Target> Follower<T> {
     fn leader_answers(&mut self) {
         self.pause = PAUSE;
         if self.failing.take().is_some() {
-            info!(node_id = self.node_id, "the source answers again");
+            info!(node_id = self.node_id, "the source is responding again");
         }
     }
 }

@@ -50,8 +50,8 @@ pub(crate) async fn keep_in_step<T: Target>(
             common.board.note_groups_synced();
         }
         match (&told, &reason) {
-            (None, Some(reason)) => warn!(reason, "groups are not kept in step, retrying"),
-            (Some(_), None) => info!("groups are kept in step again"),
+            (None, Some(reason)) => warn!(reason, "cannot sync groups, retrying"),
+            (Some(_), None) => info!("groups are in sync again"),
             _ => {}
         }
         told = reason;
@@ -79,7 +79,7 @@ impl<T: Target> Groups<'_, T> {
         };
         let groups: Vec<String> = groups.into_iter().filter(is_wanted).collect();
         let mut outcome = missing.first().map_or(Ok(()), |error| {
-            Err(format!("some are not known: {}", in_full(error)))
+            Err(format!("cannot list all groups: {}", in_full(error)))
         });
         // A coordinator that does not answer holds up its own groups only.
         let moved = groups.iter().map(|group| self.one(group, &copies));

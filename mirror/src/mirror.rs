@@ -174,7 +174,7 @@ impl<T: Target> Mirror<T> {
                     }
                     Ok(news) => self.happened(news),
                     Err(error) => {
-                        error!(%error, "a part of a mirror failed; it is begun anew");
+                        error!(%error, "a mirror task failed; restarting it");
                         let refresh = Instant::now() + self.config.refresh_interval;
                         next_look = next_look.or(Some(refresh));
                         self.begin_anew();
@@ -261,12 +261,12 @@ impl<T: Target> Mirror<T> {
         };
         topic.again = Again::now();
         if topic.told.take().is_some() {
-            info!(topic = %name, "the topic is copied again");
+            info!(topic = %name, "resumed copying the topic");
         }
         if topic.told_settings != left_out {
             if !left_out.is_empty() {
                 let settings = left_out.join("; ");
-                warn!(topic = %name, settings, "settings of the source that a copy here does not have");
+                warn!(topic = %name, settings, "some source settings are not applied to the copy");
             }
             topic.told_settings = left_out;
         }
@@ -525,7 +525,7 @@ fn note_begun(place: &crate::board::Place) {
 
 fn no_leader<P>(board: &Board, name: &TopicName, partition: i32, slot: &Slot<P>) {
     if matches!(slot.phase, Phase::Idle) && slot.to.is_some() && slot.again.is_due() {
-        let reason = "the partition has no leader at the source now".to_owned();
+        let reason = "the partition currently has no leader at the source".to_owned();
         board
             .place(name, partition)
             .turn(State::Retrying { reason });
@@ -559,9 +559,9 @@ fn tell(name: &TopicName, told: &mut Option<String>, halt: &Halt) {
         return;
     }
     if let Halt::Target(TargetError::Paused(_) | TargetError::Promoted(_)) = halt {
-        info!(topic = %name, reason, "a topic is not copied now");
+        info!(topic = %name, reason, "skipping a paused or promoted topic");
     } else {
-        warn!(topic = %name, reason, "a topic is not copied");
+        warn!(topic = %name, reason, "cannot copy a topic");
     }
     *told = Some(reason);
 }

@@ -6,7 +6,7 @@ use broker_client::protocol::ids::TopicName;
 /// A pattern that no topic's name can fit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` fits no topic's name; a pattern is a name in which each `*` stands for any characters"
+    "`{0}` is not a valid topic pattern; a pattern is a topic name in which `*` matches any characters"
 )]
 pub struct BadPattern(String);
 

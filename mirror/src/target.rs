@@ -59,7 +59,7 @@ pub enum TargetError {
     Refused(String),
     /// Nothing is wrong: the topic has come from the target.
     #[error(
-        "it is itself a copy of a topic of the target: records would go in circles; leave it out by `exclude`"
+        "it is itself a copy of a topic of the target, so mirroring it would create a cycle; add it to `exclude`"
     )]
     Circle,
     /// Nothing is wrong: the copy is to stay as it is until somebody lets it go on.

@@ -73,7 +73,7 @@ impl Admission {
             oldest.cancel();
             warn_seldom!(
                 limit = self.limit,
-                "max_connections are open: the oldest connection without a log-in gives way"
+                "max_connections reached: closing the oldest unauthenticated connection"
             );
         }
         let own = all.get_mut(listener)?;

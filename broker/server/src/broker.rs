@@ -52,7 +52,7 @@ fn judge_holes(report: &mut RecoveryReport, topics: &Topics) {
         warn!(
             topic = %report.partition.topic, partition = report.partition.partition,
             from_offset = hole.start, to_offset = hole.end,
-            "records that had been synced are gone; restore the segment files, or go on without them"
+            "flushed records are missing; restore the segment files, or continue without them"
         );
     }
 }
@@ -238,7 +238,7 @@ impl Broker {
         // So that a disk that is full at the start is told of before the first append.
         let _told = shared.take_space(0, shared.clock.monotonic());
         for (name, address) in listeners.addresses() {
-            info!(%address, listener = name, data_dir = %config.data_dir.display(), "broker listens");
+            info!(%address, listener = name, data_dir = %config.data_dir.display(), "broker is listening");
         }
         let admin = listeners.take_admin();
         if let Some(admin) = &admin {
@@ -269,7 +269,7 @@ impl Broker {
         };
         let ((), lost) = tokio::join!(serving, watching);
         if let Some(partitions) = lost {
-            error!(partitions, "every partition is off line, stopping");
+            error!(partitions, "every partition is offline, stopping");
         }
         if let Some(admin) = &admin {
             admin.pages.draining();
@@ -306,7 +306,7 @@ async fn drain(connections: &TaskTracker, patience: Duration, abort: &Cancellati
     {
         warn!(
             connections = connections.len(),
-            "connections did not end in time and are cut"
+            "closing connections that did not drain in time"
         );
         abort.cancel();
         connections.wait().await;
@@ -320,8 +320,8 @@ fn close(shared: &Shared) -> Result<(), Error> {
             Ok(()) => info!("broker stopped, logs flushed"),
             Err(broker_log::Error::NotClosed { topic, partition }) => warn!(
                 %topic, partition,
-                "broker stopped, logs flushed; but this partition was off line, so that the next start looks at the \
-                 ends of all logs"
+                "broker stopped, logs flushed; this partition was offline, so the next start checks the tail of \
+                 every log"
             ),
             Err(source) => return Err(Error::logs(&shared.config.data_dir, source)),
         }

@@ -61,7 +61,7 @@ pub(crate) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
                 }
                 Ok(None) => break,
                 Err(Failed) => {
-                    warn!("compaction failed inside the broker");
+                    warn!("internal error during compaction");
                     break;
                 }
             }
@@ -131,7 +131,7 @@ fn compact_dirtiest(
         Err(error) => {
             warn!(
                 partition = %partition.id(), error = error.message(), retry = ?RETRY,
-                "partition not compacted"
+                "cannot compact the partition"
             );
             Outcome::Failed
         }
@@ -188,7 +188,7 @@ fn has_room(shared: &Shared, needed: u64) -> Result<bool, Unavailable> {
             free,
             floor,
             needed,
-            "no room to compact beside min_free_bytes"
+            "not enough disk space above min_free_bytes to compact"
         );
     }
     Ok(has_room)

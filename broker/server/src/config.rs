@@ -260,7 +260,7 @@ impl Config {
         check(
             per_address != Some(0),
             "max_connections_per_address",
-            &|| "must be at least 1; leave it out for no limit".to_owned(),
+            &|| "must be at least 1; omit it for no limit".to_owned(),
         );
         for (ok, key, what) in self.sizes() {
             check(ok, key, &|| what.clone());
@@ -365,7 +365,7 @@ impl Config {
             (
                 self.segment_bytes >= self.max_message_bytes,
                 "segment_bytes",
-                "is below max_message_bytes: the largest batch would fit no segment",
+                "is below max_message_bytes: the largest batch would not fit in a segment",
             ),
         ];
         let pairs = pairs.map(|(ok, key, what)| (ok, key, what.to_owned()));

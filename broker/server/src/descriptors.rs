@@ -59,9 +59,9 @@ pub(crate) fn plan(
     let connections = wanted.min(room - files);
     let warning = (connections < wanted).then(|| {
         format!(
-            "max_connections is {wanted}, and the limit of {limit} open files leaves {connections} beside {files} \
-             for logs and {OTHERS} for others; raise the limit to {} (LimitNOFILE, ulimit -n) or lower \
-             max_connections",
+            "max_connections is {wanted}, but the limit of {limit} open files leaves {connections} after \
+             reserving {files} for logs and {OTHERS} for other uses; raise the limit to {} (LimitNOFILE, ulimit \
+             -n) or lower max_connections",
             wanted + files + OTHERS
         )
     });

@@ -15,7 +15,7 @@ use crate::config::Problem;
 #[non_exhaustive]
 pub enum Error {
     /// The configuration has at least one mistake.
-    #[error("configuration of the broker is not valid: {}", join(problems))]
+    #[error("invalid broker configuration: {}", join(problems))]
     Config {
         /// All mistakes.
         problems: Vec<Problem>,
@@ -62,7 +62,7 @@ pub enum Error {
     },
     /// A metadata file is not what this version writes, or is damaged.
     #[error(
-        "{} is not usable: {reason}; restore it from a copy, or start on an empty directory",
+        "{} is not usable: {reason}; restore it from a backup, or start with an empty directory",
         path.display()
     )]
     Damaged {
@@ -73,7 +73,7 @@ pub enum Error {
     },
     /// Something went wrong that should not be possible; the logs are as after a kill.
     #[error(
-        "{operation} failed inside the broker; start it again, which recovers the logs, and report it"
+        "{operation} failed with an internal error; restart the broker to recover the logs, and report this bug"
     )]
     Internal {
         /// What it was doing.
@@ -91,8 +91,8 @@ pub enum Error {
     },
     /// The directory has records of a partition that the metadata does not know.
     #[error(
-        "{} holds records of {partition}, which {} does not know; restore that file from a copy, or move \
-         the directory of the partition away", path.display(), crate::metadata_store::FILE_NAME
+        "{} holds records of {partition}, which {} does not list; restore that file from a backup, or move the \
+         partition's directory away", path.display(), crate::metadata_store::FILE_NAME
     )]
     UnknownPartition {
         /// The data directory.
@@ -102,7 +102,8 @@ pub enum Error {
     },
     /// The process may open too few files.
     #[error(
-        "the limit of {limit} open files is too low, {needed} are the least; raise it (LimitNOFILE, ulimit -n)"
+        "the limit of {limit} open files is too low: at least {needed} are required; raise it (LimitNOFILE, \
+         ulimit -n)"
     )]
     Descriptors {
         /// What the system allows.
@@ -112,8 +113,8 @@ pub enum Error {
     },
     /// All partitions have failed.
     #[error(
-        "every partition in {} is off line after failures of the disk ({partitions}); look at the disk, then start the \
-         broker again, which recovers the logs", path.display()
+        "every partition in {} is offline after disk failures ({partitions}); check the disk, then restart the \
+         broker to recover the logs", path.display()
     )]
     AllOffline {
         /// The data directory.
@@ -122,13 +123,13 @@ pub enum Error {
         partitions: usize,
     },
     /// A topic that should be made is there already.
-    #[error("topic {topic} exists already")]
+    #[error("topic {topic} already exists")]
     TopicExists {
         /// Its name.
         topic: String,
     },
     /// A topic that should be changed is not there.
-    #[error("there is no topic {topic}")]
+    #[error("topic {topic} does not exist")]
     NoSuchTopic {
         /// Its name.
         topic: String,
@@ -243,17 +244,19 @@ fn remedy_of_place(path: &Path, kind: io::ErrorKind) -> String {
     let place = path.display();
     if kind == io::ErrorKind::PermissionDenied {
         return format!(
-            "let the user that the broker runs as read and write all of data_dir: `ls -ld {place}` shows whose it is, \
-             `chown -R` gives it away; or set another data_dir"
+            "give the broker's user read and write access to all of data_dir (`ls -ld {place}` shows the owner, \
+             `chown -R` changes it), or set another data_dir"
         );
     }
     if kind == io::ErrorKind::ReadOnlyFilesystem {
         return format!(
-            "mount the file system of {place} read-write, in the unit name it in ReadWritePaths, or set another data_dir"
+            "mount the file system of {place} read-write, add it to ReadWritePaths in the systemd unit, or set \
+             another data_dir"
         );
     }
     format!(
-        "data_dir must be a directory, and {place} or a part of its path is a file: move that away, or set another data_dir"
+        "data_dir must be a directory, but {place} or one of its parents is a file: move the file away, or set \
+         another data_dir"
     )
 }
 
@@ -262,13 +265,14 @@ fn remedy_of_listening(key: &str, address: &str, source: &io::Error) -> String {
     let kind = source.kind();
     if kind == io::ErrorKind::AddrInUse {
         return format!(
-            "`ss -ltnp 'sport = :{port}'` shows which process has it: stop that, or set another port in {key}"
+            "stop the process that uses the port (`ss -ltnp 'sport = :{port}'` shows it), or set another port in \
+             {key}"
         );
     }
     if kind == io::ErrorKind::PermissionDenied {
         return format!(
-            "a port below 1024 needs CAP_NET_BIND_SERVICE (in the unit: AmbientCapabilities and CapabilityBoundingSet), or \
-             set another port in {key}"
+            "grant CAP_NET_BIND_SERVICE for a port below 1024 (AmbientCapabilities and CapabilityBoundingSet in \
+             the systemd unit), or set another port in {key}"
         );
     }
     if kind == io::ErrorKind::AddrNotAvailable {

@@ -84,7 +84,7 @@ async fn run(
 ) {
     let (this, token) = (Arc::clone(shared), stop.clone());
     if shared.pool.run(move || work(&this, &token)).await == Err(Failed) {
-        warn!("housekeeping failed inside the broker");
+        warn!("internal error during housekeeping");
     }
 }
 
@@ -109,13 +109,13 @@ fn upkeep(shared: &Shared, stop: &CancellationToken) {
             log.roll_if_due(shared.clock.now_ms())
         });
         if let Err(error) = rolled {
-            warn!(partition = %partition.id(), error = error.message(), "segment not rolled");
+            warn!(partition = %partition.id(), error = error.message(), "cannot roll the segment");
         }
     }
     shared.groups.expire(steady_ms);
     if let Err(error) = shared.topics.dir().write_checkpoints() {
         let error = &error as &dyn std::error::Error;
-        warn!(error, "checkpoints not written");
+        warn!(error, "cannot write checkpoints");
     }
 }
 
@@ -128,7 +128,7 @@ fn survey_times(shared: &Shared, stop: &CancellationToken) {
             && !partition.is_closed()
         {
             let error = &error as &dyn std::error::Error;
-            warn!(partition = %partition.id(), error, "cannot read the times of old batches");
+            warn!(partition = %partition.id(), error, "cannot read the timestamps of old batches");
         }
     }
 }
@@ -138,7 +138,7 @@ fn retention(shared: &Shared, stop: &CancellationToken) {
     for partition in partitions(shared, stop) {
         // The log says what it deletes.
         if let Err(error) = partition.with_log_for_long(|log| log.delete_old_segments(steady_ms)) {
-            warn!(partition = %partition.id(), error = error.message(), "old segments not deleted");
+            warn!(partition = %partition.id(), error = error.message(), "cannot delete old segments");
         }
     }
 }
@@ -185,7 +185,7 @@ pub(crate) async fn flush(shared: &Shared, partition: Arc<Partition>) {
     match flushed.await {
         Ok(()) => debug!(partition = %partition.id(), end_offset, "flushed"),
         Err(error) => {
-            warn!(partition = %partition.id(), error = error.message(), "not flushed");
+            warn!(partition = %partition.id(), error = error.message(), "cannot flush the log");
         }
     }
 }

@@ -177,7 +177,7 @@ impl Acceptor {
                 metrics.above_address_limit.inc();
                 warn_seldom!(
                     limit = self.addresses.limit, %peer,
-                    "connection turned away: max_connections_per_address are open from there"
+                    "connection rejected: max_connections_per_address reached"
                 );
                 continue;
             };
@@ -185,7 +185,7 @@ impl Acceptor {
             let Some(ticket) = self.admission.enter(self.index, &end) else {
                 metrics.above_limit.inc();
                 let limit = self.shared.max_connections;
-                warn_seldom!(limit, %peer, "connection turned away: max_connections are open");
+                warn_seldom!(limit, %peer, "connection rejected: max_connections reached");
                 continue;
             };
             // Waits only until a connection that gives way has closed its socket.

@@ -149,7 +149,7 @@ impl EmbeddedMetadata {
         let properties = data_dir.join(PROPERTIES);
         let there = |path: &Path| {
             path.try_exists().map_err(|source| Error::File {
-                operation: "look at",
+                operation: "inspect",
                 path: path.to_owned(),
                 source,
             })
@@ -158,7 +158,7 @@ impl EmbeddedMetadata {
             return Err(Error::Damaged {
                 path: properties,
                 reason: format!(
-                    "it is missing while {FILE_NAME} is there, and a new one would make this another cluster"
+                    "it is missing although {FILE_NAME} exists, and recreating it would change the cluster id"
                 ),
             });
         }
@@ -167,7 +167,7 @@ impl EmbeddedMetadata {
         if is_new {
             info!(
                 %cluster_id, data_dir = %data_dir.display(),
-                "a new cluster begins: there was none in the data directory"
+                "creating a new cluster: the data directory has none"
             );
         }
         let body = match fs::read(&path) {
@@ -221,8 +221,8 @@ impl EmbeddedMetadata {
         {
             error!(
                 path = %self.path.display(), error = &failed.source as &dyn std::error::Error,
-                "a change that was answered as failed stands in the file, and the next start will find it made; look at the \
-                 disk, then make any change of a topic, which writes the file anew"
+                "a change that was reported as failed remains in the file and will take effect at the next start; \
+                 check the disk, then change any topic to rewrite the file"
             );
         }
     }
@@ -358,7 +358,7 @@ fn parse(content: &[u8]) -> Result<Body, String> {
     let version = field("version")?;
     if version.as_u64() != Some(VERSION) {
         return Err(format!(
-            "version {version} is not the {VERSION} that this build reads"
+            "unsupported version {version}: this build reads version {VERSION}"
         ));
     }
     let body = field("body")?;
@@ -366,10 +366,10 @@ fn parse(content: &[u8]) -> Result<Body, String> {
     let stored = field("checksum")?;
     if stored.as_str() != Some(&expected) {
         return Err(format!(
-            "its checksum is {stored}, its content has {expected}"
+            "checksum mismatch: stored {stored}, computed {expected}"
         ));
     }
-    Body::deserialize(body).map_err(|error| format!("its body is odd: {error}"))
+    Body::deserialize(body).map_err(|error| format!("its body is invalid: {error}"))
 }
 
 /// Reads the topics one by one, so that what is wrong with one names it.
@@ -379,7 +379,9 @@ fn named<'de, D: Deserializer<'de>>(
     let topics = BTreeMap::<String, Value>::deserialize(deserializer)?;
     let topics = topics.into_iter().map(|(name, record)| {
         if TopicName::new(name.as_str()).is_err() {
-            return Err(D::Error::custom(format!("`{name}` is no topic name")));
+            return Err(D::Error::custom(format!(
+                "`{name}` is not a valid topic name"
+            )));
         }
         match TopicRecord::deserialize(record) {
             Ok(record) => Ok((name, record)),
@@ -441,17 +443,17 @@ fn parse_properties(content: &str) -> Result<(String, i32), String> {
     let version = value("version")?;
     if version != "1" {
         return Err(format!(
-            "version {version} is not the 1 that this build reads"
+            "unsupported version {version}: this build reads version 1"
         ));
     }
     let cluster_id = value("cluster.id")?;
     let node_id = value("node.id")?;
     let node_id = node_id
         .parse()
-        .map_err(|_| format!("node.id `{node_id}` is no number"))?;
+        .map_err(|_| format!("node.id `{node_id}` is not a number"))?;
     let expected = render_properties(cluster_id, node_id);
     if expected.lines().next_back() != Some(&format!("checksum={}", value("checksum")?)) {
-        return Err("its checksum does not fit its content".to_owned());
+        return Err("its checksum does not match its content".to_owned());
     }
     Ok((cluster_id.to_owned(), node_id))
 }

@@ -67,67 +67,67 @@ const REQUESTS: Definition = define(
     "broker_requests_total",
     Kind::Counter,
     &["api"],
-    "Requests answered",
+    "Requests completed",
 );
 const ERRORS: Definition = define(
     "broker_request_errors_total",
     Kind::Counter,
     &["api", "error"],
-    "Error codes in answers; one answer may have many",
+    "Error codes in responses; one response may have several",
 );
 const REQUEST_SECONDS: Definition = define(
     "broker_request_duration_seconds",
     Kind::Histogram,
     &["api"],
-    "Time from the last byte of a request to its answer, waiting for records included",
+    "Time from the last byte of a request to its response, including the wait for records",
 );
 const REFUSED: Definition = define(
     "broker_requests_refused_total",
     Kind::Counter,
     &[],
-    "Requests whose connection was closed instead of an answer",
+    "Requests that closed the connection instead of getting a response",
 );
 const NETWORK_BYTES: Definition = define(
     "broker_network_bytes_total",
     Kind::Counter,
     &["direction"],
-    "Bytes of requests and answers, before TLS",
+    "Bytes of requests and responses, excluding TLS overhead",
 );
 const PRODUCE_BYTES: Definition = define(
     "broker_produce_bytes_total",
     Kind::Counter,
     &[],
-    "Bytes of record batches appended, as they came",
+    "Bytes of record batches appended, as received",
 );
 const PRODUCE_RECORDS: Definition = define(
     "broker_produce_records_total",
     Kind::Counter,
     &[],
-    "Records appended, by the headers of their batches",
+    "Records appended, counted from batch headers",
 );
 const FETCH_BYTES: Definition = define(
     "broker_fetch_bytes_total",
     Kind::Counter,
     &[],
-    "Bytes of record batches in answers to Fetch",
+    "Bytes of record batches in Fetch responses",
 );
 const CONNECTIONS: Definition = define(
     "broker_connections",
     Kind::Gauge,
     &[],
-    "Open connections of clients",
+    "Open client connections",
 );
 const ACCEPTED: Definition = define(
     "broker_connections_accepted_total",
     Kind::Counter,
     &[],
-    "Connections taken",
+    "Connections accepted",
 );
 const REJECTED: Definition = define(
     "broker_connections_rejected_total",
     Kind::Counter,
     &["reason"],
-    "Connections closed at once, by the limit they met",
+    "Connections rejected, by the limit that was reached",
 );
 const UNAUTHENTICATED: Definition = define(
     "broker_authentication_failures_total",
@@ -139,13 +139,13 @@ const CERTIFICATE_END: Definition = define(
     "broker_tls_certificate_end_timestamp_seconds",
     Kind::Gauge,
     &[],
-    "When the first certificate of certificate_file ends, in seconds since 1970; not there without TLS",
+    "Earliest expiry of a certificate in certificate_file, in seconds since the Unix epoch; absent without TLS",
 );
 const FLUSH_SECONDS: Definition = define(
     "broker_log_flush_duration_seconds",
     Kind::Histogram,
     &[],
-    "Time to write a log through to the disk",
+    "Time to flush a log to disk",
 );
 const LOG_BYTES: Definition = define(
     "broker_log_size_bytes",
@@ -163,20 +163,20 @@ const UNFLUSHED_BYTES: Definition = define(
     "broker_log_unflushed_bytes",
     Kind::Gauge,
     &[],
-    "Bytes of the segments that are not wholly on the disk: an upper bound of what a crash of the machine may lose",
+    "Bytes of segments that are not fully flushed: an upper bound on the loss in a machine crash",
 );
 const FREE_BYTES: Definition = define(
     "broker_disk_free_bytes",
     Kind::Gauge,
     &[],
-    "Bytes free on the disk of the logs",
+    "Free bytes on the disk that holds the logs",
 );
 const TOPICS: Definition = define("broker_topics", Kind::Gauge, &[], "Topics");
 const PARTITIONS: Definition = define(
     "broker_partitions",
     Kind::Gauge,
     &["state"],
-    "Partitions that can be used, and those that a failure took off line",
+    "Partitions, by state: online, or offline after a failure",
 );
 const GROUPS: Definition = define("broker_groups", Kind::Gauge, &[], "Consumer groups");
 const MEMBERS: Definition = define(
@@ -189,7 +189,7 @@ const RECOVERY_SECONDS: Definition = define(
     "broker_recovery_duration_seconds",
     Kind::Gauge,
     &[],
-    "Time that opening the logs took at the start",
+    "Time taken to open the logs at startup",
 );
 const OPEN_FILES: Definition = define(
     "process_open_fds",
@@ -226,37 +226,37 @@ const MIRROR_PARTITIONS: Definition = define(
     "broker_mirror_partitions",
     Kind::Gauge,
     &["state"],
-    "Partitions that mirrors copy, by what they are doing",
+    "Mirrored partitions, by state",
 );
 const MIRROR_LAG_RECORDS: Definition = define(
     "broker_mirror_lag_records",
     Kind::Gauge,
     &[],
-    "Offsets that copies lack of their sources, over all partitions",
+    "Mirror lag in offsets, summed over all partitions",
 );
 const MIRROR_FAILING_SOURCES: Definition = define(
     "broker_mirror_failing_sources",
     Kind::Gauge,
     &[],
-    "Mirrors that know nothing of their source now: it does not answer, or does not let them in",
+    "Mirrors whose source does not respond or denies access",
 );
 const MIRROR_LAG_BYTES: Definition = define(
     "broker_mirror_lag_bytes",
     Kind::Gauge,
     &[],
-    "About how many bytes copies lack of their sources, by the size of what has been copied",
+    "Mirror lag in bytes, estimated from the size of the records copied so far",
 );
 const MIRROR_LAG_SECONDS: Definition = define(
     "broker_mirror_lag_seconds",
     Kind::Gauge,
     &[],
-    "The most that a partition is behind its source: the age of the last batch copied; 0 for one that has all there is",
+    "Largest time lag of any partition: the age of the last batch copied, or 0 if caught up",
 );
 const MIRROR_GROUP_SYNC_AGE: Definition = define(
     "broker_mirror_group_sync_age_seconds",
     Kind::Gauge,
     &[],
-    "Time since all consumer groups were last in step; 0 without sync_groups",
+    "Time since all consumer groups were last in sync; 0 without sync_groups",
 );
 const MIRROR_BYTES: Definition = define(
     "broker_mirror_copied_bytes_total",
@@ -268,25 +268,25 @@ const MIRROR_PARTITION_STATE: Definition = define(
     "broker_mirror_partition_state",
     Kind::Gauge,
     &["topic", "partition", "state"],
-    "1 for what the partition's mirror is doing; with metrics_per_partition",
+    "1 for the current state of the mirrored partition; with metrics_per_partition",
 );
 const MIRROR_PARTITION_LAG_RECORDS: Definition = define(
     "broker_mirror_partition_lag_records",
     Kind::Gauge,
     &["topic", "partition"],
-    "Offsets that the copy lacks of its source; with metrics_per_partition",
+    "Lag of the copy in offsets; with metrics_per_partition",
 );
 const MIRROR_PARTITION_LAG_SECONDS: Definition = define(
     "broker_mirror_partition_lag_seconds",
     Kind::Gauge,
     &["topic", "partition"],
-    "How far the copy is behind its source; with metrics_per_partition",
+    "Lag of the copy in seconds; with metrics_per_partition",
 );
 const MIRROR_PARTITION_SILENT_SECONDS: Definition = define(
     "broker_mirror_partition_silent_seconds",
     Kind::Gauge,
     &["topic", "partition"],
-    "Time since the source last answered for the partition; with metrics_per_partition",
+    "Time since the source last responded for the partition; with metrics_per_partition",
 );
 const MIRROR_PARTITION_BYTES: Definition = define(
     "broker_mirror_partition_copied_bytes_total",
@@ -578,7 +578,7 @@ impl MirrorState {
 
 #[expect(
     clippy::expect_used,
-    reason = "names and labels are constants, and a test makes them all"
+    reason = "names and labels are constants, and a test registers them all"
 )]
 fn registered<M: Collector + Clone + 'static>(
     registry: &Registry,
@@ -586,7 +586,7 @@ fn registered<M: Collector + Clone + 'static>(
 ) -> M {
     let metric = made.expect("a definition is well formed");
     let registered = registry.register(Box::new(metric.clone()));
-    registered.expect("a definition has a name of its own");
+    registered.expect("metric names are unique");
     metric
 }
 

@@ -464,7 +464,7 @@ fn set(shared: &Shared, here: &Topic, overrides: Overrides) -> Result<(), Change
         for name in [VISIBILITY, MIRROR_PAUSED, MIRROR_ACCEPT_GAPS] {
             if let (Some(own), None) = (now.get(name), wanted.get(name)) {
                 let kept = wanted.set(name, own);
-                debug_assert!(kept.is_ok(), "it was a setting before");
+                debug_assert!(kept.is_ok(), "the setting was already validated");
             }
         }
         Ok(wanted)
@@ -527,14 +527,12 @@ fn check_source(topics: &Topics, wanted: &MirroredTopic) -> Result<(), MirrorErr
 fn check_origin(topics: &Topics, name: &TopicName, cluster_id: &str) -> Result<(), MirrorError> {
     let refuse = |what: String| Err(MirrorError::Invalid(what));
     if name.as_str().starts_with("__") {
-        return refuse(format!(
-            "{name} holds a cluster's own state; it is not copied"
-        ));
+        return refuse(format!("{name} is an internal topic and is not copied"));
     }
     if cluster_id.is_empty() || cluster_id.len() > MAX_CLUSTER_ID {
         let length = cluster_id.len();
         return refuse(format!(
-            "a cluster id has 1 to {MAX_CLUSTER_ID} bytes, and not {length}"
+            "a cluster id must have 1 to {MAX_CLUSTER_ID} bytes, not {length}"
         ));
     }
     if *cluster_id == topics.cluster_id() {
@@ -566,7 +564,7 @@ fn check_copy<'a>(here: &'a Topic, wanted: &MirroredTopic) -> Result<&'a MirrorO
     }
     if here.topic_id != wanted.topic_id.0 {
         return Err(not_this(format!(
-            "the copy of an earlier topic of the name (id {}), which was made again at the source",
+            "a copy of an earlier topic with that name (id {}), which was recreated at the source",
             TopicId(here.topic_id)
         )));
     }

@@ -37,18 +37,18 @@ pub(crate) enum Unavailable {
     Closed,
     /// A panic left the log in doubt.
     #[error(
-        "the partition takes no writes since an internal failure; restart the broker to recover it"
+        "the partition refuses writes after an internal error; restart the broker to recover it"
     )]
     Poisoned,
     /// Another mirror writes it, or none may; for a producer: it is a copy.
     #[error(
-        "another mirror writes the partition, or it has been promoted, or is a copy since just now"
+        "this writer no longer owns the partition: another mirror took over, or its role changed"
     )]
     Fenced,
     /// A mirror believes the log to end elsewhere.
     #[error(
-        "the log ends at offset {log_end_offset}, and not at {believed}, where the mirror believes; it has to go on from \
-         there"
+        "the log ends at offset {log_end_offset}, not at {believed} as the mirror expects; the mirror must \
+         continue from the log end"
     )]
     NotTheEnd {
         /// What the mirror believes.
@@ -57,7 +57,7 @@ pub(crate) enum Unavailable {
         log_end_offset: i64,
     },
     /// A mirror may only begin an empty partition anew.
-    #[error("the partition holds records already")]
+    #[error("the partition already holds records")]
     NotEmpty,
     /// The log refused or failed.
     #[error(transparent)]

@@ -16,8 +16,8 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// Appends would leave less than the floor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "only {free} bytes are free on the disk of the logs, and min_free_bytes keeps {floor} of them; \
-     delete topics or records, or make room"
+    "only {free} bytes are free on the log disk, and min_free_bytes reserves {floor}; delete topics or records, \
+     or free up space"
 )]
 pub(crate) struct Full {
     /// Free when last measured.
@@ -88,8 +88,8 @@ impl Space {
     fn tell(&self, taken: Result<(), Full>) {
         let refused = self.refuses.swap(taken.is_err(), Ordering::AcqRel);
         match taken {
-            Err(full) if !refused => warn!(%full, "records are refused from now on"),
-            Ok(()) if refused => info!("there is room on the disk again: records are taken"),
+            Err(full) if !refused => warn!(%full, "disk space is low: refusing records"),
+            Ok(()) if refused => info!("disk space is available again: accepting records"),
             Ok(()) | Err(_) => {}
         }
     }

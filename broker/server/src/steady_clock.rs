@@ -57,8 +57,8 @@ impl SteadyClock {
         }
         warn!(
             gap_ms,
-            "the data directory was written long ago; if that was no long stop the clock is wrong. \
-             Retention and compaction count this time in a day"
+            "the data directory was last written long ago; unless the broker was down that long, the clock is \
+             wrong. Retention and compaction ignore the gap for one day"
         );
         Self(Mutex::new(State {
             offset_ms: state.offset_ms.saturating_sub(gap_ms),
@@ -94,7 +94,7 @@ impl State {
             };
             self.doubted = Some((offset_ms, since));
             if monotonic.saturating_sub(since) >= DOUBT {
-                info!("the wall clock is believed again");
+                info!("the wall clock is trusted again");
                 self.offset_ms = offset_ms;
                 self.doubted = None;
             }
@@ -107,8 +107,8 @@ impl State {
         if jump_ms.saturating_abs() >= NOTABLE_MS {
             warn!(
                 jump_ms,
-                "the wall clock jumped. Retention and compaction go on with the monotonic timer and believe a \
-                 jump ahead in a day; to make them believe it now, restart the broker within an hour"
+                "the wall clock jumped. Retention and compaction use the monotonic clock and accept a forward \
+                 jump after one day; to accept it now, restart the broker within an hour"
             );
         }
     }

@@ -88,7 +88,7 @@ impl Topic {
         match &self.mirror {
             None => Ok(()),
             Some(MirrorOf { cluster_id, .. }) => Err(format!(
-                "topic {} is a mirror of that in cluster {cluster_id}; to end that, delete its setting {MIRROR}",
+                "topic {} is a mirror of a topic in cluster {cluster_id}; to promote it, delete its setting {MIRROR}",
                 self.name
             )),
         }
@@ -128,12 +128,12 @@ pub(crate) enum ChangeError {
     Unknown,
     /// The broker's limit.
     #[error(
-        "the broker would have {wanted} partitions, and max_partitions allows {limit}; \
-         delete topics or raise the limit"
+        "the broker would have {wanted} partitions, but max_partitions allows {limit}; delete topics or raise the \
+         limit"
     )]
     TooMany { wanted: usize, limit: u32 },
     /// A topic only grows.
-    #[error("the topic has {current} partitions, which is not below the {wanted} asked for")]
+    #[error("the topic already has {current} partitions, so it cannot grow to {wanted}")]
     NotMore { current: usize, wanted: usize },
     /// A setting is not what a topic may have.
     #[error("{message}")]
@@ -237,7 +237,7 @@ impl Topics {
             {
                 found.insert(id, log);
             } else if deleting.iter().any(|gone| Some(gone.topic_id) == topic_id) {
-                info!(partition = %id, "removing what is left of a deleted topic");
+                info!(partition = %id, "removing the leftover files of a deleted topic");
                 doomed.push(log);
             } else if records
                 .get(&id.topic)
@@ -245,11 +245,11 @@ impl Topics {
             {
                 error!(
                     partition = %id, path = %log.dir().display(),
-                    "the directory says that it is of another topic of this name; the partition is off line. Move the \
-                     directory away, or correct partition.metadata if it was changed by hand"
+                    "the directory belongs to another topic with the same name; the partition is offline. Move \
+                     the directory away, or correct partition.metadata if it was edited by hand"
                 );
             } else if log.log_end_offset() == 0 {
-                warn!(partition = %id, "removing an empty partition whose topic was never completed");
+                warn!(partition = %id, "removing an empty partition left by an incomplete topic creation");
                 doomed.push(log);
             } else {
                 return Err(Error::UnknownPartition {
@@ -260,7 +260,7 @@ impl Topics {
         }
         opened.dir.delete_partitions(doomed).map_err(logs)?;
         for (partition, cause) in &opened.failed {
-            error!(%partition, error = cause as &dyn std::error::Error, "partition is off line");
+            error!(%partition, error = cause as &dyn std::error::Error, "partition is offline");
         }
         finish_deletions(&opened, &*store, &deleting)?;
         let topics = Self {
@@ -293,8 +293,8 @@ impl Topics {
                 let path = self.dir.path().join(id.directory_name());
                 error!(
                     partition = %id, path = %path.display(),
-                    "no usable directory for this partition; it is off line. Put the directory back and start the broker \
-                     again, or delete the topic"
+                    "no usable directory for this partition; it is offline. Restore the directory and restart the \
+                     broker, or delete the topic"
                 );
                 return None;
             };
@@ -416,7 +416,7 @@ impl Topics {
             Some(topic) => Err(ChangeError::Setting {
                 code: ErrorCode::InconsistentTopicId,
                 message: format!(
-                    "topic {} has the id {} already",
+                    "topic {} already has the id {}",
                     topic.name,
                     TopicId(topic_id)
                 ),
@@ -508,7 +508,7 @@ impl Topics {
             return Err(error.into());
         }
         self.publish(topic);
-        info!(topic = name, partitions = total, "topic grown");
+        info!(topic = name, partitions = total, "partitions added");
         Ok(())
     }
 
@@ -560,7 +560,7 @@ impl Topics {
                 Ok(())
             });
             if let Err(error) = set {
-                warn!(partition = %partition.id(), error = error.message(), "settings not applied");
+                warn!(partition = %partition.id(), error = error.message(), "cannot apply the settings");
             }
         }
         Ok(())
@@ -642,7 +642,7 @@ impl Topics {
             // The topics are gone either way, and the caller must still forget their committed offsets.
             let ids = topics.iter().map(|topic| topic.topic_id).collect();
             if let Err(error) = self.store.finish_delete(&ids) {
-                warn!(%error, "cannot note that the topics' directories are gone; the next start does");
+                warn!(%error, "cannot record that the topics' directories were removed; the next start will do so");
             }
         }
         Ok(names)
@@ -692,7 +692,7 @@ impl Topics {
         let removed = removed.and(closed);
         if let Err(error) = &removed {
             let error = error as &dyn std::error::Error;
-            warn!(error, "partitions not removed");
+            warn!(error, "cannot remove partitions");
         }
         removed.is_ok()
     }
@@ -729,7 +729,7 @@ fn finish_deletions(
             Err(error) => warn!(
                 topic = gone.topic,
                 error = &error as &dyn std::error::Error,
-                "what is left of a deleted topic is not removed"
+                "cannot remove the leftover files of a deleted topic"
             ),
         }
     }

@@ -44,7 +44,7 @@ impl<T: Target> Mirror<T> {
             Err(error) => {
                 let reason = in_full(&error);
                 if self.failing.as_ref() != Some(&reason) {
-                    warn!(reason, "the source's topics are not known now, retrying");
+                    warn!(reason, "cannot list the source's topics, retrying");
                 }
                 self.common.board.set_source_error(Some(reason.clone()));
                 self.failing = Some(reason);
@@ -52,13 +52,13 @@ impl<T: Target> Mirror<T> {
             }
         };
         if self.failing.take().is_some() {
-            info!("the source's topics are known again");
+            info!("the source's topics can be listed again");
         }
         self.common.board.set_source_error(None);
         for pattern in self.common.board.note_unmet(look.unmet.clone()) {
             warn!(
                 topics = pattern,
-                "no topic of the source fits; copied as soon as there is one"
+                "no topic at the source matches; copying starts as soon as one does"
             );
         }
         self.forget_all_but(&look);
@@ -97,7 +97,7 @@ impl<T: Target> Mirror<T> {
         }
         let Some(topic_id) = topic.topic_id else {
             if self.without_id.insert(name.clone()) {
-                warn!(topic = %name, "the source gives its topics no ids (before Apache Kafka 2.8); it is not copied");
+                warn!(topic = %name, "the source has no topic ids (it predates Apache Kafka 2.8), so the topic cannot be copied");
             }
             return;
         };
@@ -142,7 +142,7 @@ impl<T: Target> Mirror<T> {
                 topic.is_described = true;
                 let limit = settings::limit_above(&described, LARGEST_BATCH);
                 if let Some(limit) = limit.filter(|_| limit != topic.told_limit) {
-                    warn!(topic = %name, limit, largest = LARGEST_BATCH, "the source takes batches that are too large to copy");
+                    warn!(topic = %name, limit, largest = LARGEST_BATCH, "the source accepts batches that are too large to copy");
                 }
                 topic.told_limit = limit;
                 topic.told_unread = None;
@@ -154,8 +154,8 @@ impl<T: Target> Mirror<T> {
             }
             Err(error) => {
                 let reason = format!(
-                    "the topic's settings cannot be read at the source: {}; if the mirror's user may not describe them, let \
-                     it, or set sync_configs = false",
+                    "cannot read the topic's settings at the source: {}; allow the mirror's user to describe \
+                     them, or set sync_configs = false",
                     in_full(&error)
                 );
                 if topic.settings.is_none() {
@@ -167,7 +167,7 @@ impl<T: Target> Mirror<T> {
                         &Halt::Unclear(reason),
                     );
                 } else if topic.told_unread.as_ref() != Some(&reason) {
-                    warn!(topic = %name, reason, "settings are not kept in step");
+                    warn!(topic = %name, reason, "cannot sync topic settings");
                     topic.told_unread = Some(reason);
                 }
             }
@@ -181,7 +181,7 @@ impl<T: Target> Mirror<T> {
         self.topics.retain(|name, topic| {
             let stays = names.contains(name);
             if !stays {
-                info!(topic = %name, "the source has no such topic any more; its copy stays as it is");
+                info!(topic = %name, "the topic no longer exists at the source; keeping its copy");
                 for slot in &topic.slots {
                     crew.recall(slot);
                 }

@@ -141,7 +141,7 @@ impl Target for Memory {
         let made = topic.made;
         let partitions = (0..topic.partitions.len()).map(|index| {
             if offline.contains(&(name.clone(), index)) {
-                return Err(refused("off line"));
+                return Err(refused("offline"));
             }
             Ok((name.clone(), made, index))
         });

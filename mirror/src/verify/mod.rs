@@ -34,7 +34,7 @@ pub enum VerifyError {
         side: Side,
     },
     /// One side does not answer.
-    #[error("topic {topic}: the {side} does not answer for it")]
+    #[error("topic {topic}: the request to the {side} failed")]
     Unanswered {
         /// The topic.
         topic: TopicName,
@@ -45,7 +45,8 @@ pub enum VerifyError {
     },
     /// They are two topics of one name.
     #[error(
-        "topic {topic} has other ids at source and copy: it was made again at one of them, or is no copy that keeps offsets"
+        "topic {topic} has different ids at the source and the copy: it was recreated on one side, or the copy \
+         does not preserve offsets"
     )]
     OtherTopic {
         /// The topic.

@@ -66,13 +66,13 @@ impl Pages for Health {
             return reasons;
         };
         if !broker.groups.is_loaded() {
-            reasons.push("the consumer groups are being read".to_owned());
+            reasons.push("the consumer groups are being loaded".to_owned());
         }
         let (online, offline) = broker.topics.count_partitions();
         if online == 0 && offline > 0 {
             let data_dir = broker.config.data_dir.display();
             reasons.push(format!(
-                "every partition in {data_dir} is off line ({offline})"
+                "every partition in {data_dir} is offline ({offline})"
             ));
         }
         reasons
@@ -103,7 +103,7 @@ impl Pages for Health {
             Ok(Ok(text)) => text,
             Ok(Err(_)) | Err(_) => broker.metrics.text(),
         };
-        text.inspect_err(|error| warn!(%error, "metrics not told"))
+        text.inspect_err(|error| warn!(%error, "cannot encode metrics"))
             .ok()
     }
 }

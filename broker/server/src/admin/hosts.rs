@@ -71,7 +71,7 @@ impl AdminHosts {
 
     pub(super) fn refusal(&self) -> String {
         format!(
-            "this host name is not known here; use the IP address, or put the name into {}\n",
+            "unknown host name; use the IP address, or add the name to {}\n",
             self.key
         )
     }

@@ -92,13 +92,13 @@ pub(super) fn lines(reports: &[MirrorReport]) -> String {
     let mut text = String::new();
     for report in reports {
         let what = match &report.source_error {
-            Some(error) => format!("no news of its source: {error}"),
+            Some(error) => format!("source unavailable: {error}"),
             None if report.partitions.len() == 1 => "1 partition".to_owned(),
             None => format!("{} partitions", report.partitions.len()),
         };
         text.push_str(&format!("{}: {what}\n", report.name));
         for pattern in &report.unmet {
-            text.push_str(&format!("{pattern} fits no topic of the source\n"));
+            text.push_str(&format!("{pattern} matches no topic at the source\n"));
         }
         for status in &report.partitions {
             text.push_str(&line(status));

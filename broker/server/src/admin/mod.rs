@@ -115,7 +115,7 @@ impl<P: Pages> Admin<P> {
             stop.clone(),
         );
         tasks.spawn(accepting);
-        info!(%address, "metrics and health are served");
+        info!(%address, "serving metrics and health checks");
         Ok(Self {
             address,
             pages,
@@ -140,7 +140,7 @@ async fn accept(
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                debug!(%error, "cannot accept a connection for metrics and health");
+                debug!(%error, "cannot accept an admin connection");
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
@@ -170,9 +170,9 @@ async fn serve(stream: TcpStream, hosts: Arc<AdminHosts>, pages: Arc<impl Pages>
     let serving = evicted.run_until_cancelled(timeout(CONNECTION_TIMEOUT, connection));
     match serving.await {
         Some(Ok(Ok(()))) => {}
-        Some(Ok(Err(error))) => debug!(%error, "a request for metrics or health failed"),
-        Some(Err(_)) => debug!("a request for metrics or health took too long"),
-        None => debug!("a connection for metrics and health asked nothing and gave way to another"),
+        Some(Ok(Err(error))) => debug!(%error, "admin request failed"),
+        Some(Err(_)) => debug!("admin request timed out"),
+        None => debug!("closed an idle admin connection to accept a new one"),
     }
 }
 
@@ -208,7 +208,7 @@ async fn answer(
         },
         _ => text(
             StatusCode::NOT_FOUND,
-            "there are /metrics, /mirrors, /healthz and /readyz\n".to_owned(),
+            "available paths: /metrics, /mirrors, /healthz and /readyz\n".to_owned(),
         ),
     }
 }

@@ -67,16 +67,16 @@ pub(crate) enum Closed {
     #[error("the request did not arrive in time")]
     Stalled,
     /// The client closed the connection in the middle of a frame, or while its answer was awaited.
-    #[error("the client left")]
+    #[error("the client disconnected")]
     ClientLeft,
     /// The TLS handshake failed.
     #[error("the TLS handshake failed: {0}")]
     Handshake(io::Error),
     /// TLS where none is spoken.
-    #[error("the client speaks TLS, this listener does not")]
+    #[error("the client uses TLS, but this listener does not")]
     UnexpectedTls,
     /// TLS handshake and authentication were not over in time.
-    #[error("not authenticated in time")]
+    #[error("authentication timed out")]
     Unauthenticated,
     /// The client could not authenticate.
     #[error("not authenticated: {0}")]
@@ -467,7 +467,7 @@ struct PanicLog(SocketAddr);
 impl Drop for PanicLog {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            error!(peer = %self.0, "a request failed inside the broker; its connection is closed");
+            error!(peer = %self.0, "internal error while handling a request; closing the connection");
         }
     }
 }

@@ -82,7 +82,7 @@ impl Config {
             (
                 self.max_session_timeout <= Duration::from_millis(i32::MAX as u64),
                 "groups.max_session_timeout",
-                "is longer than the 24 days that the protocol can say",
+                "exceeds the protocol's limit of 24 days",
             ),
             (
                 self.max_members >= 1,

@@ -123,7 +123,7 @@ impl Coordinator {
     pub(crate) async fn load(self: &Arc<Self>) {
         let this = Arc::clone(self);
         if self.pool.run(move || this.load_blocking()).await.is_err() {
-            warn!("reading the groups failed inside the broker; their requests are not served");
+            warn!("internal error while loading groups; group requests are not served");
         }
     }
 
@@ -234,7 +234,7 @@ impl Coordinator {
         }
         let limit = self.config().max_groups;
         if groups.len() >= limit {
-            warn_seldom!(group = %id, limit, "group refused: groups.max_groups are there");
+            warn_seldom!(group = %id, limit, "group refused: groups.max_groups reached");
             return Err(ErrorCode::PolicyViolation);
         }
         let id = own(id);
@@ -271,7 +271,7 @@ impl Coordinator {
             .flush_to(&self.pool, owed.end_offset, monotonic);
         flushed.await.map_err(|error| {
             let partition = owed.partition.id();
-            warn_seldom!(%partition, error = error.message(), "group state not flushed");
+            warn_seldom!(%partition, error = error.message(), "cannot flush group state");
             ErrorCode::CoordinatorNotAvailable
         })?;
         let mut inner = cell.lock();
@@ -331,7 +331,7 @@ impl Coordinator {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         let held = Arc::clone(&self.members_bytes).try_acquire_many_owned(permits);
         held.map(Arc::new).map_err(|_| {
-            warn_seldom!("member refused: groups.max_members_bytes are taken");
+            warn_seldom!("member refused: groups.max_members_bytes reached");
             ErrorCode::GroupMaxSizeReached
         })
     }
@@ -559,16 +559,17 @@ impl Coordinator {
             for cell in groups.values() {
                 cell.lock().group.disband();
             }
-            warn!(groups = groups.len(), "all groups are forgotten");
+            warn!(groups = groups.len(), "all groups were deleted");
         }
         self.loaded.store(true, Ordering::Release);
         deleted
     }
 
     fn forget_loaded(&self, topic: &str) {
-        self.for_each("offsets of a deleted topic not forgotten", |group, at| {
-            group.forget_topic(topic, at)
-        });
+        self.for_each(
+            "cannot remove the offsets of a deleted topic",
+            |group, at| group.forget_topic(topic, at),
+        );
     }
 
     /// Forgets offsets that have been kept long enough by `steady_ms`, the clock that does not jump, and groups of which
@@ -577,7 +578,7 @@ impl Coordinator {
         if self.check_ready().is_err() {
             return;
         }
-        self.for_each("old offsets not forgotten", |group, at| {
+        self.for_each("cannot remove expired offsets", |group, at| {
             let steady = At {
                 wall_ms: steady_ms,
                 ..*at

@@ -39,7 +39,7 @@ impl Journal for Notebook {
         }
         for (key, value) in records {
             let entry = decode(Some(&key.encode()), value.as_deref());
-            let entry = entry.expect("what is written can be read");
+            let entry = entry.expect("an encoded record decodes");
             if let Entry::Group { .. } = entry {
                 *self.last.borrow_mut() = Some(entry);
             }
@@ -320,12 +320,12 @@ impl Bench {
                 false
             }
             Err(oneshot::error::TryRecvError::Empty) => true,
-            Err(oneshot::error::TryRecvError::Closed) => panic!("a join without an answer"),
+            Err(oneshot::error::TryRecvError::Closed) => panic!("a join without a response"),
         });
         self.syncs.retain_mut(|answer| match answer.try_recv() {
             Ok(_) => false,
             Err(oneshot::error::TryRecvError::Empty) => true,
-            Err(oneshot::error::TryRecvError::Closed) => panic!("a sync without an answer"),
+            Err(oneshot::error::TryRecvError::Closed) => panic!("a sync without a response"),
         });
         self.known
             .extend(known.into_iter().filter(|id| !id.is_empty()));

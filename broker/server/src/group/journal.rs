@@ -92,7 +92,7 @@ impl OffsetsTopic {
         self.create().map(|_| ()).map_err(|error| {
             warn!(
                 error = &error as &dyn std::error::Error,
-                "{TOPIC} cannot be made"
+                "cannot create {TOPIC}"
             );
             ErrorCode::CoordinatorNotAvailable
         })
@@ -122,7 +122,7 @@ impl OffsetsTopic {
                 Some(partition) => {
                     read_partition(partition.reader(), &mut |entry| take(index, entry))
                 }
-                None => Err("the partition is off line".into()),
+                None => Err("the partition is offline".into()),
             };
             if let Err(error) = read {
                 self.unread().insert((topic.topic_id, index));
@@ -130,9 +130,9 @@ impl OffsetsTopic {
                 error!(
                     partition = index,
                     error,
-                    "{TOPIC} cannot be read whole: the groups of this partition are not served, so that none of them \
-                     begins anew; restore the partition and start the broker again, or delete the topic, which forgets \
-                     all groups"
+                    "{TOPIC} cannot be read completely: the groups in this partition are not served, so that none \
+                     resets its offsets; restore the partition and restart the broker, or delete the topic, which \
+                     deletes all groups"
                 );
             }
         }
@@ -168,7 +168,7 @@ impl OffsetsTopic {
         // As with acks=all: where only what is flushed counts, this does too.
         let placed = partition.append_one(batch, now).map_err(|error| {
             let group = records.first().map(|(key, _)| key.group());
-            warn_seldom!(group, error = error.message(), "group state not written");
+            warn_seldom!(group, error = error.message(), "cannot write group state");
             let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
             if too_large.contains(&error.error_code()) {
                 ErrorCode::InvalidCommitOffsetSize
@@ -243,8 +243,8 @@ impl OffsetsTopic {
         if let Err(problem) = self.topics.check_settings(topic) {
             warn!(
                 problem,
-                "{TOPIC} will lose groups by its settings; change them with: logferry topics config {TOPIC} --set \
-                 NAME=VALUE"
+                "the settings of {TOPIC} will cause groups to be lost; change them with: logferry topics config \
+                 {TOPIC} --set NAME=VALUE"
             );
         }
     }
@@ -287,14 +287,14 @@ fn read_partition(
                     Err(error) => warn!(
                         offset = record.offset,
                         error = &error as &dyn std::error::Error,
-                        "a record of {TOPIC} is not understood and left out"
+                        "skipping a record of {TOPIC} that cannot be decoded"
                     ),
                 }
             }
         }
         offset = next;
     }
-    info!(records_end = end, "group state read");
+    info!(records_end = end, "group state loaded");
     Ok(())
 }
 

@@ -21,7 +21,7 @@ mod coordinator;
 #[expect(
     clippy::expect_used,
     clippy::panic,
-    reason = "a rule that is broken must be seen"
+    reason = "a violated invariant must panic"
 )]
 pub(crate) mod fuzzing;
 mod journal;

@@ -28,7 +28,7 @@ pub(crate) enum Unreadable {
     #[error(transparent)]
     Malformed(#[from] DecodeError),
     /// A version of a later Kafka.
-    #[error("{what} of version {version} is not known")]
+    #[error("{what} has unknown version {version}")]
     Version { what: &'static str, version: i16 },
     /// A string that is null and must not be.
     #[error("{0} is null")]
@@ -447,8 +447,8 @@ mod tests {
             assert!(decode(Some(&key), value.get(..end)).is_err(), "{end}");
         }
         for (key, value, part) in [
-            (&b"\0\x09"[..], &b""[..], "key of version 9"),
-            (&key[..], &b"\0\x04"[..], "group of version 4"),
+            (&b"\0\x09"[..], &b""[..], "key has unknown version 9"),
+            (&key[..], &b"\0\x04"[..], "group has unknown version 4"),
             (&b"\0\x02\xff\xff"[..], &b"\0\x03"[..], "group is null"),
         ] {
             let error = decode(Some(key), Some(value)).unwrap_err();

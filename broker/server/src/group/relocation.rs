@@ -47,7 +47,8 @@ pub(super) fn read_and_relocate(topic: &OffsetsTopic) -> impl Iterator<Item = En
             ),
             Err(code) => warn!(
                 ?code,
-                "groups not moved to their partitions of __consumer_offsets; nothing is lost, and the next start tries again"
+                "cannot move groups to their partitions of __consumer_offsets; nothing is lost, and the next \
+                 start retries"
             ),
         }
     }

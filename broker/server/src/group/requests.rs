@@ -83,7 +83,8 @@ impl Group {
         if !self.has_room(&join.member_id, &join.profile, at) {
             warn_seldom!(
                 group = %self.id, client = %join.profile.client_id,
-                "member refused: the group would not fit a record of __consumer_offsets; raise its max.message.bytes"
+                "member refused: the group would not fit in a record of __consumer_offsets; raise that topic's \
+                 max.message.bytes"
             );
             return Err(ErrorCode::GroupMaxSizeReached);
         }

@@ -403,7 +403,7 @@ impl Group {
         self.empty_since_ms = at.wall_ms;
         if let Err(code) = self.store(at) {
             // At worst a restart brings back members that nobody hears of, and they expire.
-            tracing::warn!(group = %self.id, ?code, "the empty group could not be written down");
+            tracing::warn!(group = %self.id, ?code, "cannot persist the empty group");
         }
     }
 

@@ -66,7 +66,7 @@ pub(super) fn warn_of_transactions(context: &Context<'_>, client_id: Option<&Byt
     {
         warn!(
             client, peer = %context.peer,
-            "a transactional producer is refused: this broker has no transactions; remove transactional.id from the client"
+            "transactional producer refused: this broker has no transactions; remove transactional.id from the client"
         );
     }
 }

@@ -140,7 +140,7 @@ pub(super) async fn change(
             return Err((ErrorCode::InvalidRequest, message.to_owned()));
         }
         other => {
-            let message = format!("resources of type {other} have no settings here");
+            let message = format!("resources of type {other} have no settings on this broker");
             return Err((ErrorCode::InvalidRequest, message));
         }
     }
@@ -164,7 +164,7 @@ pub(super) async fn change(
         Ok(Err(error)) => Err((error.error_code(), in_full(&error))),
         Err(Failed) => Err((
             ErrorCode::KafkaStorageError,
-            "the change failed inside the broker".to_owned(),
+            "the change failed with an internal broker error".to_owned(),
         )),
     }
 }

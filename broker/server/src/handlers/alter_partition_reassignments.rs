@@ -33,7 +33,7 @@ pub(super) fn handle(
                 Ok(()) | Err(ErrorCode::KafkaStorageError) => {
                     check(context.broker.config.node_id, wanted, may_change_factor)
                 }
-                Err(code) => Err((code, "no such partition here".to_owned())),
+                Err(code) => Err((code, "no such partition".to_owned())),
             };
             let (code, message) = match moved {
                 Ok(()) => (ErrorCode::None, None),
@@ -65,7 +65,7 @@ fn check(
 ) -> Result<(), Refusal> {
     match wanted.replicas.as_deref() {
         None => {
-            let message = "the partition is not moving, so there is nothing to cancel";
+            let message = "no reassignment is in progress, so there is nothing to cancel";
             Err((ErrorCode::NoReassignmentInProgress, message.to_owned()))
         }
         Some([replica]) if *replica == node_id => Ok(()),
@@ -74,7 +74,8 @@ fn check(
             Err((ErrorCode::InvalidReplicationFactor, message))
         }
         Some(_) => {
-            let message = format!("node {node_id} is the only broker: it is the only replica");
+            let message =
+                format!("node {node_id} is the only broker, so it must be the only replica");
             Err((ErrorCode::InvalidReplicaAssignment, message))
         }
     }

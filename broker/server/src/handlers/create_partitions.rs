@@ -52,7 +52,10 @@ async fn grow(
     validate_only: bool,
 ) -> Result<(), (ErrorCode, String)> {
     let Some(total) = usize::try_from(topic.count).ok().filter(|total| *total > 0) else {
-        let message = format!("number of partitions {} is not above 0", topic.count);
+        let message = format!(
+            "the number of partitions must be positive, not {}",
+            topic.count
+        );
         return Err((ErrorCode::InvalidPartitions, message));
     };
     let refused = |error: crate::topics::ChangeError| (error.error_code(), in_full(&error));
@@ -63,7 +66,7 @@ async fn grow(
         .map_err(refused)?;
     if current.is_internal() {
         let message =
-            "the broker's own topics do not grow: groups would be looked for in other partitions";
+            "cannot add partitions to an internal topic: groups would map to different partitions";
         return Err((ErrorCode::InvalidPartitions, message.to_owned()));
     }
     current
@@ -93,7 +96,7 @@ async fn grow(
     {
         Ok(grown) => grown.map_err(refused),
         Err(Failed) => {
-            let message = "the change failed inside the broker".to_owned();
+            let message = "the change failed with an internal broker error".to_owned();
             Err((ErrorCode::KafkaStorageError, message))
         }
     }

@@ -117,7 +117,8 @@ fn partitions(config: &crate::Config, topic: &CreatableTopic) -> Result<usize, R
         1 => {}
         -1 => {}
         factor => {
-            let message = format!("replication factor {factor} is not 1: there is one broker");
+            let message =
+                format!("the replication factor must be 1, not {factor}: there is only one broker");
             return Err((ErrorCode::InvalidReplicationFactor, message));
         }
     }
@@ -131,7 +132,7 @@ fn partitions(config: &crate::Config, topic: &CreatableTopic) -> Result<usize, R
         .ok_or_else(|| {
             (
                 ErrorCode::InvalidPartitions,
-                format!("number of partitions {wanted} is not above 0"),
+                format!("the number of partitions must be positive, not {wanted}"),
             )
         })
 }
@@ -178,6 +179,6 @@ fn describe(broker: &Shared, overrides: &Overrides) -> Vec<CreatableTopicConfigs
 fn failed() -> Refusal {
     (
         ErrorCode::KafkaStorageError,
-        "the change failed inside the broker".to_owned(),
+        "the change failed with an internal broker error".to_owned(),
     )
 }

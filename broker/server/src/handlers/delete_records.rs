@@ -88,7 +88,7 @@ async fn delete(
         Ok(Err(error)) => {
             let code = error.error_code();
             if code == ErrorCode::KafkaStorageError {
-                warn!(partition = %partition.id(), error = error.message(), "records not deleted");
+                warn!(partition = %partition.id(), error = error.message(), "cannot delete records");
             }
             Err(code)
         }

@@ -89,7 +89,7 @@ fn find(
     let topics = &context.broker.topics;
     let found = match (&wanted.name, wanted.topic_id) {
         (Some(_), id) if !id.is_nil() => {
-            let message = "a topic is deleted by its name or its id, not both".to_owned();
+            let message = "specify either the topic name or the topic id, not both".to_owned();
             return Err((ErrorCode::InvalidRequest, message));
         }
         (Some(name), _) => topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition),
@@ -99,7 +99,7 @@ fn find(
     if !topic.is_internal() && !doomed.insert(topic.topic_id) {
         return Err((
             ErrorCode::UnknownTopicOrPartition,
-            "the request has deleted this topic already".to_owned(),
+            "this request has already deleted the topic".to_owned(),
         ));
     }
     Ok(topic)
@@ -107,7 +107,7 @@ fn find(
 
 async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal> {
     if !context.broker.groups.are_damaged() {
-        let message = "the broker's own topics are not deleted while they are sound".to_owned();
+        let message = "an internal topic can be deleted only if it is damaged".to_owned();
         return Err((ErrorCode::InvalidRequest, message));
     }
     let name = topic.name.clone();
@@ -128,7 +128,7 @@ async fn change(
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err((error.error_code(), in_full(&error))),
         Err(Failed) => {
-            let message = "the change failed inside the broker".to_owned();
+            let message = "the change failed with an internal broker error".to_owned();
             Err((ErrorCode::KafkaStorageError, message))
         }
     }

@@ -23,10 +23,7 @@ pub(super) fn handle(
                 ErrorCode::MismatchedEndpointType,
                 "this broker has no separate controllers",
             ),
-            _ => (
-                ErrorCode::UnsupportedEndpointType,
-                "unknown type of endpoint",
-            ),
+            _ => (ErrorCode::UnsupportedEndpointType, "unknown endpoint type"),
         };
         return DescribeClusterResponse {
             error_code: code.code(),

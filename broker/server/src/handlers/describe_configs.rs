@@ -143,7 +143,7 @@ fn describe(
         }
         CLIENT_METRICS | GROUP => Ok(Vec::new()),
         other => {
-            let message = format!("resources of type {other} have no settings here");
+            let message = format!("resources of type {other} have no settings on this broker");
             Err((ErrorCode::InvalidRequest, message))
         }
     }
@@ -159,7 +159,7 @@ pub(super) fn topic_values(
         let value = overrides.get(key.name);
         let mut documentation = key.documentation.to_owned();
         if key.effect == Effect::Kept {
-            documentation.push_str(" Kept and answered; this version does not act on it.");
+            documentation.push_str(" Stored and reported, but has no effect in this version.");
         }
         Described {
             name: key.name,
@@ -184,7 +184,7 @@ fn mirror_value(mirror: &MirrorOf) -> Described {
         source: FROM_TOPIC,
         default: String::new(),
         kind: Kind::Text,
-        documentation: "Not Kafka's: the cluster of which this topic is a copy; deleted, it takes records of its own."
+        documentation: "logferry only: the source cluster of this mirrored topic. Delete the setting to promote the topic."
             .to_owned(),
     }
 }

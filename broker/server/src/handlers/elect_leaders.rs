@@ -17,8 +17,8 @@ const PREFERRED: i8 = 0;
 /// Elects any replica that lives.
 const UNCLEAN: i8 = 1;
 
-const NOT_NEEDED: &str = "this broker leads the partition, its only replica";
-const OFF_LINE: &str = "the only replica is off line after a failure of the disk; see the broker's log, and start it again";
+const NOT_NEEDED: &str = "this broker is the only replica and already leads the partition";
+const OFF_LINE: &str = "the only replica is offline after a disk failure; check the broker's log and restart the broker";
 
 pub(super) fn handle(context: &Context<'_>, request: ElectLeadersRequest) -> ElectLeadersResponse {
     if !(PREFERRED..=UNCLEAN).contains(&request.election_type) {
@@ -37,7 +37,7 @@ pub(super) fn handle(context: &Context<'_>, request: ElectLeadersRequest) -> Ele
     let elect = |found: Result<(), ErrorCode>| match found {
         Ok(()) => (ErrorCode::ElectionNotNeeded, NOT_NEEDED),
         Err(ErrorCode::KafkaStorageError) => off_line,
-        Err(code) => (code, "no such partition here"),
+        Err(code) => (code, "no such partition"),
     };
     let results: Vec<_> = match request.topic_partitions {
         Some(named) => named

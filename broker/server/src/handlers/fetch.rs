@@ -513,7 +513,7 @@ async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, committed:
         context.broker.pool.run(get).await
     };
     let results = results.unwrap_or_else(|Failed| {
-        warn!("a read failed inside the broker");
+        warn!("internal error during a read");
         let nothing = || Ok((Got::Bytes(Bytes::new()), Vec::new()));
         found.iter().map(|_| nothing()).collect()
     });

@@ -17,9 +17,9 @@ const SEVERAL: i16 = 4;
 const GROUP: i8 = 0;
 /// The type of key that is a transactional id.
 const TRANSACTION: i8 = 1;
-const UNKNOWN_TYPE: ByteString = ByteString::from_static("unknown type of key");
+const UNKNOWN_TYPE: ByteString = ByteString::from_static("unknown key type");
 const NOT_SERVED: ByteString = ByteString::from_static(
-    "the broker stops, or the group's partition of __consumer_offsets is off line",
+    "the broker is stopping, or the group's partition of __consumer_offsets is offline",
 );
 const NO_TRANSACTIONS: ByteString = ByteString::from_static("this broker has no transactions");
 

@@ -92,7 +92,9 @@ async fn change_mirror(
     changes: &[AlterableConfig],
 ) -> Result<(), Refusal> {
     let [change] = changes else {
-        let message = format!("{MIRROR} is changed alone: that promotes the topic, or demotes it");
+        let message = format!(
+            "{MIRROR} cannot be changed together with other settings: it promotes or demotes the topic"
+        );
         return Err((ErrorCode::InvalidConfig, message));
     };
     let refuse = |message: String| Err((ErrorCode::InvalidConfig, message));
@@ -102,7 +104,7 @@ async fn change_mirror(
         (DELETE, _) if topic.is_some_and(|topic| topic.mirror.is_none()) => return Ok(()),
         (DELETE, _) => None,
         (SET, Some(cluster_id)) => Some(cluster_id.to_string()),
-        _ => return refuse(format!("{MIRROR} is the id of a cluster, or deleted")),
+        _ => return refuse(format!("{MIRROR} must be set to a cluster id, or deleted")),
     };
     let name = TopicName::try_from(target.name.clone())
         .map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
@@ -159,7 +161,7 @@ fn apply(
             combine(&current, given, change.config_operation == APPEND)
         }
         other => {
-            let message = format!("operation {other} of {name} is none of 0 to 3");
+            let message = format!("unknown operation {other} for {name}: expected 0 to 3");
             return Err((ErrorCode::InvalidRequest, message));
         }
     };

@@ -36,7 +36,10 @@ pub(super) async fn handle(
             ..InitProducerIdResponse::default()
         },
         Err(error) => {
-            warn_seldom!(error = &error as &dyn std::error::Error, "no producer id");
+            warn_seldom!(
+                error = &error as &dyn std::error::Error,
+                "cannot allocate a producer id"
+            );
             // Producers retry this code. COORDINATOR_NOT_AVAILABLE makes the Java producer look for a coordinator it lacks.
             refuse(ErrorCode::CoordinatorLoadInProgress)
         }

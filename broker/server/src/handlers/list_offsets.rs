@@ -169,7 +169,7 @@ async fn find(
         Err(error) => {
             let code = error.error_code();
             let error = &error as &dyn std::error::Error;
-            warn_seldom!(partition = %partition.id(), error, "search by time failed");
+            warn_seldom!(partition = %partition.id(), error, "timestamp lookup failed");
             Err(code)
         }
     }

@@ -133,7 +133,7 @@ async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, Er
                 .ok_or(ErrorCode::UnknownTopicOrPartition),
             Err(error) => {
                 let cause = &error as &dyn std::error::Error;
-                warn_seldom!(topic = %name, error = cause, "topic not created");
+                warn_seldom!(topic = %name, error = cause, "cannot create the topic");
                 Err(error.error_code())
             }
             Ok(topic) => Ok(topic),

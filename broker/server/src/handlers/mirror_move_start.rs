@@ -29,7 +29,7 @@ async fn change(
     let target = MirrorTarget::elsewhere(context.broker);
     let at = target.find(request.topic_id, request.partition, request.mirror_epoch)?;
     if request.offset < 0 {
-        let what = format!("{} is no offset", request.offset);
+        let what = format!("{} is not a valid offset", request.offset);
         return Err(MirrorError::Invalid(what));
     }
     if request.begins {

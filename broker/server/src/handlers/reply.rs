@@ -48,19 +48,19 @@ impl Reply {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
     /// Not a request, or not one of its version.
-    #[error("bytes that are no request")]
+    #[error("malformed request")]
     Malformed(#[from] DecodeError),
     /// Not in the table.
-    #[error("{} version {version} is not served", api.name())]
+    #[error("{} version {version} is not supported", api.name())]
     NotServed { api: ApiKey, version: i16 },
     /// A produce request without acknowledgement failed; closing is the only way to say so.
-    #[error("a produce request that wants no answer failed: {reason}")]
+    #[error("a produce request with acks=0 failed: {reason}")]
     Unacknowledged { reason: String },
     /// Nothing but the authentication is answered before it.
     #[error("{} before authentication", api.name())]
     Unauthenticated { api: ApiKey },
     /// An answer that does not fit its version: a mistake in a handler.
-    #[error("the answer could not be encoded")]
+    #[error("cannot encode the response")]
     Unencodable(#[from] EncodeError),
 }
 
@@ -100,8 +100,9 @@ pub(super) fn encode<M: Message>(
     version: i16,
     header: &RequestHeader,
 ) -> Result<Vec<i16>, EncodeError> {
-    frame::encode_response(out, response, version, header.correlation_id)
-        .inspect_err(|error| error!(message = M::NAME, version, %error, "answer not encoded"))?;
+    frame::encode_response(out, response, version, header.correlation_id).inspect_err(
+        |error| error!(message = M::NAME, version, %error, "cannot encode the response"),
+    )?;
     let mut errors = Vec::new();
     response.error_codes(&mut |code| {
         if code != 0 {

@@ -29,7 +29,7 @@ pub(super) fn handle(
 pub(super) fn too_late() -> SaslAuthenticateResponse {
     SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),
-        error_message: Some("this connection does not authenticate now".into()),
+        error_message: Some("no authentication is in progress on this connection".into()),
         ..SaslAuthenticateResponse::default()
     }
 }

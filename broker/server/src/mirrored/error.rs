@@ -13,7 +13,9 @@ use crate::{
 #[non_exhaustive]
 pub enum MirrorError {
     /// A topic of the name takes records of its own, or is the copy of another.
-    #[error("topic {topic} is here already, and is {is}; leave it out of the mirror, or delete it")]
+    #[error(
+        "topic {topic} already exists at the target and is {is}; exclude it from the mirror, or delete it"
+    )]
     NotThisCopy {
         /// The topic.
         topic: TopicName,
@@ -22,8 +24,8 @@ pub enum MirrorError {
     },
     /// The topic takes records of its own.
     #[error(
-        "topic {topic} takes records of its own here, and is left alone: it was promoted, or is what the other one is a copy of; \
-         `logferry mirror demote` makes it a copy again"
+        "topic {topic} is writable at the target and is not copied: it was promoted, or it is the original of the \
+         source's topic; `logferry mirror demote` makes it a copy again"
     )]
     Promoted {
         /// The topic.
@@ -31,7 +33,7 @@ pub enum MirrorError {
     },
     /// The copy has more partitions than the source.
     #[error(
-        "topic {topic} has {here} partitions here and {there} at its source; a topic cannot shrink"
+        "topic {topic} has {here} partitions at the target but {there} at the source; a topic cannot shrink"
     )]
     MorePartitions {
         /// The topic.
@@ -43,7 +45,7 @@ pub enum MirrorError {
     },
     /// Another mirror of this broker copies it.
     #[error(
-        "topic {topic} is copied by {by} already, and {wanted_by} wants it, too; leave it out of one of them"
+        "topic {topic} is already copied by {by}, but {wanted_by} also selects it; exclude it from one of them"
     )]
     Claimed {
         /// The topic.
@@ -55,7 +57,7 @@ pub enum MirrorError {
     },
     /// Somebody wants it to stay as it is for now.
     #[error(
-        "copying {topic} is paused; to go on: logferry mirror resume, or delete its setting {MIRROR_PAUSED}"
+        "copying {topic} is paused; to continue, run logferry mirror resume, or delete its setting {MIRROR_PAUSED}"
     )]
     Paused {
         /// The topic.
@@ -63,8 +65,8 @@ pub enum MirrorError {
     },
     /// The client lacks the right.
     #[error(
-        "user {user} on listener {listener} may not {action}; add the user to broker.mirror_users, or the listener to \
-         broker.mirror_listeners, together with all other mirrors of this broker"
+        "user {user} on listener {listener} may not {action}; add the user to broker.mirror_users, or the \
+         listener to broker.mirror_listeners, and list all other mirrors of this broker as well"
     )]
     NotAllowed {
         /// The client's user.
@@ -93,7 +95,8 @@ pub enum MirrorError {
     },
     /// The mirror has not begun since the broker was started, or not this copy.
     #[error(
-        "{what}: the mirror has not begun to write it since this broker was started or the copy was made; begin anew"
+        "{what}: the mirror has not sent MirrorBegin since the broker started or the copy was created; it must \
+         begin again"
     )]
     NotBegun {
         /// Which partition or topic.
@@ -108,7 +111,7 @@ pub enum MirrorError {
         message: String,
     },
     /// Bytes that are no batches.
-    #[error("{partition}: bytes that are no record batches: {message}")]
+    #[error("{partition}: malformed record batches: {message}")]
     NoBatches {
         /// Which.
         partition: String,
@@ -116,19 +119,19 @@ pub enum MirrorError {
         message: String,
     },
     /// A newer mirror writes it, or it has been promoted.
-    #[error("{what}: another mirror writes it now, or it has been promoted")]
+    #[error("{what}: another mirror took over, or the topic was promoted")]
     Fenced {
         /// Which partition or topic.
         what: String,
     },
     /// The topic has been deleted here.
-    #[error("{partition} has been deleted here")]
+    #[error("{partition} was deleted at the target")]
     Gone {
         /// Which.
         partition: String,
     },
     /// The partition's directory or disk has failed.
-    #[error("{partition} is off line here; look into the broker's log")]
+    #[error("{partition} is offline at the target; check the broker's log")]
     Offline {
         /// Which.
         partition: String,
@@ -157,7 +160,7 @@ pub enum MirrorError {
         retriable: bool,
     },
     /// Something went wrong that should not be possible.
-    #[error("the mirror's change failed inside the broker")]
+    #[error("the mirror's change failed with an internal broker error")]
     Internal,
 }
 

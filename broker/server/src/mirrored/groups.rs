@@ -32,7 +32,7 @@ impl MirrorTarget {
         let groups = &self.shared.groups;
         let committed_ms = self.shared.clock.now_ms();
         let refused = |code: ErrorCode| MirrorError::Change {
-            message: format!("offsets of the group {group} are not stored: {code}"),
+            message: format!("cannot store the offsets of group {group}: {code}"),
             code,
         };
         let begun = positions.into_iter().filter_map(|position| {

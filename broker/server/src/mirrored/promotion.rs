@@ -55,7 +55,7 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), Mir
         }
         Some(mirror) if mirror.cluster_id == cluster_id => Ok(()),
         Some(mirror) => Err(MirrorError::Invalid(format!(
-            "{name} is a mirror of that in cluster {} already",
+            "{name} is already mirrored from cluster {}",
             mirror.cluster_id
         ))),
     };
@@ -70,7 +70,7 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), Mir
         Ok(())
     };
     shared.topics.change_mirror(name, begin, close)?;
-    tracing::info!(topic = %name, "the topic is a mirror now: producers are refused");
+    tracing::info!(topic = %name, "topic demoted to a mirror: producers are refused");
     Ok(())
 }
 
@@ -102,7 +102,7 @@ fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
         Ok(())
     };
     shared.topics.change_mirror(name, end, release)?;
-    tracing::info!(topic = %name, "mirror promoted: it takes records of its own");
+    tracing::info!(topic = %name, "mirror promoted: the topic accepts producers");
     Ok(())
 }
 
@@ -123,8 +123,8 @@ pub(crate) fn finish_promotions(topics: &Topics, clock: &dyn Clock) {
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(
                     partition = %partition.id(), error,
-                    "cannot abort the open transactions of a promoted mirror; the next start tries again, until then \
-                     consumers of committed records wait before them"
+                    "cannot abort the open transactions of a promoted mirror; they block read_committed consumers \
+                     until the next start retries"
                 );
             }
         }

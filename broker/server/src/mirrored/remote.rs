@@ -28,7 +28,7 @@ impl MirrorTarget {
         Self {
             shared: Arc::clone(shared),
             source: Arc::new(Source {
-                name: "a mirror that is a process of its own".to_owned(),
+                name: "a standalone mirror".to_owned(),
                 is_elsewhere: true,
             }),
         }
@@ -135,7 +135,7 @@ impl MirrorTarget {
             let run: Result<Vec<_>, _> = run.collect();
             let run = run.map_err(|error| no_batches(error.to_string()))?;
             if run.is_empty() && batches.remaining() > 0 {
-                return Err(no_batches("the last one is cut off".to_owned()));
+                return Err(no_batches("the last batch is truncated".to_owned()));
             }
             let is_last = batches.remaining() == 0;
             log_end = self.append_behind(to, Some(log_end), run).await?;

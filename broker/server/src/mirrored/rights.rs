@@ -110,7 +110,7 @@ impl Applicant<'_> {
             .run(move || this.mirror_rights.store(&this.topics))
             .await;
         if let Ok(Err(error)) = stored {
-            warn!(%error, "cannot write {FILE_NAME}; after a restart the copy belongs to the first user who begins it");
+            warn!(%error, "cannot write {FILE_NAME}; after a restart, the first user to mirror the topic will own the copy");
         }
     }
 }

@@ -75,7 +75,7 @@ async fn a_topic_is_that_of_one_mirror_until_it_ends() {
     let refused = second.follow(topic(1, &[])).await.unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "topic t is copied by mirror[0] (a:1) already, and mirror[1] (b:2) wants it, too; leave it out of one of them"
+        "topic t is already copied by mirror[0] (a:1), but mirror[1] (b:2) also selects it; exclude it from one of them"
     );
     assert_eq!(refused.kind(), MirrorErrorKind::Refused);
     first.follow(topic(1, &[])).await.unwrap();

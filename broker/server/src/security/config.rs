@@ -207,7 +207,9 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
         if index > 0 {
             check(!name.is_empty(), "listeners", "a name is empty".to_owned());
             let twice = all.iter().take(index).any(|other| other.name == *name);
-            let what = format!("two have the name `{name}`; the first takes that of its protocol");
+            let what = format!(
+                "duplicate listener name `{name}`; the first listener is named after its protocol"
+            );
             check(!twice, "listeners", what);
             let what = format!("{name}: listen `{listen}` is not host:port");
             check(host_and_port(listen).is_some(), "listeners", what);
@@ -215,7 +217,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
             let what = format!("{name}: advertised is not {REACHABLE}");
             check(usable, "listeners", what);
         }
-        let what = format!("is missing, and listener {name} speaks {protocol}");
+        let what = format!("is missing, but listener {name} uses {protocol}");
         check(
             !protocol.has_tls() || config.tls.is_some(),
             "tls",
@@ -323,11 +325,11 @@ mod tests {
         assert_eq!(
             found,
             [
-                "tls: is missing, and listener SASL_SSL speaks SASL_SSL",
-                "sasl: is missing, and listener SASL_SSL speaks SASL_SSL",
+                "tls: is missing, but listener SASL_SSL uses SASL_SSL",
+                "sasl: is missing, but listener SASL_SSL uses SASL_SSL",
                 "listeners: SSL: advertised is not host:port with a host that clients can reach and a port above 0",
-                "tls: is missing, and listener SSL speaks SSL",
-                "listeners: two have the name `SSL`; the first takes that of its protocol",
+                "tls: is missing, but listener SSL uses SSL",
+                "listeners: duplicate listener name `SSL`; the first listener is named after its protocol",
             ]
         );
     }

@@ -63,7 +63,7 @@ pub(super) fn close_to_others(data_dir: &Path) -> Option<String> {
     });
     let error = closed.err()?;
     Some(format!(
-        "cannot close data_dir {} to other users: {error}; chmod 750 it",
+        "cannot restrict access to data_dir {}: {error}; chmod 750 it",
         data_dir.display()
     ))
 }
@@ -73,6 +73,6 @@ pub(super) fn open_to_others(data_dir: &Path) -> Option<String> {
     let mode = fs::metadata(data_dir).ok()?.permissions().mode() & 0o777;
     let path = data_dir.display();
     (mode & 0o001 != 0).then(|| {
-        format!("data_dir {path} has mode {mode:o}: users of this machine can read records without a log-in; chmod 750 it")
+        format!("data_dir {path} has mode {mode:o}: local users can read records without authenticating; chmod 750 it")
     })
 }

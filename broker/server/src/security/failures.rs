@@ -119,7 +119,7 @@ impl fmt::Display for Unsaid {
             .map(|(reason, count)| format!("{count} × {reason}"))
             .collect();
         if self.beyond > 0 {
-            parts.push(format!("{} × something else", self.beyond));
+            parts.push(format!("{} × other reasons", self.beyond));
         }
         f.write_str(&parts.join("; "))
     }
@@ -141,7 +141,7 @@ impl Failures {
         let others_by_reason = (others > 0).then(|| unsaid.to_string());
         warn!(
             %peer, listener, user, mechanism, reason, others, others_by_reason,
-            "client not let in"
+            "client authentication failed"
         );
     }
 
@@ -189,6 +189,6 @@ mod tests {
             many.add(&format!("reason {n}"));
         }
         assert_eq!((many.by_reason.len(), many.count()), (MAX_REASONS, 103));
-        assert!(many.to_string().ends_with("94 × something else"), "{many}");
+        assert!(many.to_string().ends_with("94 × other reasons"), "{many}");
     }
 }

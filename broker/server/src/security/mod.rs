@@ -50,16 +50,16 @@ pub enum FileFault {
     #[error("it cannot be read")]
     Unreadable(#[source] io::Error),
     /// A section of it is damaged.
-    #[error("a PEM section in it is damaged")]
+    #[error("it contains a malformed PEM section")]
     NotPem,
     /// It has no certificate.
-    #[error("there is no certificate in it")]
+    #[error("it contains no certificate")]
     NoCertificate,
     /// It has no private key.
-    #[error("there is no private key in it (PKCS#8, PKCS#1 or SEC1, not encrypted)")]
+    #[error("it contains no private key (PKCS#8, PKCS#1 or SEC1, not encrypted)")]
     NoKey,
     /// The private key is that of another certificate.
-    #[error("key_file does not belong to certificate_file")]
+    #[error("key_file does not match certificate_file")]
     OtherKey,
     /// Its first certificate is of an old kind that no client takes.
     #[error("it is X.509 version 1; version 3 with subjectAltName is needed")]
@@ -68,7 +68,7 @@ pub enum FileFault {
     #[error("it cannot be used for TLS")]
     Tls(#[source] tokio_rustls::rustls::Error),
     /// The certificates that clients are checked by cannot be used.
-    #[error("it cannot be used to check clients: {0}")]
+    #[error("it cannot be used to verify clients: {0}")]
     ClientCa(String),
     /// A line, counted from 1, says no user.
     #[error("line {line}: {what}")]
@@ -79,7 +79,7 @@ pub enum FileFault {
         what: String,
     },
     /// The system gives no random bytes for salts.
-    #[error("the system gives no random bytes")]
+    #[error("cannot get random bytes from the operating system")]
     NoRandom,
 }
 

@@ -62,10 +62,10 @@ impl fmt::Display for Outcome {
         match self {
             Self::None => f.write_str("none configured"),
             Self::Unchanged => f.write_str("unchanged"),
-            Self::Read => f.write_str("read again"),
+            Self::Read => f.write_str("reloaded"),
             Self::Failed(error) => {
                 let why = in_full(error);
-                write!(f, "not read again, those from before stay: {why}")
+                write!(f, "reload failed, keeping the previous ones: {why}")
             }
         }
     }
@@ -78,12 +78,9 @@ pub(super) fn tell(why: Why, certificates: &Outcome, users: &Outcome) {
     let read = both.iter().any(|one| matches!(one, Outcome::Read));
     let (certificates, users) = (certificates.to_string(), users.to_string());
     if failed {
-        warn!(certificates, users, "certificates or users not read again");
+        warn!(certificates, users, "cannot reload certificates or users");
     } else if read || why == Why::Asked {
-        info!(
-            certificates,
-            users, "looked at certificates and users again"
-        );
+        info!(certificates, users, "certificate and user reload finished");
     }
 }
 
@@ -102,7 +99,7 @@ pub(crate) async fn run(shared: Arc<Shared>, reloader: Reloader, stop: Cancellat
         let this = Arc::clone(&shared);
         let look = move || this.security.refresh(why, this.clock.now_ms());
         if shared.pool.run(look).await == Err(Failed) {
-            warn!("reading certificates and users again failed inside the broker");
+            warn!("internal error while reloading certificates and users");
         }
     }
 }
@@ -120,7 +117,7 @@ mod tests {
         })));
         assert_eq!(
             failed.to_string(),
-            "not read again, those from before stay: cannot use /etc/users: it cannot be read: gone"
+            "reload failed, keeping the previous ones: cannot use /etc/users: it cannot be read: gone"
         );
         assert_eq!(Outcome::of(None).to_string(), "none configured");
     }

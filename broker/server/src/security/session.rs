@@ -61,7 +61,7 @@ impl Session {
         }
         let known = offered.iter().find(|mechanism| mechanism.name() == wanted);
         let Some(mechanism) = known else {
-            let refusal = Refusal::new("a mechanism that is not on offer");
+            let refusal = Refusal::new("the mechanism is not enabled");
             *self = Self::Failed(refusal.by_mechanism(wanted));
             return answer(ErrorCode::UnsupportedSaslMechanism);
         };
@@ -90,7 +90,7 @@ impl Session {
                 *self = Self::Failed("SaslAuthenticate before SaslHandshake".into());
                 return SaslAuthenticateResponse {
                     error_code: ErrorCode::IllegalSaslState.code(),
-                    error_message: Some("SaslHandshake comes first".into()),
+                    error_message: Some("send SaslHandshake first".into()),
                     ..SaslAuthenticateResponse::default()
                 };
             }
@@ -211,7 +211,7 @@ mod tests {
 
         let mut session = Session::Start;
         session.handshake("GSS\nAPI", &users);
-        let refusal = Refusal::new("a mechanism that is not on offer");
+        let refusal = Refusal::new("the mechanism is not enabled");
         assert_eq!(failed(session), refusal.by_mechanism("GSS\nAPI"));
     }
 }

@@ -281,7 +281,7 @@ EqIb\n\
                 &host.certificate_file,
                 &other.key_file,
                 &other.key_file,
-                "key_file does not belong to certificate_file",
+                "key_file does not match certificate_file",
             ),
         ] {
             let config = TlsConfig {

@@ -14,8 +14,8 @@ const SALT_BYTES: usize = 16;
 pub enum UserLineFault {
     /// Read from the file it would be another name, or none.
     #[error(
-        "a name in the file of the users is not empty, does not begin with #, has no = in it, and neither blanks \
-         around it nor control characters in it"
+        "a user name must not be empty, begin with #, contain = or control characters, or have leading or \
+         trailing whitespace"
     )]
     Name,
     /// There is no password.
@@ -23,14 +23,14 @@ pub enum UserLineFault {
     NoPassword,
     /// Only SCRAM has credentials.
     #[error(
-        "{0} has no credentials to store: for it the file holds the password as it is, `name = password`"
+        "{0} has no credentials to store: write the plain password to the users file as `name = password`"
     )]
     Mechanism(Mechanism),
     /// Clients would refuse them, or the broker.
     #[error("{0} iterations are outside {MIN_ITERATIONS}..={MAX_ITERATIONS}")]
     Iterations(u32),
     /// No salt.
-    #[error("the system gives no random bytes")]
+    #[error("cannot get random bytes from the operating system")]
     NoRandom,
 }
 

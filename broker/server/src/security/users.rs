@@ -91,7 +91,7 @@ impl Users {
         let now = Arc::clone(&read.users);
         *lock() = read;
         for (name, user) in before.iter().filter(|(name, _)| !now.contains_key(*name)) {
-            tracing::info!(user = name, "user removed; its connections are closed");
+            tracing::info!(user = name, "user removed; closing its connections");
             user.removed.cancel();
         }
         Ok(true)
@@ -190,7 +190,7 @@ fn add_line(
     if line.is_empty() || line.starts_with('#') {
         return Ok(());
     }
-    let (name, secret) = line.split_once('=').ok_or("it is not `user = password`")?;
+    let (name, secret) = line.split_once('=').ok_or("expected `user = password`")?;
     add(users, config, seed, name.trim(), secret.trim())
 }
 
@@ -218,9 +218,9 @@ fn add(
         return user.set(mechanism, read, name);
     }
     if user.plain.is_some() || user.sha256.is_some() || user.sha512.is_some() {
-        return Err(format!("user {name} is there twice"));
+        return Err(format!("user {name} is listed twice"));
     }
-    let no_random = |_| "the system gives no random bytes".to_owned();
+    let no_random = |_| "cannot get random bytes from the operating system".to_owned();
     for mechanism in &config.mechanisms {
         match mechanism.scram() {
             None => user.plain = Some(plain::Stored::new(secret).map_err(no_random)?),
@@ -249,7 +249,7 @@ impl User {
             &mut self.sha512
         };
         if place.replace(found).is_some() {
-            return Err(format!("user {name} is there twice for {mechanism}"));
+            return Err(format!("user {name} is listed twice for {mechanism}"));
         }
         Ok(())
     }

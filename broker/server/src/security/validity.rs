@@ -74,15 +74,15 @@ impl Validity {
             Concern::Good => {}
             Concern::NotYet => warn!(
                 from,
-                "the certificate of the broker, or one it is signed by, is not valid yet: clients do not connect"
+                "a certificate in the broker's chain is not valid yet: clients cannot connect"
             ),
             Concern::Soon => warn!(
                 to,
-                "the certificate of the broker, or one it is signed by, is valid for less than 14 days: renew it"
+                "a certificate in the broker's chain expires in less than 14 days: renew it"
             ),
             Concern::Expired => warn!(
                 to,
-                "the certificate of the broker, or one it is signed by, has expired: clients do not connect"
+                "a certificate in the broker's chain has expired: clients cannot connect"
             ),
         }
     }

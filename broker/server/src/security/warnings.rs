@@ -30,11 +30,12 @@ impl Oddity {
     pub(super) fn warn(&self) {
         match self {
             Self::PlainWithoutTls { listener } => {
-                warn!(%listener, "passwords cross the network as they are: PLAIN without TLS");
+                warn!(%listener, "passwords cross the network unencrypted: PLAIN without TLS");
             }
             Self::OpenListener { listener, address } => warn!(
                 %listener, %address,
-                "this listener lets everybody in, from other machines too; set its protocol to sasl_ssl, or listen on 127.0.0.1"
+                "this listener accepts unauthenticated clients from other machines; set its protocol to sasl_ssl, \
+                 or listen on 127.0.0.1"
             ),
             Self::ClientAuthUnused => warn!(
                 "client_auth has no effect: clients of sasl_ssl are not asked for certificates, and no \
@@ -42,12 +43,12 @@ impl Oddity {
             ),
             Self::NobodyCanLogIn { path } => warn!(
                 path = path.as_ref().map(|path| path.display().to_string()),
-                "nobody can log in: no user has a password or a credential for a mechanism on offer"
+                "no client can authenticate: no user has a password or a credential for an enabled mechanism"
             ),
             Self::OpenFile { path } => warn!(
                 path = %path.display(),
-                "others may read this file, or its group may change it: chmod 600, or 640 with a group of \
-                 the broker's own"
+                "other users can read this file, or its group can write it: chmod 600, or 640 with a group \
+                 dedicated to the broker"
             ),
         }
     }

@@ -26,7 +26,7 @@ pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "it is clamped before"
+    reason = "the value is clamped first"
 )]
 fn millionths(ratio: f64) -> u32 {
     (ratio.clamp(0.0, 1.0) * 1e6).round() as u32

@@ -94,8 +94,8 @@ impl Overrides {
         };
         if !settings.cleanup("compact") || settings.cleanup("delete") {
             return Err(
-                "cleanup.policy of __consumer_offsets must be compact, and named where all settings are replaced: \
-                 committed offsets and groups would be lost by age"
+                "cleanup.policy of __consumer_offsets must be compact, and must be included when all settings are \
+                 replaced: otherwise retention would delete committed offsets and groups"
                     .to_owned(),
             );
         }
@@ -122,7 +122,7 @@ impl TryFrom<BTreeMap<String, String>> for Overrides {
             match overrides.set(&name, &value) {
                 // Earlier builds stored any text here, and nothing in the broker depends on it.
                 Err(problem) if name == MIRROR_RETENTION => {
-                    warn!(problem, "a stored topic setting is dropped");
+                    warn!(problem, "dropping a stored topic setting");
                 }
                 set => set?,
             }

@@ -509,7 +509,7 @@ async fn settings_of_topics_are_kept_over_a_restart_and_described() {
             .documentation
             .as_deref()
             .unwrap()
-            .contains("does not act")
+            .contains("has no effect")
     );
     let limit = find("max.message.bytes");
     assert_eq!(

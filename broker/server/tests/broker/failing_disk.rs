@@ -69,7 +69,7 @@ async fn a_partition_whose_disk_fails_goes_off_line_and_the_others_serve() {
     let refused = wire.produce("orders", 0, batch(&["d"])).await;
     assert_eq!(name(refused.error_code), "KAFKA_STORAGE_ERROR");
     let message = refused.error_message.unwrap();
-    assert!(message.contains("off line"), "{message}");
+    assert!(message.contains("offline"), "{message}");
     let fetched = wire.call(&fetch_request("orders", 0, 0), 12).await;
     let refused = only_partition(fetched);
     assert_eq!(name(refused.error_code), "KAFKA_STORAGE_ERROR");

@@ -598,7 +598,7 @@ async fn a_full_disk_refuses_for_a_while_and_an_off_line_partition_until_it_is_m
     assert_eq!((response.error_code, other.error_code), (0, 0));
     assert_eq!(name(off_line.error_code), "KAFKA_STORAGE_ERROR");
     let message = off_line.error_message.as_ref().unwrap();
-    assert!(message.contains("orders-0 is off line"), "{message}");
+    assert!(message.contains("orders-0 is offline"), "{message}");
     let epoch = response.mirror_epoch;
     let told = append_one(&mut wire, epoch, records()).await;
     assert_eq!(told, ("KAFKA_STORAGE_ERROR", "refused", -1));

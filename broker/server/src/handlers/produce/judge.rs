@@ -46,10 +46,10 @@ pub(super) async fn judge(
         Err(code @ ErrorCode::KafkaStorageError) => {
             return refuse(
                 code,
-                "the partition is off line after a failure of the disk; see the broker's log, and start it again",
+                "the partition is offline after a disk failure; check the broker's log and restart the broker",
             );
         }
-        Err(code) => return refuse(code, "no such partition here"),
+        Err(code) => return refuse(code, "no such partition"),
     };
     let mut batch = check(data.records, version, topic)?;
     if restate::is_needed(batch.header()) {
@@ -63,10 +63,7 @@ pub(super) async fn judge(
             .run(move || check_keys(&keyed))
             .await;
         checked.unwrap_or_else(|Failed| {
-            refuse(
-                ErrorCode::InvalidRecord,
-                "the records could not be looked into",
-            )
+            refuse(ErrorCode::InvalidRecord, "cannot inspect the records")
         })?;
     }
     check_times(context, &batch, topic, partition, now).await?;
@@ -92,7 +89,7 @@ fn check_acks(acks: i16, topic: &Topic) -> Result<(), Refusal> {
     }
     let wanted = topic.config.min_insync_replicas;
     if acks == -1 && wanted > 1 {
-        let message = format!("min.insync.replicas is {wanted} and this broker has one replica");
+        let message = format!("min.insync.replicas is {wanted}, but this broker has one replica");
         return refuse(ErrorCode::NotEnoughReplicas, message);
     }
     Ok(())
@@ -104,14 +101,16 @@ fn check(records: Option<Bytes>, version: i16, topic: &Topic) -> Result<RecordBa
     if records.is_empty() {
         return refuse(
             ErrorCode::InvalidRecord,
-            "a produce request has one batch a partition, not none",
+            "a produce request needs one record batch per partition, but has none",
         );
     }
     let Some(&magic) = records.get(MAGIC_OFFSET) else {
-        return refuse(ErrorCode::CorruptMessage, "shorter than any record batch");
+        return refuse(ErrorCode::CorruptMessage, "too short to be a record batch");
     };
     if magic != 2 {
-        let message = format!("record format {magic} is not 2, the only one in this version");
+        let message = format!(
+            "record format {magic} is not supported: this request version requires format 2"
+        );
         return refuse(ErrorCode::InvalidRecord, message);
     }
     // Bytes that changed on the way are the client's to send again, a batch that never was right is not.
@@ -145,7 +144,7 @@ fn parse(records: Bytes, version: i16, topic: &Topic) -> Result<RecordBatch, Ref
     if header.size_in_bytes() < records.len() {
         return refuse(
             ErrorCode::InvalidRecord,
-            "more than one record batch a partition",
+            "more than one record batch per partition",
         );
     }
     let batch = match RecordBatch::parse(records) {
@@ -187,7 +186,7 @@ fn check_header(header: &BatchHeader, version: i16) -> Result<(), Refusal> {
     }
     if header.base_offset != 0 {
         let message = format!(
-            "the base offset of a produced batch is 0, not {}",
+            "the base offset of a produced batch must be 0, not {}",
             header.base_offset
         );
         return refuse(ErrorCode::InvalidRecord, message);
@@ -196,14 +195,14 @@ fn check_header(header: &BatchHeader, version: i16) -> Result<(), Refusal> {
         || i64::from(header.last_offset_delta) + 1 != i64::from(header.records_count)
     {
         let message = format!(
-            "{} records do not fit a last offset delta of {}",
+            "a record count of {} does not match a last offset delta of {}",
             header.records_count, header.last_offset_delta
         );
         return refuse(ErrorCode::InvalidRecord, message);
     }
     if header.producer_id >= 0 && (header.base_sequence < 0 || header.producer_epoch < 0) {
         let message = format!(
-            "sequence {} and epoch {} do not go with producer id {}",
+            "sequence {} and epoch {} are not valid for producer id {}",
             header.base_sequence, header.producer_epoch, header.producer_id
         );
         return refuse(ErrorCode::InvalidRecord, message);
@@ -236,10 +235,7 @@ async fn check_times(
         };
         let looked = context.broker.unpacking.run(look).await;
         looked.unwrap_or_else(|Failed| {
-            refuse(
-                ErrorCode::InvalidTimestamp,
-                "the records could not be looked into",
-            )
+            refuse(ErrorCode::InvalidTimestamp, "cannot inspect the records")
         })?;
     }
     let stamp_ms = batch.header().max_timestamp;
@@ -247,7 +243,7 @@ async fn check_times(
         let unit = timestamps::likely_unit(stamp_ms);
         warn!(
             partition = %partition.id(), stamp_ms, unit,
-            "a producer's records are older than retention.ms already: retention will delete them soon"
+            "produced records are already older than retention.ms: retention will delete them soon"
         );
     }
     Ok(())

@@ -191,12 +191,12 @@ fn find(
     match topic {
         Some(topic) if topic.is_internal() => refuse(
             ErrorCode::InvalidTopicException,
-            "only the broker writes to its own topics",
+            "clients may not write to internal topics",
         ),
         Some(topic) => Ok(topic),
-        None if by_id => refuse(ErrorCode::UnknownTopicId, "no topic of this id"),
+        None if by_id => refuse(ErrorCode::UnknownTopicId, "unknown topic id"),
         None if TopicName::try_from(name.clone()).is_err() => {
-            refuse(ErrorCode::InvalidTopicException, "not a topic name")
+            refuse(ErrorCode::InvalidTopicException, "invalid topic name")
         }
         None => refuse(ErrorCode::UnknownTopicOrPartition, "no such topic"),
     }

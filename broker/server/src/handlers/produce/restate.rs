@@ -38,12 +38,7 @@ pub(super) async fn run(
         return checked(&batch);
     }
     let restated = context.broker.unpacking.run(move || checked(&batch)).await;
-    restated.unwrap_or_else(|Failed| {
-        refuse(
-            ErrorCode::InvalidRecord,
-            "the records could not be looked into",
-        )
-    })
+    restated.unwrap_or_else(|Failed| refuse(ErrorCode::InvalidRecord, "cannot inspect the records"))
 }
 
 fn checked(batch: &RecordBatch) -> Result<RecordBatch, Refusal> {

@@ -101,7 +101,7 @@ impl Window {
 /// What a time looks like, for a warning.
 pub(super) fn likely_unit(time_ms: i64) -> &'static str {
     if LIKELY_SECONDS.contains(&time_ms) {
-        "looks like seconds where milliseconds are meant"
+        "looks like seconds instead of milliseconds"
     } else {
         "milliseconds"
     }
