@@ -1,4 +1,4 @@
-//! Looks a topic's partitions up, at the target and at their source, before anything of them is copied.
+//! Looks up a topic's partitions at the target and the source before copying starts.
 //!
 //! ```text
 //!  follow ─► what the target has of the topic, made if it is not there
@@ -6,8 +6,8 @@
 //!              holds records? ─► does the source still have the log that they are of?   one OffsetForLeaderEpoch for all
 //!              holds none?    ─► where does the source's log begin, or where to start?  one ListOffsets for all
 //! ```
-//! Each runs in a task of its own, so many at a time, and ends by the client's deadline: a topic that does not answer holds up
-//! nobody but itself.
+//! Lookups run in separate tasks, with limited concurrency and the client's deadline, so an unresponsive
+//! topic does not delay others.
 
 use std::collections::BTreeMap;
 
@@ -29,22 +29,23 @@ use crate::topic::Leader;
 pub(crate) struct Wanted<P> {
     pub(crate) partition: i32,
     pub(crate) to: P,
-    /// The copy of its topic was made by this mirror, and it has not begun yet.
+    /// True if this mirror just created the copy and has not started it. Only then does `start` apply: an
+    /// older empty copy may have started at an empty source, and must not skip the records produced since.
     pub(crate) is_new: bool,
-    /// Who leads it.
+    /// The partition's leader.
     pub(crate) leader: Leader,
-    /// Names this looking up.
+    /// Identifies this lookup.
     pub(crate) ticket: u64,
 }
 
-/// What came of it.
+/// The result of a lookup.
 #[derive(Debug)]
 pub(crate) struct Placed<P> {
     pub(crate) wanted: Wanted<P>,
     pub(crate) outcome: Result<Copy<P>, Halt>,
 }
 
-/// Looks up partitions of a topic that have one leader. An outcome for each.
+/// Looks up a topic's partitions that share a leader, and returns a result for each.
 pub(crate) async fn place<T: Target>(
     common: &Common<T>,
     topic: &TopicName,
@@ -84,7 +85,8 @@ pub(crate) async fn place<T: Target>(
         let begun = match copy.written_epoch {
             Some(epoch) => {
                 let end = said(&epoch_ends, copy);
-                // Records of before there were leader epochs: the source knows none of the first one.
+                // A copy assigns epoch 0 to records that predate leader epochs. The source returns -1 for the
+                // end of that epoch, which does not mean that the logs diverged.
                 let is_before_epochs = epoch == 0 && matches!(end, Ok(end) if end < 0);
                 let end = if is_before_epochs {
                     said(&log_ends, copy)
@@ -112,7 +114,7 @@ pub(crate) async fn place<T: Target>(
     placed
 }
 
-/// Offsets by partition, or why they are not known.
+/// An offset or an error per partition.
 type Offsets = BTreeMap<i32, Result<i64, Halt>>;
 
 fn copies<P>(placed: &[Placed<P>]) -> impl Iterator<Item = (&Wanted<P>, &Copy<P>)> {
@@ -156,13 +158,13 @@ fn copy<T: Target>(
     }
 }
 
-/// Where new copies begin, if that is at a time.
+/// Returns the start offsets of new copies if `start` is a time.
 async fn at_time<T: Target>(common: &Common<T>, topic: &TopicName, new: &[i32]) -> Offsets {
     let Start::Time(ms) = common.start else {
         return Offsets::new();
     };
     let mut found = listed(common, topic, new, OffsetSpec::Timestamp(ms)).await;
-    // No record is at or after the time: those to come are.
+    // If no record is at or after the time, start at the log end.
     let none = found
         .iter()
         .filter(|(_, start)| matches!(start, Ok(offset) if *offset < 0));
@@ -201,7 +203,7 @@ async fn listed<T: Target>(
     }
 }
 
-/// An empty copy loses nothing that it had, but what was to come into it.
+/// Warns if the source deleted records that an empty copy should have received.
 fn tell_lost<P>(copy: &Copy<P>, start: &Result<i64, Halt>) {
     let position = copy.position;
     if let Some(start) = start.as_ref().ok().filter(|start| **start > position) {
@@ -210,7 +212,7 @@ fn tell_lost<P>(copy: &Copy<P>, start: &Result<i64, Halt>) {
     }
 }
 
-/// Moves an empty copy up to where it begins.
+/// Advances an empty copy to its start offset.
 async fn begin_at<T: Target>(
     common: &Common<T>,
     copy: &mut Copy<T::Partition>,
@@ -225,9 +227,9 @@ async fn begin_at<T: Target>(
     Ok(())
 }
 
-/// Whether the copy can go on where it ends. The source must still have what comes there, or the copy accept the gap. And the copy's
-/// last leader epoch must end there where the copy ends, or later: else the source has lost what was copied, and has or will have
-/// other records at those offsets.
+/// Checks that the copy can continue from its end. The source must still have that offset, unless the copy
+/// accepts gaps. The copy's last leader epoch must also end no earlier at the source; otherwise the source
+/// lost copied records and reuses their offsets.
 async fn go_on<T: Target>(
     common: &Common<T>,
     copy: &mut Copy<T::Partition>,
@@ -250,8 +252,8 @@ async fn go_on<T: Target>(
     Ok(())
 }
 
-/// Goes on behind records that the source has deleted before they were copied, if that is wanted. Where exactly, its next batch says: it
-/// may begin before `start`.
+/// Skips records that the source deleted before they were copied, if the copy accepts gaps. The next batch
+/// determines the exact offset, because it may begin before `start`.
 async fn skip<T: Target>(
     common: &Common<T>,
     copy: &mut Copy<T::Partition>,

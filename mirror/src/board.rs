@@ -1,4 +1,4 @@
-//! How far each partition is. What changes is told in the log once.
+//! The progress and state of each partition. Each state change is logged once.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,40 +12,40 @@ use tracing::{debug, info, warn};
 use crate::error::Halt;
 use crate::target::TargetError;
 
-/// What fails for a shorter time is nobody's business: leaders move, brokers start again.
+/// Failures shorter than this, such as leader moves and broker restarts, are not logged.
 const QUIET: Duration = Duration::from_secs(5);
-/// The source of a partition that is followed answers more often than that.
+/// A healthy source responds for a followed partition within this time.
 const SILENT: Duration = Duration::from_secs(2);
-/// The same for one that stands still, whose source is only asked now and then (`lag`).
+/// The same for a stalled partition, whose source is only polled occasionally (`lag`).
 const SILENT_WHILE_STILL: Duration = Duration::from_secs(20);
-/// Least time between two reasons that are told of a partition that is retried.
+/// Minimum interval between logged retry reasons of one partition.
 const TELL_EVERY: Duration = Duration::from_secs(60);
 
-/// What a partition's copy is doing.
+/// The state of a partition's copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum State {
-    /// It is being looked up where it stands.
+    /// The partition's position is being looked up.
     Beginning,
-    /// Records come as the source gets them.
+    /// Records are copied as they arrive at the source.
     Following,
-    /// Something does not work now and is tried again.
+    /// A failure is being retried.
     Retrying {
-        /// What, and why.
+        /// The failure and its cause.
         reason: String,
     },
-    /// It cannot go on without losing or doubling something, or without somebody who changes something.
+    /// Continuing would lose or duplicate records, or needs an operator.
     Stopped {
-        /// Why, and what to do.
+        /// The cause and the remedy.
         reason: String,
     },
-    /// Somebody wants it to stay as it is for now.
+    /// An operator paused the copy.
     Paused,
-    /// It is no copy any more.
+    /// The topic is no longer a copy.
     Promoted,
 }
 
 impl State {
-    /// One word for it.
+    /// Returns the state's name.
     #[must_use]
     pub const fn word(&self) -> &'static str {
         match self {
@@ -58,7 +58,7 @@ impl State {
         }
     }
 
-    /// What keeps it from following.
+    /// Returns the reason that the partition is not following.
     fn reason(&self) -> Option<&str> {
         match self {
             Self::Beginning | Self::Following | Self::Paused | Self::Promoted => None,
@@ -87,47 +87,47 @@ impl From<&Halt> for State {
 /// A partition of a mirror.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionStatus {
-    /// What it is doing.
+    /// The current state.
     pub state: State,
-    /// The last reason for which it did not follow, also when it follows again, and since when that is so.
+    /// The last error and its time, kept after recovery.
     pub last_error: Option<(String, Instant)>,
-    /// Behind the last record of the copy; -1 before the target has said it.
+    /// The copy's log end offset; -1 until the target reports it.
     pub log_end_offset: i64,
-    /// Behind the last record of the source, when it was last heard of; -1 before.
+    /// The source's last known end offset; -1 until the source reports it.
     pub source_end_offset: i64,
     /// Bytes of batches copied by this mirror.
     pub copied_bytes: u64,
-    /// Offsets that these batches take.
+    /// The number of offsets that those batches span.
     pub copied_offsets: u64,
-    /// The newest time stamp of the last batch that this mirror copied, in milliseconds.
+    /// The newest timestamp of the last batch that this mirror copied, in milliseconds.
     pub copied_timestamp_ms: Option<i64>,
-    /// When the source last answered for it.
+    /// The time of the source's last response for this partition.
     pub answered_at: Option<Instant>,
-    /// Since when this copy is followed, and not one before it.
+    /// The time at which this incarnation of the copy was first followed.
     pub begun_at: Instant,
 }
 
 impl PartitionStatus {
-    /// Nothing is known any more of where both sides are.
+    /// Resets the offsets of both sides to unknown.
     pub(crate) fn forget_offsets(&mut self) {
         (self.log_end_offset, self.source_end_offset) = (-1, -1);
         self.copied_timestamp_ms = None;
     }
 
-    /// Where the copy ends; `None` before the target has said it.
+    /// Returns the copy's log end offset, once the target has reported it.
     #[must_use]
     pub fn end(&self) -> Option<i64> {
         (self.log_end_offset >= 0).then_some(self.log_end_offset)
     }
 
-    /// Offsets that are still to come, gaps included; `None` while a side has not said where it ends.
+    /// Returns the lag in offsets, including gaps, once both ends are known.
     #[must_use]
     pub fn lag(&self) -> Option<i64> {
         let end = self.end()?;
         (self.source_end_offset >= 0).then(|| (self.source_end_offset - end).max(0))
     }
 
-    /// Whether nothing is fetched of it: its source then says where it ends only if it is [asked](crate::lag).
+    /// Returns true if the partition is not being fetched, so the source's end must be [polled](crate::lag).
     pub(crate) fn stands_still(&self) -> bool {
         match self.state {
             State::Retrying { .. } | State::Stopped { .. } | State::Paused => true,
@@ -135,8 +135,7 @@ impl PartitionStatus {
         }
     }
 
-    /// About how many bytes are still to come, if offsets take as many there as those that this mirror has copied. `None` before
-    /// it has copied any.
+    /// Estimates the lag in bytes from the average size per offset so far. `None` until something is copied.
     #[must_use]
     pub fn lag_bytes(&self) -> Option<u64> {
         let lag = self.lag()?.unsigned_abs();
@@ -148,9 +147,9 @@ impl PartitionStatus {
         Some(u64::try_from(bytes).unwrap_or(u64::MAX))
     }
 
-    /// How old the last batch is that was copied, if there are more to come: an upper bound of how late they come. Of a copy that
-    /// had all there was, how long ago the source said so, zero if that was just now; `None` while nothing has been copied. `now_ms` is
-    /// the wall clock.
+    /// Returns the time lag. For a lagging copy this is the age of the last batch copied, an upper bound. For
+    /// a caught-up copy it is the time since the source confirmed that, or zero if recent. `None` until
+    /// something is copied. `now_ms` is the wall clock.
     #[must_use]
     pub fn lag_ms(&self, now_ms: i64) -> Option<i64> {
         if self.lag() == Some(0) {
@@ -170,7 +169,7 @@ impl PartitionStatus {
     }
 }
 
-/// One partition's place on the board.
+/// One partition's entry on the board.
 #[derive(Debug, Clone)]
 pub(crate) struct Place {
     topic: TopicName,
@@ -179,7 +178,7 @@ pub(crate) struct Place {
     trouble: Arc<Mutex<Trouble>>,
 }
 
-/// Since when a partition does not follow, and what was told of it.
+/// The start of a partition's failure, and its logging state.
 #[derive(Debug, Default)]
 struct Trouble {
     since: Option<Instant>,
@@ -187,8 +186,8 @@ struct Trouble {
 }
 
 impl Trouble {
-    /// Whether a reason to try again is to be told: not the first ones, and then seldom, since some have numbers that change at
-    /// every try.
+    /// Returns true if a retry reason should be logged: not at first, and then rarely, because some reasons
+    /// contain numbers that change on every attempt.
     fn is_due(&mut self, is_new: bool) -> bool {
         let now = Instant::now();
         let since = *self.since.get_or_insert(now);
@@ -208,12 +207,12 @@ impl Place {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes something about the partition.
+    /// Updates the partition's status.
     pub(crate) fn note(&self, note: impl FnOnce(&mut PartitionStatus)) {
         note(&mut self.lock());
     }
 
-    /// It is doing this now; told in the log if it is something else than before, and lasts.
+    /// Sets the state, and logs it if it changed and persists.
     pub(crate) fn turn(&self, state: State) {
         let is_new = self.turn_quietly(state.clone()).is_some();
         let mut trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
@@ -243,7 +242,7 @@ impl Place {
         }
     }
 
-    /// [`Self::turn`] where somebody else tells; the state before, if it was another.
+    /// Like [`Self::turn`], but the caller logs. Returns the previous state if it differs.
     pub(crate) fn turn_quietly(&self, state: State) -> Option<State> {
         let mut status = self.lock();
         if status.state == state {
@@ -253,7 +252,7 @@ impl Place {
             status.last_error = Some((reason.to_owned(), Instant::now()));
         }
         if state == State::Promoted {
-            // What its source does is nothing to it any more.
+            // The source's offsets are no longer relevant.
             status.forget_offsets();
             (status.answered_at, status.last_error) = (None, None);
         }
@@ -261,14 +260,14 @@ impl Place {
     }
 }
 
-/// All partitions of a mirror, and what concerns none of them alone.
+/// The status of a mirror and all its partitions.
 #[derive(Debug, Default)]
 pub struct Board {
     partitions: Mutex<BTreeMap<(TopicName, i32), Place>>,
     source_error: Mutex<Option<String>>,
     unmet: Mutex<Vec<String>>,
     groups_synced_at: Mutex<Option<Instant>>,
-    /// Of partitions that are not here any more.
+    /// Bytes copied for partitions that have left the board.
     forgotten_bytes: AtomicU64,
 }
 
@@ -279,7 +278,7 @@ impl Board {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All of them now, by topic and number.
+    /// Returns a snapshot of all partitions, by topic and index.
     #[must_use]
     pub fn all(&self) -> BTreeMap<(TopicName, i32), PartitionStatus> {
         let partitions = self.lock();
@@ -289,14 +288,14 @@ impl Board {
         now.collect()
     }
 
-    /// Why nothing is known of the source now; `None` if it answers.
+    /// Returns the reason that the source is unavailable, if it is.
     #[must_use]
     pub fn source_error(&self) -> Option<String> {
         let error = self.source_error.lock();
         error.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Notes why the source does not answer, or that it does.
+    /// Sets or clears the source's error.
     pub fn set_source_error(&self, error: Option<String>) {
         let mut source_error = self
             .source_error
@@ -305,14 +304,14 @@ impl Board {
         *source_error = error;
     }
 
-    /// The last time that all wanted consumer groups were in step; `None` before the first.
+    /// The last time that all wanted consumer groups were in sync; `None` before the first.
     #[must_use]
     pub fn groups_synced_at(&self) -> Option<Instant> {
         let at = self.groups_synced_at.lock();
         *at.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that all wanted consumer groups are in step now.
+    /// Notes that all wanted consumer groups are in sync now.
     pub(crate) fn note_groups_synced(&self) {
         let at = self.groups_synced_at.lock();
         *at.unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
@@ -326,14 +325,14 @@ impl Board {
         here.sum::<u64>() + self.forgotten_bytes.load(Ordering::Relaxed)
     }
 
-    /// Names and patterns that no topic of the source fits.
+    /// Returns the names and patterns that match no source topic.
     #[must_use]
     pub fn unmet(&self) -> Vec<String> {
         let unmet = self.unmet.lock().unwrap_or_else(PoisonError::into_inner);
         unmet.clone()
     }
 
-    /// Notes them; those that were met before.
+    /// Records the unmatched patterns and returns the newly unmatched ones.
     pub(crate) fn note_unmet(&self, now: Vec<String>) -> Vec<String> {
         let mut unmet = self.unmet.lock().unwrap_or_else(PoisonError::into_inner);
         let new = now.iter().filter(|pattern| !unmet.contains(pattern));
@@ -342,7 +341,7 @@ impl Board {
         new
     }
 
-    /// The place of a partition, which is on the board from then on.
+    /// Returns a partition's entry, adding it if needed.
     pub(crate) fn place(&self, topic: &TopicName, partition: i32) -> Place {
         let mut partitions = self.lock();
         let place = partitions.entry((topic.clone(), partition));
@@ -365,7 +364,7 @@ impl Board {
         place.or_insert_with(begin).clone()
     }
 
-    /// Notes something about a partition that is on the board.
+    /// Updates a partition's status if it is on the board.
     pub(crate) fn note(
         &self,
         topic: &TopicName,
@@ -382,7 +381,7 @@ impl Board {
         self.forget_from(topic, 0);
     }
 
-    /// Takes the partitions of a topic off the board that it does not have: those from this number on.
+    /// Removes a topic's partitions from index `first` on.
     pub(crate) fn forget_from(&self, topic: &TopicName, first: usize) {
         let mut partitions = self.lock();
         let forgotten = partitions.extract_if(.., |(name, partition), _| {

@@ -1,4 +1,4 @@
-//! How many bytes a second a mirror reads from its source.
+//! The rate limit for reading from the source.
 
 use std::num::NonZeroU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Answers of so many a second at least, so that what comes is even.
+/// Minimum responses per second, to keep the flow smooth.
 const ANSWERS_A_SECOND: u64 = 4;
 
-/// All followers of a mirror have one. What was read is paid for by waiting before the next fetch.
+/// A rate limit shared by all followers. Each read is paid for by waiting before the next fetch.
 #[derive(Debug)]
 pub(crate) struct Budget {
     bytes_per_second: Option<NonZeroU64>,
-    /// When all that was read is paid for.
+    /// The time at which all reads so far are paid for.
     paid_at: Mutex<Instant>,
 }
 
@@ -26,7 +26,7 @@ impl Budget {
         }
     }
 
-    /// Bytes of one answer: no more than `most`, but for a single batch.
+    /// Returns the size limit of one response, at most `most`. A single batch may exceed it.
     pub(crate) fn answer_bytes(&self, most: usize) -> usize {
         let Some(rate) = self.bytes_per_second else {
             return most;
@@ -39,7 +39,7 @@ impl Budget {
         self.paid_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether more may be read now.
+    /// Returns true if more may be read now.
     pub(crate) fn is_paid(&self) -> bool {
         self.bytes_per_second.is_none() || *self.paid_at() <= Instant::now()
     }
@@ -52,14 +52,14 @@ impl Budget {
         }
     }
 
-    /// So many bytes have been read.
+    /// Charges `bytes` to the budget.
     pub(crate) fn spend(&self, bytes: usize) {
         let Some(rate) = self.bytes_per_second else {
             return;
         };
         let takes = Duration::from_secs_f64(bytes as f64 / rate.get() as f64);
         let mut paid_at = self.paid_at();
-        // What was not used before is not saved up.
+        // Unused budget does not accumulate.
         *paid_at = (*paid_at).max(Instant::now()) + takes;
     }
 }

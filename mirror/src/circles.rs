@@ -1,7 +1,7 @@
-//! Topics of a source that are themselves copies of the target's: copied back, their records would go in circles.
+//! Detects source topics that are themselves copies from the target, which would create a cycle.
 //!
-//! A copy in logferry has its origin in a setting; one in another Kafka cluster in the notes beside the offsets of
-//! [`OWN_GROUP`], which end with it.
+//! A copy in logferry records its origin in a setting. A copy in another Kafka cluster records it at the end
+//! of the offset metadata of [`OWN_GROUP`].
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use broker_client::{Client, CommittedOffset, Error, IsolationLevel, TopicMetadat
 use crate::groups::OWN_GROUP;
 use crate::target::TargetError;
 
-/// What the notes of our mirrors begin with.
+/// The prefix of a logferry mirror's offset metadata.
 const NOTE: &str = "logferry";
-/// Where a cluster keeps the offsets of its groups.
+/// The topic that stores group offsets.
 const OFFSETS: &str = "__consumer_offsets";
 
-/// The cluster of which a topic with these settings is itself a copy, if that is logferry's.
+/// Returns the origin cluster of a logferry copy, from its settings.
 pub(crate) fn origin_in(settings: &[TopicSetting]) -> Option<&String> {
     let origin = settings.iter().find(|setting| setting.name == MIRROR);
     origin?.value.as_ref()
@@ -28,7 +28,7 @@ pub(crate) fn origin_in(settings: &[TopicSetting]) -> Option<&String> {
 /// Refuses a topic of the source that was copied from the cluster `target_id`.
 ///
 /// # Errors
-/// [`TargetError::Circle`], or the source does not say it now.
+/// [`TargetError::Circle`], or the request to the source failed.
 pub async fn refuse_circles(
     source: &Client,
     target_id: &str,
@@ -49,7 +49,8 @@ pub async fn refuse_circles(
     Ok(())
 }
 
-/// What mirrors have written down of a copy. A cluster that never had a group is not asked: it would have to make the topic for it first.
+/// Returns the offset metadata that mirrors stored for a copy. Skips a cluster that never had a group,
+/// because the request would create its offsets topic.
 async fn notes(
     source: &Client,
     topic: &TopicName,
@@ -65,19 +66,19 @@ async fn notes(
         return Ok(BTreeMap::new());
     }
     let partitions: Vec<i32> = (0..).take(partitions).collect();
-    // What is being committed has been committed before: a copy's offset comes before its records.
+    // Pending commits do not matter: a copy's offset is first committed before any of its records.
     let isolation = IsolationLevel::ReadUncommitted;
     source
         .committed(OWN_GROUP, topic, &partitions, isolation)
         .await
 }
 
-/// The cluster that a copy comes from, by the note beside its offset.
+/// Extracts the origin cluster from offset metadata.
 fn origin_by(note: &str) -> Option<&str> {
     note.starts_with(NOTE).then(|| note.rsplit(' ').next())?
 }
 
-/// Nothing if this user may not ask, which is no reason not to copy.
+/// Treats an authorization error as an empty result, since it need not prevent copying.
 fn if_allowed<T: Default>(answer: broker_client::Result<T>) -> Result<T, TargetError> {
     const REFUSED: [ErrorCode; 3] = [
         ErrorCode::TopicAuthorizationFailed,

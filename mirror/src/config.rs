@@ -1,37 +1,37 @@
-//! What a mirror does.
+//! Mirror configuration.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
 
 use crate::selection::Selection;
 
-/// Where a copy begins whose topic the mirror has just made; what becomes of it later is not changed by it.
+/// The start position of a newly created copy. It has no effect on existing copies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Start {
-    /// Where its source does.
+    /// At the source's log start.
     #[default]
     Earliest,
-    /// Where its source ends then.
+    /// At the source's log end.
     Latest,
     /// At the first record at or after this time, in milliseconds.
     Time(i64),
 }
 
-/// What a mirror does.
+/// The settings of a mirror.
 #[derive(Debug, Clone)]
 pub struct MirrorConfig {
-    /// Which topics.
+    /// The topics to copy.
     pub selection: Selection,
-    /// Time between two looks for new topics and partitions.
+    /// Interval between checks for new topics and partitions.
     pub refresh_interval: Duration,
-    /// Whether a copy forgets what its source has forgotten; else it keeps records by its own retention.
+    /// Makes copies follow the source's log start offset instead of applying their own retention.
     pub follow_log_start: bool,
-    /// Whether a copy has the settings of its source.
+    /// Copies the source's topic settings.
     pub sync_configs: bool,
-    /// Where new copies begin.
+    /// The start position of new copies.
     pub start: Start,
     /// Bytes of batches that are read from the source in a second, over all partitions; `None` is no limit.
     pub max_bytes_per_second: Option<NonZeroU64>,
-    /// Ids of the consumer groups that are kept in step; a `*` in one stands for any characters.
+    /// Ids of the consumer groups to sync; `*` matches any characters.
     pub sync_groups: Vec<String>,
 }

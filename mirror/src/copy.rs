@@ -1,4 +1,4 @@
-//! One partition's copy: where it stands, and what an answer of its leader means for it.
+//! One partition's copy: its position, and the handling of fetch responses.
 
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::{self, RecordBatch};
@@ -13,7 +13,7 @@ use crate::error::Halt;
 /// Bytes asked for at a time.
 pub(crate) const FETCH_BYTES: usize = 1 << 20;
 
-/// Topic and number.
+/// Topic and partition index.
 pub(crate) type Id = (TopicName, i32);
 
 /// One partition that is copied.
@@ -22,57 +22,57 @@ pub(crate) struct Copy<P> {
     pub(crate) topic: TopicName,
     pub(crate) topic_id: TopicId,
     pub(crate) partition: i32,
-    /// Where it goes.
+    /// The target partition.
     pub(crate) to: P,
-    /// Offset of the next record to fetch: the end of the copy, and of what is on its way there.
+    /// The next offset to fetch: the end of the copy, including batches in flight.
     pub(crate) position: i64,
     /// First offset of the copy.
     pub(crate) log_start: i64,
-    /// The leader epoch of the last batch that it holds, or that is on its way there; `None` if it never held one.
+    /// The leader epoch of the last batch written or in flight; `None` if there never was one.
     pub(crate) written_epoch: Option<i32>,
-    /// Its source has deleted what comes next, and it goes on at the first batch that is there.
+    /// True if the source deleted the next records, so the copy continues at the first available batch.
     pub(crate) skips: bool,
-    /// The epoch that the leader is believed to have.
+    /// The leader's last known epoch.
     pub(crate) leader_epoch: Option<i32>,
     /// Bytes to ask for: more when a batch did not fit.
     pub(crate) fetch_bytes: usize,
-    /// Its leader did not answer for it, or the target did not take it: not asked before.
+    /// The end of the backoff after a failed fetch or append.
     pub(crate) resume_at: Option<Instant>,
     /// Deliveries in a row that failed.
     pub(crate) failures: u32,
-    /// It has been told that messages of an old format are converted.
+    /// True once the conversion of legacy messages has been logged.
     pub(crate) told_legacy: bool,
-    /// It goes no further with this follower.
+    /// Set when the copy must leave this follower.
     pub(crate) leaves: Option<Leave>,
     /// Cancelled when the mirror wants it back.
     pub(crate) recalled: CancellationToken,
-    /// Names this handing out.
+    /// Identifies this assignment to a follower.
     pub(crate) ticket: u64,
-    /// Where others see how far it is.
+    /// The partition's entry on the board.
     pub(crate) place: Place,
 }
 
-/// Why a copy leaves its follower.
+/// The reason that a copy leaves its follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Leave {
-    /// It cannot go on until somebody changes something.
+    /// It cannot continue without an operator.
     Stopped,
-    /// Its place at the target is not there any more.
+    /// Its target partition no longer exists.
     Gone,
-    /// Its leader has no such offset: it is to be looked up again.
+    /// Its position is invalid and must be looked up again.
     Lost,
 }
 
-/// What an answer holds for a copy.
+/// The content of a fetch response for one copy.
 #[derive(Debug)]
 pub(crate) enum Found {
-    /// Whole batches behind the position, which has moved behind them.
+    /// Whole batches. The position has advanced past them.
     Batches(Vec<RecordBatch>),
     /// Nothing new.
     Nothing,
-    /// A batch that needs more room than was asked for; that is asked for next.
+    /// The next batch exceeds the fetch size, which has been raised.
     MoreRoom,
-    /// Something that no reading again mends.
+    /// A problem that refetching cannot fix.
     Wrong(Halt),
 }
 
@@ -81,18 +81,18 @@ impl<P> Copy<P> {
         (self.topic.clone(), self.partition)
     }
 
-    /// Whether it is to leave its follower.
+    /// Returns true if the copy must leave its follower.
     pub(crate) fn is_leaving(&self) -> bool {
         self.leaves.is_some() || self.recalled.is_cancelled()
     }
 
-    /// Whether it is to be asked for now.
+    /// Returns true if the copy should be included in the next fetch.
     pub(crate) fn is_going(&self) -> bool {
         let waits = self.resume_at.is_some_and(|at| Instant::now() < at);
         !self.is_leaving() && !waits
     }
 
-    /// It cannot go on: for a while, or at all.
+    /// Halts the copy, temporarily or permanently.
     pub(crate) fn halt(&mut self, halt: &Halt, pause: std::time::Duration) {
         self.place.turn(State::from(halt));
         if halt.is_retriable() {
@@ -102,7 +102,7 @@ impl<P> Copy<P> {
         }
     }
 
-    /// What to ask its leader.
+    /// Returns the fetch parameters.
     pub(crate) fn question(&self) -> FetchPosition {
         FetchPosition {
             topic: self.topic.clone(),
@@ -114,7 +114,8 @@ impl<P> Copy<P> {
         }
     }
 
-    /// The batches of an answer to [`Copy::question`], up to the first that cannot be copied; `largest` bounds one of them.
+    /// Takes the batches from a response to [`Copy::question`], up to the first that cannot be copied.
+    /// `largest` is the batch size limit.
     pub(crate) fn take(&mut self, fetched: &FetchedPartition, largest: usize) -> Found {
         let mut batches = record::batches_of_any_format(fetched.records.clone(), largest);
         if batches.is_legacy() && !std::mem::replace(&mut self.told_legacy, true) {
@@ -125,7 +126,7 @@ impl<P> Copy<P> {
         let mut position = self.position;
         let mut wrong = None;
         let mut aborted = fetched.aborted.clone();
-        // A log may begin inside its first batch (deleted records), and so does what a copy has of it then.
+        // After records are deleted, a log may start inside its first batch, and then so does the copy.
         let mut begins_inside = self.written_epoch.is_none() || self.skips;
         for batch in &mut batches {
             let checked = match batch {
@@ -162,7 +163,7 @@ impl<P> Copy<P> {
         }
     }
 
-    /// Asks for a batch that did not fit.
+    /// Raises the fetch size for a batch that did not fit.
     fn grow(&mut self, needed: Option<usize>, largest: usize) -> Found {
         let size = needed.unwrap_or_else(|| self.fetch_bytes.saturating_mul(2));
         if size > largest {
@@ -183,7 +184,7 @@ fn no_batch(position: i64, error: &record::Error) -> String {
     )
 }
 
-/// Whether a batch can be copied to a copy that ends at `position`; one that lies before it can.
+/// Checks a batch against a copy that ends at `position`. A batch entirely before it passes.
 fn check(batch: &RecordBatch, position: i64, begins_inside: bool) -> Result<(), String> {
     let header = batch.header();
     let base_offset = header.base_offset;

@@ -1,4 +1,4 @@
-//! The followers: one for each broker of the source that leads something.
+//! The followers: one for each broker of the source that leads a mirrored partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl<T: Target> Crew<T> {
         }
     }
 
-    /// Lets the follower of a broker copy a partition.
+    /// Assigns a partition to a broker's follower.
     pub(crate) fn give(&mut self, node_id: i32, copy: Copy<T::Partition>) {
         let member = self.by_node.entry(node_id).or_insert_with(|| {
             let (inbox, stop) = (Arc::default(), self.stop.child_token());
@@ -48,7 +48,8 @@ impl<T: Target> Crew<T> {
         member.inbox.give(copy);
     }
 
-    /// Takes a partition's copy back from its follower, if one has it.
+    /// Asks a partition's follower, if any, to return its copy. The next follower gets it only after it has
+    /// been returned and looked up again, so two followers never write it at once.
     pub(crate) fn recall(&self, slot: &Slot<T::Partition>) {
         let member = slot.recall().and_then(|node_id| self.by_node.get(&node_id));
         if let Some(member) = member {
@@ -67,10 +68,10 @@ impl<T: Target> Crew<T> {
         });
     }
 
-    /// Waits until a follower has ended, and says whose it was if it failed: its copies are lost. Cancel safe.
+    /// Waits for a follower to end. If it failed and dropped its copies, returns its broker id. Cancel safe.
     pub(crate) async fn ended(&mut self) -> Option<i32> {
         let Some(ended) = self.tasks.join_next_with_id().await else {
-            // None is there: none ends.
+            // There is no follower to wait for.
             return std::future::pending().await;
         };
         let failed = ended.err()?;
@@ -81,7 +82,7 @@ impl<T: Target> Crew<T> {
         Some(node_id)
     }
 
-    /// Ends all of them; what is on its way arrives.
+    /// Stops all followers after their in-flight batches are appended.
     pub(crate) async fn stop(mut self) {
         self.stop.cancel();
         while self.tasks.join_next().await.is_some() {}

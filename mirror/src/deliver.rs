@@ -1,4 +1,4 @@
-//! Batches on their way from a leader's answer into their copies.
+//! Delivers fetched batches to the target.
 
 use broker_client::protocol::record::RecordBatch;
 use futures::future::join_all;
@@ -12,41 +12,43 @@ use crate::target::{Standing, Target, TargetError};
 pub(crate) struct Delivery<P> {
     pub(crate) id: Id,
     pub(crate) to: P,
-    /// Where the copy ended before.
+    /// The copy's end offset before this delivery.
     pub(crate) from: i64,
-    /// The copy holds nothing: its log begins at `from`, inside the first batch or before it.
+    /// True if the copy is empty. If `from` is inside the first batch, the copy starts with the whole batch
+    /// and its log start is advanced to `from` afterwards.
     pub(crate) begins: bool,
-    /// What lies between is lost: the copy goes on where the first batch begins.
+    /// True if the copy skips lost records and continues at the first batch.
     pub(crate) skips: bool,
     pub(crate) batches: Vec<RecordBatch>,
 }
 
-/// What came of a delivery.
+/// The result of a delivery.
 #[derive(Debug)]
 pub(crate) struct Delivered {
     pub(crate) id: Id,
     pub(crate) from: i64,
     /// Bytes appended.
     pub(crate) bytes: u64,
-    /// Offsets that they take.
+    /// The number of offsets appended.
     pub(crate) offsets: u64,
-    /// The newest time stamp of the last batch appended.
+    /// The newest timestamp of the last batch appended.
     pub(crate) timestamp_ms: Option<i64>,
     /// First offset of the copy, if it has just begun.
     pub(crate) log_start: Option<i64>,
-    /// Where the copy ends, or why not all is there.
+    /// The copy's new end offset, or the failure.
     pub(crate) outcome: Result<i64, Failed>,
 }
 
-/// Why not all of a delivery is there.
+/// A delivery that failed completely or in part.
 #[derive(Debug)]
 pub(crate) struct Failed {
     pub(crate) halt: Halt,
-    /// Where the copy stands; `None` if the target does not say.
+    /// The copy's state according to the target, if available. It determines the next position, whatever was
+    /// sent, because a failed append may keep the batches before a large offset jump.
     pub(crate) now: Option<Standing>,
 }
 
-/// Hands batches to the target, those of all copies at the same time: one elsewhere is told of them together.
+/// Delivers to all copies concurrently, so that a remote target can combine the requests.
 pub(crate) async fn deliver<T: Target>(
     target: &T,
     deliveries: Vec<Delivery<T::Partition>>,
@@ -106,7 +108,7 @@ async fn one<T: Target>(target: &T, delivery: Delivery<T::Partition>) -> Deliver
     delivered
 }
 
-/// Appends what was refused batch by batch: what is good before a bad batch goes in, and the bad one is named.
+/// Retries a refused delivery batch by batch, to append the good batches and identify the bad one.
 async fn singly<T: Target>(
     target: &T,
     to: &T::Partition,

@@ -1,15 +1,15 @@
-//! Why a mirror does not begin, and why a partition stands still.
+//! Errors that prevent a mirror from starting or halt a partition.
 
 use broker_client::ErrorKind;
 use broker_client::protocol::causes::in_full;
 
 use crate::target::TargetError;
 
-/// Why a mirror does not begin.
+/// A failure to start a mirror.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// No broker of the source tells about its cluster.
+    /// No source broker returned cluster metadata.
     #[error("the source does not respond")]
     Source(#[from] broker_client::Error),
     /// The source is older than cluster ids.
@@ -26,7 +26,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether trying again soon may help; otherwise somebody has to change something first.
+    /// Returns true if a retry may succeed without an operator.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -36,7 +36,7 @@ impl Error {
     }
 }
 
-/// Why a partition does not go on.
+/// The reason that a partition halted.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Halt {
     #[error(
@@ -47,7 +47,7 @@ pub(crate) enum Halt {
     Overtaken {
         start: i64,
         position: i64,
-        /// Whether the copy can have a gap there.
+        /// True if the copy can have a gap there.
         keeps_offsets: bool,
     },
     #[error(
@@ -71,13 +71,13 @@ pub(crate) enum Halt {
     Target(#[from] TargetError),
     #[error("{}", in_full(.0))]
     Source(#[from] broker_client::Error),
-    /// The source does not say something now.
+    /// The source did not provide required information.
     #[error("{0}")]
     Unclear(String),
 }
 
 impl Halt {
-    /// Whether the partition is to be followed anew: its place at the target is not there any more.
+    /// Returns true if the target partition no longer exists, so the topic must be followed again.
     pub(crate) fn is_gone(&self) -> bool {
         matches!(
             self,
@@ -89,7 +89,7 @@ impl Halt {
         )
     }
 
-    /// Whether trying again soon may help.
+    /// Returns true if a retry may succeed.
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Target(error) | Self::Refused { error, .. } => error.is_retriable(),
@@ -103,7 +103,7 @@ impl Halt {
     }
 }
 
-/// Whether trying again soon may help; metadata that lags is no reason to give up.
+/// Returns true if a retry may succeed, which includes errors from stale metadata.
 fn may_pass(error: &broker_client::Error) -> bool {
     let lags = matches!(
         error,

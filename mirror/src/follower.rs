@@ -1,5 +1,5 @@
-//! Follows one broker of the source: one fetch for all the partitions it leads, the next one under way while the batches of
-//! the last are appended.
+//! Follows one source broker with a single fetch for all partitions it leads. The next fetch is in flight
+//! while the previous batches are appended.
 //!
 //! ```text
 //!   inbox ─► copies ─► ask the leader ──► take what is whole ─► deliver ─┐ while the leader is asked again
@@ -33,30 +33,30 @@ use crate::hand::Hand;
 use crate::pace::Pace;
 use crate::target::Target;
 
-/// How long a leader may hold back an empty answer.
+/// The time that a leader may delay an empty response.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// Pause before something that failed is tried again.
+/// Backoff before a retry.
 pub(crate) const PAUSE: Duration = Duration::from_secs(1);
-/// The same before what somebody has to change first, tried again and again.
+/// Maximum backoff, for failures that need an operator.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Largest batch that is copied, in bytes. The client's own bound must not be below it.
 pub const LARGEST_BATCH: usize = 100 << 20;
 
-/// What a follower shares with its mirror.
+/// The state that followers share with their mirror.
 #[derive(Debug)]
 pub(crate) struct Common<T: Target> {
     pub(crate) client: Client,
     pub(crate) target: T,
     pub(crate) board: Arc<Board>,
-    /// Rings when leaders or topics are to be looked at anew.
+    /// Notified when leaders or topics need a refresh.
     pub(crate) refresh: Notify,
     /// Copies that have left their followers.
     pub(crate) returned: Hand<T::Partition>,
-    /// Whether a copy forgets what its source has forgotten.
+    /// True if copies follow the source's log start offset.
     pub(crate) follow_log_start: bool,
-    /// Where new copies begin.
+    /// The start position of new copies.
     pub(crate) start: Start,
-    /// How much may be read.
+    /// The read rate limit.
     pub(crate) budget: Budget,
 }
 
@@ -66,27 +66,27 @@ pub(crate) struct Follower<T: Target> {
     node_id: i32,
     inbox: Arc<Hand<T::Partition>>,
     copies: BTreeMap<Id, Copy<T::Partition>>,
-    /// The copy to ask for first: who comes first has more of an answer.
+    /// The copy to list first in the next fetch, which gives it priority in the response.
     first: Option<Id>,
     pace: Pace,
-    /// Why the leader does not answer, as told.
+    /// The last leader failure that was logged.
     failing: Option<String>,
-    /// How long to wait before it is tried again.
+    /// The current backoff.
     pause: Duration,
 }
 
-/// An answer of the leader, and where each copy stood when it was asked.
+/// A fetch response, with each copy's position at the time of the request.
 struct Answer {
     asked: HashMap<Id, i64>,
     fetched: Vec<FetchedPartition>,
 }
 
-/// What ended a wait for the leader.
+/// The event that ended a wait for the leader.
 enum Heard {
     Answer(broker_client::Result<Answer>),
-    /// There is something else to do first.
+    /// The inbox needs attention first.
     Rung,
-    /// There is nothing to ask.
+    /// There is nothing to fetch.
     Nothing,
     Stop,
 }
@@ -109,7 +109,7 @@ impl<T: Target> Follower<T> {
         }
     }
 
-    /// Copies what comes into the inbox until `stop`; what is on its way arrives.
+    /// Copies the partitions from the inbox until `stop`, then completes in-flight appends.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         while !stop.is_cancelled() {
             self.exchange(&[]);
@@ -128,7 +128,7 @@ impl<T: Target> Follower<T> {
         }
     }
 
-    /// Waits before the leader is tried again; copies come and leave meanwhile.
+    /// Backs off before retrying the leader, while still accepting and returning copies.
     async fn pause(&mut self, stop: &CancellationToken) {
         let end = Instant::now() + self.pause;
         loop {
@@ -140,12 +140,12 @@ impl<T: Target> Follower<T> {
         }
     }
 
-    /// Takes in what has come and gives back what leaves and has nothing `on_its_way`.
-    fn exchange(&mut self, on_its_way: &[Delivery<T::Partition>]) {
+    /// Accepts new copies, and returns leaving ones that have no delivery `in_flight`.
+    fn exchange(&mut self, in_flight: &[Delivery<T::Partition>]) {
         for copy in self.inbox.take() {
             self.copies.insert(copy.id(), copy);
         }
-        let busy: BTreeSet<&Id> = on_its_way.iter().map(|delivery| &delivery.id).collect();
+        let busy: BTreeSet<&Id> = in_flight.iter().map(|delivery| &delivery.id).collect();
         let leaving = |id: &Id, copy: &mut Copy<_>| copy.is_leaving() && !busy.contains(id);
         for (_, copy) in self.copies.extract_if(.., leaving) {
             self.common.returned.give(copy);
@@ -157,7 +157,7 @@ impl<T: Target> Follower<T> {
         let mut deliveries = Vec::new();
         loop {
             self.exchange(&deliveries);
-            // A long wait for the budget must not keep what has been appended from being noted.
+            // A long wait for the budget must not delay recording completed appends.
             let questions = if deliveries.is_empty() || self.common.budget.is_paid() {
                 self.questions()
             } else {
@@ -188,11 +188,11 @@ impl<T: Target> Follower<T> {
                         deliveries.extend(self.take(&answer.asked, &fetched).await);
                     }
                     if let Some(served) = deliveries.first() {
-                        self.first = self.behind(&served.id);
+                        self.first = self.next_after(&served.id);
                     }
                 }
                 Heard::Answer(Err(error)) => return self.leader_failed(&error),
-                // What was on its way has arrived.
+                // The in-flight deliveries are complete.
                 Heard::Stop => return,
                 Heard::Nothing if self.copies.is_empty() => return,
                 Heard::Nothing if !any => self.wait_for_something(stop).await,
@@ -201,7 +201,7 @@ impl<T: Target> Follower<T> {
         }
     }
 
-    /// All copies wait for a while.
+    /// Waits while all copies are backing off.
     async fn wait_for_something(&self, stop: &CancellationToken) {
         let waits = self.copies.values().filter_map(|copy| copy.resume_at);
         let end = waits.min().unwrap_or_else(|| Instant::now() + PAUSE);
@@ -212,9 +212,9 @@ impl<T: Target> Follower<T> {
         }
     }
 
-    /// Who is next in turn; `None` is the first. Whoever is asked for first has all that fits: the others may get nothing, if their
-    /// next batch is large.
-    fn behind(&self, id: &Id) -> Option<Id> {
+    /// Returns the next copy in rotation; `None` means the first. The first partition of a fetch may fill the
+    /// response, leaving nothing for partitions with a large next batch.
+    fn next_after(&self, id: &Id) -> Option<Id> {
         let behind = (Bound::Excluded(id.clone()), Bound::Unbounded);
         self.copies.range(behind).map(|(id, _)| id.clone()).next()
     }
@@ -227,7 +227,7 @@ impl<T: Target> Follower<T> {
         going.map(|(_, copy)| copy.question()).collect()
     }
 
-    /// What is to be appended of a partition's answer, if anything.
+    /// Returns the delivery for a partition's response, if any.
     async fn take(
         &mut self,
         asked: &HashMap<Id, i64>,
@@ -235,7 +235,7 @@ impl<T: Target> Follower<T> {
     ) -> Option<Delivery<T::Partition>> {
         let id = (fetched.topic.clone(), fetched.partition);
         let copy = self.copies.get_mut(&id)?;
-        // A delivery that was refused has put it back meanwhile.
+        // A refused delivery has reset the position meanwhile.
         if asked.get(&id) != Some(&copy.position) || !copy.is_going() {
             return None;
         }
@@ -286,7 +286,7 @@ impl<T: Target> Follower<T> {
         })
     }
 
-    /// Forgets what the source has forgotten, where that is wanted.
+    /// Advances the copy's log start to the source's, if configured.
     async fn follow_log_start(&mut self, id: &Id, start: i64) {
         let Some(copy) = self.copies.get_mut(id) else {
             return;
@@ -303,7 +303,7 @@ impl<T: Target> Follower<T> {
         }
     }
 
-    /// What came of a delivery.
+    /// Records the result of a delivery.
     fn delivered(&mut self, delivered: Delivered) {
         let Some(copy) = self.copies.get_mut(&delivered.id) else {
             return;
@@ -334,7 +334,7 @@ impl<T: Target> Follower<T> {
         };
         let is_known = failed.now.is_some();
         if let Some(now) = failed.now {
-            // An empty copy still begins where it was to begin.
+            // An empty copy keeps its intended start offset.
             copy.position = match now.leader_epoch {
                 Some(_) => now.log_end_offset,
                 None => now.log_end_offset.max(from),
@@ -343,19 +343,19 @@ impl<T: Target> Follower<T> {
             let end = copy.position;
             copy.place.note(|status| status.log_end_offset = end);
         }
-        // Others wait for each try.
+        // Every retry delays the other partitions, so back off.
         let pause = PAUSE * (1 << copy.failures.min(4));
         copy.failures += 1;
         copy.halt(&failed.halt, pause);
         if failed.halt.is_gone() {
             copy.leaves = Some(Leave::Gone);
         } else if !is_known {
-            // From a place that is not known nothing may be appended: gaps are taken for what the source has compacted.
+            // Never append from an unknown position: a gap would be mistaken for compaction at the source.
             copy.leaves = Some(Leave::Lost);
         }
     }
 
-    /// The connection to the leader fails.
+    /// Handles a failed connection to the leader.
     fn leader_failed(&mut self, error: &broker_client::Error) {
         let (node_id, reason) = (self.node_id, in_full(error));
         if self.failing.as_ref() != Some(&reason) {
@@ -391,7 +391,7 @@ impl<T: Target> Follower<T> {
     }
 }
 
-/// Fetches once that is paid for.
+/// Fetches as soon as the budget allows.
 async fn fetch<T: Target>(
     common: &Common<T>,
     leader: &LeaderFetch,
@@ -405,7 +405,7 @@ async fn fetch<T: Target>(
     Ok(fetched)
 }
 
-/// Asks the leader; a ring of the inbox ends it, its answer is thrown away then.
+/// Fetches from the leader. An inbox notification cancels the fetch and discards its response.
 async fn ask<T: Target>(
     common: &Common<T>,
     leader: &LeaderFetch,

@@ -1,7 +1,7 @@
-//! Consumer groups kept in step: how far they are at the source is how far they are at the copy, for consumers that move there.
+//! Syncs consumer group offsets from the source to the copy, so that consumers can fail over.
 //!
-//! Only forwards, only groups that have no members at the target, and only to where a copy holds records. So who moves reads some
-//! records again, and misses none. What else a group commits, it commits at the source only.
+//! Offsets move only forwards, only for groups without members at the target, and only within the copied
+//! range. A consumer that moves may reread records but misses none. Offsets of other topics are not synced.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,20 +18,20 @@ use crate::follower::Common;
 use crate::selection::fits;
 use crate::target::{Target, TargetError};
 
-/// How far a group is, by topic and partition.
+/// A group's offsets, by topic and partition.
 pub type GroupOffsets = BTreeMap<(TopicName, i32), CommittedOffset>;
 
-/// How far the copies are, by topic and partition.
+/// The status of the copies, by topic and partition.
 type Copies = BTreeMap<(TopicName, i32), PartitionStatus>;
 
-/// What has not changed is stored again after this time: targets forget old offsets.
+/// Interval at which unchanged offsets are committed again, because targets expire old ones.
 const RENEWED: Duration = Duration::from_secs(300);
 /// Groups that are moved at a time.
 const AT_A_TIME: usize = 16;
-/// The group whose offsets say how far copies in Kafka clusters are. It is never kept in step.
+/// The group that stores the positions of copies in Kafka clusters. It is never synced.
 pub const OWN_GROUP: &str = "logferry-mirror";
 
-/// Keeps the groups whose ids fit one of the patterns in step, until it is dropped.
+/// Syncs the groups that match a pattern, until dropped.
 pub(crate) async fn keep_in_step<T: Target>(
     common: &Common<T>,
     wanted: &[String],
@@ -61,16 +61,16 @@ pub(crate) async fn keep_in_step<T: Target>(
 struct Groups<'a, T: Target> {
     common: &'a Common<T>,
     wanted: &'a [String],
-    /// What the target has taken of each, and when.
+    /// The offsets that the target last accepted for each group, and when.
     settled: BTreeMap<String, (GroupOffsets, Instant)>,
 }
 
 impl<T: Target> Groups<'_, T> {
-    /// Looks at all groups once. The last reason why one is not in step.
+    /// Syncs all groups once, and returns the last error.
     async fn round(&mut self) -> Result<(), String> {
-        // A copy that is made anew while this lasts has none of it.
+        // A copy that is recreated during this round lacks the round's offsets.
         let now = Instant::now();
-        // Before what the groups have committed: copies only grow.
+        // Read before the groups' offsets, which is safe because copies only grow.
         let copies = self.common.board.all();
         let listed = self.common.client.groups().await;
         let (groups, missing) = listed.map_err(|error| in_full(&error))?;
@@ -81,7 +81,7 @@ impl<T: Target> Groups<'_, T> {
         let mut outcome = missing.first().map_or(Ok(()), |error| {
             Err(format!("cannot list all groups: {}", in_full(error)))
         });
-        // A coordinator that does not answer holds up its own groups only.
+        // An unresponsive coordinator delays only its own groups.
         let moved = groups.iter().map(|group| self.one(group, &copies));
         let mut moved =
             futures::stream::iter(moved.collect::<Vec<_>>()).buffer_unordered(AT_A_TIME);
@@ -100,7 +100,7 @@ impl<T: Target> Groups<'_, T> {
         outcome
     }
 
-    /// A group, and what the target has taken of it now.
+    /// Syncs one group, and returns it with the offsets that the target accepted.
     async fn one<'g>(
         &self,
         group: &'g str,
@@ -115,7 +115,7 @@ impl<T: Target> Groups<'_, T> {
         let copied = offsets.into_iter().filter_map(|(id, committed)| {
             let copy = copies.get(&id)?;
             let offset = committed.offset.min(copy.log_end_offset);
-            // Leader epochs may be higher in a copy, and a consumer would take its position for truncated.
+            // A copy may have higher leader epochs, which a consumer would mistake for truncation.
             let leader_epoch = None;
             (copy.state == State::Following).then_some((
                 id,

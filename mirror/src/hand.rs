@@ -1,4 +1,4 @@
-//! Where copies are laid for somebody else to take: from the mirror to a follower, and back. A bell tells of more.
+//! A queue with a wakeup signal, which passes copies between the mirror and its followers.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 
 use crate::copy::Copy;
 
-/// It holds no more than there are partitions: each copy is in one place.
+/// A queue of copies. It is bounded by the partition count, since each copy has one owner.
 #[derive(Debug)]
 pub(crate) struct Hand<P> {
     copies: Mutex<Vec<Copy<P>>>,
@@ -36,12 +36,12 @@ impl<P> Hand<P> {
         std::mem::take(&mut *self.lock())
     }
 
-    /// Has who waits look at what is to be done.
+    /// Wakes the receiver.
     pub(crate) fn ring(&self) {
         self.bell.notify_one();
     }
 
-    /// Waits for a ring; one that came before counts. Cancel safe.
+    /// Waits for a wakeup, including one sent earlier. Cancel safe.
     pub(crate) async fn rung(&self) {
         self.bell.notified().await;
     }

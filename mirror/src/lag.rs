@@ -1,4 +1,4 @@
-//! How far behind those partitions get that stand still: nothing is fetched of them, so their source is asked where it ends.
+//! Tracks the lag of stalled partitions. They are not fetched, so the source is polled for their end offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use crate::follower::Common;
 use crate::target::Target;
 
-/// Topics that are asked for at a time.
+/// Topics polled concurrently.
 const AT_A_TIME: usize = 16;
 
-/// Keeps the board up to date for them, until it is dropped.
+/// Updates the stalled partitions on the board, until dropped.
 pub(crate) async fn keep_known<T: Target>(common: &Common<T>, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
@@ -32,7 +32,7 @@ pub(crate) async fn keep_known<T: Target>(common: &Common<T>, interval: Duration
     }
 }
 
-/// What does not answer keeps what was known.
+/// Polls one topic, keeping the previous values on failure.
 async fn ask<T: Target>(common: &Common<T>, topic: &TopicName, partitions: &[i32]) {
     let isolation = if T::KEEPS_OFFSETS {
         IsolationLevel::ReadUncommitted

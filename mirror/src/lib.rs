@@ -1,4 +1,4 @@
-//! Copies topics of a Kafka cluster into a target, batch for batch, and where the target can, at the same offsets.
+//! Copies topics of a Kafka cluster to a target, batch by batch, preserving offsets if the target can.
 //!
 //! ```text
 //!          Mirror: one loop, which waits for news only
@@ -12,21 +12,20 @@
 //!               ▲                                                                            │
 //!               └── the next fetch is under way meanwhile        position = the target's log end
 //! ```
-//! - [`Mirror`]: keeps topics, partitions and leaders in step with the source (`topic`: what it knows of each; `begin`: how
-//!   they are looked up; `crew`: who follows). What does not answer holds up nobody else, and what is refused is looked at
-//!   again.
-//! - `follower`: reads one broker's partitions and hands them on (`deliver`). Batches are never decompressed or decoded:
-//!   only headers are looked at, and checksums are the target's to check. For a target with offsets of its own
-//!   ([`Target::KEEPS_OFFSETS`]) the records of aborted transactions are taken out.
-//! - [`Target`]: what a copy is written to. It keeps data and position together, so that a mirror that is killed anywhere
-//!   goes on where the data end: nothing is lost, and nothing comes twice.
-//! - [`Board`]: how far each partition is, and why one stands still (`lag`: how far behind it gets meanwhile). A partition that cannot go on without losing or
-//!   doubling something stops, with the reason; the others go on.
-//! - `circles`: what has itself come from the target is not copied back.
-//! - `groups`: consumer groups are as far at the copies as at the source.
-//! - [`verify`]: whether a copy is what its source is.
+//! - [`Mirror`]: tracks the source's topics, partitions and leaders (`topic`: their state; `begin`: lookups;
+//!   `crew`: the followers). An unresponsive topic or broker does not delay others, and refusals are retried.
+//! - `follower`: fetches one broker's partitions and passes them on (`deliver`). It reads only batch headers
+//!   and never decompresses; the target verifies checksums. Aborted records are removed for a target that
+//!   assigns its own offsets ([`Target::KEEPS_OFFSETS`]).
+//! - [`Target`]: the destination. It stores data and position together, so a mirror that is killed at any
+//!   point resumes without loss or duplicates.
+//! - [`Board`]: each partition's progress and errors (`lag`: the lag of stalled partitions). A partition that
+//!   would lose or duplicate records stops with a reason; the others continue.
+//! - `circles`: prevents copying a topic back to its origin.
+//! - `groups`: syncs consumer group offsets.
+//! - [`verify`]: compares a copy with its source.
 //!
-//! Not here: how a target stores things, configuration files, the command line.
+//! Target implementations, configuration files and the command line are in other crates.
 
 mod begin;
 mod board;

@@ -1,4 +1,4 @@
-//! A look at the source: its topics, who leads them, and how they are set.
+//! Reads the source's topics, leaders and settings.
 
 use std::collections::BTreeMap;
 
@@ -8,31 +8,31 @@ use broker_client::{Client, TopicMetadata, TopicSetting};
 
 use crate::selection::Selection;
 
-/// Topics whose settings are asked for at once.
+/// Topics per settings request.
 const AT_ONCE: usize = 200;
 
-/// Which topics' settings are asked for.
+/// The topics whose settings are requested.
 #[derive(Debug, Clone)]
 pub(crate) enum Ask {
     All,
-    /// Of those that are not among these.
+    /// All topics except these.
     AllBut(Vec<TopicName>),
 }
 
-/// What a look has found.
+/// A snapshot of the source's metadata.
 #[derive(Debug)]
 pub(crate) struct Look {
-    /// Those that are to be copied.
+    /// The topics to copy.
     pub(crate) chosen: Vec<TopicMetadata>,
-    /// Those about which the source says nothing but an error: no reason to take them for deleted.
+    /// Topics for which the source returned an error. They must not be treated as deleted.
     pub(crate) unclear: Vec<TopicName>,
-    /// Names and patterns that no topic fits.
+    /// Names and patterns that match no topic.
     pub(crate) unmet: Vec<String>,
-    /// How they are set, or why that is not known; not those that were not asked for.
+    /// The settings or an error, for each topic whose settings were requested.
     pub(crate) settings: BTreeMap<TopicName, Result<Vec<TopicSetting>, broker_client::Error>>,
 }
 
-/// Asks for all of it. Ends by the client's deadlines.
+/// Takes the snapshot, within the client's deadlines.
 pub(crate) async fn look(
     client: &Client,
     selection: &Selection,

@@ -1,7 +1,7 @@
-//! The whole of a mirror: which topics there are, who leads their partitions, and who follows them.
+//! The mirror's control loop: tracks topics and leaders, and assigns partitions to followers.
 //!
-//! One loop decides; it waits for nothing but news. What takes time runs in tasks beside it and beside each other: a look at
-//! the source, following a topic at the target, placing partitions of one leader, copying.
+//! One loop makes all decisions and waits only for events. Slow work runs in concurrent tasks: refreshing
+//! source metadata, following a topic at the target, placing one leader's partitions, and copying.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,15 +35,15 @@ mod source;
 
 /// Topics that are followed at the target at a time.
 const FOLLOWED_AT_A_TIME: usize = 32;
-/// Topics whose partitions of one leader are placed at a time: one that does not answer holds up nobody else's.
+/// Concurrent topic lookups per leader, so that an unresponsive leader does not delay the others.
 const PLACED_AT_A_TIME: usize = 16;
-/// Leaders change one after the other: not each of them is looked at alone.
+/// A delay that combines successive leader changes into one refresh.
 const GATHER: Duration = Duration::from_millis(200);
 
-/// Who leads each partition.
+/// The leader of each partition.
 type Leaders = BTreeMap<(TopicName, i32), Leader>;
 
-/// News for the loop.
+/// An event for the loop.
 enum News<P> {
     Looked(broker_client::Result<Look>),
     Followed {
@@ -67,7 +67,7 @@ pub struct Mirror<T: Target> {
     target_id: String,
     topics: BTreeMap<TopicName, Topic<T::Partition>>,
     leaders: Leaders,
-    /// Topics that have no id, told.
+    /// Topics already logged as having no id.
     without_id: BTreeSet<TopicName>,
     work: JoinSet<News<T::Partition>>,
     follow_permits: Arc<Semaphore>,
@@ -75,7 +75,7 @@ pub struct Mirror<T: Target> {
     place_permits: BTreeMap<i32, Arc<Semaphore>>,
     crew: Crew<T>,
     tickets: u64,
-    /// Why the source was not to be looked at, as told.
+    /// The last source failure that was logged.
     failing: Option<String>,
 }
 
@@ -89,12 +89,12 @@ impl<T: Target> std::fmt::Debug for Mirror<T> {
 }
 
 impl<T: Target> Mirror<T> {
-    /// A mirror of the cluster that `client` is connected to. The client's deadlines are those of all lookups: short ones are
-    /// better, since what fails is tried again; and so is a short age of metadata, since the mirror looks at leaders itself.
-    /// `board` tells how far each partition is, while the mirror runs.
+    /// Creates a mirror of the cluster that `client` is connected to. All lookups use the client's deadlines.
+    /// Prefer short deadlines, since failures are retried, and a short metadata age, since the mirror tracks
+    /// leaders itself. `board` shows each partition's progress while the mirror runs.
     ///
     /// # Errors
-    /// The cluster does not answer, has no id, or is the target itself.
+    /// The cluster does not respond, has no id, or is the target itself.
     pub async fn new(
         client: Client,
         target: T,
@@ -135,8 +135,8 @@ impl<T: Target> Mirror<T> {
         })
     }
 
-    /// Copies until `stop`; what is on its way arrives, lookups are given up. Dropped, it leaves the copies as a kill would:
-    /// whole up to where they end.
+    /// Copies until `stop`, then completes in-flight appends and cancels lookups. Dropping the future is like
+    /// a kill: the copies stay consistent up to their ends.
     pub async fn run(self, stop: CancellationToken) {
         let (common, wanted) = (Arc::clone(&self.common), self.config.sync_groups.clone());
         let interval = self.config.refresh_interval;
@@ -151,7 +151,7 @@ impl<T: Target> Mirror<T> {
 
     async fn copy(mut self, stop: CancellationToken) {
         let common = Arc::clone(&self.common);
-        // The next look at the source; none while one is under way.
+        // The time of the next source refresh; `None` while one is running.
         let mut next_look = Some(Instant::now());
         let mut ticks = tokio::time::interval(PAUSE.min(self.config.refresh_interval));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -177,7 +177,7 @@ impl<T: Target> Mirror<T> {
                         error!(%error, "a mirror task failed; restarting it");
                         let refresh = Instant::now() + self.config.refresh_interval;
                         next_look = next_look.or(Some(refresh));
-                        self.begin_anew();
+                        self.reset_pending();
                     }
                 },
                 () = common.returned.rung() => self.take_back(),
@@ -204,7 +204,7 @@ impl<T: Target> Mirror<T> {
 
     fn happened(&mut self, news: News<T::Partition>) {
         let name = match news {
-            // The loop knows when to look again.
+            // The loop schedules the next refresh.
             News::Looked(_) => return,
             News::Followed {
                 topic,
@@ -228,7 +228,7 @@ impl<T: Target> Mirror<T> {
         self.send_out(&name);
     }
 
-    /// The target says what it has of a topic.
+    /// Handles the target's response for a topic.
     fn followed(
         &mut self,
         name: &TopicName,
@@ -241,7 +241,7 @@ impl<T: Target> Mirror<T> {
             return;
         };
         topic.is_following = false;
-        // One that is refused may be a copy of the target's, which says so only a moment later.
+        // A refused topic may be a copy from the target that is only marked as such a moment later.
         topic.is_no_circle |= matches!(
             outcome,
             Ok(_) | Err(TargetError::Paused(_) | TargetError::Promoted(_))
@@ -293,11 +293,11 @@ impl<T: Target> Mirror<T> {
         }
     }
 
-    /// It is known where a partition stands.
+    /// Handles the result of a partition lookup.
     fn placed(&mut self, name: &TopicName, topic_id: TopicId, placed: Placed<T::Partition>) {
         let refresh = self.config.refresh_interval;
         let Some(topic) = self.topics.get_mut(name) else {
-            // Looking it up has put it on the board again.
+            // The lookup put the topic back on the board.
             self.common.board.forget(name);
             return;
         };
@@ -312,7 +312,7 @@ impl<T: Target> Mirror<T> {
         };
         let leader = match &slot.phase {
             Phase::Placing { ticket, leader } if *ticket == wanted.ticket => *leader,
-            // Meanwhile another has been begun.
+            // A newer lookup has superseded this one.
             Phase::Placing { .. } | Phase::Idle | Phase::Followed(_) => return,
         };
         slot.phase = Phase::Idle;
@@ -343,7 +343,7 @@ impl<T: Target> Mirror<T> {
         }
     }
 
-    /// Copies have left their followers.
+    /// Collects the copies that followers have returned.
     fn take_back(&mut self) {
         let refresh = self.config.refresh_interval;
         for copy in self.common.returned.take() {
@@ -380,8 +380,8 @@ impl<T: Target> Mirror<T> {
         }
     }
 
-    /// Some work has failed, and nobody knows which: what it may have been is no longer waited for.
-    fn begin_anew(&mut self) {
+    /// Resets all pending work after an unidentified task has failed.
+    fn reset_pending(&mut self) {
         for topic in self.topics.values_mut() {
             topic.is_due |= std::mem::take(&mut topic.is_following);
             for slot in &mut topic.slots {
@@ -393,7 +393,7 @@ impl<T: Target> Mirror<T> {
         }
     }
 
-    /// A follower has failed, and what it had with it.
+    /// Handles a failed follower, whose copies were dropped with it.
     fn lost(&mut self, node_id: i32) {
         for topic in self.topics.values_mut() {
             for slot in &mut topic.slots {
@@ -413,13 +413,13 @@ impl<T: Target> Mirror<T> {
         }
     }
 
-    /// Begins what is due of a topic.
+    /// Starts the work that is due for a topic.
     fn send_out(&mut self, name: &TopicName) {
         self.follow_topic(name);
         self.place_partitions(name);
     }
 
-    /// Has the target make the topic, or say what it has of it, if that is due.
+    /// Asks the target to create or describe the topic, if that is due.
     fn follow_topic(&mut self, name: &TopicName) {
         let Some(topic) = self.topics.get_mut(name) else {
             return;
@@ -447,7 +447,7 @@ impl<T: Target> Mirror<T> {
         }
     }
 
-    /// Looks up partitions that nobody follows, and takes back those that have another leader.
+    /// Looks up unassigned partitions, and recalls partitions whose leader changed.
     fn place_partitions(&mut self, name: &TopicName) {
         let Some(topic) = self.topics.get_mut(name) else {
             return;
@@ -501,7 +501,7 @@ impl<T: Target> Mirror<T> {
     }
 }
 
-/// Has the target follow a topic. Before the first time it is made sure that it does not come from there.
+/// Follows a topic at the target. The first call checks that the topic did not originate there.
 async fn follow<T: Target>(
     common: &Common<T>,
     topic: SourceTopic,
@@ -514,7 +514,7 @@ async fn follow<T: Target>(
     common.target.follow(topic).await
 }
 
-/// A partition's copy is another than before.
+/// Records that a partition has a new copy.
 fn note_begun(place: &crate::board::Place) {
     place.turn_quietly(State::Beginning);
     place.note(|status| {
@@ -532,7 +532,7 @@ fn no_leader<P>(board: &Board, name: &TopicName, partition: i32, slot: &Slot<P>)
     }
 }
 
-/// Nothing of a topic is copied: told once, for all its partitions.
+/// Halts all partitions of a topic, with one log line.
 fn not_copied<T: Target>(
     board: &Board,
     crew: &Crew<T>,
@@ -547,12 +547,12 @@ fn not_copied<T: Target>(
         board.place(name, partition).turn_quietly(State::from(halt));
     }
     if let Halt::Target(TargetError::Circle) = halt {
-        // Nobody has to do anything: mirrors in both directions meet each other's copies.
+        // No action is needed: mirrors in opposite directions see each other's copies.
         board.forget(name);
     }
 }
 
-/// Tells why a topic is not copied, unless that has been told.
+/// Logs the reason that a topic is not copied, unless it is unchanged.
 fn tell(name: &TopicName, told: &mut Option<String>, halt: &Halt) {
     let reason = halt.to_string();
     if told.as_ref() == Some(&reason) {

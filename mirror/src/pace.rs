@@ -1,20 +1,20 @@
-//! How much comes from a leader at a time: what its target takes in within a second, so that quiet partitions do not wait for busy
-//! ones over a slow line.
+//! Sizes each fetch to one second of the target's throughput, so that quiet partitions do not wait for busy
+//! ones on a slow link.
 
 use std::time::Duration;
 
-/// Bytes of all partitions in one answer, at least and at first.
+/// The minimum and initial response size, over all partitions.
 const LEAST: usize = 64 << 10;
-/// The same, at most.
+/// The maximum response size.
 const MOST: usize = 8 << 20;
-/// How long the bytes of an answer may take: meanwhile nothing else comes of the same leader.
+/// The intended time to deliver one response. Nothing else from that leader is delivered meanwhile.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// Of one leader.
+/// The pacing state of one leader.
 #[derive(Debug)]
 pub(crate) struct Pace {
     answer_bytes: usize,
-    /// What the target takes for hardly any bytes: the way there, and transactions.
+    /// The target's base latency: round trips and transactions.
     at_rest: Duration,
 }
 
@@ -28,12 +28,12 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Bytes of the next answer.
+    /// Bytes of the next response.
     pub(crate) const fn answer_bytes(&self) -> usize {
         self.answer_bytes
     }
 
-    /// The target took so long for so many bytes.
+    /// Records the time that the target took to append `bytes`.
     pub(crate) fn note(&mut self, bytes: u64, took: Duration) {
         if bytes <= LEAST as u64 {
             self.at_rest = took;
@@ -52,7 +52,7 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Bytes of an answer after many that were full, over a line with this delay and so many bytes a second.
+    /// Returns the response size after many full responses on a link with this delay and rate.
     fn settled(delay: Duration, rate: f64) -> usize {
         let mut pace = Pace::default();
         for _ in 0..40 {
@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(settled(near, 1e9), MOST);
         assert!((100_000..600_000).contains(&settled(near, 3e5)));
         assert_eq!(settled(near, 1e3), LEAST);
-        // Far away is not slow.
+        // High latency is not low bandwidth.
         assert_eq!(settled(Duration::from_millis(1_500), 1e9), MOST);
     }
 

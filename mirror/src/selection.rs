@@ -1,18 +1,18 @@
-//! Which topics of a source are copied.
+//! Selects the source topics to copy.
 
 use broker_client::TopicMetadata;
 use broker_client::protocol::ids::TopicName;
 
-/// A pattern that no topic's name can fit.
+/// A pattern that cannot match any valid topic name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` is not a valid topic pattern; a pattern is a topic name in which `*` matches any characters"
 )]
 pub struct BadPattern(String);
 
-/// Names and patterns of topics: those that are wanted, less those that are not.
+/// Topic names and patterns to include and exclude.
 ///
-/// Topics in which a cluster keeps its own state are never copied.
+/// Internal topics are never copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Selection {
     wanted: Vec<String>,
@@ -20,13 +20,13 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// A `*` stands for any characters, also none.
+    /// Creates a selection. `*` matches zero or more characters.
     ///
     /// # Errors
-    /// The first pattern that fits no name.
+    /// The first invalid pattern.
     pub fn new(wanted: &[String], unwanted: &[String]) -> Result<Self, BadPattern> {
         for pattern in wanted.iter().chain(unwanted) {
-            // With each star as a letter it must be a name.
+            // With each star replaced by a letter, the pattern must be a valid name.
             if TopicName::new(pattern.replace('*', "x")).is_err() {
                 return Err(BadPattern(pattern.clone()));
             }
@@ -37,7 +37,7 @@ impl Selection {
         })
     }
 
-    /// The names and patterns that none of these topics fits.
+    /// Returns the names and patterns that match none of these topics.
     #[must_use]
     pub fn unmet(&self, topics: &[TopicMetadata]) -> Vec<String> {
         let is_met = |pattern: &&String| {
@@ -49,7 +49,7 @@ impl Selection {
         unmet.cloned().collect()
     }
 
-    /// Whether a topic is copied.
+    /// Returns true if a topic is copied.
     #[must_use]
     pub fn takes(&self, topic: &TopicMetadata) -> bool {
         let name = topic.name.as_str();
@@ -59,7 +59,7 @@ impl Selection {
     }
 }
 
-/// Whether a name fits a pattern, in which a `*` stands for any characters.
+/// Returns true if a name matches a pattern, in which `*` matches any characters.
 pub(crate) fn fits(pattern: &str, name: &str) -> bool {
     let mut parts = pattern.split('*');
     let Some(mut rest) = parts.next().and_then(|first| name.strip_prefix(first)) else {
@@ -68,7 +68,7 @@ pub(crate) fn fits(pattern: &str, name: &str) -> bool {
     let Some(last) = parts.next_back() else {
         return rest.is_empty();
     };
-    // The earliest place of each part leaves the most for those behind it.
+    // The earliest match of each part leaves the most for the following parts.
     for part in parts {
         match rest.find(part).and_then(|at| rest.get(at + part.len()..)) {
             Some(behind) => rest = behind,

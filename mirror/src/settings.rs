@@ -1,12 +1,12 @@
-//! Which of a topic's settings its copy has.
+//! Derives a copy's settings from its source topic.
 //!
-//! - What the topic sets itself at the source, and nothing else: defaults are each cluster's own.
-//! - Not what is about replicas: the target has its own number of them.
-//! - Of a copy that follows its source's log start, age and size delete nothing: it has what its source has, no less and no
-//!   more. By what the source deletes is written down beside, for the day on which the source is lost. Another keeps records by
-//!   the source's retention, from what it copies on.
-//! - An empty `cleanup.policy` keeps records for ever. The copy then gets no retention limits either, because a target may
-//!   refuse the empty policy and fall back to deleting.
+//! - Only topic-level settings are copied; each cluster keeps its own defaults.
+//! - Replication settings are omitted, because the target has its own replicas.
+//! - A copy that follows the source's log start has no retention limits, so it holds exactly the source's
+//!   records. The source's retention is recorded separately, in case the source is lost. Any other copy
+//!   applies the source's retention itself.
+//! - An empty `cleanup.policy` keeps records forever. The copy then gets no retention limits either, because
+//!   a target may refuse the empty policy and fall back to deleting.
 
 use std::collections::BTreeMap;
 
@@ -15,24 +15,24 @@ use broker_client::protocol::topic_settings::{
     MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, MIRROR_RETENTION,
 };
 
-/// About the cluster a topic is in, not about the topic.
+/// Settings that concern the cluster rather than the topic.
 const CLUSTERS_OWN: [&str; 9] = [
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
     "min.insync.replicas",
     "remote.storage.enable",
     "unclean.leader.election.enable",
-    // What makes the source's topic a mirror of a third one.
+    // These mark the source topic as a mirror of a third cluster.
     MIRROR,
     MIRROR_ACCEPT_GAPS,
     MIRROR_PAUSED,
     MIRROR_RETENTION,
 ];
 
-/// What deletes by age and size.
+/// The retention limits.
 const RETENTION: [&str; 2] = ["retention.bytes", "retention.ms"];
 
-/// Whether a setting is about the cluster that a topic is in, so that no copy takes it from its source.
+/// Returns true if a setting is cluster-specific and is never copied.
 #[must_use]
 pub fn is_clusters_own(name: &str) -> bool {
     CLUSTERS_OWN.contains(&name)
@@ -54,7 +54,7 @@ pub(crate) fn of_copy(source: &[TopicSetting], follow_log_start: bool) -> Vec<(S
     kept.into_iter().collect()
 }
 
-/// Whether the topic's `cleanup.policy` is empty, by its own setting or by its cluster's default.
+/// Returns true if the topic's `cleanup.policy` is empty, by its own setting or by its cluster's default.
 fn keeps_for_ever(source: &[TopicSetting]) -> bool {
     let policy = source
         .iter()
@@ -63,7 +63,7 @@ fn keeps_for_ever(source: &[TopicSetting]) -> bool {
     policy.is_some_and(|policy| policy.trim().is_empty())
 }
 
-/// By what the source deletes, its defaults included: `retention.bytes=-1,retention.ms=604800000`.
+/// Formats the source's effective retention, such as `retention.bytes=-1,retention.ms=604800000`.
 fn retention(source: &[TopicSetting]) -> String {
     let of = |name| source.iter().find(|setting| setting.name == name);
     let told = RETENTION.iter().filter_map(|name| {
@@ -74,7 +74,7 @@ fn retention(source: &[TopicSetting]) -> String {
     told.collect::<Vec<_>>().join(",")
 }
 
-/// The source's limit for a batch, if it lets larger ones in than are copied.
+/// Returns the source's batch size limit if it exceeds `largest`.
 pub(crate) fn limit_above(source: &[TopicSetting], largest: usize) -> Option<u64> {
     let limit = source
         .iter()

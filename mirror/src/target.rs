@@ -1,4 +1,4 @@
-//! Where copies go.
+//! The interface to a mirror's destination.
 
 use std::future::Future;
 
@@ -7,7 +7,7 @@ use broker_client::protocol::record::RecordBatch;
 
 use crate::groups::GroupOffsets;
 
-/// A topic as its source has it.
+/// A description of a source topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceTopic {
     /// Its name.
@@ -16,62 +16,61 @@ pub struct SourceTopic {
     pub topic_id: TopicId,
     /// The cluster it is in.
     pub cluster_id: String,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: usize,
-    /// All settings that the copy is to have of its own, by Kafka's names; `None` leaves those of the copy as they are.
+    /// The copy's complete topic-level settings, by Kafka's names; `None` leaves them unchanged.
     pub settings: Option<Vec<(String, String)>>,
 }
 
 /// A topic that a mirror may write.
 #[derive(Debug, Clone)]
 pub struct Followed<P> {
-    /// By number: the target's name for each partition, and the right to write it. One that cannot be written now has its
-    /// reason, and does not keep the others from going on.
+    /// A write handle or an error for each partition, by index. An error does not affect other partitions.
     pub partitions: Vec<Result<P, TargetError>>,
-    /// Whether the topic has been made just now.
+    /// True if the topic was just created.
     pub is_new: bool,
-    /// Of the settings, those that the target does not keep, a sentence each.
+    /// One message per setting that the target did not apply.
     pub left_out: Vec<String>,
 }
 
-/// How far a copy is.
+/// The position of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
     /// First offset of the copy.
     pub log_start_offset: i64,
-    /// Where to go on: the offset at the source behind the last record copied.
+    /// The source offset after the last record copied, where the mirror continues.
     pub log_end_offset: i64,
     /// The newest leader epoch of a record of the copy; `None` if it never held one.
     pub leader_epoch: Option<i32>,
 }
 
-/// Why a target did not take something: what happened, and what to do.
+/// A failure at the target, classified by how to handle it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TargetError {
-    /// Trying again soon may help.
+    /// A retry may succeed.
     #[error("{0}")]
     Unavailable(String),
-    /// The partition is not there any more, or another: follow its topic again.
+    /// The partition was deleted or replaced: follow its topic again.
     #[error("{0}")]
     Gone(String),
-    /// Somebody has to change something first.
+    /// An operator must intervene.
     #[error("{0}")]
     Refused(String),
-    /// Nothing is wrong: the topic has come from the target.
+    /// Not a failure: the topic originated at the target.
     #[error(
         "it is itself a copy of a topic of the target, so mirroring it would create a cycle; add it to `exclude`"
     )]
     Circle,
-    /// Nothing is wrong: the copy is to stay as it is until somebody lets it go on.
+    /// Not a failure: the copy is paused.
     #[error("{0}")]
     Paused(String),
-    /// Nothing is wrong: the topic takes records of its own there, and is no copy any more.
+    /// Not a failure: the topic was promoted and is no longer a copy.
     #[error("{0}")]
     Promoted(String),
 }
 
 impl TargetError {
-    /// Whether trying again soon may help.
+    /// Returns true if a retry may succeed.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -81,64 +80,63 @@ impl TargetError {
     }
 }
 
-/// Keeps copies. Clones are the same target, for the same mirror.
+/// A destination that stores copies. Clones act for the same mirror.
 pub trait Target: Clone + Send + Sync + 'static {
-    /// Whether copies have the offsets of their source. Where not, they hold only what was committed, since transactions cannot be
-    /// copied open, and forget by their own retention.
+    /// True if copies preserve the source's offsets. Otherwise they hold only committed records, since open
+    /// transactions cannot be copied, and apply their own retention.
     const KEEPS_OFFSETS: bool = true;
 
-    /// A partition that is written, and the right to. Equal if both are the same.
+    /// A write handle. Handles are equal if both the partition and the right to write it are the same.
     type Partition: Clone + PartialEq + Send + Sync + 'static;
 
     /// Identity of the cluster that is written to.
     fn cluster_id(&self) -> String;
 
-    /// Makes a copy of a topic, lets it grow, or goes on with it; from now on no mirror that began before writes it. Asked
-    /// again by the same mirror it changes nothing that is so already, and its partitions are equal to those of before:
-    /// asked every few seconds, it should cost little.
+    /// Creates, grows or resumes the copy of a topic, and fences earlier mirrors. A repeated call by the same
+    /// mirror is idempotent and returns equal handles. It is called every few seconds, so it should be cheap.
     ///
     /// # Errors
-    /// The topic is there and is not this copy, or another mirror's; it cannot be made now.
+    /// The topic exists but is not this copy, belongs to another mirror, or cannot be created.
     fn follow(
         &self,
         topic: SourceTopic,
     ) -> impl Future<Output = Result<Followed<Self::Partition>, TargetError>> + Send;
 
-    /// Where a partition stands now.
+    /// Returns a partition's current position.
     ///
     /// # Errors
-    /// As [`Target::append`].
+    /// See [`Target::append`].
     fn look(
         &self,
         at: &Self::Partition,
     ) -> impl Future<Output = Result<Standing, TargetError>> + Send;
 
-    /// Appends whole batches, in order. Where to go on then. What fails may leave a part of them
-    /// appended: [`Target::look`] tells.
+    /// Appends whole batches in order and returns the next offset to copy. A failure may leave some of them
+    /// appended; use [`Target::look`] to find out.
     ///
     /// # Errors
-    /// A checksum or an offset that does not fit; another mirror writes now; the target is full or fails.
+    /// A checksum or offset is invalid, another mirror took over, or the target is full or failing.
     fn append(
         &self,
         to: &Self::Partition,
         batches: Vec<RecordBatch>,
     ) -> impl Future<Output = Result<i64, TargetError>> + Send;
 
-    /// Lets an empty copy begin at an offset, or one that [accepts gaps](Target::accepts_gaps) go on there.
+    /// Starts an empty copy at an offset, or skips to it in a copy that [accepts gaps](Target::accepts_gaps).
     ///
     /// # Errors
-    /// As [`Target::append`].
+    /// See [`Target::append`].
     fn begin_at(
         &self,
         to: &Self::Partition,
         offset: i64,
     ) -> impl Future<Output = Result<(), TargetError>> + Send;
 
-    /// Whether a copy is to go on behind records that its source has deleted before they were copied. Only some can: others are
-    /// made anew.
+    /// Returns true if the copy may skip records that the source deleted before they were copied. On targets
+    /// that do not support this, the copy must be recreated.
     ///
     /// # Errors
-    /// The target does not say it now.
+    /// The request to the target failed.
     fn accepts_gaps(
         &self,
         _topic: &TopicName,
@@ -146,21 +144,21 @@ pub trait Target: Clone + Send + Sync + 'static {
         std::future::ready(Ok(false))
     }
 
-    /// Moves a group that has no members here up to these offsets: never back, and to where the copies begin at least. False if it
-    /// has members, and knows better.
+    /// Advances an empty group to these offsets, and at least to the copies' log start. Never moves it back.
+    /// Returns false if the group has members, whose own commits take precedence.
     ///
     /// # Errors
-    /// They cannot be stored now, or never here.
+    /// The offsets cannot be stored, temporarily or permanently.
     fn advance_group(
         &self,
         group: &str,
         offsets: &GroupOffsets,
     ) -> impl Future<Output = Result<bool, TargetError>> + Send;
 
-    /// Forgets what lies before an offset.
+    /// Deletes the records before an offset.
     ///
     /// # Errors
-    /// As [`Target::append`].
+    /// See [`Target::append`].
     fn advance_log_start(
         &self,
         to: &Self::Partition,

@@ -1,4 +1,4 @@
-//! What a mirror knows of one topic: a slot for each partition, and when it is looked at next. Nothing here waits.
+//! A mirror's state for one topic: a slot per partition, and retry times. Nothing here waits.
 //!
 //! ```text
 //!            follow                    place                     hand out
@@ -14,10 +14,10 @@ use broker_client::protocol::ids::TopicId;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Longest time between two looks at something that somebody has to change.
+/// Maximum backoff for failures that need an operator.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// When something that failed is tried again.
+/// A retry schedule.
 #[derive(Debug)]
 pub(crate) struct Again {
     tries: u32,
@@ -36,14 +36,14 @@ impl Again {
         self.at <= Instant::now()
     }
 
-    /// It failed: each time it takes twice as long, from `first` to `longest`.
+    /// Records a failure. The backoff doubles from `first` up to `longest`.
     pub(crate) fn later(&mut self, first: Duration, longest: Duration) {
         let wait = first.saturating_mul(1 << self.tries.min(16));
         self.tries += 1;
         self.at = Instant::now() + wait.min(longest);
     }
 
-    /// By what is wrong: soon for what may pass by itself, at a refresh for what somebody has to change.
+    /// Schedules a retry: soon for a transient failure, otherwise at a refresh.
     pub(crate) fn after(&mut self, is_retriable: bool, refresh: Duration) {
         if is_retriable {
             self.later(Duration::from_millis(500), refresh);
@@ -53,17 +53,17 @@ impl Again {
     }
 }
 
-/// Who leads a partition.
+/// A partition's leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leader {
     pub(crate) node_id: i32,
     pub(crate) epoch: Option<i32>,
 }
 
-/// What becomes of a partition.
+/// The phase of a partition.
 #[derive(Debug)]
 pub(crate) enum Phase {
-    /// Nothing.
+    /// No work is in progress.
     Idle,
     /// It is being looked up, with this leader.
     Placing { ticket: u64, leader: Leader },
@@ -76,7 +76,7 @@ pub(crate) enum Phase {
 pub(crate) struct Handed {
     pub(crate) ticket: u64,
     pub(crate) leader: Leader,
-    /// Where it stood.
+    /// The copy's position when it was assigned.
     pub(crate) position: i64,
     pub(crate) recalled: CancellationToken,
 }
@@ -84,9 +84,9 @@ pub(crate) struct Handed {
 /// A partition.
 #[derive(Debug)]
 pub(crate) struct Slot<P> {
-    /// What the target has of it; `None` until it says so.
+    /// The target's handle, once the target has returned one.
     pub(crate) to: Option<P>,
-    /// The mirror has made its topic, and it has not begun yet.
+    /// True if the mirror created the topic and has not started this partition.
     pub(crate) is_new: bool,
     pub(crate) phase: Phase,
     pub(crate) again: Again,
@@ -110,7 +110,7 @@ impl<P> Slot<P> {
         Some(handed.leader.node_id)
     }
 
-    /// Takes its copy back; the broker whose follower is to hear of it.
+    /// Recalls the copy, and returns the broker whose follower must be notified.
     pub(crate) fn recall(&self) -> Option<i32> {
         let Phase::Followed(handed) = &self.phase else {
             return None;
@@ -121,7 +121,7 @@ impl<P> Slot<P> {
 }
 
 impl<P: PartialEq> Slot<P> {
-    /// The target says where it is; whether that is another place than before.
+    /// Stores the target's handle. Returns true if it changed.
     pub(crate) fn begun(&mut self, to: P, is_new: bool) -> bool {
         if self.to.as_ref() == Some(&to) {
             return false;
@@ -138,18 +138,19 @@ impl<P: PartialEq> Slot<P> {
 pub(crate) struct Topic<P> {
     pub(crate) topic_id: TopicId,
     pub(crate) slots: Vec<Slot<P>>,
-    /// It is known that this is no copy from the target, or the source does not let us ask; and how it is set, if that is wanted.
+    /// True once any required settings are known, and the topic is not marked as a copy from the target (or
+    /// the source denies that check).
     pub(crate) is_described: bool,
-    /// It does not come from the target in another way either ([`refuse_circles`](crate::refuse_circles)).
+    /// True once the topic has also passed [`refuse_circles`](crate::refuse_circles).
     pub(crate) is_no_circle: bool,
-    /// What its copy is to be set to.
+    /// The settings for the copy.
     pub(crate) settings: Option<Vec<(String, String)>>,
-    /// The target is being asked.
+    /// True while a request to the target is in flight.
     pub(crate) is_following: bool,
-    /// The target is to be asked.
+    /// True if a request to the target is due.
     pub(crate) is_due: bool,
     pub(crate) again: Again,
-    /// What has been told of it: why it is not copied, or which settings are not kept.
+    /// The last logged message about the topic being refused or settings being omitted.
     pub(crate) told: Option<String>,
     pub(crate) told_settings: Vec<String>,
     pub(crate) told_limit: Option<u64>,
@@ -176,7 +177,7 @@ impl<P> Topic<P> {
         topic
     }
 
-    /// Has so many partitions from now on.
+    /// Grows the topic to `partitions`.
     pub(crate) fn grow(&mut self, partitions: usize) {
         while self.slots.len() < partitions {
             self.slots.push(Slot::new());

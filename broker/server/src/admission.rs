@@ -1,7 +1,8 @@
 //! Shares `max_connections` among the listeners.
 //!
-//! A few places are kept for each listener. When no place is free, the oldest connection without a log-in gives way, on the
-//! listener that has most of them. Without SASL, a client's first request counts as its log-in.
+//! A few slots are reserved for each listener. When no slot is free, the oldest unauthenticated connection is
+//! evicted from the listener that has the most. Without SASL, a client's first request counts as
+//! authentication.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -12,10 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::seldom::warn_seldom;
 
-/// Places kept for each listener, at most; together never more than a quarter of all.
+/// Maximum slots reserved per listener. Reservations never exceed a quarter of all slots.
 const KEPT: usize = 16;
 
-/// The places of all listeners.
+/// The connection slots of all listeners.
 #[derive(Debug)]
 pub(crate) struct Admission {
     limit: usize,
@@ -28,11 +29,11 @@ pub(crate) struct Admission {
 struct Connections {
     arrived: u64,
     open: HashSet<u64>,
-    /// The open ones without a log-in, each with the token that ends it.
+    /// The unauthenticated connections, each with its cancellation token.
     unknown: BTreeMap<u64, CancellationToken>,
 }
 
-/// One connection's place, given back when it is dropped.
+/// One connection's slot, released on drop.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     admission: Arc<Admission>,
@@ -55,7 +56,7 @@ impl Admission {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Finds a place for a connection of a listener. `end` is cancelled if the connection has to give way.
+    /// Finds a slot for a listener's connection. `end` is cancelled if the connection is evicted.
     pub(crate) fn enter(
         self: &Arc<Self>,
         listener: usize,
@@ -89,7 +90,7 @@ impl Admission {
 }
 
 impl Ticket {
-    /// Notes the log-in: the connection no longer gives way.
+    /// Marks the connection as authenticated, which protects it from eviction.
     pub(crate) fn confirm(&self) {
         if let Some(own) = self.admission.lock().get_mut(self.listener) {
             own.unknown.remove(&self.number);

@@ -1,4 +1,4 @@
-//! The broker as a whole: opened on a directory, served on a listener, closed in order.
+//! The broker's life cycle: open the data directory, serve, shut down.
 
 use std::{
     sync::{Arc, Mutex},
@@ -39,10 +39,10 @@ use crate::{
     topics::Topics,
 };
 
-/// Batches that are unpacked at a time.
+/// Limit on batches being decompressed concurrently.
 const UNPACKING: usize = 2;
 
-/// Tells of lost records; what compaction took, here or at a mirror's source, is not lost.
+/// Reports lost records. Gaps left by compaction, locally or at a mirror's source, are not losses.
 fn judge_holes(report: &mut RecoveryReport, topics: &Topics) {
     let topic = topics.get(report.partition.topic.as_str());
     if topic.is_some_and(|topic| topic.config.log.compacted || topic.mirror.is_some()) {
@@ -57,7 +57,7 @@ fn judge_holes(report: &mut RecoveryReport, topics: &Topics) {
     }
 }
 
-/// An open broker that does not serve yet. Dropped unserved it leaves its directory as a crash would.
+/// An open broker that is not serving yet. Dropping it leaves the directory as a crash would.
 #[derive(Debug)]
 pub struct Broker {
     shared: Arc<Shared>,
@@ -68,21 +68,21 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Opens the data directory: locks it, recovers the logs, reads the metadata. Makes it if it is missing.
+    /// Opens the data directory, creating it if needed: locks it, recovers the logs and reads the metadata.
     ///
-    /// Blocks on the disk, after an unclean stop for as long as the tails of the logs take to scan.
+    /// Blocks on the disk. After an unclean shutdown this includes scanning the log tails.
     ///
     /// # Errors
-    /// A configuration with mistakes, a directory in use by another broker, damaged metadata, a disk that
-    /// fails. A single log that cannot be opened is no error: its partition is off line.
+    /// Invalid configuration, a directory in use by another broker, corrupt metadata or a disk failure. A
+    /// single log that cannot be opened is not an error: its partition goes offline.
     pub fn open(config: Config) -> Result<Self, Error> {
         Self::open_with(config, Arc::new(SystemClock), Arc::new(RealDisk))
     }
 
-    /// As [`Self::open`], with a clock and a file system of the caller's; the latter for the logs only.
+    /// Like [`Self::open`], with a custom clock and file system. Only the logs use the file system.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Self::open`].
     pub fn open_with(
         config: Config,
         clock: Arc<dyn Clock>,
@@ -167,12 +167,13 @@ impl Broker {
         })
     }
 
-    /// Turns true when every request is served: the logs are open, the groups are read. Closed when the broker is.
+    /// Returns a channel that turns true once the logs are open and the groups are loaded. It closes with the
+    /// broker.
     pub fn readiness(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
 
-    /// What has certificates and users read again.
+    /// Returns a handle for reloading certificates and users.
     pub fn reloader(&self) -> Reloader {
         self.reloader.clone()
     }
@@ -182,22 +183,22 @@ impl Broker {
         &self.shared
     }
 
-    /// What recovery found, one report a partition.
+    /// Returns one recovery report per partition.
     pub fn recovery(&self) -> &[RecoveryReport] {
         &self.recovery
     }
 
-    /// What was odd in the data directory or with the limits of the system, one sentence each.
+    /// Returns warnings about the data directory and system limits, one sentence each.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// Identity of the cluster: made with the directory, kept in it.
+    /// Returns the cluster id, which is created with the data directory and stored in it.
     pub fn cluster_id(&self) -> String {
         self.shared.topics.cluster_id()
     }
 
-    /// Where mirrors write, in this process: makes the door for one, by what operators call it.
+    /// Returns a factory for in-process mirror targets. Its argument is the mirror's display name.
     pub fn mirror_targets(&self) -> impl Fn(String) -> MirrorTarget + use<> {
         let shared = Arc::clone(&self.shared);
         move |name| MirrorTarget::new(&shared, name)
@@ -206,19 +207,19 @@ impl Broker {
     /// Opens the configured listeners, for [`Self::serve`]. Port 0 takes a free one.
     ///
     /// # Errors
-    /// An address is not this machine's or taken.
+    /// An address is in use or not local.
     pub async fn bind(&self) -> Result<Listeners, Error> {
         Listeners::bind(&self.shared.config).await
     }
 
-    /// Serves clients until `stop` is cancelled; then accepts no more, lets each connection finish the request
-    /// in hand for at most `drain_timeout`, and closes the logs.
+    /// Serves clients until `stop` is cancelled. Then stops accepting, gives each connection up to
+    /// `drain_timeout` to finish its current request, and closes the logs.
     ///
-    /// Not cancel safe: dropped, it leaves the data directory as a crash would.
+    /// Not cancel safe: dropping the future leaves the data directory as a crash would.
     ///
     /// # Errors
-    /// The logs could not be flushed and closed: the next start recovers them. [`Error::AllOffline`] when failures of
-    /// the disk have left no partition that can be used; then it stops by itself.
+    /// The logs could not be flushed and closed; the next start recovers them. If disk failures take every
+    /// partition offline, the broker stops with [`Error::AllOffline`].
     pub async fn serve(
         self,
         mut listeners: Listeners,
@@ -235,8 +236,8 @@ impl Broker {
         shared
             .security
             .warn_at_start(&config, shared.clock.now_ms());
-        // So that a disk that is full at the start is told of before the first append.
-        let _told = shared.take_space(0, shared.clock.monotonic());
+        // Log a full disk at startup rather than at the first append.
+        let _logged = shared.take_space(0, shared.clock.monotonic());
         for (name, address) in listeners.addresses() {
             info!(%address, listener = name, data_dir = %config.data_dir.display(), "broker is listening");
         }
@@ -297,7 +298,7 @@ impl Broker {
     }
 }
 
-/// Lets connections end by themselves for as long as `patience`, then cuts them.
+/// Waits up to `patience` for connections to finish, then aborts them.
 async fn drain(connections: &TaskTracker, patience: Duration, abort: &CancellationToken) {
     connections.close();
     if tokio::time::timeout(patience, connections.wait())

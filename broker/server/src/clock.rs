@@ -1,4 +1,4 @@
-//! The wall clock as a dependency, so that tests own the time.
+//! An injectable wall clock, so that tests control time.
 
 use std::{
     fmt::Debug,
@@ -6,12 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What [`Clock::monotonic`] counts from.
+/// The origin of [`Clock::monotonic`].
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Where the broker takes the wall clock from: append times, and the bound on future time stamps.
+/// The broker's source of wall-clock time, for append times and the limit on future timestamps.
 ///
-/// Nothing measures a duration with the wall clock; time-outs use the runtime's monotonic timer.
+/// Nothing measures a duration with the wall clock; timeouts use the runtime's monotonic timer.
 pub trait Clock: Debug + Send + Sync {
     /// Milliseconds since the epoch, UTC.
     fn now_ms(&self) -> i64;

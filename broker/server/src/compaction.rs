@@ -1,8 +1,8 @@
-//! When partitions are compacted: one at a time, the dirtiest first, whenever one is due.
+//! Compaction scheduling: one partition at a time, the dirtiest first.
 //!
-//! Only closed, flushed segments are compacted, so each round first closes aged segments and flushes closed ones. Rounds are
-//! `compaction_interval` apart, or less where a topic's `max.compaction.lag.ms` is shorter. A partition whose compaction
-//! failed is left alone for a while.
+//! Only closed, flushed segments are compacted, so each round first closes aged segments and flushes closed
+//! ones. Rounds are `compaction_interval` apart, or less where a topic's `max.compaction.lag.ms` is shorter.
+//! A partition whose compaction failed is left alone for a while.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -23,26 +23,26 @@ use crate::{
     topic_config::millis,
 };
 
-/// Time that a partition is left alone after a failure.
+/// Backoff after a partition's compaction fails.
 const RETRY: Duration = Duration::from_secs(600);
 
-/// Time between two looks at `max.compaction.lag.ms`.
+/// Interval between checks of `max.compaction.lag.ms`.
 const TICK: Duration = Duration::from_secs(1);
 
-/// How one compaction ended.
+/// The result of one compaction.
 enum Outcome {
     Done,
-    /// The log was changed meanwhile, or the broker stops.
+    /// The log changed concurrently, or the broker is stopping.
     GivenUp,
     Failed,
 }
 
-/// Compacts what is due, again and again, until `stop`.
+/// Compacts partitions as they become due, until `stop`.
 pub(crate) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     let mut failed: HashMap<TopicPartition, Duration> = HashMap::new();
     while pause(&shared, &stop).await {
         close_and_flush(&shared, &stop).await;
-        // Until the next round; others may still have room.
+        // Skipped until the next round; there may still be enough space for other partitions.
         let mut given_up = HashSet::new();
         loop {
             let now = shared.clock.monotonic();
@@ -140,12 +140,12 @@ fn compact_dirtiest(
 }
 
 fn dirtiness(partition: &Partition, now_ms: i64) -> Option<Dirtiness> {
-    // A partition that is closed or cannot be looked at has nothing to do here.
+    // Skip partitions that are closed or cannot be inspected.
     let dirty = partition.with_log(|log| log.dirtiness(now_ms)).ok()??;
     dirty.is_due.then_some(dirty)
 }
 
-/// One compaction, the lock held for its beginning and each swap only; false if it was given up.
+/// Runs one compaction, holding the lock only at the start and for each swap. Returns false if abandoned.
 fn compact(
     shared: &Shared,
     partition: &Partition,
@@ -178,7 +178,7 @@ fn compact(
     Ok(true)
 }
 
-/// Whether the largest segment that is written aside leaves what is to stay free.
+/// Returns true if the largest temporary segment fits without using the reserved free space.
 fn has_room(shared: &Shared, needed: u64) -> Result<bool, Unavailable> {
     let floor = shared.config.min_free_bytes.as_u64();
     let free = shared.topics.dir().free_bytes()?;

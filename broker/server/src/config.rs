@@ -1,4 +1,4 @@
-//! What an operator can set, and what is refused before anything is opened.
+//! Broker configuration, validated before anything is opened.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -25,61 +25,59 @@ const MAX_FRAME: u64 = i32::MAX as u64;
 pub struct Config {
     /// Address to listen on, `host:port`. Default `127.0.0.1:9092`. Kafka: `listeners`.
     pub listen: String,
-    /// Address that clients are told to connect to, `host:port`. Default: none, which tells each client the
-    /// address that its own connection reached. Kafka: `advertised.listeners`.
+    /// Address advertised to clients, `host:port`. Default: none, which gives each client the address that it
+    /// connected to. Kafka: `advertised.listeners`.
     pub advertised: Option<String>,
-    /// How clients of `listen` speak: `plaintext`, `ssl`, `sasl_plaintext` or `sasl_ssl`. Default `plaintext`.
-    /// Kafka: `listener.security.protocol.map`.
+    /// Security protocol of `listen`: `plaintext`, `ssl`, `sasl_plaintext` or `sasl_ssl`. Default
+    /// `plaintext`. Kafka: `listener.security.protocol.map`.
     pub protocol: SecurityProtocol,
-    /// More listeners beside that of `listen`. Default: none. Kafka: `listeners`.
+    /// Additional listeners. Default: none. Kafka: `listeners`.
     pub listeners: Vec<ListenerConfig>,
     /// Certificate and key, for listeners with TLS. Default: none. Kafka: `ssl.*`.
     pub tls: Option<TlsConfig>,
     /// Mechanisms and users, for listeners with SASL. Default: none. Kafka: `sasl.*`.
     pub sasl: Option<SaslConfig>,
-    /// Time from accepting a connection to the end of its TLS handshake and its authentication, after which it
-    /// is closed. Default 10 s. No Kafka property.
+    /// Timeout for a new connection's TLS handshake and authentication. Default 10 s. No Kafka property.
     #[serde(with = "text_duration")]
     pub authentication_timeout: Duration,
-    /// Time between two looks at the files of `tls` and `sasl`, which are read again when they have changed.
-    /// Default 30 s. No Kafka property: Kafka reads them again when told to.
+    /// Interval at which the files of `tls` and `sasl` are checked, and reloaded if changed. Default 30 s. No
+    /// Kafka property: Kafka reloads on request.
     #[serde(with = "text_duration")]
     pub reload_interval: Duration,
-    /// Address of `/metrics`, `/healthz` and `/readyz` over HTTP, `host:port`; whoever reaches it needs no name and no
-    /// password. Default: none. No Kafka property: Kafka has JMX.
+    /// Address of the unauthenticated HTTP endpoint for `/metrics`, `/healthz` and `/readyz`, `host:port`.
+    /// Default: none. No Kafka property: Kafka has JMX.
     pub admin_listen: Option<String>,
-    /// Further host names under which `admin_listen` answers; `*` for any. Default: none. No Kafka property.
+    /// Additional host names that `admin_listen` accepts; `*` for any. Default: none. No Kafka property.
     pub admin_hosts: Vec<String>,
     /// Names of the listeners whose clients may write, promote and demote copies. Default: none. No Kafka property.
     pub mirror_listeners: Vec<String>,
-    /// Users who may do the same on any listener. While both lists are empty, a copy belongs to the user who began it,
-    /// and only local clients without a log-in demote. Default: none. No Kafka property.
+    /// Users who may do the same on any listener. If both lists are empty, a copy belongs to the user who
+    /// began it, and only unauthenticated local clients may demote. Default: none. No Kafka property.
     pub mirror_users: Vec<String>,
-    /// Whether `/metrics` tells offsets and sizes of every single partition. Default false. No Kafka property.
+    /// Adds per-partition offsets and sizes to `/metrics`. Default false. No Kafka property.
     pub metrics_per_partition: bool,
     /// Directory of the logs and the metadata; locked while the broker runs. Default `logferry-data`.
     /// Kafka: `log.dirs` (one only).
     pub data_dir: PathBuf,
-    /// Id of this broker in metadata answers, 0 or more. Default 1. Kafka: `node.id`.
+    /// Id of this broker in metadata responses, 0 or more. Default 1. Kafka: `node.id`.
     pub node_id: i32,
-    /// Partitions of a topic that is created without a number. Default 1. Kafka: `num.partitions`.
+    /// Default partition count of new topics. Default 1. Kafka: `num.partitions`.
     pub num_partitions: i32,
-    /// Whether naming an unknown topic in a Metadata request may create it. Default true.
-    /// Kafka: `auto.create.topics.enable`.
+    /// Allows Metadata requests to create unknown topics. Default true. Kafka: `auto.create.topics.enable`.
     pub auto_create_topics: bool,
-    /// Partitions in total above which no topic is created and none grows. Default 4000. No Kafka property;
-    /// it bounds memory and open files.
+    /// Limit on the total number of partitions. Default 4000. No Kafka property; it bounds memory and open
+    /// files.
     pub max_partitions: u32,
-    /// Bytes after which a segment is closed and a new one begun, unless the topic sets `segment.bytes`.
+    /// Bytes after which a new segment is rolled, unless the topic sets `segment.bytes`.
     /// Default 1 GiB. Kafka: `log.segment.bytes`.
     #[serde(with = "exact_size")]
     pub segment_bytes: ByteSize,
-    /// Age after which a segment is closed and a new one begun, unless the topic sets `segment.ms`.
+    /// Age after which a new segment is rolled, unless the topic sets `segment.ms`.
     /// Default 168 h. Kafka: `log.roll.hours`.
     #[serde(with = "text_duration")]
     pub segment_age: Duration,
-    /// Age above which a segment's records are deleted, unless the topic sets `retention.ms`; 0 keeps them for
-    /// ever. Default 168 h. Kafka: `log.retention.hours`.
+    /// Age above which a segment's records are deleted, unless the topic sets `retention.ms`; 0 keeps them
+    /// forever. Default 168 h. Kafka: `log.retention.hours`.
     #[serde(with = "text_duration")]
     pub retention_age: Duration,
     /// Size of a partition above which its oldest segments are deleted, unless the topic sets
@@ -89,16 +87,15 @@ pub struct Config {
     /// Time between two rounds of retention. Default 5 min. Kafka: `log.retention.check.interval.ms`.
     #[serde(with = "text_duration")]
     pub retention_check_interval: Duration,
-    /// Age of unflushed records at which a log is written through to the disk, unless the topic's `flush.ms` is
-    /// shorter. It bounds what the start after a crash has to scan, and what a crash of the machine may lose; by
-    /// then the system has written most of it by itself. Default 60 s. Kafka leaves it to the system
-    /// (`log.flush.interval.ms`).
+    /// Age of unflushed records at which a log is flushed, unless the topic's `flush.ms` is shorter. It
+    /// bounds the recovery scan and the data lost in a machine crash; the OS has written most of the data by
+    /// then. Default 60 s. Kafka leaves flushing to the OS (`log.flush.interval.ms`).
     #[serde(with = "text_duration")]
     pub flush_interval: Duration,
-    /// Time between two looks for partitions to compact. Default 15 s. Kafka: `log.cleaner.backoff.ms`.
+    /// Interval between checks for partitions to compact. Default 15 s. Kafka: `log.cleaner.backoff.ms`.
     #[serde(with = "text_duration")]
     pub compaction_interval: Duration,
-    /// Memory for the keys of the partition that is being compacted, 32 bytes a key; more keys take more passes.
+    /// Memory for the keys of the partition that is being compacted, 32 bytes per key; more keys take more passes.
     /// Default 128 MiB. Kafka: `log.cleaner.dedupe.buffer.size`.
     #[serde(with = "exact_size")]
     pub compaction_memory: ByteSize,
@@ -106,51 +103,49 @@ pub struct Config {
     /// Produce are at most 8 MiB. Default 100 MiB. Kafka: `socket.request.max.bytes`.
     #[serde(with = "exact_size")]
     pub max_request_bytes: ByteSize,
-    /// Largest record batch, compressed as it came, unless the topic sets `max.message.bytes`.
+    /// Largest record batch, after compression, unless the topic sets `max.message.bytes`.
     /// Default 1048588 bytes (1 MiB + 12). Kafka: `message.max.bytes`.
     #[serde(with = "exact_size")]
     pub max_message_bytes: ByteSize,
-    /// Open connections; one more displaces a connection without a log-in, or is closed at once.
-    /// Fewer, if the limit of open files leaves no room for so many.
-    /// Default 1000. Kafka: `max.connections`.
+    /// Limit on open connections, lowered if the open file limit requires it. At the limit, a new connection
+    /// evicts an unauthenticated one or is rejected. Default 1000. Kafka: `max.connections`.
     pub max_connections: usize,
-    /// Open connections from one address; one more is closed at once. Default: none, no limit but `max_connections`.
-    /// Kafka: `max.connections.per.ip`.
+    /// Limit on open connections per address. Default: none. Kafka: `max.connections.per.ip`.
     pub max_connections_per_address: Option<usize>,
-    /// Time without a request, or without progress while an answer is written, after which a connection is
+    /// Time without a request, or without progress while a response is written, after which a connection is
     /// closed. Default 10 min. Kafka: `connections.max.idle.ms`.
     #[serde(with = "text_duration")]
     pub idle_timeout: Duration,
-    /// Time from the first byte of a request to its last, after which its connection is closed: a stalled
-    /// sender gives back the bytes it holds in flight. Default 60 s. No Kafka property.
+    /// Timeout from the first byte of a request to its last. Closing a stalled connection releases its
+    /// in-flight bytes. Default 60 s. No Kafka property.
     #[serde(with = "text_duration")]
     pub request_read_timeout: Duration,
-    /// Cap on the records in one Fetch answer, whatever the client asks for; one whole batch may exceed it.
+    /// Cap on the records in one Fetch response, whatever the client asks for; one whole batch may exceed it.
     /// Default 55 MiB. Kafka: `fetch.max.bytes`.
     #[serde(with = "exact_size")]
     pub fetch_max_bytes: ByteSize,
-    /// Bytes of all large requests being read or handled; further ones wait unread in their sockets. Beside them
-    /// there are buffers: 16 KiB a connection that is not idle, 64 KiB at most, and 256 KiB for up to 128 connections with
-    /// more than that under way. `max_request_bytes` of it are set aside for one request at a time. At least
-    /// `max_request_bytes`. Default 256 MiB. Kafka: `queued.max.request.bytes`.
+    /// Memory for all large requests being read or handled; further ones wait in their sockets. Must be at
+    /// least `max_request_bytes`, which is reserved for one request at a time. Connection buffers are extra:
+    /// 16 to 64 KiB per active connection, and 256 KiB for up to 128 busy ones. Default 256 MiB. Kafka:
+    /// `queued.max.request.bytes`.
     #[serde(with = "exact_size")]
     pub request_bytes_in_flight: ByteSize,
-    /// Bytes of records in all Fetch answers in memory; beyond them an answer holds one batch only. Large parts
+    /// Memory for records in all Fetch responses; at the limit, a response holds only one batch. Large parts
     /// go from the page cache to the socket and are not counted. Default 256 MiB. No Kafka property.
     #[serde(with = "exact_size")]
     pub fetch_bytes_in_flight: ByteSize,
-    /// Fetch sessions (KIP-227) that are remembered; beyond them one that was not used for 2 min, or a smaller one,
-    /// gives way, else the client sends full requests. 0 for none. Default 1000.
-    /// Kafka: `max.incremental.fetch.session.cache.slots`.
+    /// Limit on cached fetch sessions (KIP-227). At the limit, a session that is smaller or was idle for 2
+    /// min is evicted; otherwise the client sends full requests. 0 disables sessions. Default 1000. Kafka:
+    /// `max.incremental.fetch.session.cache.slots`.
     pub max_fetch_sessions: usize,
-    /// Bytes kept free on the disk of the logs: below it produce requests get a storage error, all else goes
-    /// on. 0 keeps none. Default 64 MiB. No Kafka property.
+    /// Free space to reserve on the log disk. Below it, produce requests get a storage error and other
+    /// requests still work. 0 reserves none. Default 64 MiB. No Kafka property.
     #[serde(with = "exact_size")]
     pub min_free_bytes: ByteSize,
-    /// Whether a shutdown writes all logs through to the disk. The clean-shutdown mark is written only then;
-    /// without it the next start scans the tails. Default true. No Kafka property: Kafka always does.
+    /// Flushes all logs at shutdown and writes the clean-shutdown marker. Without the marker, the next start
+    /// scans the log tails. Default true. No Kafka property: Kafka always flushes.
     pub flush_on_shutdown: bool,
-    /// Time that open connections get to finish the request in hand when the broker stops. Default 10 s.
+    /// Time that open connections get to finish their current request when the broker stops. Default 10 s.
     /// No Kafka property.
     #[serde(with = "text_duration")]
     pub drain_timeout: Duration,
@@ -205,19 +200,19 @@ impl Default for Config {
     }
 }
 
-/// One thing wrong with a [`Config`].
+/// One validation error in a [`Config`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {what}")]
 #[non_exhaustive]
 pub struct Problem {
     /// The field at fault, spelt as in the file.
     pub key: &'static str,
-    /// What is wrong with its value and what would be right.
+    /// The problem with the value, and the expected value.
     pub what: String,
 }
 
 impl Config {
-    /// Checks every value and every pair of values that must fit.
+    /// Validates each value and the constraints between values.
     ///
     /// # Errors
     /// All problems, not only the first.
@@ -302,7 +297,7 @@ impl Config {
         std::iter::once(first).chain(more).chain(admin).collect()
     }
 
-    /// Addresses of which the system would give only the first.
+    /// Reports listen addresses that conflict with an earlier one.
     fn addresses_taken_twice(&self) -> Vec<Problem> {
         let addresses = self.addresses();
         let mut problems = Vec::new();
@@ -320,7 +315,7 @@ impl Config {
         problems
     }
 
-    /// Whether each size is right, by itself and beside the others, and what is wrong with it if not.
+    /// Checks each size, alone and against the others. Returns (valid, key, message) for each check.
     fn sizes(&self) -> Vec<(bool, &'static str, String)> {
         let ranges = [
             ("segment_bytes", self.segment_bytes, 1024, MAX_FRAME),
@@ -373,7 +368,7 @@ impl Config {
     }
 }
 
-/// Whether two addresses to listen on are one, or one is part of the other.
+/// Returns true if two listen addresses are equal or one includes the other.
 fn overlap(one: &str, other: &str) -> bool {
     let (Some((one, port)), Some((other, other_port))) = (host_and_port(one), host_and_port(other))
     else {
@@ -391,18 +386,18 @@ fn overlap(one: &str, other: &str) -> bool {
     one == other || within(&one, &other) || within(&other, &one)
 }
 
-/// What [`is_reachable`] wants.
+/// Describes the addresses that [`is_reachable`] accepts.
 pub(crate) const REACHABLE: &str =
     "host:port with a host that clients can reach and a port above 0";
 
-/// Whether clients can be sent to `host:port`.
+/// Returns true if `host:port` can be advertised to clients.
 pub(crate) fn is_reachable(address: &str) -> bool {
     host_and_port(address).is_some_and(|(host, port)| {
         port != 0 && !["0.0.0.0", "::"].contains(&host) && !host.contains(char::is_whitespace)
     })
 }
 
-/// Splits `host:port`; an IPv6 address stands in brackets, which are dropped.
+/// Splits `host:port`, removing the brackets of an IPv6 address.
 pub fn host_and_port(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let bare = match host.strip_prefix('[') {

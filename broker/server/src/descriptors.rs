@@ -1,32 +1,32 @@
-//! Open files: what the system allows, and how many connections fit beside the files that are kept open.
+//! Divides the open file limit between connections and log files.
 
 use crate::{config::Config, error::Error};
 
-/// Descriptors for everything but connections of clients and files of logs: listeners, metrics and health, the
-/// runtime, standard streams, files that are open for a moment (flushes, checkpoints, compaction).
+/// Descriptors reserved for other uses: listeners, the admin endpoint, the runtime, standard streams and
+/// short-lived files (flushes, checkpoints, compaction).
 const OTHERS: u64 = 128;
-/// Fewer connections than this are no use to anybody.
+/// The minimum useful number of connections.
 const FEWEST_CONNECTIONS: u64 = 4;
 
-/// What fits.
+/// The descriptor budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Plan {
     /// Connections that may be open.
     pub(crate) connections: usize,
     /// Files that the logs keep open.
     pub(crate) files: usize,
-    /// Files that answers are sent from, which may be others.
+    /// Files held open by responses, which may differ from the ones that the logs keep open.
     pub(crate) answers: usize,
 }
 
-/// How many files this process may have open.
+/// Returns the open file limit of this process.
 pub(crate) fn limit() -> u64 {
     rustix::process::getrlimit(rustix::process::Resource::Nofile)
         .current
         .unwrap_or(u64::MAX)
 }
 
-/// How many it has open, if the system tells.
+/// Returns the number of open files, if the OS reports it.
 pub(crate) fn open() -> Option<usize> {
     // The directory itself is among them.
     Some(
@@ -37,8 +37,8 @@ pub(crate) fn open() -> Option<usize> {
     )
 }
 
-/// Divides `limit` between connections and the logs' files, which would like to keep `files` open and can do with
-/// half of that. A warning comes along if `max_connections` do not fit.
+/// Divides `limit` between connections and the logs, which prefer `files` open files and can work with half
+/// as many. Also returns a warning if `max_connections` does not fit.
 ///
 /// # Errors
 /// [`Error::Descriptors`]: not even a few connections fit.
@@ -53,7 +53,7 @@ pub(crate) fn plan(
         return Err(Error::Descriptors { limit, needed });
     }
     let room = limit - OTHERS;
-    // Connections go first down to the fewest files, which only makes reads slower.
+    // Connections take priority, down to the minimum of files: fewer files only slow down reads.
     let most_files = room.saturating_sub(wanted).max(room / 4).max(FEWEST_FILES);
     let files = (files as u64).min(most_files);
     let connections = wanted.min(room - files);
@@ -75,7 +75,7 @@ pub(crate) fn plan(
     Ok((plan, warning))
 }
 
-/// Files without which the logs open and close all the time.
+/// The minimum of log files; with fewer, the logs constantly reopen them.
 const FEWEST_FILES: u64 = 16;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Replacing a small file so that a crash leaves the old one or the new one, whole.
+//! Atomic replacement of a small file: a crash leaves either the old or the new content.
 
 use std::{
     fs::{self, File},
@@ -6,16 +6,16 @@ use std::{
     path::Path,
 };
 
-/// A file that could not be replaced for good.
+/// A failure to replace a file durably.
 #[derive(Debug)]
 pub(crate) struct NotReplaced {
     /// The first step that failed.
     pub(crate) source: io::Error,
-    /// Whether the new content stands in its place all the same, and only a crash of the machine may bring the old one back.
+    /// True if the new content is in place anyway, so that only a machine crash can bring back the old.
     pub(crate) new_content: bool,
 }
 
-/// Writes `content` beside `path`, flushes it, renames it over `path` and flushes the folder.
+/// Writes `content` to a temporary file, fsyncs it, renames it over `path` and fsyncs the directory.
 ///
 /// Blocks on the disk.
 ///
@@ -25,7 +25,7 @@ pub(crate) fn replace_file(path: &Path, content: &[u8]) -> Result<(), NotReplace
     replace_file_with(path, content, sync_folder)
 }
 
-/// [`replace_file`] with the caller's way to flush a folder.
+/// Like [`replace_file`], with a custom function to fsync the directory.
 pub(crate) fn replace_file_with(
     path: &Path,
     content: &[u8],

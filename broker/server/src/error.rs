@@ -1,5 +1,5 @@
-//! What can stop a broker from starting, serving or ending cleanly. Errors of single requests are Kafka's
-//! codes in the answers and never come here.
+//! Errors that prevent the broker from starting, serving or stopping cleanly. Failed requests get Kafka error
+//! codes in their responses instead.
 
 use std::{
     io,
@@ -10,14 +10,14 @@ use broker_log::TopicPartition;
 
 use crate::config::Problem;
 
-/// Why the broker does not run, or did not end cleanly.
+/// A failure to start, run or stop the broker.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The configuration has at least one mistake.
+    /// The configuration is invalid.
     #[error("invalid broker configuration: {}", join(problems))]
     Config {
-        /// All mistakes.
+        /// All validation errors.
         problems: Vec<Problem>,
     },
     /// The listener could not be opened.
@@ -25,9 +25,9 @@ pub enum Error {
     Listen {
         /// The setting with the address.
         key: String,
-        /// As configured.
+        /// The configured address.
         address: String,
-        /// From the system.
+        /// The OS error.
         #[source]
         source: io::Error,
     },
@@ -36,7 +36,7 @@ pub enum Error {
     Security {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: crate::security::FileFault,
     },
@@ -45,22 +45,22 @@ pub enum Error {
     Logs {
         /// The data directory.
         path: PathBuf,
-        /// What the log says.
+        /// The log's error.
         #[source]
         source: Box<broker_log::Error>,
     },
     /// A metadata file could not be read or written.
     #[error("cannot {operation} {}", path.display())]
     File {
-        /// `read`, `write` or `look at`.
+        /// `read`, `write` or `inspect`.
         operation: &'static str,
         /// The file.
         path: PathBuf,
-        /// From the system.
+        /// The OS error.
         #[source]
         source: io::Error,
     },
-    /// A metadata file is not what this version writes, or is damaged.
+    /// A metadata file is corrupt or has an unsupported format.
     #[error(
         "{} is not usable: {reason}; restore it from a backup, or start with an empty directory",
         path.display()
@@ -68,21 +68,21 @@ pub enum Error {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong in it.
+        /// The problem with its content.
         reason: String,
     },
-    /// Something went wrong that should not be possible; the logs are as after a kill.
+    /// An internal error. The logs are in the same state as after a kill.
     #[error(
         "{operation} failed with an internal error; restart the broker to recover the logs, and report this bug"
     )]
     Internal {
-        /// What it was doing.
+        /// The operation that failed.
         operation: &'static str,
     },
     /// The data directory belongs to a broker with another id.
     #[error("{} belongs to node {stored}, not to node {configured}; correct node_id", path.display())]
     OtherNode {
-        /// The file that says so.
+        /// The file that holds the id.
         path: PathBuf,
         /// The id in the file.
         stored: i32,
@@ -100,15 +100,15 @@ pub enum Error {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The process may open too few files.
+    /// The open file limit is too low.
     #[error(
         "the limit of {limit} open files is too low: at least {needed} are required; raise it (LimitNOFILE, \
          ulimit -n)"
     )]
     Descriptors {
-        /// What the system allows.
+        /// The current limit.
         limit: u64,
-        /// What is needed at least.
+        /// The minimum required.
         needed: u64,
     },
     /// All partitions have failed.
@@ -119,16 +119,16 @@ pub enum Error {
     AllOffline {
         /// The data directory.
         path: PathBuf,
-        /// How many there are.
+        /// The number of partitions.
         partitions: usize,
     },
-    /// A topic that should be made is there already.
+    /// The topic to create already exists.
     #[error("topic {topic} already exists")]
     TopicExists {
         /// Its name.
         topic: String,
     },
-    /// A topic that should be changed is not there.
+    /// The topic to change does not exist.
     #[error("topic {topic} does not exist")]
     NoSuchTopic {
         /// Its name.
@@ -144,13 +144,13 @@ impl Error {
         }
     }
 
-    /// Whether a metadata file could not be written for want of room.
+    /// Returns true if a metadata file could not be written because the disk is full.
     pub(crate) fn is_full_disk(&self) -> bool {
         let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
         matches!(self, Self::File { source, .. } if full.contains(&source.kind()))
     }
 
-    /// What an operator can do, where the text does not say it.
+    /// Returns advice for the operator, if the message does not include it.
     pub fn remedy(&self) -> Option<String> {
         match self {
             Self::Listen {
@@ -183,7 +183,8 @@ impl Error {
         }
     }
 
-    /// That the data directory is none, or not this user's: it was set or given wrongly, and no later start differs.
+    /// Returns the error kind if `data_dir` is not a directory that this user can use. That is a
+    /// configuration error, which a restart does not fix.
     fn unusable_place(&self) -> Option<io::ErrorKind> {
         let source = if let Self::Logs { source, .. } = self
             && let broker_log::Error::Io { source, .. } = &**source
@@ -205,7 +206,7 @@ impl Error {
         settled.then_some(kind)
     }
 
-    /// What an operator can expect of trying again.
+    /// Classifies the error, which shows whether a retry can help.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Config { .. } | Self::OtherNode { .. } | Self::Security { .. } => Kind::Caller,
@@ -234,7 +235,7 @@ impl Error {
 pub enum Kind {
     /// May succeed later without a change.
     Retriable,
-    /// Someone must look at the disk or the files.
+    /// An operator must check the disk or the files.
     Fatal,
     /// The configuration or the request is at fault.
     Caller,

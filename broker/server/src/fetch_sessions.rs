@@ -1,18 +1,17 @@
-//! Fetch sessions (KIP-227): the broker remembers what a client fetches, so that a request need only say what
-//! changed, and an answer need only hold what the client does not know yet.
+//! Fetch sessions (KIP-227): the broker caches each client's partitions, so requests and responses carry only
+//! changes.
 //!
 //! ```text
 //!  epoch 0            ─► Opening     ─► all partitions answered, session made, epoch 1
 //!  epoch 1, 2, 3 …    ─► Continuing  ─► partitions with records, an error or moved offsets answered
 //!  epoch −1, or full  ─► Sessionless ─► all partitions answered, session (if one was named) closed
 //! ```
-//! A partition that gave records goes to the end of its session, so that none starves behind one that always has
-//! more than an answer holds.
+//! A partition that returned records moves to the end of its session, so a busy partition cannot starve
+//! others.
 //!
-//! Two requests of one session may be under way at once, on two connections: the epoch lets one of them win.
-//! Memory: about 300 bytes a partition of a session, for at most [`MAX_PARTITIONS`] in all sessions, and the names
-//! of topics that do not exist, at most 249 bytes each. The lock of the cache and that of a session are never held
-//! together.
+//! Two requests of one session may be in flight on different connections; the epoch picks the winner. Each
+//! cached partition takes about 300 bytes, up to [`MAX_PARTITIONS`] in total, plus up to 249 bytes per name
+//! of a nonexistent topic. The cache lock and a session lock are never held together.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -29,18 +28,18 @@ use broker_protocol::{
 };
 use uuid::Uuid;
 
-/// A session unused for so long gives way to any other, and one that lives for so long to a larger one.
-/// Kafka: `min.incremental.fetch.session.eviction.ms`.
+/// A session idle for this long can be evicted by any other, and one this old by a larger one. Kafka:
+/// `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_AGE: Duration = Duration::from_secs(120);
 /// Partitions in all sessions together; clients beyond it send full requests. About 80 MB.
 const MAX_PARTITIONS: usize = 256 * 1024;
 
-/// A request without a session that wants one.
+/// The epoch of a request that opens a session.
 const INITIAL_EPOCH: i32 = 0;
 /// A request without a session, or the last one of a session.
 const FINAL_EPOCH: i32 = -1;
 
-/// How a request names a topic.
+/// A request's reference to a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum TopicRef {
     /// Up to version 12.
@@ -49,14 +48,14 @@ pub(crate) enum TopicRef {
     Id(Uuid),
 }
 
-/// One partition that a fetch is about.
+/// One requested partition.
 #[derive(Debug, Clone)]
 pub(crate) struct Asked {
     /// Its topic.
     pub(crate) topic: TopicRef,
     /// The name that a topic id stood for when it was last looked up.
     pub(crate) known_as: Option<TopicName>,
-    /// The rest.
+    /// The fetch parameters.
     pub(crate) request: FetchPartition,
 }
 
@@ -66,34 +65,34 @@ impl Asked {
     }
 }
 
-/// A partition and its part of the answer.
+/// A partition and its part of the response.
 #[derive(Debug)]
 pub(crate) struct Answered {
-    /// As in the request or the session.
+    /// The partition, from the request or the session.
     pub(crate) asked: Asked,
-    /// What it gave.
+    /// The fetch result.
     pub(crate) data: PartitionData,
 }
 
-/// What the client gets.
+/// The response to the client.
 #[derive(Debug)]
 pub(crate) struct Answer {
-    /// Of the request as a whole.
+    /// The top-level error.
     pub(crate) error: ErrorCode,
     /// 0 for none.
     pub(crate) session_id: i32,
-    /// In the order of the answer.
+    /// The partitions, in response order.
     pub(crate) partitions: Vec<Answered>,
 }
 
-/// What a request is to its session, kept from [`FetchSessions::begin`] to [`FetchSessions::finish`].
+/// A request's role in its session, kept from [`FetchSessions::begin`] to [`FetchSessions::finish`].
 #[derive(Debug)]
 pub(crate) enum Turn {
-    /// Nothing is remembered.
+    /// The request has no session.
     Sessionless,
-    /// A session is made when it is answered.
+    /// A session is created with the response.
     Opening {
-        /// Whether its topics are named by id.
+        /// True if topics are identified by id.
         by_id: bool,
     },
     /// Another request of a session.
@@ -113,7 +112,7 @@ type Key = (TopicRef, i32);
 #[derive(Debug)]
 struct Cached {
     asked: Asked,
-    /// As the client knows it; −1 for not at all.
+    /// The value last sent to the client, or −1.
     high_watermark: i64,
     log_start_offset: i64,
 }
@@ -127,12 +126,12 @@ impl Cached {
         }
     }
 
-    /// Takes note of what the partition gave; whether the client has to hear of it.
+    /// Records the partition's result. Returns true if the response must include it.
     fn note(&mut self, data: &PartitionData) -> bool {
         let moved = (self.high_watermark, self.log_start_offset)
             != (data.high_watermark, data.log_start_offset);
         let failed = data.error_code != ErrorCode::None.code();
-        // After an error the client knows nothing for sure: it hears of the partition when the error is gone.
+        // After an error the client's view is uncertain, so resend the partition once the error clears.
         self.high_watermark = if failed { -1 } else { data.high_watermark };
         self.log_start_offset = data.log_start_offset;
         moved || failed || has_records(data) || data.diverging_epoch.epoch >= 0
@@ -145,14 +144,14 @@ fn has_records(data: &PartitionData) -> bool {
         .is_some_and(|records| !records.is_empty())
 }
 
-/// What one client fetches.
+/// The partitions that one client fetches.
 #[derive(Debug)]
 pub(crate) struct Session {
     by_id: bool,
-    /// Of the next request.
+    /// The epoch expected of the next request.
     epoch: i32,
     places: HashMap<Key, u64>,
-    /// By place: the first is served first.
+    /// The partitions, in serving order.
     partitions: BTreeMap<u64, Cached>,
     next_place: u64,
 }
@@ -184,7 +183,7 @@ impl Session {
         self.partitions.remove(&place)
     }
 
-    /// Whether the partitions that are new here are at most `room`, and of names that may be kept.
+    /// Returns true if at most `room` partitions are new and their names can be cached.
     fn has_room_for(&self, asked: &[Asked], room: usize) -> bool {
         let mut new = asked
             .iter()
@@ -192,7 +191,7 @@ impl Session {
         new.clone().count() <= room && new.all(|asked| is_storable(&asked.topic))
     }
 
-    /// Adds a partition, or replaces what is asked of it and nothing else.
+    /// Adds a partition, or updates only its fetch parameters.
     fn ask(&mut self, asked: &Asked) {
         match self.get_mut(&asked.key()) {
             Some(cached) => cached.asked.request = asked.request.clone(),
@@ -200,7 +199,7 @@ impl Session {
         }
     }
 
-    /// Whether an answer holds this partition; one with records goes to the end.
+    /// Returns true if the response must include this partition. Moves it to the end if it has records.
     fn must_answer(&mut self, answered: &Answered) -> bool {
         let key = answered.asked.key();
         let Some(cached) = self.get_mut(&key) else {
@@ -230,7 +229,7 @@ fn next_epoch(epoch: i32) -> i32 {
     }
 }
 
-/// What the cache knows of a session without its lock.
+/// Session data that the cache can read without the session's lock.
 #[derive(Debug)]
 struct Entry {
     session: Arc<Mutex<Session>>,
@@ -242,7 +241,7 @@ struct Entry {
 #[derive(Debug, Default)]
 struct Cache {
     entries: HashMap<i32, Entry>,
-    /// In all entries.
+    /// The total over all entries.
     partitions: usize,
 }
 
@@ -253,7 +252,7 @@ impl Cache {
         }
     }
 
-    /// Takes one session away that is worth less than a new one of `partitions`; whether there was one.
+    /// Evicts one session in favour of a new one with `partitions`. Returns false if none qualifies.
     fn evict(&mut self, partitions: usize, now: Instant) -> bool {
         let aged = |since: Instant| now.saturating_duration_since(since) > EVICTION_AGE;
         let entries = self.entries.iter();
@@ -281,7 +280,7 @@ pub(crate) struct FetchSessions {
 }
 
 impl FetchSessions {
-    /// Room for `max_sessions`; with 0 every client sends full requests.
+    /// Creates a cache for `max_sessions`; with 0, every client sends full requests.
     pub(crate) fn new(max_sessions: usize) -> Self {
         Self {
             max_sessions,
@@ -295,10 +294,11 @@ impl FetchSessions {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the topics out of a request; the partitions to look at, in the order they are served.
+    /// Takes the topics out of a request and returns the partitions to read, in serving order.
     ///
     /// # Errors
-    /// Kafka's three codes for a request that does not go on with its session; the client opens a new one.
+    /// One of Kafka's three codes for a request that does not match its session. The client opens a new
+    /// session.
     pub(crate) fn begin(
         &self,
         request: &mut FetchRequest,
@@ -361,7 +361,7 @@ impl FetchSessions {
         Ok((turn, asked_of_session))
     }
 
-    /// Notes how many partitions a session has; one without any ends.
+    /// Records a session's partition count, and closes the session if it is empty.
     fn resized(&self, id: i32, session: &Arc<Mutex<Session>>, partitions: usize) {
         let mut cache = self.lock();
         let Some(entry) = cache.entries.get_mut(&id) else {
@@ -377,7 +377,7 @@ impl FetchSessions {
         }
     }
 
-    /// Remembers what was answered, and leaves out of the answer what the client knows.
+    /// Caches the results and omits unchanged partitions from the response.
     pub(crate) fn finish(&self, turn: Turn, answered: Vec<Answered>, now: Instant) -> Answer {
         let (id, next_epoch, session) = match turn {
             Turn::Continuing {
@@ -402,7 +402,7 @@ impl FetchSessions {
         whole(id, partitions)
     }
 
-    /// Makes a session of what a client was answered, if there is room; its id, or 0.
+    /// Creates a session from a response. Returns its id, or 0 if the cache is full.
     fn open(&self, by_id: bool, answered: &[Answered], now: Instant) -> i32 {
         let storable = answered
             .iter()
@@ -446,7 +446,7 @@ fn whole(session_id: i32, partitions: Vec<Answered>) -> Answer {
     }
 }
 
-/// A positive number that no session has, and that nobody can guess.
+/// Returns an unused, unguessable, positive session id.
 fn unused_id(cache: &Cache) -> i32 {
     loop {
         let [a, b, c, d, ..] = Uuid::new_v4().into_bytes();
@@ -465,7 +465,7 @@ fn topic_ref(name: ByteString, id: Uuid, by_id: bool) -> TopicRef {
     }
 }
 
-/// The partitions of a request. Names are copied: a slice of the request would keep all of it.
+/// Returns the partitions of a request. Names are copied, because a slice would keep the whole request alive.
 fn asked(topics: Vec<FetchTopic>, by_id: bool) -> Vec<Asked> {
     let mut asked = Vec::new();
     for topic in topics {
@@ -480,7 +480,7 @@ fn asked(topics: Vec<FetchTopic>, by_id: bool) -> Vec<Asked> {
     asked
 }
 
-/// Whether the name is short enough to be remembered; longer ones are no topics'.
+/// Returns true if the name is short enough to cache; longer names are invalid anyway.
 fn is_storable(topic: &TopicRef) -> bool {
     match topic {
         TopicRef::Id(_) => true,

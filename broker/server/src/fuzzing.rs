@@ -1,4 +1,4 @@
-//! Doors for the fuzzers of `tests/fuzz`; in no build but theirs (`--cfg fuzzing`).
+//! Entry points for the fuzzers in `tests/fuzz`, built only with `--cfg fuzzing`.
 
 use std::net::SocketAddr;
 
@@ -14,19 +14,18 @@ use crate::{
 /// Plays the bytes as requests against one group.
 ///
 /// # Panics
-/// The group breaks a rule.
+/// The group violates an invariant.
 pub fn run_group(input: &[u8]) {
     crate::group::fuzzing::run(input);
 }
 
-/// Lets a broker that is not served answer requests about groups.
+/// Loads the groups, so that a broker that is not serving can handle group requests.
 pub async fn load_groups(broker: &Broker) {
     broker.shared().groups.load().await;
 }
 
-/// Handles requests as a connection does that came by the first listener: `frames` are what follows each length, those to
-/// produce that stand together are handled together. The answers, one behind the other, up to where the connection would
-/// be closed.
+/// Handles `frames` (without length prefixes) like a connection on the first listener, batching adjacent
+/// produce requests. Returns the concatenated responses up to the point where the connection would close.
 pub async fn answer(broker: &Broker, frames: Vec<Bytes>) -> Bytes {
     let shared = broker.shared();
     let mut out = BytesMut::new();

@@ -1,4 +1,4 @@
-//! What happens without a request, each on its own schedule, on the pool of blocking threads.
+//! Background tasks, each on its own schedule, on the blocking pool.
 //!
 //! | what | how often |
 //! |---|---|
@@ -9,7 +9,7 @@
 //! | whether any partition is left that can be used | every second |
 //! | logs written through to the disk | looked at every second or more often, done by `flush_interval` and `flush.ms` |
 //!
-//! None overlaps itself, and a missed tick is skipped. A failure is logged and tried again in the next round.
+//! No task overlaps itself, and missed ticks are skipped. Failures are logged and retried in the next round.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -22,14 +22,14 @@ use crate::{compaction, partition::Partition, pool::Failed, shared::Shared};
 
 /// Time between two rounds of upkeep.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// Time between two looks for a disk that has failed.
+/// Interval between checks for a failed disk.
 const DISK_INTERVAL: Duration = Duration::from_secs(1);
-/// Bounds of the time between two looks for logs to flush.
+/// Minimum and maximum interval between checks for logs to flush.
 const FLUSH_TICKS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
-/// Logs that are flushed at a time; fewer than the pool has places, for others need it too.
+/// Limit on concurrent flushes, which leaves part of the pool for other work.
 const FLUSHES: usize = 3;
 
-/// Begins all of it; it ends with `stop`.
+/// Spawns all tasks; they end at `stop`.
 pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &TaskTracker, stop: &CancellationToken) {
     let config = &shared.config;
     let upkeep = every(shared, stop, UPKEEP_INTERVAL, upkeep);
@@ -41,10 +41,10 @@ pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &TaskTracker, stop: &Cancellati
     tasks.spawn(compaction::run(Arc::clone(shared), stop.clone()));
 }
 
-/// Waits until failures of the disk have left no partition that can be used: how many there were. A broker that only
-/// refuses is no use, and a start may well put things right. `None` when the broker stops first.
+/// Waits until disk failures have taken every partition offline and returns their count, or `None` if the
+/// broker stops first. Such a broker is useless, and a restart may recover it.
 ///
-/// Partitions that could not even be opened do not end it, so that their topics can be deleted.
+/// Partitions that failed to open do not trigger this, so their topics can still be deleted.
 pub(crate) async fn disk_failed(shared: &Shared, stop: &CancellationToken) -> Option<usize> {
     while pause_unless(stop, DISK_INTERVAL).await {
         if let Some(partitions) = shared.topics.all_lost() {
@@ -54,7 +54,7 @@ pub(crate) async fn disk_failed(shared: &Shared, stop: &CancellationToken) -> Op
     None
 }
 
-/// Runs `work` on the pool again and again, with `pause` between the end of one and the begin of the next.
+/// Runs `work` on the pool repeatedly, with `pause` between runs.
 fn every(
     shared: &Arc<Shared>,
     stop: &CancellationToken,
@@ -88,7 +88,7 @@ async fn run(
     }
 }
 
-/// All partitions that are on line, one after the other, until the broker stops.
+/// Iterates over the online partitions until the broker stops.
 pub(crate) fn partitions(
     shared: &Shared,
     stop: &CancellationToken,
@@ -119,7 +119,7 @@ fn upkeep(shared: &Shared, stop: &CancellationToken) {
     }
 }
 
-/// Surveys ahead of need, so that neither a lookup by time nor retention has to wait for it.
+/// Scans timestamps in advance, so that timestamp lookups and retention need not wait for it.
 fn survey_times(shared: &Shared, stop: &CancellationToken) {
     for partition in partitions(shared, stop) {
         if let Err(error) = partition
@@ -136,14 +136,14 @@ fn survey_times(shared: &Shared, stop: &CancellationToken) {
 fn retention(shared: &Shared, stop: &CancellationToken) {
     let steady_ms = shared.steady_now_ms();
     for partition in partitions(shared, stop) {
-        // The log says what it deletes.
+        // The log itself reports deleted segments.
         if let Err(error) = partition.with_log_for_long(|log| log.delete_old_segments(steady_ms)) {
             warn!(partition = %partition.id(), error = error.message(), "cannot delete old segments");
         }
     }
 }
 
-/// Flushes what is due, in rounds whose distance follows the shortest `flush.ms` of all topics.
+/// Flushes logs as they become due, at an interval derived from the shortest `flush.ms`.
 async fn flushes(shared: Arc<Shared>, stop: CancellationToken) {
     loop {
         let topics = shared.topics.all();
@@ -164,8 +164,7 @@ fn flush_period(flush_ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(flush_ms).unwrap_or(0))
 }
 
-/// Flushes the logs in which something waits long enough, several at a time: a slow disk must not let those at the end of
-/// the line wait for all before them.
+/// Flushes the due logs concurrently, so that on a slow disk the last does not wait for all the others.
 async fn flush_due(shared: &Arc<Shared>, stop: &CancellationToken) {
     let now = shared.clock.monotonic();
     let due = shared.topics.all().into_iter().flat_map(|topic| {

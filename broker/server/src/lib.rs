@@ -6,32 +6,32 @@
 //!                       in batches    an API      partition  partition
 //! ```
 //!
-//! - [`Config`]: what an operator can set. [`Broker`]: opened on a directory, served on a listener.
-//! - `admission`: which connection gets a place when `max_connections` are open.
-//! - `security`: TLS handshakes and SASL, before a request is looked at; who a connection speaks for.
-//! - `handlers`: one file an API, and the table of the versions served.
-//! - `topics`, `metadata_store`: what exists, durable before it shows; the seam for another metadata store.
-//! - `fetch_sessions`: what clients fetch, so that they need not say it each time.
+//! - [`Config`]: the settings. [`Broker`]: opens a data directory and serves it.
+//! - `admission`: connection eviction at `max_connections`.
+//! - `security`: TLS handshakes, SASL and client identity.
+//! - `handlers`: one file per API, and the table of supported versions.
+//! - `topics`, `metadata_store`: topic metadata, durable before it is visible; the trait for other stores.
+//! - `fetch_sessions`: the cache for incremental fetches.
 //! - `group`: consumer groups and their offsets.
 //! - `partition`: one partition's log, its readers and the fetches that wait on it.
 //! - `shared`: the open broker's parts, as connections and housekeeping see them.
-//! - `mirrored`: topics that are copies, and the door by which a mirror writes them.
-//! - `housekeeping`: what happens without a request: rolling, retention, flushes, checkpoints.
-//! - `compaction`: which partition is compacted when.
-//! - `admin`, `metrics`: what operators are told, over HTTP.
-//! - `seldom`: log lines that clients can cause as often as they like.
-//! - `descriptors`: whether connections and files fit into what the system allows.
+//! - `mirrored`: mirrored topics, and the interface that mirrors write through.
+//! - `housekeeping`: background rolling, retention, flushes and checkpoints.
+//! - `compaction`: compaction scheduling.
+//! - `admin`, `metrics`: health and metrics over HTTP.
+//! - `seldom`: rate limiting for log lines that clients can trigger.
+//! - `descriptors`: the file descriptor budget.
 //!
-//! Lock order: a group, then a change of topics, then a partition's turn to flush, then its log, then its list of
-//! waiters, then the index of topics.
-//! But for the turn to flush no lock is held across an `.await`. A partition here is a log, a leader epoch and a high watermark that is
-//! the log's end, or the end of what has been flushed: the case of one replica.
+//! Lock order: a group, the topic change lock, a partition's flush lock, its log, its waiter list, the topic
+//! index. Only the flush lock is held across an `.await`. With one replica, a partition is a log, a leader
+//! epoch, and a high watermark at either the log end or the flushed offset.
 //!
-//! A leader epoch starts at 0 and rises at each start, to the seconds since 2026 or by one, so that a reader which saw records
-//! that a crash cut off, or that a backup does not have, learns of it by `OffsetForLeaderEpoch`.
+//! A leader epoch starts at 0 and rises at each startup, to the number of seconds since 2026 or at least by
+//! one. Through `OffsetForLeaderEpoch`, a reader then detects records lost in a crash or missing from a
+//! restored backup. A plain increment would reuse epochs after a restore.
 //!
-//! Not here: what a batch's records mean (the loader's), the format on disk (`broker-log`'s), reading the
-//! configuration from files (the jobs').
+//! Other crates interpret records (the loader), define the on-disk format (`broker-log`) and read
+//! configuration files (`jobs`).
 
 mod admin;
 mod admission;

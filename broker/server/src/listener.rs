@@ -1,7 +1,7 @@
-//! Accepts connections within the limit, each a task of its own.
+//! Accepts connections within the limits and spawns a task for each.
 //!
-//! All listeners share the limits: of all connections, and of those from one address. What a connection begins
-//! with, such as a TLS handshake, is its task's work: a client that is slow holds up nobody.
+//! All listeners share the total and per-address limits. Setup such as the TLS handshake runs in the
+//! connection's task, so a slow client does not delay others.
 
 use std::{
     collections::HashMap,
@@ -33,8 +33,7 @@ use crate::{
 /// Pause after a failed accept, which is mostly the process out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The open listeners of a broker, that of `listen` first; and the address of metrics and health, which answers from
-/// now on until this is dropped.
+/// A broker's bound listeners, `listen` first, and its admin endpoint, which serves until this is dropped.
 #[derive(Debug)]
 pub struct Listeners {
     sockets: Vec<(Arc<ListenerConfig>, TcpListener)>,
@@ -45,7 +44,7 @@ impl Listeners {
     /// Opens the configured listeners. Port 0 takes a free one.
     ///
     /// # Errors
-    /// [`Error::Listen`]: an address is not this machine's or taken.
+    /// [`Error::Listen`] if an address is in use or not local.
     pub async fn bind(config: &Config) -> Result<Self, Error> {
         let mut open = Vec::new();
         let keys = config.addresses();
@@ -74,26 +73,26 @@ impl Listeners {
         })
     }
 
-    /// The address of metrics and health, if there is one.
+    /// Returns the address of the admin endpoint, if any.
     pub fn admin_addr(&self) -> Option<SocketAddr> {
         self.admin.as_ref().map(|admin| admin.address)
     }
 
-    /// Takes out who tells of metrics and health; it does so until it is dropped.
+    /// Takes the admin endpoint, which serves until dropped.
     pub(crate) fn take_admin(&mut self) -> Option<Admin<Health>> {
         self.admin.take()
     }
 
-    /// The address of the first, that of `listen`.
+    /// Returns the address of the first listener, `listen`.
     ///
     /// # Errors
-    /// The system's.
+    /// The OS error.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         let first = self.sockets.first().ok_or(io::ErrorKind::NotFound)?;
         first.1.local_addr()
     }
 
-    /// Name and address of each.
+    /// Returns each listener's name and address.
     pub fn addresses(&self) -> Vec<(String, SocketAddr)> {
         let each = self.sockets.iter().filter_map(|(listener, socket)| {
             let address = socket.local_addr().ok()?;
@@ -103,8 +102,8 @@ impl Listeners {
     }
 }
 
-/// Accepts at all listeners until `stop`. The connections run on in `tasks` and end at `stop` after the request
-/// in hand, or at once at `abort`.
+/// Accepts on all listeners until `stop`. Connections run in `tasks`; they end after their current request at
+/// `stop`, or immediately at `abort`.
 pub(crate) async fn run(
     shared: &Arc<Shared>,
     listeners: Listeners,
@@ -137,7 +136,7 @@ pub(crate) async fn run(
     accepting.wait().await;
 }
 
-/// One listener at work.
+/// The accept loop of one listener.
 struct Acceptor {
     shared: Arc<Shared>,
     listener: Arc<ListenerConfig>,
@@ -188,7 +187,7 @@ impl Acceptor {
                 warn_seldom!(limit, %peer, "connection rejected: max_connections reached");
                 continue;
             };
-            // Waits only until a connection that gives way has closed its socket.
+            // Waits only for an evicted connection to close its socket.
             let Ok(place) = Arc::clone(&self.places).acquire_owned().await else {
                 return;
             };
@@ -223,7 +222,7 @@ impl Acceptor {
     }
 }
 
-/// A connection's place, given back when it ends.
+/// A connection's slot, released when it ends.
 #[derive(Debug)]
 struct Place {
     open: IntGauge,
@@ -237,14 +236,14 @@ impl Drop for Place {
     }
 }
 
-/// How many connections each address has open. Not more addresses than connections.
+/// Open connections per address. Holds no more entries than there are connections.
 #[derive(Debug)]
 struct Addresses {
     limit: usize,
     open: Mutex<HashMap<IpAddr, usize>>,
 }
 
-/// One connection's place among those of its address.
+/// One connection's slot within its address's limit.
 #[derive(Debug)]
 struct OfAddress {
     addresses: Arc<Addresses>,
@@ -259,7 +258,7 @@ impl Addresses {
         }
     }
 
-    /// A place for one more, if there is one. An IPv4 address is the same in IPv6's clothes.
+    /// Takes a slot if one is free. IPv4-mapped IPv6 addresses count as IPv4.
     fn enter(self: &Arc<Self>, address: IpAddr) -> Option<OfAddress> {
         let address = address.to_canonical();
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
@@ -288,7 +287,7 @@ impl Drop for OfAddress {
     }
 }
 
-/// Whether the error is about a client that left in the queue, not about this process.
+/// Returns true if the error only concerns a client that disconnected while in the backlog.
 fn concerns_one_connection(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,8 +1,8 @@
-//! Where the cluster's metadata lives: one trait, and the embedded broker's implementation in two files.
+//! Cluster metadata storage: a trait, and the embedded implementation in two files.
 //!
-//! `meta.properties` says whose directory it is, in the style of Apache Kafka's file of that name;
-//! `topics.json` holds topics, settings, leader epochs and the producer ids given out. Both are replaced
-//! whole and atomically, both carry format, version and checksum.
+//! `meta.properties` identifies the cluster and node, like Apache Kafka's file of that name. `topics.json`
+//! holds topics, settings, leader epochs and allocated producer ids. Both are replaced atomically and carry a
+//! format, version and checksum.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -32,30 +32,30 @@ const PROPERTIES: &str = "meta.properties";
 const FORMAT: &str = "logferry-topics";
 const VERSION: u64 = 1;
 
-/// One topic as it is written down.
+/// The stored form of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TopicRecord {
-    /// Made with the topic, never reused.
+    /// Assigned at creation and never reused.
     pub(crate) topic_id: Uuid,
     /// Leader epoch of each partition, by index.
     pub(crate) leader_epochs: Vec<i32>,
     /// Settings that differ from the broker's.
     #[serde(default, skip_serializing_if = "Overrides::is_empty")]
     pub(crate) configs: Overrides,
-    /// Whose copy it is; none of a topic that takes records of its own.
+    /// The source of a mirrored topic; `None` for a regular topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mirror: Option<MirrorOf>,
 }
 
-/// Where the records of a mirrored topic come from.
+/// The source of a mirrored topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MirrorOf {
     /// Id of the cluster that is copied from.
     pub(crate) cluster_id: String,
-    /// Rises with each mirror that begins to write; those before it write no more. That of a new copy is above those of all
-    /// before it, so that who wrote a deleted one does not write its successor.
+    /// Incremented for each mirror that starts writing, which fences earlier mirrors. A new copy starts above
+    /// all earlier epochs, so the writer of a deleted copy cannot write its successor.
     pub(crate) mirror_epoch: i32,
 }
 
@@ -68,28 +68,28 @@ impl MirrorOf {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Deleting {
-    /// The topic's name when it lived.
+    /// The deleted topic's name.
     pub(crate) topic: String,
-    /// The topic's id: a topic made again under the name has another.
+    /// The deleted topic's id. A recreated topic has a different one.
     pub(crate) topic_id: Uuid,
 }
 
-/// The cluster's metadata. Every change is durable and atomic when it returns `Ok`, and not made otherwise.
+/// The cluster's metadata. Every change is atomic: durable if it returns `Ok`, and not applied otherwise.
 ///
 /// Calls block on the disk or the network: not for a runtime thread. The embedded broker keeps it in a file
 /// ([`EmbeddedMetadata`]); a cluster keeps it in ZooKeeper.
 pub(crate) trait MetadataStore: Debug + Send + Sync {
-    /// Identity of the cluster, made once.
+    /// Returns the cluster id, which never changes.
     fn cluster_id(&self) -> String;
     /// All topics.
     fn topics(&self) -> BTreeMap<TopicName, TopicRecord>;
     /// Topics whose directories are still to be removed.
     fn deleting(&self) -> Vec<Deleting>;
-    /// Adds a topic; one of that name is an error.
+    /// Adds a topic. Fails if it exists.
     fn create_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error>;
-    /// Replaces the record of a topic; none of that name is an error.
+    /// Replaces a topic's record. Fails if it does not exist.
     fn update_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error>;
-    /// Takes topics away in one step and remembers them in [`Self::deleting`].
+    /// Removes topics atomically and records them in [`Self::deleting`].
     fn delete_topics(&self, names: &[TopicName]) -> Result<(), Error>;
     /// Forgets topics whose directories are gone.
     fn finish_delete(&self, topic_ids: &HashSet<Uuid>) -> Result<(), Error>;
@@ -97,7 +97,7 @@ pub(crate) trait MetadataStore: Debug + Send + Sync {
     fn raise_leader_epochs(&self, at_least: i32) -> Result<(), Error>;
     /// The highest mirror epoch that any topic ever had.
     fn newest_mirror_epoch(&self) -> i32;
-    /// Takes `count` producer ids that were never given out and never will be again.
+    /// Reserves `count` unique producer ids.
     fn reserve_producer_ids(&self, count: u32) -> Result<Range<i64>, Error>;
 }
 
@@ -107,7 +107,7 @@ pub(crate) struct EmbeddedMetadata {
     path: PathBuf,
     cluster_id: String,
     body: Mutex<Body>,
-    /// As the disk does it, but in tests of a disk that fails.
+    /// Fsyncs a directory. Tests replace it to inject failures.
     sync_folder: fn(&Path) -> io::Result<()>,
 }
 
@@ -128,7 +128,7 @@ const fn is_zero(number: &i32) -> bool {
 }
 
 impl Body {
-    /// Writes a topic down.
+    /// Inserts or replaces a topic.
     fn put(&mut self, name: &TopicName, record: &TopicRecord) {
         let epoch = record
             .mirror
@@ -140,7 +140,7 @@ impl Body {
 }
 
 impl EmbeddedMetadata {
-    /// Reads the metadata in `data_dir`, which the caller has locked, or makes it.
+    /// Reads the metadata in `data_dir`, which the caller has locked, or creates it.
     ///
     /// # Errors
     /// A file that cannot be read, is damaged, has another version or belongs to another node.
@@ -212,8 +212,7 @@ impl EmbeddedMetadata {
         Ok(result)
     }
 
-    /// Puts the file back as it was before a change that is not durable, and therefore not made: a restart must not find
-    /// it made.
+    /// Restores the file after a change that did not become durable, so that a restart does not apply it.
     fn take_back(&self, body: &Body) {
         if let Err(failed) =
             replace_file_with(&self.path, render(body).as_bytes(), self.sync_folder)
@@ -287,7 +286,7 @@ impl MetadataStore for EmbeddedMetadata {
                 else {
                     return Err(Error::NoSuchTopic { topic });
                 };
-                // Written by a build that did not note it yet.
+                // Older files do not record the newest mirror epoch.
                 let epoch = mirror.map_or(0, |mirror| mirror.mirror_epoch);
                 body.newest_mirror_epoch = body.newest_mirror_epoch.max(epoch);
                 body.deleting.push(Deleting { topic, topic_id });
@@ -372,7 +371,7 @@ fn parse(content: &[u8]) -> Result<Body, String> {
     Body::deserialize(body).map_err(|error| format!("its body is invalid: {error}"))
 }
 
-/// Reads the topics one by one, so that what is wrong with one names it.
+/// Deserializes topics one by one, so that an error can name the topic.
 fn named<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, TopicRecord>, D::Error> {
@@ -391,7 +390,7 @@ fn named<'de, D: Deserializer<'de>>(
     topics.collect()
 }
 
-/// Reads `meta.properties`, or makes it with a new cluster id; returns the cluster id.
+/// Reads `meta.properties`, or creates it with a new cluster id; returns the cluster id.
 fn open_properties(path: &Path, node_id: i32) -> Result<String, Error> {
     let content = match fs::read_to_string(path) {
         Ok(content) => content,

@@ -1,12 +1,12 @@
-//! What the broker counts, in Kafka's terms.
+//! The broker's metrics.
 //!
-//! Every metric is a [`Definition`]: name with its unit, kind, labels, help. `docs/broker-metrics.md` has the same as rows
-//! for operators, and tests compare both with what is exported. Values of labels are bounded: `api` is one of the served APIs, `error`
-//! one of Kafka's names of errors, `direction`, `reason` and `state` are listed below; `topic` and `partition` appear only
-//! with `metrics_per_partition`.
+//! Every metric is a [`Definition`]: name with its unit, kind, labels, help. `docs/broker-metrics.md` has the
+//! same as rows for operators, and tests compare both with what is exported. Values of labels are bounded:
+//! `api` is one of the served APIs, `error` one of Kafka's names of errors, `direction`, `reason` and `state`
+//! are listed below; `topic` and `partition` appear only with `metrics_per_partition`.
 //!
-//! What requests touch are atomics in an array, found by the API's place in the table; labels are looked up for errors
-//! only. What must be looked for (sizes, groups, free bytes) is looked for when somebody asks, see `admin`.
+//! The request path updates atomics in an array indexed by API, and looks up labels only for errors. Sizes,
+//! groups and free space are sampled on each scrape; see `admin`.
 
 use std::sync::OnceLock;
 
@@ -18,14 +18,14 @@ use prometheus::{
 
 use crate::handlers::SERVED;
 
-/// What a metric is to Prometheus.
+/// A Prometheus metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Only grows.
     Counter,
     /// Goes up and down.
     Gauge,
-    /// Counts by ranges.
+    /// Counts observations in buckets.
     Histogram,
 }
 
@@ -34,11 +34,11 @@ pub(crate) enum Kind {
 pub(crate) struct Definition {
     /// Ends in its unit, and in `_total` if it only grows.
     pub(crate) name: &'static str,
-    /// What it is.
+    /// The metric type.
     pub(crate) kind: Kind,
     /// Names of its labels.
     pub(crate) labels: &'static [&'static str],
-    /// What it says.
+    /// The help text.
     pub(crate) help: &'static str,
 }
 
@@ -60,7 +60,7 @@ const fn define(
 const DIRECTIONS: [&str; 2] = ["in", "out"];
 /// Limits that a new connection can meet.
 const TURNED_AWAY: [&str; 2] = ["max_connections", "max_connections_per_address"];
-/// Can be written and read, or not.
+/// The states of a partition.
 const STATES: [&str; 2] = ["online", "offline"];
 
 const REQUESTS: Definition = define(
@@ -345,12 +345,12 @@ const SECONDS: [f64; 14] = [
     0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0,
 ];
 
-/// What is counted of one API.
+/// The metrics of one API.
 #[derive(Debug)]
 pub(crate) struct ApiMetrics {
-    /// Requests answered.
+    /// Requests completed.
     pub(crate) requests: IntCounter,
-    /// How long they took.
+    /// Request duration.
     pub(crate) seconds: Histogram,
 }
 
@@ -358,12 +358,12 @@ pub(crate) struct ApiMetrics {
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
-    /// By place in [`SERVED`]; made when it is first asked for.
+    /// Indexed like [`SERVED`]; created on first use.
     apis: Vec<OnceLock<ApiMetrics>>,
     requests: IntCounterVec,
     request_seconds: HistogramVec,
     errors: IntCounterVec,
-    /// Requests not answered.
+    /// Requests refused without a response.
     pub(crate) refused: IntCounter,
     /// Bytes received.
     pub(crate) bytes_in: IntCounter,
@@ -377,23 +377,23 @@ pub(crate) struct Metrics {
     pub(crate) fetch_bytes: IntCounter,
     /// Open connections.
     pub(crate) connections: IntGauge,
-    /// Connections taken.
+    /// Connections accepted.
     pub(crate) accepted: IntCounter,
     /// Connections above `max_connections`.
     pub(crate) above_limit: IntCounter,
     /// Connections above `max_connections_per_address`.
     pub(crate) above_address_limit: IntCounter,
-    /// Clients not let in.
+    /// Authentication failures.
     pub(crate) unauthenticated: IntCounter,
-    /// How long flushes took.
+    /// Flush duration.
     pub(crate) flush_seconds: Histogram,
     /// Bytes that mirrors appended.
     pub(crate) mirror_bytes: IntCounter,
-    /// What is looked for when somebody asks.
+    /// The sampled metrics.
     pub(crate) state: State,
 }
 
-/// What is looked for when somebody asks.
+/// Metrics that are sampled on each scrape.
 #[derive(Debug)]
 pub(crate) struct State {
     /// Bytes of logs.
@@ -406,21 +406,21 @@ pub(crate) struct State {
     pub(crate) free_bytes: IntGauge,
     /// Topics.
     pub(crate) topics: IntGauge,
-    /// Partitions on line.
+    /// Partitions online.
     pub(crate) online: IntGauge,
-    /// Partitions off line.
+    /// Partitions offline.
     pub(crate) offline: IntGauge,
     /// Groups.
     pub(crate) groups: IntGauge,
     /// Members of groups.
     pub(crate) members: IntGauge,
-    /// How long opening the logs took.
+    /// Time taken to open the logs.
     pub(crate) recovery_seconds: Gauge,
     /// Open descriptors.
     pub(crate) open_files: IntGauge,
-    /// Limit of them.
+    /// The descriptor limit.
     pub(crate) max_files: IntGauge,
-    /// When the certificate ends; without labels.
+    /// Certificate expiry; has no labels.
     pub(crate) certificate_end: IntGaugeVec,
     /// By topic and partition.
     pub(crate) partition_start: IntGaugeVec,
@@ -428,24 +428,24 @@ pub(crate) struct State {
     pub(crate) partition_end: IntGaugeVec,
     /// By topic and partition.
     pub(crate) partition_bytes: IntGaugeVec,
-    /// Of mirrors.
+    /// Mirror metrics.
     pub(crate) mirrors: MirrorState,
 }
 
-/// What mirrors say when somebody asks.
+/// Mirror metrics that are sampled on each scrape.
 #[derive(Debug)]
 pub(crate) struct MirrorState {
     /// By state.
     pub(crate) partitions: IntGaugeVec,
-    /// Over all.
+    /// Total lag in offsets.
     pub(crate) lag_records: IntGauge,
-    /// Mirrors without a source.
+    /// Mirrors whose source is unavailable.
     pub(crate) failing_sources: IntGauge,
-    /// Over all.
+    /// Total lag in bytes.
     pub(crate) lag_bytes: IntGauge,
-    /// The most.
+    /// The largest time lag.
     pub(crate) lag_seconds: Gauge,
-    /// The oldest of all mirrors.
+    /// The largest sync age of any mirror.
     pub(crate) group_sync_age: Gauge,
     /// By topic, partition and state.
     pub(crate) partition_state: IntGaugeVec,
@@ -501,7 +501,7 @@ impl Metrics {
         Some(made)
     }
 
-    /// Counts the error codes of an answer.
+    /// Counts the error codes of a response.
     pub(crate) fn count_errors(&self, api: ApiKey, codes: &[i16]) {
         for &code in codes {
             let error = ErrorCode::from_i16(code).name();
@@ -512,7 +512,7 @@ impl Metrics {
     /// Everything in Prometheus' text format.
     ///
     /// # Errors
-    /// A metric with neither samples nor sense: a mistake here.
+    /// A metric is malformed, which is a bug.
     pub(crate) fn text(&self) -> prometheus::Result<String> {
         text(&self.registry)
     }
@@ -521,7 +521,7 @@ impl Metrics {
 /// All that is registered, in Prometheus' text format.
 ///
 /// # Errors
-/// A metric with neither samples nor sense: a mistake here.
+/// A metric is malformed, which is a bug.
 pub(crate) fn text(registry: &Registry) -> prometheus::Result<String> {
     prometheus::TextEncoder::new().encode_to_string(&registry.gather())
 }
@@ -636,7 +636,7 @@ mod tests {
 
     use super::*;
 
-    /// The rows of a table in the handbook: the cells of each line that begins with such a word in code.
+    /// Returns the cells of each table row in the documentation that begins with `start`.
     fn rows(start: &str) -> Vec<Vec<String>> {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/broker-metrics.md");
         let text = std::fs::read_to_string(path).unwrap();

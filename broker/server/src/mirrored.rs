@@ -1,4 +1,4 @@
-//! Topics that are copies: the door by which a mirror writes them, at the offsets of their source.
+//! Mirrored topics: the interface through which a mirror writes copies at their source offsets.
 //!
 //! ```text
 //!  follow ─► whose is it in this process? ─► made with the source's id, or grown, or set ─► mirror epoch + 1, once a mirror
@@ -6,10 +6,10 @@
 //!  append ─► is this still the newest mirror? ─► log, at the batch's own offsets ─► high watermark ─► fetches wake
 //!  promote ─► no mirror writes any more ─► open transactions are aborted ─► producers do (`promotion`)
 //! ```
-//! The log end is the mirror's position: data and progress cannot disagree. Two mirrors of a topic cannot both write: each
-//! that begins raises the mirror epoch, durably, and every append names the one it began with. In one process the second is
-//! refused by name instead ([`Claims`]). A topic of the same name that is not this copy is never written to. Mirrors that are
-//! processes of their own come through the same door, by way of `remote`.
+//! The log end is the mirror's position, so data and progress cannot disagree. Only one mirror can write a
+//! topic: each new mirror durably raises the mirror epoch, and every append carries its mirror's epoch.
+//! Within one process, a second mirror is refused instead ([`Claims`]). An unrelated topic with the same name
+//! is never written. Standalone mirrors use the same interface through `remote`.
 
 use std::sync::Arc;
 
@@ -43,36 +43,36 @@ pub use self::groups::GroupPosition;
 pub(crate) use self::promotion::{demote, finish_promotions, promote};
 pub(crate) use self::rights::{Action, Applicant, Rights};
 
-/// Bytes of a cluster's id.
+/// Maximum length of a cluster id, in bytes.
 const MAX_CLUSTER_ID: usize = 255;
 
-/// A topic as its source has it.
+/// A description of a source topic.
 #[derive(Debug, Clone)]
 pub struct MirroredTopic {
-    /// Its name, here as there.
+    /// The name, shared by source and copy.
     pub name: TopicName,
-    /// Its id there, which it has here too.
+    /// The id, shared by source and copy.
     pub topic_id: TopicId,
-    /// The cluster it is in.
+    /// The source cluster.
     pub cluster_id: String,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: usize,
-    /// All settings that it is to have of its own, by Kafka's names; `None` leaves them as they are.
+    /// The complete topic-level settings, by Kafka's names; `None` leaves them unchanged.
     pub settings: Option<Vec<(String, String)>>,
 }
 
 /// A topic that a mirror writes.
 #[derive(Debug)]
 pub struct FollowedTopic {
-    /// By number; one that cannot be written has its reason.
+    /// The partitions by index, with an error for each that cannot be written.
     pub partitions: Vec<Result<MirroredAt, MirrorError>>,
-    /// Settings that are not kept here, a sentence each.
+    /// One message per setting that was not applied.
     pub left_out: Vec<String>,
-    /// By what right.
+    /// The epoch under which the mirror writes.
     pub(crate) mirror_epoch: i32,
 }
 
-/// A partition that a mirror writes, by the right of the mirror epoch it began with.
+/// A handle for writing a partition under a mirror epoch.
 #[derive(Debug, Clone)]
 pub struct MirroredPartition {
     partition: Arc<Partition>,
@@ -85,22 +85,22 @@ impl PartialEq for MirroredPartition {
     }
 }
 
-/// Where such a partition stands.
+/// The state of a mirrored partition.
 #[derive(Debug, Clone)]
 pub struct MirroredAt {
-    /// Which.
+    /// The partition.
     pub partition: MirroredPartition,
     /// First offset that may be read.
     pub log_start_offset: i64,
-    /// Behind the last record: where its mirror goes on.
+    /// The offset after the last record, where the mirror continues.
     pub log_end_offset: i64,
     /// The newest leader epoch of a record; `None` if it never held one.
     pub leader_epoch: Option<i32>,
-    /// Whether its topic was made just now.
+    /// True if the topic was just created.
     pub is_new: bool,
 }
 
-/// Where a mirror writes. Clones are the same door, for the same mirror.
+/// The broker as a mirror's target. Clones act for the same mirror.
 #[derive(Debug, Clone)]
 pub struct MirrorTarget {
     shared: Arc<Shared>,
@@ -118,7 +118,8 @@ impl MirrorTarget {
         }
     }
 
-    /// Lets operators see how far the mirror is: `watch` is called when they ask, with the wall clock, and must not wait.
+    /// Registers a status callback. It receives the wall-clock time on each status request and must not
+    /// block.
     pub fn watch(&self, watch: impl Fn(i64) -> MirrorReport + Send + Sync + 'static) {
         self.shared.mirrors.watch(&self.source, Box::new(watch));
     }
@@ -129,20 +130,22 @@ impl MirrorTarget {
         self.shared.topics.cluster_id()
     }
 
-    /// Begins to copy a topic: makes it, or lets it grow to the source's partitions, gives it the settings, and fences every
-    /// earlier mirror of it. The partitions come in order. Durable when it returns. Asked again by the same mirror it changes
-    /// what is not so yet, and nothing else: partitions are equal to those of before while they are the same.
+    /// Starts copying a topic: creates it or adds partitions, applies the settings, and fences all earlier
+    /// mirrors. Returns the partitions in order, once the change is durable.
     ///
-    /// Dropping it is safe: what has begun is completed.
+    /// A repeated call by the same mirror applies only the differences, and returns equal handles for
+    /// unchanged partitions. It does not raise the epoch, which would fence the mirror's own followers.
+    ///
+    /// Cancel safe: a started change runs to completion.
     ///
     /// # Errors
-    /// [`MirrorError::NotThisCopy`], [`MirrorError::MorePartitions`], [`MirrorError::Claimed`], [`MirrorError::Change`]. What
-    /// concerns single partitions is in them.
+    /// [`MirrorError::NotThisCopy`], [`MirrorError::MorePartitions`], [`MirrorError::Claimed`],
+    /// [`MirrorError::Change`]. Per-partition errors are in the result.
     pub async fn follow(&self, topic: MirroredTopic) -> Result<FollowedTopic, MirrorError> {
         self.follow_as(topic, None).await
     }
 
-    /// [`Self::follow`]; a mirror elsewhere says itself which mirror epoch it `holds`, if any.
+    /// Like [`Self::follow`]; a remote mirror passes the epoch that it `holds`, if any.
     async fn follow_as(
         &self,
         topic: MirroredTopic,
@@ -170,7 +173,7 @@ impl MirrorTarget {
         .await
     }
 
-    /// Where a partition stands now.
+    /// Returns a partition's current state.
     ///
     /// # Errors
     /// [`MirrorError::Gone`], [`MirrorError::Offline`]; [`MirrorError::Fenced`] if it is not this mirror's any more.
@@ -183,17 +186,17 @@ impl MirrorTarget {
         Ok(standing)
     }
 
-    /// Whether a copy may go on behind records that its source has deleted before they were copied.
+    /// Returns true if the copy may skip records that the source deleted before they were copied.
     #[must_use]
     pub fn accepts_gaps(&self, topic: &TopicName) -> bool {
         let topic = self.shared.topics.get(topic.as_str());
         topic.is_some_and(|topic| topic.config.accepts_gaps)
     }
 
-    /// Appends whole batches at their own offsets; where the log ends then. All or nothing, but for leaps: see
-    /// [`Self::look`].
+    /// Appends whole batches at their own offsets and returns the new log end. Atomic, except across a large
+    /// offset jump: see [`Self::look`].
     ///
-    /// Blocks the thread for a write to the page cache; what waits for the disk runs elsewhere.
+    /// Blocks for a page cache write; work that waits for the disk runs on the pool.
     ///
     /// # Errors
     /// [`MirrorError::Fenced`], [`MirrorError::Gone`], [`MirrorError::Full`], [`MirrorError::Log`].
@@ -205,7 +208,7 @@ impl MirrorTarget {
         self.append_behind(to, None, batches).await
     }
 
-    /// [`Self::append`] behind the log end that is `believed`, if that is where the log ends.
+    /// Like [`Self::append`], but only if the log ends at `believed`.
     async fn append_behind(
         &self,
         to: &MirroredPartition,
@@ -219,17 +222,17 @@ impl MirrorTarget {
             to.partition.settled().await;
             return append(&self.shared, to, believed, &batches);
         }
-        // The log is flushed before it leaps.
+        // The log is flushed before a large offset jump.
         let (shared, to) = (Arc::clone(&self.shared), to.clone());
         self.run(move || append(&shared, &to, believed, &batches))
             .await
     }
 
-    /// Lets an empty copy begin at an offset, since its source has nothing before it. One that has records goes on there if it
-    /// [accepts gaps](Self::accepts_gaps).
+    /// Starts an empty copy at `offset`, because the source has nothing earlier. A non-empty copy skips to it
+    /// if it [accepts gaps](Self::accepts_gaps).
     ///
     /// # Errors
-    /// As [`Self::append`]; another that is not empty is left as it is ([`MirrorError::Log`]).
+    /// See [`Self::append`]. Any other non-empty copy is left unchanged ([`MirrorError::Log`]).
     pub async fn begin_at(&self, to: &MirroredPartition, offset: i64) -> Result<(), MirrorError> {
         let (now, may_skip) = (
             self.shared.now(),
@@ -246,10 +249,10 @@ impl MirrorTarget {
         .await
     }
 
-    /// Moves the log start up to that of the source.
+    /// Advances the log start offset to the source's.
     ///
     /// # Errors
-    /// As [`Self::append`].
+    /// See [`Self::append`].
     pub async fn advance_log_start(
         &self,
         to: &MirroredPartition,
@@ -273,7 +276,7 @@ impl MirrorTarget {
         self.run(changed).await
     }
 
-    /// Runs what blocks.
+    /// Runs blocking work on the pool.
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, MirrorError> + Send + 'static,
@@ -309,7 +312,7 @@ fn append(
     Ok(log_end)
 }
 
-/// A mirror begins to copy a topic, or goes on with it.
+/// A mirror's request to start or resume copying a topic.
 struct Following<'a> {
     shared: &'a Shared,
     source: &'a Arc<Source>,
@@ -360,7 +363,8 @@ impl Following<'_> {
             self.raise(is_new)?
         };
         if let Err(error) = grown {
-            // Those that are there go on. Whoever is elsewhere may name any number: the first tells of all behind it.
+            // Existing partitions continue. A remote mirror can request any count, so it gets an error only
+            // for the first missing partition.
             let told = if self.source.is_elsewhere {
                 (followed.partitions.len() + 1).min(wanted.partitions)
             } else {
@@ -380,7 +384,8 @@ impl Following<'_> {
         here.ok_or_else(|| ChangeError::Unknown.into())
     }
 
-    /// What a mirror elsewhere says that it holds is the newest: a later one has not begun, and the copy is the same.
+    /// Checks that a remote mirror's epoch is still current for this copy. Raising the epoch for a stale
+    /// mirror instead would make two processes fence each other forever.
     fn check_holds(&self, newest: i32) -> Result<(), MirrorError> {
         let what = || self.wanted.name.to_string();
         match self.holds.filter(|_| self.source.is_elsewhere) {
@@ -390,7 +395,8 @@ impl Following<'_> {
         }
     }
 
-    /// Whether this mirror is the newest, and has begun since the broker was started: one elsewhere may not know that it was.
+    /// Returns true if this mirror is the newest and has begun since the broker started. A remote mirror may
+    /// not have noticed a restart.
     fn is_begun(&self, here: &Topic, newest: i32) -> bool {
         let since_start = || {
             let mut online = here.online();
@@ -400,7 +406,7 @@ impl Following<'_> {
         is_newest && (!self.source.is_elsewhere || since_start())
     }
 
-    /// Goes on by the right it has: of partitions that have come meanwhile, too.
+    /// Continues under the current epoch, including any new partitions.
     fn go_on(&self, mirror_epoch: i32) -> Result<FollowedTopic, MirrorError> {
         let topics = &self.shared.topics;
         topics.as_it_is(&self.wanted.name, |topic| {
@@ -422,7 +428,7 @@ impl Following<'_> {
                 self.check_holds(newest)?;
             }
             if newest == MirrorOf::NOT_BEGUN {
-                // Nobody holds one of before it was a copy.
+                // Start above any epoch that was issued before the topic became a copy.
                 newest = self.shared.topics.newest_mirror_epoch();
             }
             topic.mirror = Some(MirrorOf {
@@ -443,7 +449,7 @@ impl Following<'_> {
     }
 }
 
-/// Settings as a topic may have them; and those that it may not.
+/// Splits settings into accepted overrides and messages for the rejected ones.
 fn overrides(config: &Config, settings: &[(String, String)]) -> (Overrides, Vec<String>) {
     let (mut overrides, mut left_out) = (Overrides::default(), Vec::new());
     for (name, value) in settings {
@@ -457,7 +463,7 @@ fn overrides(config: &Config, settings: &[(String, String)]) -> (Overrides, Vec<
     (overrides, left_out)
 }
 
-/// Gives a copy the settings of its source; when its records are seen, and what operators want of its mirror, stay its own.
+/// Applies the source's settings to a copy, keeping its own visibility and mirror controls.
 fn set(shared: &Shared, here: &Topic, overrides: Overrides) -> Result<(), ChangeError> {
     let edit = |now: &Overrides| {
         let mut wanted = overrides;
@@ -501,7 +507,7 @@ fn offline(topic: &Topic, index: i32) -> MirrorError {
     }
 }
 
-/// Whether a copy is to stay as it is for now.
+/// Fails if the copy is paused.
 fn check_paused(here: &Topic) -> Result<(), MirrorError> {
     if here.config.mirror_paused {
         let topic = here.name.clone();
@@ -510,7 +516,7 @@ fn check_paused(here: &Topic) -> Result<(), MirrorError> {
     Ok(())
 }
 
-/// Whether a topic can be a copy at all.
+/// Checks that the source topic can be mirrored.
 fn check_source(topics: &Topics, wanted: &MirroredTopic) -> Result<(), MirrorError> {
     let refuse = |what: String| Err(MirrorError::Invalid(what));
     let name = &wanted.name;
@@ -523,7 +529,7 @@ fn check_source(topics: &Topics, wanted: &MirroredTopic) -> Result<(), MirrorErr
     check_origin(topics, name, &wanted.cluster_id)
 }
 
-/// Whether a topic of this name can be a copy of one in that cluster.
+/// Checks that a topic with this name can be mirrored from that cluster.
 fn check_origin(topics: &Topics, name: &TopicName, cluster_id: &str) -> Result<(), MirrorError> {
     let refuse = |what: String| Err(MirrorError::Invalid(what));
     if name.as_str().starts_with("__") {
@@ -543,7 +549,7 @@ fn check_origin(topics: &Topics, name: &TopicName, cluster_id: &str) -> Result<(
     Ok(())
 }
 
-/// What a topic is a copy of, if that is what is wanted.
+/// Returns the topic's source if it matches `wanted`.
 fn check_copy<'a>(here: &'a Topic, wanted: &MirroredTopic) -> Result<&'a MirrorOf, MirrorError> {
     let not_this = |is: String| MirrorError::NotThisCopy {
         topic: here.name.clone(),

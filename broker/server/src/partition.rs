@@ -1,5 +1,5 @@
-//! One partition as the broker serves it: its log behind the one lock that serialises writes, a reader that
-//! needs no lock, and the fetches that wait for more.
+//! A served partition: its log, guarded by the lock that serialises writes; a lock-free reader; and the
+//! waiting fetches.
 //!
 //! ```text
 //!  produce ─► with_log ─► PartitionLog::append ─► high watermark ─► wake ─┐
@@ -29,34 +29,34 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 
 use crate::pool::Pool;
 
-/// Why a partition does not do what a request wants.
+/// The reason that a partition refused an operation.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unavailable {
     /// Deleted, or the broker is going down.
     #[error("the partition has been closed")]
     Closed,
-    /// A panic left the log in doubt.
+    /// A panic left the log in an unknown state.
     #[error(
         "the partition refuses writes after an internal error; restart the broker to recover it"
     )]
     Poisoned,
-    /// Another mirror writes it, or none may; for a producer: it is a copy.
+    /// The writer does not own the partition: a mirror was fenced, or a producer wrote to a copy.
     #[error(
         "this writer no longer owns the partition: another mirror took over, or its role changed"
     )]
     Fenced,
-    /// A mirror believes the log to end elsewhere.
+    /// The log does not end at the offset that the mirror expects.
     #[error(
         "the log ends at offset {log_end_offset}, not at {believed} as the mirror expects; the mirror must \
          continue from the log end"
     )]
     NotTheEnd {
-        /// What the mirror believes.
+        /// The expected log end offset.
         believed: i64,
-        /// Where it ends.
+        /// The actual log end offset.
         log_end_offset: i64,
     },
-    /// A mirror may only begin an empty partition anew.
+    /// A mirror may set the first offset only on an empty partition.
     #[error("the partition already holds records")]
     NotEmpty,
     /// The log refused or failed.
@@ -77,7 +77,7 @@ impl Unavailable {
         }
     }
 
-    /// The sentence for the client: what happened and, where known, why.
+    /// Returns the message for the client, including the cause if known.
     pub(crate) fn message(&self) -> String {
         in_full(self)
     }
@@ -95,24 +95,24 @@ pub(crate) struct Partition {
     closed: AtomicBool,
     /// Bytes that consumers may see.
     appended_bytes: AtomicU64,
-    /// Bytes appended that a flush is to show. Changed under the log's lock.
+    /// Appended bytes that stay hidden until a flush. Changed under the log's lock.
     hidden_bytes: AtomicU64,
     /// The log's recovery point. Changed under the log's lock.
     flushed: AtomicI64,
-    /// When the oldest unflushed record was appended, by the monotonic timer, in milliseconds and one; 0 for none.
+    /// Monotonic append time of the oldest unflushed record, in milliseconds plus one; 0 if there is none.
     /// Changed under the log's lock.
     unflushed_since: AtomicU64,
-    /// Held by who flushes; taken before the log's lock.
+    /// Held during a flush; taken before the log's lock.
     flush_turn: Arc<tokio::sync::Mutex<()>>,
-    /// Held by who keeps the log's lock for as long as a disk takes.
+    /// Held while an operation keeps the log's lock during disk I/O.
     long_work: tokio::sync::Mutex<()>,
-    /// Of old time stamps, the last time.
+    /// The time of the last warning about old timestamps.
     warned: Mutex<Option<Duration>>,
     waiting: Mutex<Vec<Arc<Notify>>>,
     flush_seconds: Histogram,
 }
 
-/// Least time between two warnings about one partition's time stamps.
+/// Minimum interval between warnings about one partition's timestamps.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The moment of an append.
@@ -127,16 +127,16 @@ pub(crate) struct Now {
 /// An append that succeeded.
 #[derive(Debug)]
 pub(crate) struct Placed {
-    /// Where.
+    /// The assigned offsets.
     pub(crate) appended: Appended,
     /// `flush.messages` records wait for a flush.
     flush_is_due: bool,
-    /// Nobody sees it before a flush.
+    /// True if the records stay hidden until a flush.
     hidden: bool,
 }
 
 impl Placed {
-    /// Whether it is to be answered only after [`Partition::flush_to`] its end.
+    /// Returns true if the response must wait for [`Partition::flush_to`].
     pub(crate) fn owes_flush(&self, acks_all: bool) -> bool {
         self.flush_is_due || (self.hidden && acks_all)
     }
@@ -145,7 +145,7 @@ impl Placed {
 impl Partition {
     /// The mirror epoch of a partition that no mirror may write.
     pub(crate) const NO_MIRROR: i32 = -1;
-    /// For the time until a mirror begins: neither producers nor mirrors may write.
+    /// The mirror epoch until a mirror begins: neither producers nor mirrors may write.
     pub(crate) const NOBODY: i32 = i32::MAX;
 
     /// Takes over an open log. `flush_seconds` counts its flushes.
@@ -174,20 +174,20 @@ impl Partition {
         &self.id
     }
 
-    /// The epoch under which this broker leads the partition. That of a mirror's partition rises with its source's.
+    /// Returns the leader epoch. In a mirrored partition it follows the source's.
     pub(crate) fn leader_epoch(&self) -> i32 {
         self.leader_epoch.load(Ordering::Acquire)
     }
 
-    /// Reads; concurrent with appends.
+    /// Returns the reader, which runs concurrently with appends.
     pub(crate) fn reader(&self) -> &PartitionReader {
         &self.reader
     }
 
-    /// Compares the epoch a client believes in with the partition's.
+    /// Compares a client's leader epoch with the partition's.
     ///
     /// # Errors
-    /// Kafka's two codes; −1, for clients that do not know, is always right.
+    /// Kafka's codes for a stale or unknown epoch. −1 always passes.
     pub(crate) fn check_leader_epoch(&self, epoch: i32) -> Result<(), ErrorCode> {
         match (epoch, self.leader_epoch()) {
             (-1, _) => Ok(()),
@@ -197,7 +197,7 @@ impl Partition {
         }
     }
 
-    /// Where `leader_epoch` ended, by Kafka's rules; −1 and −1 when it lies in the future.
+    /// Returns the end of `leader_epoch` by Kafka's rules, or −1 and −1 for a future epoch.
     ///
     /// The log knows epochs with records only. This broker leads under an epoch that may have none yet, and that
     /// began where the log ended.
@@ -221,7 +221,7 @@ impl Partition {
         }
     }
 
-    /// Runs `change` on the log, alone. Blocks for as long as another change runs.
+    /// Runs `change` under the log's lock, blocking until it is available.
     pub(crate) fn with_log<T>(
         &self,
         change: impl FnOnce(&mut PartitionLog) -> Result<T, broker_log::Error>,
@@ -230,14 +230,14 @@ impl Partition {
         let log = guard.as_mut().ok_or(Unavailable::Closed)?;
         let changed = change(log);
         if log.is_offline() {
-            // Who waits for more is to hear of it.
+            // Notify the waiting fetches.
             self.wake();
         }
         Ok(changed?)
     }
 
-    /// [`Self::with_log`] for a change that waits for the disk: for the pool's threads. Who calls [`Self::settled`] before
-    /// an append does not block a thread of the runtime meanwhile.
+    /// Like [`Self::with_log`], for a change on the pool that waits for the disk. Appenders await
+    /// [`Self::settled`] first, so they do not block a runtime thread meanwhile.
     pub(crate) fn with_log_for_long<T>(
         &self,
         change: impl FnOnce(&mut PartitionLog) -> Result<T, broker_log::Error>,
@@ -246,27 +246,27 @@ impl Partition {
         self.with_log(change)
     }
 
-    /// Waits until no change that waits for the disk is under way. Cancel safe.
+    /// Waits until no disk-bound change is in progress. Cancel safe.
     pub(crate) async fn settled(&self) {
         if self.long_work.try_lock().is_err() {
             drop(self.long_work.lock().await);
         }
     }
 
-    /// Appends batches in one write, each judged alone. With one replica they are committed at once, and visible unless
-    /// the topic shows only what has been flushed.
+    /// Appends batches in one write, validating each separately. With one replica they are committed
+    /// immediately, and visible unless the topic uses flushed visibility.
     ///
     /// Blocks on the page cache only.
     ///
     /// # Errors
-    /// None of the batches is in the log; inside: this one is not.
+    /// An outer error means that no batch was appended; an inner error applies to one batch.
     pub(crate) fn append(
         &self,
         batches: &[RecordBatch],
         now: Now,
     ) -> Result<Vec<Result<Placed, Unavailable>>, Unavailable> {
         let (placed, moved) = self.with_log(|log| {
-            // It may have become a copy since it was asked whether producers may write.
+            // The topic may have been demoted since the request was validated.
             if self.mirror_epoch() != Self::NO_MIRROR {
                 return Ok(Err(Unavailable::Fenced));
             }
@@ -310,7 +310,7 @@ impl Partition {
     /// Lets the mirror with this epoch write, and no other.
     ///
     /// # Errors
-    /// The partition is closed or in doubt.
+    /// The partition is closed or poisoned.
     pub(crate) fn let_mirror(&self, mirror_epoch: i32) -> Result<(), Unavailable> {
         self.with_log(|_| {
             self.mirror_epoch.store(mirror_epoch, Ordering::Release);
@@ -337,13 +337,13 @@ impl Partition {
         })?
     }
 
-    /// Appends a mirror's batches at their own offsets, and follows the leader epoch of its source; where the log ends then.
-    /// A mirror that may be mistaken about it says where it `believed` the log to end.
+    /// Appends a mirror's batches at their own offsets, adopts the source's leader epoch, and returns the new
+    /// log end. A mirror whose position may be stale passes the expected log end as `believed`.
     ///
     /// Blocks on the page cache only.
     ///
     /// # Errors
-    /// Another mirror may write, a batch does not fit behind the log end, or the log fails: nothing is appended.
+    /// The mirror is fenced, a batch cannot follow the log end, or the log fails. Nothing is appended.
     pub(crate) fn append_replicated(
         &self,
         batches: &[RecordBatch],
@@ -375,10 +375,10 @@ impl Partition {
         Ok(log_end)
     }
 
-    /// Moves the log start of a mirror's partition up, as far as it has records.
+    /// Advances a mirrored partition's log start, at most to its log end.
     ///
     /// # Errors
-    /// As [`Self::append_replicated`].
+    /// See [`Self::append_replicated`].
     pub(crate) fn advance_mirrored_start(
         &self,
         offset: i64,
@@ -390,11 +390,11 @@ impl Partition {
         })
     }
 
-    /// Makes a mirror's partition one of our own, under this leader epoch: no mirror writes it, what transactions of its source
-    /// are open is aborted, since nobody will end them, and its producers are forgotten.
+    /// Promotes the partition under this leader epoch: fences the mirror, aborts the source's open
+    /// transactions, which would otherwise never end, and clears producer state.
     ///
     /// # Errors
-    /// The log fails, or the partition is closed or in doubt.
+    /// The log fails, or the partition is closed or poisoned.
     pub(crate) fn release(&self, leader_epoch: i32, now: Now) -> Result<(), Unavailable> {
         let moved = self.with_log(|log| {
             self.mirror_epoch.store(Self::NO_MIRROR, Ordering::Release);
@@ -409,10 +409,10 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether a transaction is open.
+    /// Returns true if a transaction is open.
     ///
     /// # Errors
-    /// The partition is closed or in doubt.
+    /// The partition is closed or poisoned.
     pub(crate) fn has_open_transaction(&self) -> Result<bool, Unavailable> {
         self.with_log(|log| Ok(log.has_open_transaction()))
     }
@@ -433,10 +433,12 @@ impl Partition {
         })
     }
 
-    /// Lets a mirror's partition go on at an offset, behind records that it will never get.
+    /// Skips a mirrored partition ahead to `offset`, past records that it will never receive. Open
+    /// transactions are aborted: their markers may be in the gap, and `read_committed` consumers would wait
+    /// forever.
     ///
     /// # Errors
-    /// As [`Self::append_replicated`].
+    /// See [`Self::append_replicated`].
     pub(crate) fn skip_to(
         &self,
         offset: i64,
@@ -475,12 +477,12 @@ impl Partition {
         counter.fetch_add(bytes, Ordering::Release);
     }
 
-    /// Flushes the log at least up to `offset`. All that wait for it meanwhile share the next flush.
+    /// Flushes the log at least up to `offset`. Concurrent callers share the next flush.
     ///
-    /// Dropping it is safe: a flush that has begun ends by itself.
+    /// Cancel safe: a started flush runs to completion.
     ///
     /// # Errors
-    /// The log takes no more writes, or the sync failed: it takes none from then on.
+    /// The log refuses writes, or the fsync failed, after which it refuses them.
     pub(crate) async fn flush_to(
         self: &Arc<Self>,
         pool: &Pool,
@@ -503,7 +505,7 @@ impl Partition {
     /// Flushes the whole log; for the pool's threads.
     ///
     /// # Errors
-    /// As [`Self::flush_to`].
+    /// See [`Self::flush_to`].
     pub(crate) fn flush_blocking(&self, monotonic: Duration) -> Result<(), Unavailable> {
         self.flush(
             Arc::clone(&self.flush_turn).blocking_lock_owned(),
@@ -511,8 +513,8 @@ impl Partition {
         )
     }
 
-    /// Prepares under the lock, syncs without it, takes note under it, and shows what a flush shows. `monotonic` is
-    /// a time before.
+    /// Prepares under the lock, fsyncs without it, then records the result under the lock and reveals the
+    /// flushed records. `monotonic` is a time before the flush.
     fn flush(&self, turn: OwnedMutexGuard<()>, monotonic: Duration) -> Result<(), Unavailable> {
         let (flush, hidden) = self.with_log(|log| {
             let flush = log.begin_flush()?;
@@ -539,16 +541,16 @@ impl Partition {
         Ok(())
     }
 
-    /// Notes that records wait for a flush, at the latest since this time.
+    /// Records that there is unflushed data at least as old as `since`.
     fn note_unflushed(&self, since: Duration) {
         let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX - 1) + 1;
-        // Under the log's lock nobody else changes it.
+        // The log's lock prevents concurrent changes.
         if self.unflushed_since.load(Ordering::Acquire) == 0 {
             self.unflushed_since.store(since, Ordering::Release);
         }
     }
 
-    /// Whether it is time again to warn of time stamps; then the next time is later.
+    /// Returns true if a timestamp warning is due, and restarts the interval if so.
     pub(crate) fn may_warn(&self, monotonic: Duration) -> bool {
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
         let early = warned.is_some_and(|last| monotonic.saturating_sub(last) < WARNING_INTERVAL);
@@ -558,7 +560,7 @@ impl Partition {
         !early
     }
 
-    /// How long the oldest unflushed record waits.
+    /// Returns the age of the oldest unflushed record.
     pub(crate) fn unflushed_for(&self, monotonic: Duration) -> Option<Duration> {
         let since = self
             .unflushed_since
@@ -572,12 +574,12 @@ impl Partition {
         self.appended_bytes.load(Ordering::Acquire)
     }
 
-    /// Whether the log has been taken out: the topic is deleted.
+    /// Returns true if the log has been taken out: the topic is deleted.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Whether a failure of the disk has taken the log off line, until the broker is started again.
+    /// Returns true if a disk failure has taken the log offline until the next restart.
     pub(crate) fn is_offline(&self) -> bool {
         self.reader.is_offline()
     }
@@ -630,7 +632,7 @@ impl Watch {
             .sum()
     }
 
-    /// Waits until one of them changed, or `limit` has passed; whether one changed. Cancel safe.
+    /// Waits up to `limit` for a partition to change, and returns true if one did. Cancel safe.
     pub(crate) async fn changed(&self, limit: Duration) -> bool {
         tokio::time::timeout(limit, self.wake.notified())
             .await

@@ -1,12 +1,12 @@
-//! The broker's own small pools for work that blocks: cold and large reads, metadata changes, flushes; and, with few places,
-//! what unpacks records, since each may take a batch's whole unpacked size.
+//! Small pools for blocking work: one for cold or large reads, metadata changes and flushes, and a smaller
+//! one for decompression, where each job may hold a whole decompressed batch.
 
 use std::{sync::Arc, thread};
 
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
-/// A bounded door to the runtime's blocking threads.
+/// Bounded access to the runtime's blocking threads.
 #[derive(Debug, Clone)]
 pub(crate) struct Pool {
     permits: Arc<Semaphore>,
@@ -18,13 +18,13 @@ pub(crate) struct Pool {
 pub(crate) struct Failed;
 
 impl Pool {
-    /// A pool with two places a core, whose work `tasks` waits for at shutdown.
+    /// Creates a pool with two slots per core. `tasks` waits for its work at shutdown.
     pub(crate) fn new(tasks: TaskTracker) -> Self {
         let cores = thread::available_parallelism().map_or(2, usize::from);
         Self::with_places((cores * 2).max(4), tasks)
     }
 
-    /// A pool in which so many pieces of work run at a time.
+    /// Creates a pool that runs `places` jobs at a time.
     pub(crate) fn with_places(places: usize, tasks: TaskTracker) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(places)),

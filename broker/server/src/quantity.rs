@@ -1,4 +1,4 @@
-//! Sizes and durations in the configuration: text both ways, and advice for what is neither.
+//! Parsing and formatting of sizes and durations in the configuration.
 
 /// Durations as text: read as everywhere in `logferry`, or in the longer forms of ISO 8601 and jiff; written as
 /// `168h`, `10m`, `90s`.

@@ -1,4 +1,5 @@
-//! Log lines that clients can cause as often as they like: each place has one in ten seconds, which tells how many had none.
+//! Rate limiting for log lines that clients can trigger. Each call site logs once per ten seconds, with the
+//! number of suppressed lines.
 
 use std::{
     collections::HashSet,
@@ -7,10 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Least time between two lines of one place.
+/// Minimum interval between lines from one call site.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// When a place last had a line, and how many had none since.
+/// The time of a call site's last line, and the number suppressed since.
 #[derive(Debug, Default)]
 pub(crate) struct Seldom(Mutex<(Option<Instant>, u64)>);
 
@@ -19,7 +20,7 @@ impl Seldom {
         Self(Mutex::new((None, 0)))
     }
 
-    /// How many had no line since the last, if it is time for the next; otherwise this is one more of them.
+    /// Returns the suppressed count if a line is due; otherwise increments it.
     pub(crate) fn due(&self, now: Instant) -> Option<u64> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (last, others) = &mut *state;
@@ -32,7 +33,7 @@ impl Seldom {
     }
 }
 
-/// Causes that have had their one line.
+/// Causes that have been logged once.
 #[derive(Debug, Default)]
 pub(crate) struct OnceEach {
     seen: Mutex<HashSet<u64>>,
@@ -40,10 +41,10 @@ pub(crate) struct OnceEach {
 }
 
 impl OnceEach {
-    /// Causes that are remembered; further ones share a line in ten seconds.
+    /// The number of causes tracked; further ones share one line per ten seconds.
     const REMEMBERED: usize = 256;
 
-    /// Whether this cause is to have a line now.
+    /// Returns true if this cause should be logged.
     pub(crate) fn is_new(&self, cause: &impl Hash) -> bool {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let hash = seen.hasher().hash_one(cause);
@@ -54,7 +55,7 @@ impl OnceEach {
     }
 }
 
-/// [`tracing::warn`], at most once in ten seconds for each place in the code that says it.
+/// Like [`tracing::warn`], but at most once per ten seconds per call site.
 macro_rules! warn_seldom {
     ($($line:tt)*) => {{
         static SAID: $crate::seldom::Seldom = $crate::seldom::Seldom::new();

@@ -1,4 +1,4 @@
-//! What all connections and all housekeeping share: the parts of an open broker, and the little that takes several of them.
+//! The broker state that connections and housekeeping share, and operations that span its parts.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -29,50 +29,50 @@ use crate::{
 /// Producer ids taken from the metadata at a time; those not given out when the broker stops are lost.
 const PRODUCER_ID_BLOCK: u32 = 1000;
 
-/// What all connections share.
+/// The state shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    /// As validated.
+    /// The validated configuration.
     pub(crate) config: Arc<Config>,
     /// Wall clock.
     pub(crate) clock: Arc<dyn Clock>,
-    /// The wall clock as far as it can be believed, for what cannot be taken back.
+    /// The jump-resistant clock for irreversible operations.
     pub(crate) steady_clock: SteadyClock,
     /// Topics, their logs, the metadata.
     pub(crate) topics: Arc<Topics>,
     /// Consumer groups.
     pub(crate) groups: Arc<Coordinator>,
-    /// For work that blocks.
+    /// The pool for blocking work.
     pub(crate) pool: Pool,
-    /// For work that unpacks a batch, up to 128 MiB: few at a time, whatever clients send.
+    /// A small pool for decompressing batches, each up to 128 MiB.
     pub(crate) unpacking: Pool,
-    /// For requests that are being read.
+    /// Memory for requests being read.
     pub(crate) request_memory: RequestMemory,
-    /// Bytes of records that may still be put into answers.
+    /// Bytes of records that may still be put into responses.
     pub(crate) fetch_budget: Arc<Semaphore>,
     /// Files that answers may still hold open.
     pub(crate) fetch_files: Arc<Semaphore>,
-    /// What clients fetch.
+    /// The fetch session cache.
     pub(crate) fetch_sessions: FetchSessions,
-    /// What keeps a part of the disk free.
+    /// The free space guard.
     pub(crate) space: Space,
     /// Certificates, keys and users.
     pub(crate) security: Security,
-    /// What is counted.
+    /// The metrics.
     pub(crate) metrics: Metrics,
-    /// Which mirrors have which topics.
+    /// The topics that each mirror owns.
     pub(crate) mirrors: Claims,
     /// The clients that may act as mirrors.
     pub(crate) mirror_rights: Rights,
-    /// The transactional producers that the log has named.
+    /// The transactional producers that have been logged.
     pub(crate) transactional_clients: OnceEach,
-    /// How many connections may be open.
+    /// The effective connection limit.
     pub(crate) max_connections: usize,
     pub(crate) producer_ids: Mutex<std::ops::Range<i64>>,
     pub(crate) work: TaskTracker,
 }
 
-/// Permits for so many bytes.
+/// Creates a semaphore with one permit per byte.
 pub(crate) fn budget(bytes: u64) -> Arc<Semaphore> {
     let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)))
@@ -87,12 +87,12 @@ impl Shared {
         }
     }
 
-    /// The time for what cannot be taken back, in milliseconds.
+    /// Returns the time for irreversible operations, in milliseconds.
     pub(crate) fn steady_now_ms(&self) -> i64 {
         self.steady_clock.now_ms(&*self.clock)
     }
 
-    /// Takes room for an append of so many bytes from what may be written to the disk; `now` by the monotonic timer.
+    /// Reserves disk space for an append. `now` is monotonic time.
     ///
     /// # Errors
     /// Less than `min_free_bytes` would be left.
@@ -116,7 +116,7 @@ impl Shared {
         let reserved = self.pool.run(move || {
             let mut block = this.topics.reserve_producer_ids(PRODUCER_ID_BLOCK)?;
             let id = block.next().unwrap_or(block.start);
-            // Two that come here together reserve a block each, and one block is lost.
+            // Two concurrent callers each reserve a block, and one block is wasted.
             *this
                 .producer_ids
                 .lock()

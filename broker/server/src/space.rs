@@ -1,4 +1,4 @@
-//! Keeps a part of the disk free, so that a full one refuses appends while all else goes on.
+//! Reserves free disk space, so that a full disk refuses appends while everything else keeps working.
 
 use std::{
     sync::{
@@ -10,7 +10,7 @@ use std::{
 
 use tracing::{info, warn};
 
-/// The disk is asked at least so often while there are appends, since others write to it, too.
+/// Maximum interval between measurements during appends, since other processes also write to the disk.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Appends would leave less than the floor.
@@ -26,19 +26,19 @@ pub(crate) struct Full {
     floor: u64,
 }
 
-/// An allowance of bytes, renewed from what the disk says.
+/// A byte allowance, renewed by measuring the free space.
 #[derive(Debug)]
 pub(crate) struct Space {
     floor: u64,
     left: AtomicI64,
-    /// When, by the monotonic timer.
+    /// The monotonic time of the last measurement.
     measured: Mutex<Option<Duration>>,
-    /// Whether the last append was refused.
+    /// True if the last append was refused.
     refuses: AtomicBool,
 }
 
 impl Space {
-    /// Keeps `floor` bytes free; 0 asks for nothing.
+    /// Keeps `floor` bytes free; 0 disables the check.
     pub(crate) fn new(floor: u64) -> Self {
         Self {
             floor,
@@ -48,8 +48,8 @@ impl Space {
         }
     }
 
-    /// Takes `bytes` out of the allowance at `now`, by the monotonic timer. `measure` gives the free bytes, `None` where
-    /// that is unknown, which allows anything.
+    /// Takes `bytes` out of the allowance at `now`, by the monotonic timer. `measure` gives the free bytes,
+    /// `None` where that is unknown, which allows anything.
     pub(crate) fn take(
         &self,
         bytes: usize,
@@ -84,7 +84,7 @@ impl Space {
         taken
     }
 
-    /// Says when appends begin to be refused, and when they no longer are.
+    /// Logs when appends start and stop being refused.
     fn tell(&self, taken: Result<(), Full>) {
         let refused = self.refuses.swap(taken.is_err(), Ordering::AcqRel);
         match taken {
@@ -105,7 +105,7 @@ mod tests {
     fn appends_are_refused_below_the_floor_and_taken_again_above_it() {
         let space = Space::new(100);
         assert_eq!(space.take(10, NOW, || Some(120)), Ok(()));
-        // Within what was measured: not asked again.
+        // Within the allowance, the disk is not measured again.
         assert_eq!(space.take(10, NOW, || unreachable!("asked again")), Ok(()));
         assert_eq!(
             space.take(1, NOW, || Some(100)),

@@ -1,4 +1,4 @@
-//! The wall clock as far as it can be believed, for what cannot be taken back: retention and compaction.
+//! A jump-resistant wall clock for irreversible operations: retention and compaction.
 //!
 //! ```text
 //!            wall clock jumps ahead          and back
@@ -6,14 +6,15 @@
 //!                    └───────────────────┘              (upwards is later)
 //!  here  ─────────────────────────────────────────────  goes on with the monotonic timer
 //! ```
-//! A clock that runs beside the monotonic timer is believed. One that jumps ahead is not, until it has run beside
-//! the timer for a [day](DOUBT) since; one that jumps back is followed at once, since that deletes less. So what is
-//! younger than its retention time by the monotonic timer stays, whatever the wall clock does for less than a day, and a
-//! clock that was wrong at the start and has been set right counts a day later.
+//! The wall clock is trusted while it tracks the monotonic clock. A forward jump is accepted only after a
+//! [day](DOUBT) of steady running; a backward jump is accepted immediately, since that deletes less. So a
+//! clock error shorter than a day never deletes records early, and a clock that was corrected after startup
+//! takes effect a day later.
 //!
-//! At the start there is no timer to compare with. If the data directory was written last more than an
-//! [hour](GAP) ago by the clock, either the broker was down so long or the clock has jumped: the time goes on
-//! from the last write, and the rest is believed a day later, too. Consumers that were down as long get that day.
+//! At startup there is no monotonic reference. If the data directory was last written more than an
+//! [hour](GAP) ago, either the broker was down that long or the clock jumped. Time then continues from the
+//! last write, and the gap is also accepted a day later. Consumers that were down as well get that day to
+//! catch up.
 
 use std::{sync::Mutex, sync::PoisonError, time::Duration};
 
@@ -21,7 +22,7 @@ use tracing::{info, warn};
 
 use crate::{clock::Clock, topic_config::millis};
 
-/// Time a wall clock must run beside the monotonic timer after a jump until it is believed.
+/// The time for which the wall clock must run steadily after a jump before it is trusted.
 const DOUBT: Duration = Duration::from_secs(24 * 3600);
 /// Longest time without a write to the data directory that is taken for an ordinary restart.
 const GAP: Duration = Duration::from_secs(3600);
@@ -34,11 +35,11 @@ pub(crate) struct SteadyClock(Mutex<State>);
 
 #[derive(Debug, Clone, Copy)]
 struct State {
-    /// Wall clock less monotonic timer, in milliseconds, as believed.
+    /// The trusted difference between wall clock and monotonic clock, in milliseconds.
     offset_ms: i64,
-    /// At the last look.
+    /// The monotonic time of the last reading.
     seen: Duration,
-    /// What the difference has been since, and since when, if it is not what is believed.
+    /// A difference that is not trusted yet, and the time it was first seen.
     doubted: Option<(i64, Duration)>,
 }
 

@@ -10,23 +10,23 @@ use tokio::{
 };
 use tokio_rustls::server::TlsStream;
 
-/// What is read ahead of a TLS client while its answer is awaited, to notice that it leaves.
+/// Bytes read ahead from a TLS client while a response is pending, to detect a disconnect.
 const READ_AHEAD: usize = 16 * 1024;
 
 /// Bytes of a file that are encrypted at a time. A client that stops reading holds no more than that.
 const TLS_PIECE: usize = 64 * 1024;
 
-/// The bytes of one client. Plaintext keeps its socket, for what the system does with sockets only.
+/// A client's byte stream. Plaintext exposes the socket for system calls such as `sendfile`.
 #[derive(Debug)]
 pub(crate) enum Stream {
-    /// As they come.
+    /// Unencrypted.
     Plain(TcpStream),
     /// Within TLS.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Stream {
-    /// Reads what there is; 0 at the end. Cancel safe.
+    /// Reads the available bytes; returns 0 at end of stream. Cancel safe.
     pub(crate) async fn read_buf(&mut self, buffer: &mut impl BufMut) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => stream.read_buf(buffer).await,
@@ -34,7 +34,7 @@ impl Stream {
         }
     }
 
-    /// Waits until there is something to read, or may be: within TLS that is not known. Cancel safe.
+    /// Waits until the stream is readable. With TLS it may return early. Cancel safe.
     pub(crate) async fn readable(&self) -> io::Result<()> {
         match self {
             Self::Plain(stream) => stream.readable().await,
@@ -42,7 +42,7 @@ impl Stream {
         }
     }
 
-    /// Writes a part of what there is. Not cancel safe: close the connection then.
+    /// Writes part of `buffer`. Not cancel safe: close the connection after cancelling.
     pub(crate) async fn write_buf(&mut self, buffer: &mut impl Buf) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => stream.write_buf(buffer).await,
@@ -50,7 +50,7 @@ impl Stream {
         }
     }
 
-    /// Writes a part of what comes before [`Stream::send_file`]. Not cancel safe.
+    /// Writes part of the bytes that precede a [`Stream::send_file`]. Not cancel safe.
     pub(crate) async fn write_before_file(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         let Self::Plain(stream) = self else {
             return self.write_buf(buffer).await;
@@ -62,8 +62,8 @@ impl Stream {
         Ok(sent)
     }
 
-    /// Sends bytes of a file from `position` on, in plaintext without a copy of them in this process; how many,
-    /// 0 at the end of the file. Blocks where they are not in the page cache. Not cancel safe.
+    /// Sends file bytes from `position`, zero-copy in plaintext. Returns the count, or 0 at end of file.
+    /// Blocks if they are not in the page cache. Not cancel safe.
     pub(crate) async fn send_file(
         &mut self,
         file: &File,
@@ -90,7 +90,7 @@ impl Stream {
         stream.async_io(Interest::WRITABLE, send).await
     }
 
-    /// Hands everything written to the system: TLS holds a part back. Not cancel safe.
+    /// Flushes the bytes that TLS has buffered. Not cancel safe.
     pub(crate) async fn flush(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(_) => Ok(()),
@@ -98,7 +98,7 @@ impl Stream {
         }
     }
 
-    /// Says goodbye, so that the end is not taken for a cut. Not cancel safe.
+    /// Shuts down cleanly, so that the client does not see a truncated stream. Not cancel safe.
     pub(crate) async fn shutdown(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(_) => Ok(()),
@@ -109,8 +109,8 @@ impl Stream {
     /// Ends when the client has closed its side and nothing it sent is unread, in `buffer` or elsewhere; otherwise
     /// never. Cancel safe.
     ///
-    /// The end of TLS is itself something to read, so what a TLS client sends meanwhile goes into `buffer`, up
-    /// to 16 KiB: whoever sends more is not watched until it is read.
+    /// Detecting a TLS close requires reading, so up to 16 KiB of client data goes into `buffer`. Beyond
+    /// that, a disconnect goes unnoticed until the data is consumed.
     pub(crate) async fn client_left(&mut self, buffer: &mut BytesMut) {
         match self {
             Self::Plain(stream) => {

@@ -1,4 +1,4 @@
-//! The topics of this broker: what requests look up, and the changes that are durable before they show.
+//! The broker's topics: lookups, and changes that are durable before they are visible.
 //!
 //! Lookups take a read lock for the length of a map access. Changes run one at a time on a blocking thread,
 //! each in an order that a crash at any point leaves repairable at the next start:
@@ -36,12 +36,12 @@ pub(crate) struct Topic {
     pub(crate) overrides: Overrides,
     /// Settings ready for use.
     pub(crate) config: TopicConfig,
-    /// By index; `None` is a partition whose log could not be opened; one may fail later, too. See [`Self::indexed`] for
-    /// those in use.
+    /// Partitions by index; `None` if the log could not be opened. A log can also fail later: see
+    /// [`Self::indexed`] for the usable ones.
     pub(crate) partitions: Vec<Option<Arc<Partition>>>,
-    /// Leader epochs by index, those of partitions that are off line too.
+    /// Leader epochs by index, including offline partitions.
     pub(crate) leader_epochs: Vec<i32>,
-    /// Whose copy it is.
+    /// The source, if the topic is a copy.
     pub(crate) mirror: Option<MirrorOf>,
 }
 
@@ -49,8 +49,8 @@ impl Topic {
     /// The partition of an index from the wire.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION` outside the topic, `KAFKA_STORAGE_ERROR` if its log could not be opened or
-    /// has gone off line.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` outside the topic, `KAFKA_STORAGE_ERROR` if its log could not be opened
+    /// or has gone offline.
     pub(crate) fn partition(&self, index: i32) -> Result<&Arc<Partition>, ErrorCode> {
         let slot = usize::try_from(index)
             .ok()
@@ -61,7 +61,7 @@ impl Topic {
             .ok_or(ErrorCode::KafkaStorageError)
     }
 
-    /// Partitions with their indexes as the wire has them; `None` is one that is off line.
+    /// Partitions with their indexes as the wire has them; `None` is one that is offline.
     pub(crate) fn indexed(&self) -> impl Iterator<Item = (i32, Option<&Arc<Partition>>)> {
         let online =
             |slot: &'_ Option<Arc<Partition>>| slot.as_ref().is_some_and(|p| !p.is_offline());
@@ -80,10 +80,10 @@ impl Topic {
         is_internal(self.name.as_str())
     }
 
-    /// Whether clients may change what is in it.
+    /// Checks that clients may modify the topic's data.
     ///
     /// # Errors
-    /// The sentence to answer with `POLICY_VIOLATION`: it is a mirror.
+    /// The `POLICY_VIOLATION` message, if the topic is a mirror.
     pub(crate) fn check_own(&self) -> Result<(), String> {
         match &self.mirror {
             None => Ok(()),
@@ -104,26 +104,26 @@ impl Topic {
     }
 }
 
-/// The least leader epoch of a start: the seconds since 2026. So a directory that was put back from a backup does not go on by
-/// an epoch that readers know from records which are not in it.
+/// Returns the minimum leader epoch at startup: the seconds since 2026. This keeps a restored backup from
+/// reusing an epoch that readers saw with records written after the backup.
 fn first_epoch(now_ms: i64) -> i32 {
     const BEGIN_MS: i64 = 1_767_225_600_000;
     let seconds = now_ms.saturating_sub(BEGIN_MS) / 1000;
     i32::try_from(seconds).unwrap_or(0).max(0)
 }
 
-/// Whether Kafka keeps its own state in a topic of this name.
+/// Returns true if Kafka keeps its own state in a topic of this name.
 pub(crate) fn is_internal(name: &str) -> bool {
     matches!(name, CONSUMER_OFFSETS | "__transaction_state")
 }
 
-/// Why a change was not made.
+/// The reason that a topic change failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChangeError {
-    /// A topic of that name is there.
+    /// The topic already exists.
     #[error("topic {topic} already exists")]
     Exists { topic: TopicName },
-    /// No topic of that name is there.
+    /// The topic does not exist.
     #[error("this server does not host this topic")]
     Unknown,
     /// The broker's limit.
@@ -135,13 +135,13 @@ pub(crate) enum ChangeError {
     /// A topic only grows.
     #[error("the topic already has {current} partitions, so it cannot grow to {wanted}")]
     NotMore { current: usize, wanted: usize },
-    /// A setting is not what a topic may have.
+    /// A setting is invalid.
     #[error("{message}")]
     Setting { code: ErrorCode, message: String },
     /// The metadata could not be written.
     #[error(transparent)]
     Metadata(#[from] Error),
-    /// A directory could not be made or removed.
+    /// A directory could not be created or removed.
     #[error(transparent)]
     Log(Box<broker_log::Error>),
 }
@@ -207,7 +207,7 @@ pub(crate) struct Topics {
 }
 
 impl Topics {
-    /// Brings metadata and directories together. Blocks on the disk. `now_ms` is the wall clock, `flush_seconds` counts the
+    /// Reconciles metadata and directories. Blocks on the disk. `now_ms` is the wall clock, `flush_seconds` counts the
     /// flushes of logs.
     ///
     /// # Errors
@@ -319,7 +319,7 @@ impl Topics {
         Partition::new(log, leader_epoch, self.flush_seconds.clone())
     }
 
-    /// How many partitions can be used, and how many are off line.
+    /// Returns the numbers of online and offline partitions.
     pub(crate) fn count_partitions(&self) -> (usize, usize) {
         self.read(|index| {
             let topics = index.by_name.values();
@@ -328,7 +328,7 @@ impl Topics {
         })
     }
 
-    /// How many partitions there are, if failures since the start have left none that can be used.
+    /// Returns the partition count if failures since startup have taken all of them offline.
     pub(crate) fn all_lost(&self) -> Option<usize> {
         let topics = self.all();
         let mut open = topics
@@ -390,7 +390,7 @@ impl Topics {
     /// Checks whether [`Self::create`] would be refused.
     ///
     /// # Errors
-    /// As there, without touching the disk.
+    /// Same as `create`, except for disk errors.
     pub(crate) fn check_create(
         &self,
         name: &TopicName,
@@ -409,7 +409,7 @@ impl Topics {
     /// Checks that an id is free.
     ///
     /// # Errors
-    /// The topic that has it is named.
+    /// Names the topic that has the id.
     pub(crate) fn check_id(&self, topic_id: Uuid) -> Result<(), ChangeError> {
         match self.by_id(topic_id) {
             None => Ok(()),
@@ -424,10 +424,10 @@ impl Topics {
         }
     }
 
-    /// Checks the settings that a topic has now, as they would be if they were given to it.
+    /// Validates a topic's current settings as if they were being set.
     ///
     /// # Errors
-    /// The sentence for whoever may change them.
+    /// A message for the operator.
     pub(crate) fn check_settings(&self, topic: &Topic) -> Result<(), String> {
         topic.overrides.check_for(topic.name.as_str(), &self.config)
     }
@@ -441,10 +441,10 @@ impl Topics {
         Ok(())
     }
 
-    /// Makes a topic; durable when it returns. Blocks on the disk.
+    /// Creates a topic; durable when it returns. Blocks on the disk.
     ///
     /// # Errors
-    /// A topic of that name, too many partitions, or a disk that fails: then nothing is left of it.
+    /// The topic exists, there would be too many partitions, or the disk failed. Nothing is left over.
     pub(crate) fn create(
         &self,
         name: &TopicName,
@@ -454,10 +454,10 @@ impl Topics {
         self.create_as(name, Uuid::new_v4(), partitions, overrides, None)
     }
 
-    /// [`Self::create`] of a topic whose id is given, and of one that is a mirror.
+    /// Like [`Self::create`], with a given topic id and an optional mirror source.
     ///
     /// # Errors
-    /// As there.
+    /// Same as `create`.
     pub(crate) fn create_as(
         &self,
         name: &TopicName,
@@ -492,7 +492,7 @@ impl Topics {
     /// Adds partitions up to `total`; durable when it returns. Blocks on the disk.
     ///
     /// # Errors
-    /// As [`Self::create`], and for a total that is not more than there are.
+    /// See [`Self::create`]. Also fails if `total` does not exceed the current count.
     pub(crate) fn grow(&self, name: &str, total: usize) -> Result<(), ChangeError> {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let old = self.check_grow(name, total)?;
@@ -512,10 +512,10 @@ impl Topics {
         Ok(())
     }
 
-    /// Checks whether [`Self::grow`] would be refused; the topic as it is.
+    /// Checks that [`Self::grow`] would be accepted, and returns the current topic.
     ///
     /// # Errors
-    /// As there, without touching the disk.
+    /// Same as `grow`, except for disk errors.
     pub(crate) fn check_grow(&self, name: &str, total: usize) -> Result<Arc<Topic>, ChangeError> {
         let topic = self.get(name).ok_or(ChangeError::Unknown)?;
         let current = topic.partitions.len();
@@ -529,11 +529,11 @@ impl Topics {
         Ok(topic)
     }
 
-    /// Gives a topic the settings that `edit` makes of its present ones: durable before they show, in force for
-    /// whatever is appended afterwards. With `validate_only` nothing changes. Blocks on the disk.
+    /// Replaces a topic's settings with the result of `edit`. They are durable before they are visible, and
+    /// apply to later appends. `validate_only` changes nothing. Blocks on the disk.
     ///
     /// # Errors
-    /// No such topic, what `edit` refuses, or metadata that cannot be written: then nothing has changed.
+    /// The topic does not exist, `edit` fails, or the metadata write fails. Nothing has changed.
     pub(crate) fn configure(
         &self,
         name: &TopicName,
@@ -566,12 +566,12 @@ impl Topics {
         Ok(())
     }
 
-    /// Changes of whom a topic is the copy: `edit` says how, `before_it_shows` runs once that is durable and nobody has seen it
-    /// yet, both alone. Blocks on the disk.
+    /// Changes a topic's mirror source with `edit`. `before_it_shows` runs once the change is durable but not
+    /// yet visible. Both run under the change lock. Blocks on the disk.
     ///
     /// # Errors
-    /// No such topic, what `edit` refuses, or metadata that cannot be written: then nothing has changed. What
-    /// `before_it_shows` says: then the change shows from the next start on.
+    /// If the topic does not exist, `edit` fails or the metadata write fails, nothing has changed. If
+    /// `before_it_shows` fails, the change becomes visible at the next start.
     pub(crate) fn change_mirror<T, E: From<ChangeError>>(
         &self,
         name: &TopicName,
@@ -590,10 +590,10 @@ impl Topics {
         Ok(done)
     }
 
-    /// Looks at a topic while nothing about topics is changed. Blocks for as long as a change runs.
+    /// Inspects a topic under the change lock, blocking until it is available.
     ///
     /// # Errors
-    /// No such topic; those of `look`.
+    /// The topic does not exist, or `look` fails.
     pub(crate) fn as_it_is<T, E: From<ChangeError>>(
         &self,
         name: &TopicName,
@@ -604,11 +604,11 @@ impl Topics {
         look(&topic)
     }
 
-    /// Takes a topic away, then its directories; gone for good when it returns. Blocks on the disk.
+    /// Durably deletes a topic, then removes its directories. Blocks on the disk.
     ///
     /// # Errors
     /// No such topic, or metadata that cannot be written. Directories that cannot be removed are logged, and
-    /// tried again at the next start.
+    /// retried at the next start.
     pub(crate) fn delete(&self, name: &str) -> Result<(), ChangeError> {
         let topic = self.get(name).ok_or(ChangeError::Unknown)?;
         self.delete_all(&[topic.topic_id].into()).map(drop)
@@ -618,7 +618,7 @@ impl Topics {
     /// topics that were still there.
     ///
     /// # Errors
-    /// As there.
+    /// Same as `delete`.
     pub(crate) fn delete_all(
         &self,
         topic_ids: &HashSet<Uuid>,
@@ -669,8 +669,8 @@ impl Topics {
         Ok(made.into_iter().map(serve).collect())
     }
 
-    /// Closes and removes the partitions of topics from `first` on; whether all directories are gone, also those of
-    /// partitions that could not be opened.
+    /// Closes and removes the topics' partitions from index `first`. Returns true if all directories are
+    /// gone, including any that could not be opened.
     fn unmake<'a>(&self, topics: impl IntoIterator<Item = &'a Topic>, first: usize) -> bool {
         let (mut logs, mut removed) = (Vec::new(), Ok(()));
         let slots = topics.into_iter().flat_map(|topic| {
@@ -680,7 +680,7 @@ impl Topics {
         for (name, index, slot) in slots {
             match slot.as_ref().and_then(|partition| partition.close()) {
                 Some(log) => logs.push(log),
-                // It could not be opened, or a panic has left it in doubt.
+                // The log could not be opened, or is poisoned.
                 None => {
                     let id = partition_id(name, index);
                     let unopened = self.dir.delete_unopened(&id);
@@ -747,14 +747,14 @@ fn partition_id(name: &TopicName, index: usize) -> TopicPartition {
     }
 }
 
-/// Epochs with those of new partitions, which begin at 0.
+/// Extends the epochs with 0 for each new partition.
 fn grown(leader_epochs: &[i32], total: usize) -> Vec<i32> {
     let mut grown = leader_epochs.to_vec();
     grown.resize(total, 0);
     grown
 }
 
-/// Whether a directory is that of partition `index` of a topic: by id where the directory has one.
+/// Returns true if a directory belongs to partition `index` of a topic, comparing ids if it has one.
 fn belongs(record: &TopicRecord, topic_id: Option<Uuid>, index: i32) -> bool {
     let known = usize::try_from(index).is_ok_and(|index| index < record.leader_epochs.len());
     known && topic_id.is_none_or(|topic_id| topic_id == record.topic_id)

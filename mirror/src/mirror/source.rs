@@ -1,4 +1,4 @@
-//! What the source has: topics, partitions, leaders and settings, taken in as a look has found them.
+//! Applies snapshots of the source's topics, partitions, leaders and settings.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::target::{Target, TargetError};
 use crate::topic::{Leader, Slot, Topic};
 
 impl<T: Target> Mirror<T> {
-    /// Looks at the source; at the regular times also at settings, and at what the target has.
+    /// Refreshes the source's metadata. A periodic refresh also covers settings and the target's state.
     pub(super) fn look(&mut self, is_regular: bool) {
         let ask = if self.config.sync_configs && is_regular {
             Ask::All
@@ -82,7 +82,7 @@ impl<T: Target> Mirror<T> {
         self.send_out_all();
     }
 
-    /// Takes in a topic of the source as it is now.
+    /// Applies a source topic's current metadata.
     fn meet(&mut self, topic: &TopicMetadata) {
         let name = &topic.name;
         for partition in &topic.partitions {
@@ -108,10 +108,10 @@ impl<T: Target> Mirror<T> {
                 for slot in &known.slots {
                     self.crew.recall(slot);
                 }
-                // It may have fewer partitions than the one before.
+                // The recreated topic may have fewer partitions.
                 self.common.board.forget_from(name, count);
                 *known = Topic::new(topic_id, count);
-                // Its settings are asked for at the next look.
+                // The next refresh requests its settings.
                 self.common.refresh.notify_one();
             }
             None => {
@@ -121,7 +121,7 @@ impl<T: Target> Mirror<T> {
         }
     }
 
-    /// Takes in how a topic is set at the source.
+    /// Applies a source topic's settings.
     fn set(
         &mut self,
         name: &TopicName,
@@ -136,7 +136,7 @@ impl<T: Target> Mirror<T> {
                 let circle = Halt::Target(TargetError::Circle);
                 not_copied(&self.common.board, &self.crew, name, topic, &circle);
             }
-            // Whether it is a copy may be a secret, too.
+            // The source may also refuse to reveal whether the topic is a copy.
             _ if !self.config.sync_configs => topic.is_described = true,
             Ok(described) => {
                 topic.is_described = true;

@@ -1,5 +1,5 @@
-//! Faults of sources and targets that real ones cannot be brought to have when a test wants them. What real ones do is
-//! tested in `tests/e2e/mirror.rs`.
+//! Tests faults that cannot be triggered on demand in real sources and targets. See `tests/e2e/mirror.rs` for
+//! tests with real ones.
 
 mod source;
 mod target;
@@ -18,7 +18,7 @@ use self::source::Source;
 use self::target::Memory;
 use crate::{Board, Error, Mirror, MirrorConfig, PartitionStatus, Selection, Start, State};
 
-/// Longest wait for what a mirror is to do.
+/// Timeout for each expected result.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn config() -> MirrorConfig {
@@ -42,7 +42,7 @@ async fn client(source: &Source) -> Client {
     Client::connect(config).await.unwrap()
 }
 
-/// A mirror that runs.
+/// A running mirror.
 struct Running {
     board: Arc<Board>,
     stop: CancellationToken,
@@ -83,7 +83,7 @@ impl Running {
     }
 }
 
-/// Waits until something is so.
+/// Waits until a condition holds.
 async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let waiting = async {
         while !is_so() {
@@ -113,7 +113,7 @@ async fn a_topic_that_does_not_begin_holds_up_no_other() {
     source.append("of-a-silent-leader", 1, 10);
     let mirror = Running::start(&source, &target, config()).await;
     until_at(&target, "good", 0, 10).await;
-    // Also of the same topic those go on whose leader answers.
+    // Partitions of the same topic continue if their leader responds.
     until_at(&target, "of-a-silent-leader", 1, 10).await;
     let connections = source.connections.load(Ordering::SeqCst);
     for end in [20, 30] {
@@ -131,7 +131,7 @@ async fn a_topic_that_does_not_begin_holds_up_no_other() {
         "no follower was begun anew"
     );
     assert_eq!(mirror.state("good", 0), Some(State::Following));
-    // The lookups under way would wait for a minute.
+    // The lookups in flight would wait for a minute.
     mirror.stop().await;
 }
 
@@ -242,7 +242,7 @@ async fn what_is_good_before_a_bad_batch_is_copied_and_the_bad_one_is_named() {
     assert_eq!(target.end("t", 0), 20);
     let told = mirror.stopped("t", 0).unwrap();
     assert!(told.contains("the batch at offset 20"), "{told}");
-    // Looked at again, it goes on once it is mended.
+    // Once the batch is repaired, a retry resumes copying.
     target.state().bad.clear();
     until_at(&target, "t", 0, 30).await;
     assert_eq!(target.copied("t", 0).batches.len(), 3);
@@ -323,7 +323,7 @@ async fn a_partition_moves_with_its_leader() {
         (topic.partitions[0].leader, topic.partitions[0].leader_epoch) = (1, 1);
     });
     until_at(&target, "t", 0, 10).await;
-    // And to nobody.
+    // Then the partition loses its leader.
     source.change("t", |topic| {
         (topic.partitions[0].leader, topic.partitions[0].leader_epoch) = (2, 2);
     });
@@ -350,7 +350,7 @@ async fn new_copies_begin_where_they_are_told_to_and_others_where_they_are() {
         let mirror = Running::start(&source, &target, config()).await;
         until_at(&target, "t", 0, 10).await;
         mirror.stop().await;
-        // What comes while it is down is not left out, nor are partitions that come later.
+        // Neither records produced during the downtime nor later partitions are skipped.
         source.append("t", 0, 10);
         let mirror = Running::start(&source, &target, config()).await;
         until_at(&target, "t", 0, 20).await;

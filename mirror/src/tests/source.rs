@@ -1,4 +1,4 @@
-//! A source in this process: brokers that answer from what a test has put there, or do not answer.
+//! An in-process mock source, whose brokers serve test data or never respond.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,17 +35,17 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-/// How long an empty answer is held back.
+/// The delay of an empty response.
 const POLL: Duration = Duration::from_millis(10);
 
-/// One partition there.
+/// A source partition.
 #[derive(Debug, Clone)]
 pub(super) struct Partition {
     pub(super) leader: i32,
     pub(super) leader_epoch: i32,
     pub(super) log_start: i64,
     pub(super) batches: Vec<Bytes>,
-    /// Of its only epoch, as the source says; where the log ends, if nothing else is said.
+    /// The reported end of the only epoch; defaults to the log end.
     pub(super) epoch_end: Option<i64>,
 }
 
@@ -60,7 +60,7 @@ fn parsed(batch: &Bytes) -> RecordBatch {
     batches(batch.clone()).next().unwrap().unwrap()
 }
 
-/// One topic there.
+/// A source topic.
 #[derive(Debug, Clone)]
 pub(super) struct Topic {
     pub(super) id: Uuid,
@@ -68,17 +68,17 @@ pub(super) struct Topic {
     pub(super) settings: Vec<(String, String)>,
 }
 
-/// What is there.
+/// The source's contents.
 #[derive(Debug, Default)]
 pub(super) struct World {
     pub(super) topics: BTreeMap<String, Topic>,
 }
 
-/// A cluster of two brokers, 1 and 2; the second never answers.
+/// A cluster of two brokers, 1 and 2; the second never responds.
 pub(super) struct Source {
     pub(super) bootstrap: String,
     pub(super) world: Arc<Mutex<World>>,
-    /// Connections that the first broker has taken.
+    /// Connections that the first broker has accepted.
     pub(super) connections: Arc<AtomicUsize>,
     _stop: DropGuard,
 }
@@ -131,7 +131,7 @@ impl Source {
         }
     }
 
-    /// Makes a topic whose partitions have these leaders.
+    /// Creates a topic whose partitions have these leaders.
     pub(super) fn create(&self, name: &str, leaders: &[i32]) {
         let partition = |leader: &i32| Partition {
             leader: *leader,
@@ -157,7 +157,7 @@ impl Source {
         change(self.world.lock().unwrap().topics.get_mut(name).unwrap());
     }
 
-    /// Appends a batch of so many records.
+    /// Appends a batch of `count` records.
     pub(super) fn append(&self, name: &str, partition: usize, count: usize) {
         self.change(name, |topic| {
             let partition = &mut topic.partitions[partition];
@@ -295,7 +295,7 @@ fn list_offsets(world: &World, request: &ListOffsetsRequest) -> ListOffsetsRespo
                 offset: match asked.timestamp {
                     -2 => partition.log_start,
                     -1 => partition.end(),
-                    // No record is as young as any time that is asked for.
+                    // Every requested timestamp is later than all records.
                     _ => -1,
                 },
                 ..Default::default()
@@ -360,7 +360,7 @@ fn settings(world: &World, request: &DescribeConfigsRequest) -> DescribeConfigsR
     }
 }
 
-/// `None` if there is nothing, unless that is to be said, too.
+/// Returns `None` if there are no records, unless an empty response is wanted.
 fn fetch(header: &RequestHeader, body: Bytes, world: &Mutex<World>, empty: bool) -> Option<Bytes> {
     let request: FetchRequest = decode(header, body);
     let world = world.lock().unwrap();

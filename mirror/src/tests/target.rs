@@ -1,4 +1,4 @@
-//! A target in memory that keeps copies as a broker does, and fails as a test tells it to.
+//! An in-memory target that behaves like a broker, with injectable failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::groups::GroupOffsets;
 use crate::target::{Followed, SourceTopic, Standing, Target, TargetError};
 
-/// A partition: its topic, the id of this making of it, its number.
+/// A partition: topic name, incarnation id and index.
 pub(super) type Part = (String, Uuid, usize);
 
 /// One copy.
@@ -28,17 +28,17 @@ pub(super) struct Topic {
     pub(super) partitions: Vec<Copied>,
 }
 
-/// What is there, and what goes wrong.
+/// The target's contents and injected failures.
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) topics: BTreeMap<String, Topic>,
-    /// It says that it is the source.
+    /// Makes the target report the source's cluster id.
     pub(super) is_the_source: bool,
     /// Topics that are refused.
     pub(super) refused: BTreeSet<String>,
-    /// Topics of which nothing is ever said.
+    /// Topics whose requests never complete.
     pub(super) silent: BTreeSet<String>,
-    /// Partitions that are off line.
+    /// Partitions that are offline.
     pub(super) offline: BTreeSet<(String, usize)>,
     /// Base offsets of batches that are refused.
     pub(super) bad: BTreeSet<i64>,
@@ -48,7 +48,7 @@ pub(super) struct State {
     pub(super) followed: BTreeMap<String, usize>,
 }
 
-/// Clones are the same.
+/// The target. Clones share state.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Memory(Arc<Mutex<State>>);
 
@@ -61,7 +61,7 @@ impl Memory {
         self.0.lock().unwrap()
     }
 
-    /// Where a copy ends; -1 where there is none.
+    /// Returns a copy's end offset, or -1 if it does not exist.
     pub(super) fn end(&self, topic: &str, partition: usize) -> i64 {
         let state = self.state();
         let copy = state.topics.get(topic);

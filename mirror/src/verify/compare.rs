@@ -1,4 +1,4 @@
-//! One partition on both sides, walked at the same time.
+//! Compares one partition by reading source and copy in lockstep.
 //!
 //! ```text
 //!  source: [0,10) crc a │ [10,14) crc b     │ …   same offsets, same checksum: the same records, nothing is decompressed
@@ -20,14 +20,14 @@ use super::report::{Compared, Side, What};
 /// Most bytes that a batch may have when it is decompressed.
 const LARGEST_DECOMPRESSED: usize = 512 << 20;
 
-/// Which side may lack records that the other has: one that compacts the topic.
+/// The sides that may lack records because they compact the topic.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct MayLack {
     pub(super) source: bool,
     pub(super) copy: bool,
 }
 
-/// Walks both readers to their ends. What cannot be read is a difference, and the walk's end.
+/// Reads both sides to the end. A read error counts as a difference and ends the comparison.
 pub(super) async fn compare(source: Reader, copy: Reader, may_lack: MayLack) -> Compared {
     let mut walk = Walk {
         source,
@@ -40,26 +40,26 @@ pub(super) async fn compare(source: Reader, copy: Reader, may_lack: MayLack) -> 
     walk.found
 }
 
-/// One side's place in its log.
+/// One side's position in its log.
 pub(super) struct Reader {
     side: Side,
     range: Range<i64>,
     fetch: RangeFetch,
-    /// The next batch, not looked into.
+    /// The next batch, not yet decoded.
     batch: Option<RecordBatch>,
-    /// The rest of a batch that was.
+    /// The remaining records of a decoded batch.
     records: VecDeque<OwnRecord>,
     bytes: u64,
 }
 
-/// Where a side cannot be read, and why.
+/// A read error and its position.
 struct Broken {
     side: Side,
     at: i64,
     reason: String,
 }
 
-/// All that makes a record what it is.
+/// The fields of a record that are compared.
 #[derive(Debug, PartialEq, Eq)]
 struct OwnRecord {
     offset: i64,
@@ -83,7 +83,7 @@ impl Reader {
         }
     }
 
-    /// Goes to the next batch, if it stands between two.
+    /// Loads the next batch if the current one is finished.
     async fn fill(&mut self) -> Result<(), Broken> {
         if !self.is_between_batches() {
             return Ok(());
@@ -98,12 +98,12 @@ impl Reader {
         Ok(())
     }
 
-    /// Whether all that has come has been compared; after [`Reader::fill`]: whether that was all.
+    /// Returns true if nothing is buffered. After [`Reader::fill`], this means the end of the range.
     fn is_between_batches(&self) -> bool {
         self.batch.is_none() && self.records.is_empty()
     }
 
-    /// Looks into the batch, if it has not. How many it has opened.
+    /// Decodes the pending batch, if any, and returns the number of batches decoded.
     fn open(&mut self) -> Result<u64, Broken> {
         let Some(batch) = self.batch.take() else {
             return Ok(0);
@@ -158,7 +158,7 @@ struct Walk {
 }
 
 impl Walk {
-    /// Compares what comes next. False at the end.
+    /// Compares the next batch or records. Returns false at the end.
     async fn step(&mut self) -> bool {
         let filled = match self.source.fill().await {
             Ok(()) => self.copy.fill().await,
@@ -189,7 +189,7 @@ impl Walk {
             return false;
         };
         let (here, there) = (copy.header(), source.header());
-        // One that the range cuts is counted by its records.
+        // A batch that is partly outside the range is counted record by record.
         let is_whole = there.base_offset >= self.source.range.start;
         let same = is_whole
             && here.base_offset == there.base_offset
@@ -203,13 +203,13 @@ impl Walk {
         same
     }
 
-    /// Compares the records that both sides have at hand, until one has none.
+    /// Compares buffered records until one side runs out.
     fn next_records(&mut self) {
         loop {
             let (source, copy) = (self.source.records.front(), self.copy.records.front());
             let order = match (source, copy) {
                 (Some(source), Some(copy)) => source.offset.cmp(&copy.offset),
-                // The other side's next batch may begin behind these.
+                // The other side's next batch may begin after these records.
                 (Some(source), None) if source.offset < self.bound(Side::Copy) => Ordering::Less,
                 (None, Some(copy)) if copy.offset < self.bound(Side::Source) => Ordering::Greater,
                 _ => return,
@@ -222,7 +222,7 @@ impl Walk {
         }
     }
 
-    /// The first offset of which a side without records at hand has not said whether it has it.
+    /// Returns the lowest offset that a side without buffered records may still have.
     fn bound(&self, side: Side) -> i64 {
         let reader = match side {
             Side::Source => &self.source,

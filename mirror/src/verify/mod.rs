@@ -1,10 +1,11 @@
-//! Whether a copy is what its source is: both are read and compared, offset by offset.
+//! Verifies a copy by comparing it with its source, offset by offset.
 //!
 //! ```text
 //!  where each side begins and ends ─► what both have ─► compare: batch by batch by checksum, record by record where they differ
 //! ```
-//! Batches that are the same are never decompressed. Both sides' checksums are computed anew, so that damage on a disk is
-//! found too. Records that are not copied yet, or that one side has deleted at its beginning, are no differences.
+//! Identical batches are never decompressed. Checksums are recomputed on both sides, which also detects disk
+//! corruption. Records that are not copied yet, or are below one side's log start, do not count as
+//! differences.
 
 mod compare;
 mod report;
@@ -21,7 +22,7 @@ pub use report::{Compared, Difference, PartitionReport, Side, What};
 /// Partitions that are compared at a time.
 const AT_A_TIME: usize = 4;
 
-/// Why a topic cannot be compared.
+/// The reason that a topic cannot be compared.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum VerifyError {
@@ -30,20 +31,20 @@ pub enum VerifyError {
     NoTopic {
         /// The topic.
         topic: TopicName,
-        /// Which side.
+        /// The affected side.
         side: Side,
     },
-    /// One side does not answer.
+    /// One side does not respond.
     #[error("topic {topic}: the request to the {side} failed")]
     Unanswered {
         /// The topic.
         topic: TopicName,
-        /// Which side.
+        /// The affected side.
         side: Side,
-        /// Why.
+        /// The cause.
         source: Error,
     },
-    /// They are two topics of one name.
+    /// The topics have the same name but different ids.
     #[error(
         "topic {topic} has different ids at the source and the copy: it was recreated on one side, or the copy \
          does not preserve offsets"
@@ -52,7 +53,7 @@ pub enum VerifyError {
         /// The topic.
         topic: TopicName,
     },
-    /// The copy has partitions that the source has not.
+    /// The copy has more partitions than the source.
     #[error(
         "topic {topic} has {copy} partitions in the copy and {source_partitions} at the source"
     )]
@@ -66,13 +67,13 @@ pub enum VerifyError {
     },
 }
 
-/// Compares a topic's copy, which has the same name, with its source. The reports are in the order of partitions; those that the
-/// copy has not yet are left out.
+/// Compares a topic with its copy of the same name. Returns the reports in partition order, omitting
+/// partitions that the copy does not have yet.
 ///
 /// Memory: four partitions at a time, each with what two range readers hold and one batch of each side decompressed.
 ///
 /// # Errors
-/// What makes the topics incomparable; what is wrong with one partition is in its report.
+/// The topics cannot be compared. Problems of a single partition are in its report.
 pub async fn verify(
     source: &Client,
     copy: &Client,
@@ -88,7 +89,7 @@ pub async fn verify(
         source: both.compacts(Side::Source).await?,
         copy: both.compacts(Side::Copy).await?,
     };
-    // The copy first: the source may go on meanwhile, and is then only further.
+    // Query the copy first: the source can only move further ahead meanwhile.
     let copied = both.ends(Side::Copy, &partitions).await?;
     let there = both.ends(Side::Source, &partitions).await?;
     let pairs = partitions.iter().zip(there.into_iter().zip(copied));
@@ -133,7 +134,7 @@ impl Both<'_> {
         })
     }
 
-    /// The partitions of the copy, if it is one of this topic.
+    /// Checks that the copy belongs to this topic, and returns its partitions.
     async fn check(&self) -> Result<Vec<i32>, VerifyError> {
         let (copy, source) = (
             self.metadata(Side::Copy).await?,
@@ -156,14 +157,14 @@ impl Both<'_> {
         Ok(numbers)
     }
 
-    /// Whether a side drops records that have a successor of the same key.
+    /// Returns true if a side compacts the topic.
     async fn compacts(&self, side: Side) -> Result<bool, VerifyError> {
         let policy = self.client(side).topic_config(self.topic, "cleanup.policy");
         let policy = policy.await.map_err(self.unanswered(side))?;
         Ok(policy.is_some_and(|policy| policy.contains("compact")))
     }
 
-    /// Where each partition's log begins and ends.
+    /// Returns each partition's offset range.
     async fn ends(&self, side: Side, partitions: &[i32]) -> Result<Vec<Range<i64>>, VerifyError> {
         let isolation = IsolationLevel::ReadUncommitted;
         let logs = self

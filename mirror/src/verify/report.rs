@@ -1,16 +1,16 @@
-//! What a comparison of source and copy has found.
+//! The results of comparing a source and its copy.
 
 use std::fmt;
 use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
 
-/// One of the two that are compared.
+/// One side of the comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// Where the records come from.
+    /// The source cluster.
     Source,
-    /// Where they were copied to.
+    /// The target cluster.
     Copy,
 }
 
@@ -30,18 +30,18 @@ pub struct PartitionReport {
     pub topic: TopicName,
     /// Its number.
     pub partition: i32,
-    /// What the source had when it was looked up, after the copy.
+    /// The source's offsets, queried after the copy's.
     pub source: Range<i64>,
-    /// What the copy had.
+    /// The copy's offsets.
     pub copy: Range<i64>,
-    /// What both had, which was compared.
+    /// The common offsets, which were compared.
     pub range: Range<i64>,
-    /// What came of it.
+    /// The result of the comparison.
     pub compared: Compared,
 }
 
 impl PartitionReport {
-    /// Whether nothing is wrong. Records that are not copied yet are not wrong.
+    /// Returns true if there are no differences. Records that are not copied yet do not count.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         self.compared.differences.is_empty()
@@ -63,28 +63,28 @@ impl PartitionReport {
 /// A difference between source and copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
-    /// The offsets it is about, half open.
+    /// The affected offsets, half open.
     pub offsets: Range<i64>,
-    /// What is wrong with them.
+    /// The kind of difference.
     pub what: What,
 }
 
-/// How records of source and copy differ.
+/// A kind of difference between source and copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum What {
     /// The source has them and the copy does not.
     Missing,
     /// The copy has them and the source does not.
     Extra,
-    /// Both have them, with other contents.
+    /// Both have them, with different contents.
     Altered,
     /// Neither has them: they were deleted at the source before they were copied.
     Lost,
     /// One side cannot be read there, and nothing was compared from there on.
     Unreadable {
-        /// Which.
+        /// The unreadable side.
         side: Side,
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
@@ -110,22 +110,22 @@ impl fmt::Display for Difference {
     }
 }
 
-/// What a walk over both sides has found.
+/// The result of comparing one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Compared {
     /// Record batches that are the same on both sides.
     pub batches: u64,
-    /// Records that are the same, those of these batches and others.
+    /// Identical records, whether in identical batches or not.
     pub records: u64,
     /// Bytes of the copy that were read.
     pub bytes: u64,
     /// Batches of both sides that had to be decompressed.
     pub decompressed: u64,
-    /// Records that one side lacks, as it may: it compacts the topic.
+    /// Records that one side lacks because it compacts the topic.
     pub compacted: u64,
-    /// The first [`MOST`](Self::MOST) differences, neighbours of one kind as one.
+    /// The first [`MOST`](Self::MOST) differences. Adjacent ones of the same kind are merged.
     pub differences: Vec<Difference>,
-    /// How many more there are.
+    /// The number of further differences.
     pub more: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Whether the broker can be used, and why not.
+//! The broker's readiness, and the reasons when it is not ready.
 
 use std::{
     sync::{
@@ -14,16 +14,16 @@ use tracing::warn;
 use super::{Pages, observe::observe};
 use crate::{mirrored::MirrorReport, shared::Shared};
 
-/// How long a disk may take to say what is on it; then metrics are told without.
+/// Timeout for reading disk statistics; after it, the previous values are reported.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What is known of the broker, from before it is open until after it is closed.
+/// The broker's health, tracked from before it opens until after it closes.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    /// While its logs are open.
+    /// Set while the logs are open.
     broker: Mutex<Option<Weak<Shared>>>,
     stopping: AtomicBool,
-    /// Held by who looks at logs and disk.
+    /// Held while sampling the logs and the disk.
     observing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -34,7 +34,7 @@ impl Health {
         *known = Some(Arc::downgrade(broker));
     }
 
-    /// The broker takes no more connections.
+    /// The broker has stopped accepting connections.
     pub(crate) fn draining(&self) {
         self.stopping.store(true, Ordering::Release);
     }
@@ -83,12 +83,12 @@ impl Pages for Health {
         Some(broker.mirrors.reports(broker.clock.now_ms()))
     }
 
-    /// Waits for the disk for a bounded time, then tells what was so when somebody asked last. Cancel safe.
+    /// Returns fresh metrics, or the previous sample if the disk times out. Cancel safe.
     async fn metrics(&self) -> Option<String> {
         let broker = self.broker()?;
         let deadline = Instant::now() + PATIENCE;
         let observed = async {
-            // Who hangs keeps the lock: others wait outside the pool, not in it.
+            // A hung job keeps the lock, so other requests wait here instead of filling the pool.
             let alone = Arc::clone(&self.observing).lock_owned().await;
             let this = Arc::clone(&broker);
             let look = move || {

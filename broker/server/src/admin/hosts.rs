@@ -1,7 +1,8 @@
-//! The host names under which the admin address answers.
+//! The host names that the admin endpoint accepts.
 //!
-//! A web page can point its own domain at this address and read the answers through a visitor's browser (DNS rebinding).
-//! That takes a name in the public DNS, so such names must be known; addresses and private names always pass.
+//! A web page can point its own domain at this address and read the responses through a visitor's browser
+//! (DNS rebinding). That takes a name in the public DNS, so such names must be known; addresses and private
+//! names always pass.
 
 use std::{fs, net::IpAddr};
 
@@ -9,7 +10,7 @@ use hyper::http::uri::Authority;
 
 use crate::config::{Config, host_and_port};
 
-/// Endings of names that nobody can register.
+/// Domain suffixes that cannot be registered publicly.
 const PRIVATE: [&str; 6] = [
     ".localhost",
     ".localdomain",
@@ -27,7 +28,8 @@ pub struct AdminHosts {
 }
 
 impl AdminHosts {
-    /// The machine's own names and `names`, of which `*` stands for any. A refusal points to the setting `key`.
+    /// Accepts the machine's own names and `names`, where `*` matches any. Refusals refer to the setting
+    /// `key`.
     pub fn new<'a>(key: &str, names: impl IntoIterator<Item = &'a str>) -> Self {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
         let hostname = read("/proc/sys/kernel/hostname");
@@ -57,7 +59,7 @@ impl AdminHosts {
         Self::new("broker.admin_hosts", named.map(String::as_str))
     }
 
-    /// Whether a request with this `Host` header is answered.
+    /// Returns true if a request with this `Host` header is allowed.
     pub(super) fn accepts(&self, header: &[u8]) -> bool {
         let Ok(authority) = Authority::try_from(header) else {
             return header.is_empty();

@@ -1,4 +1,4 @@
-//! What mirrors of this broker say of themselves: as metrics, and as lines for people.
+//! Mirror status, as metrics and as human-readable lines.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use crate::{
     mirrored::{MirrorReport, MirrorStatus},
 };
 
-/// How long it is told what was wrong with a partition that is well again.
+/// The time for which a recovered partition still shows its last error.
 const REMEMBERED: Duration = Duration::from_secs(600);
 
-/// What mirrors say that are a process of their own, as metrics in Prometheus' text format: those that a broker has of its mirrors,
-/// by the same names. With `per_partition`, each partition has some of its own.
+/// Renders the metrics of a standalone mirror in Prometheus text format, under the same names that a broker
+/// uses. `per_partition` adds per-partition metrics.
 #[must_use]
 pub fn mirror_metrics(reports: &[MirrorReport], per_partition: bool) -> Option<String> {
     let registry = Registry::new();
@@ -87,7 +87,7 @@ fn observe_partition(metrics: &MirrorState, status: &MirrorStatus) {
     bytes.inc_by(status.copied_bytes);
 }
 
-/// A line for each mirror, and behind it one for each of its partitions.
+/// Renders one line per mirror, followed by one line per partition.
 pub(super) fn lines(reports: &[MirrorReport]) -> String {
     let mut text = String::new();
     for report in reports {

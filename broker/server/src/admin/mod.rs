@@ -1,11 +1,11 @@
-//! The HTTP side for operators: `/metrics`, `/mirrors`, `/healthz`, `/readyz`, on an address of its own.
+//! The admin HTTP endpoint: `/metrics`, `/mirrors`, `/healthz` and `/readyz`, on a separate address.
 //!
-//! What they say is for [`Pages`] to tell: for a broker `health`, which answers from the moment the address is open, so before the
-//! logs have been recovered, and until they have been closed; for mirrors that are a process of their own, that process.
+//! A [`Pages`] implementation supplies the content. The broker's is in `health`, and responds from before log
+//! recovery until the logs are closed. A standalone mirror supplies its own.
 //!
-//! Kept small, since whoever reaches it needs no name and no password: a bounded number of connections, each for one
-//! request and for a bounded time, and the first to go is who has asked nothing yet. A disk that hangs does not keep
-//! it from answering.
+//! The endpoint is unauthenticated, so it is kept minimal: connections are limited in number and duration,
+//! each serves one request, and those without a request are evicted first. It keeps responding when the disk
+//! hangs.
 
 mod health;
 mod hosts;
@@ -38,61 +38,61 @@ pub use self::mirrors::mirror_metrics;
 use self::places::{Place, Places};
 use crate::{error::Error, mirrored::MirrorReport};
 
-/// Connections at a time.
+/// Limit on concurrent connections.
 const MAX_CONNECTIONS: usize = 32;
-/// Of them, from one address.
+/// Limit on concurrent connections per address.
 const MAX_CONNECTIONS_PER_ADDRESS: usize = 8;
-/// Time for the head of a request.
+/// Timeout for the request headers.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for a request and its answer.
+/// Timeout for a request and its response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
-/// Largest head of a request.
+/// Size limit of the request headers.
 const HEAD_BYTES: usize = 16 * 1024;
 /// Pause after a failed accept.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What Prometheus calls its text format.
+/// Content type of the Prometheus text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// Of everything else.
+/// Content type of all other responses.
 const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 
-/// What a process tells of itself.
+/// The status that a process exposes on the admin endpoint.
 pub trait Pages: Send + Sync + 'static {
-    /// Why it cannot be used now, a sentence each; empty if it can.
+    /// Returns one sentence per reason that the process is not ready; empty if it is ready.
     fn reasons(&self) -> Vec<String>;
 
-    /// All metrics in Prometheus' text format; `None` while there is nothing to tell, which has its [`Self::reasons`]. Must be cancel
-    /// safe: who asks may go away.
+    /// Returns all metrics in Prometheus text format, or `None` while they are unavailable (see
+    /// [`Self::reasons`]). Must be cancel safe, because the client may disconnect.
     fn metrics(&self) -> impl Future<Output = Option<String>> + Send;
 
-    /// How far mirrors are; `None` as above.
+    /// Returns the progress of the mirrors, or `None` while it is unavailable.
     fn mirrors(&self) -> Option<Vec<MirrorReport>>;
 }
 
-/// The open address, answering until it is dropped.
+/// A bound admin endpoint, which serves until dropped.
 #[derive(Debug)]
 pub struct Admin<P> {
-    /// Where it is.
+    /// The bound address.
     pub(crate) address: SocketAddr,
-    /// What it tells.
+    /// The content provider.
     pub(crate) pages: Arc<P>,
-    /// Ends its tasks.
+    /// Cancels the tasks on drop.
     _stop: DropGuard,
 }
 
 impl<P: Pages> Admin<P> {
-    /// Opens the address that the configuration's `key` names, and begins to answer. Port 0 takes a free one. Cancel safe.
+    /// Binds the address from the setting `key` and starts serving. Port 0 picks a free port. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::Listen`]: it is not this machine's or taken.
+    /// [`Error::Listen`] if the address is in use or not local.
     pub async fn bind(key: &str, address: &str, pages: Arc<P>) -> Result<Self, Error> {
         Self::bind_for(key, address, AdminHosts::new(key, [address]), pages).await
     }
 
-    /// As [`Self::bind`], for more host names than the machine's and the one in `address`.
+    /// Like [`Self::bind`], but accepts host names beyond the machine's and the one in `address`.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Self::bind`].
     pub async fn bind_for(
         key: &str,
         address: &str,
@@ -189,7 +189,7 @@ async fn answer(
     }
     let host = request.headers().get(header::HOST);
     let is_foreign = host.is_some_and(|host| !hosts.accepts(host.as_bytes()));
-    // Probes get their status under any name: a refused probe would have a sound process restarted.
+    // Probes work under any host name: refusing one would get a healthy process restarted.
     match request.uri().path() {
         "/healthz" => text(StatusCode::OK, "alive\n".to_owned()),
         "/readyz" => match pages.reasons() {

@@ -1,4 +1,4 @@
-//! Looks at what nobody counts: logs, disk, groups, descriptors.
+//! Samples the gauges for logs, disk, groups and file descriptors.
 
 use super::mirrors;
 use crate::{descriptors, partition::Partition, shared::Shared, topics::Topic};
@@ -13,14 +13,14 @@ struct Sum {
     unflushed_bytes: u64,
 }
 
-/// Brings what [`crate::metrics::State`] holds up to date. Blocks on the disk and, shortly, on appends.
+/// Updates [`crate::metrics::State`]. Blocks on the disk and briefly on appends.
 pub(super) fn observe(shared: &Shared) {
     let state = &shared.metrics.state;
     let each = shared.config.metrics_per_partition;
     let mirrors = shared.mirrors.reports(shared.clock.now_ms());
     mirrors::observe(&state.mirrors, &mirrors, each);
     if each {
-        // Of topics that are gone nothing is told any more.
+        // Drop the series of deleted topics.
         state.partition_start.reset();
         state.partition_end.reset();
         state.partition_bytes.reset();
@@ -59,7 +59,7 @@ pub(super) fn observe(shared: &Shared) {
 }
 
 impl Sum {
-    /// Whether the partition is on line; then it counts.
+    /// Adds an online partition to the sums. Returns false if it is offline.
     fn add(&mut self, partition: &Partition) -> bool {
         let looked = partition.with_log(|log| Ok((log.segments(), log.unflushed_bytes())));
         let Ok((segments, unflushed_bytes)) = looked else {

@@ -1,7 +1,7 @@
-//! Who may have a connection for metrics and health: so many in all, and so many from one address.
+//! Connection limits of the admin endpoint, in total and per address.
 //!
-//! A connection that has not sent a whole request yet gives way to a new one, the oldest first: whoever opens
-//! connections and sends nothing keeps nobody out.
+//! A new connection evicts the oldest one that has not sent a complete request, so idle connections cannot
+//! lock other clients out.
 
 use std::{
     net::IpAddr,
@@ -10,7 +10,7 @@ use std::{
 
 use tokio_util::sync::CancellationToken;
 
-/// The places, in the order they were taken.
+/// The connection slots, oldest first.
 #[derive(Debug)]
 pub(super) struct Places {
     in_all: usize,
@@ -21,18 +21,18 @@ pub(super) struct Places {
 #[derive(Debug)]
 struct Taken {
     address: IpAddr,
-    /// Its request is here.
+    /// True once the request has arrived.
     has_request: bool,
     evicted: CancellationToken,
     number: u64,
 }
 
-/// One connection's place, given back when it is dropped.
+/// One connection's slot, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
     places: Arc<Places>,
     number: u64,
-    /// Cancelled when the connection must end for another.
+    /// Cancelled when the connection is evicted.
     pub(super) evicted: CancellationToken,
 }
 
@@ -45,7 +45,7 @@ impl Places {
         }
     }
 
-    /// A place for a connection from this address; none if all that would have to give way have sent their request.
+    /// Returns a slot for a connection from this address, or `None` if none is free or can be evicted.
     pub(super) fn enter(self: &Arc<Self>, address: IpAddr) -> Option<Place> {
         let address = address.to_canonical();
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
@@ -71,7 +71,7 @@ impl Places {
     }
 }
 
-/// Takes the place of the oldest that has no request and that `may` be meant; none if there is none.
+/// Evicts the oldest connection that has no request and matches `may`. Returns `None` if there is none.
 fn evict(taken: &mut Vec<Taken>, may: impl Fn(&Taken) -> bool) -> Option<()> {
     let oldest = taken.iter().position(|one| !one.has_request && may(one))?;
     taken.remove(oldest).evicted.cancel();
@@ -79,7 +79,7 @@ fn evict(taken: &mut Vec<Taken>, may: impl Fn(&Taken) -> bool) -> Option<()> {
 }
 
 impl Place {
-    /// Its request is here: it is not evicted any more.
+    /// Marks the request as received, which protects the connection from eviction.
     pub(super) fn has_request(&self) {
         let taken = self.places.taken.lock();
         let mut taken = taken.unwrap_or_else(PoisonError::into_inner);
@@ -118,7 +118,7 @@ mod tests {
         fourth.has_request();
         assert!(places.enter(address(5)).is_none(), "all are at work");
         drop(third);
-        // Of one that was evicted nothing is left to give back.
+        // An evicted connection has no slot to release.
         drop(second);
         assert!(places.enter(address(5)).is_some());
     }

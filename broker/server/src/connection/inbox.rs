@@ -1,16 +1,19 @@
-//! What a client has sent: bytes in, whole requests out.
+//! A connection's read buffer: bytes in, complete requests out.
 //!
 //! ```text
 //!  socket ─► buffer ─► length ─► limit ─► byte permit ─► as many bytes ─► request
 //!                                             └─ a larger one, until it is whole ─┘
 //! ```
 //!
-//! Requests are slices of the buffer, which is used again once they are gone. It has 16 KiB at first. A client that has
-//! more than that under way gets a larger one, so that one read takes in several requests, as long as the broker
-//! has memory set aside for that; a request larger than either gets what it needs, within the broker's bytes in
-//! flight, taken before the bytes are read: at first 1 MiB, then four times what has come, since who announces much need
-//! not send it. Both are given back when the client has been silent for a moment. Of the bytes in flight the largest request
-//! is set aside, for one at a time that finds the others taken: otherwise those that have begun could all wait for each other.
+//! Requests are slices of the buffer, which is reused once they are dropped. It starts at 16 KiB. A client
+//! with more in flight gets a larger buffer from a shared budget, so that one read receives several requests.
+//!
+//! A request that exceeds either size takes permits from the broker's in-flight budget before it is read:
+//! first 1 MiB, then four times the bytes received, because a client may announce more than it sends. Both
+//! kinds of memory are released after a short idle period.
+//!
+//! The in-flight budget reserves the maximum request size for one request at a time, to be used when the rest
+//! is exhausted. Otherwise partially read requests could deadlock.
 
 use std::{io, pin::Pin, sync::Arc, time::Duration};
 
@@ -30,13 +33,13 @@ use crate::{
     stream::Stream,
 };
 
-/// Bytes of a buffer at first.
+/// Initial buffer size.
 const SMALL_BUFFER: usize = 16 * 1024;
 
-/// Bytes of the buffer of a client that has much under way.
+/// Buffer size for a client with many bytes in flight.
 const LARGE_BUFFER: usize = 256 * 1024;
 
-/// Bytes of all such buffers of a broker.
+/// The broker's total budget for large buffers.
 const LARGE_BUFFERS: usize = 32 * 1024 * 1024;
 
 /// Requests up to this many bytes are read without a permit.
@@ -45,19 +48,19 @@ const SMALL_REQUEST: usize = 64 * 1024;
 /// Bytes of a larger request that are read with the first permit.
 const FIRST_STEP: usize = 1024 * 1024;
 
-/// How many times as many bytes the next permit is for.
+/// Growth factor from one permit to the next.
 const STEP: usize = 4;
 
-/// Largest request without records. Decoded, small fields take many times their bytes.
+/// Size limit of a request without records. Small fields take many times their wire size once decoded.
 const MAX_CONTROL_REQUEST: usize = 8 * 1024 * 1024;
 
-/// Largest request of a client that has yet to authenticate; a token has some hundred bytes.
+/// Request size limit before authentication; a token is a few hundred bytes.
 const UNAUTHENTICATED_REQUEST: usize = 16 * 1024;
 
-/// How long a silent client's buffer is kept as large as it was.
+/// The time that an idle client keeps its enlarged buffer.
 const LINGER: Duration = Duration::from_millis(100);
 
-/// What a frame's length reads as if it is the beginning of a TLS handshake.
+/// The first bytes of a TLS handshake, as they appear in a frame's length prefix.
 const TLS_HELLO: [u8; 2] = [0x16, 0x03];
 
 /// A broker's memory for requests that are being read.
@@ -65,14 +68,15 @@ const TLS_HELLO: [u8; 2] = [0x16, 0x03];
 pub(crate) struct RequestMemory {
     /// Bytes of requests that may still be read.
     in_flight: Arc<Semaphore>,
-    /// For one request at a time, as large as any may be, beside those bytes.
+    /// The reserve for one request of maximum size, in addition to `in_flight`.
     set_aside: Arc<Semaphore>,
-    /// Bytes that clients with much under way may have for their buffers.
+    /// The budget for large buffers.
     large: Arc<Semaphore>,
 }
 
 impl RequestMemory {
-    /// Of a configuration that was validated: the largest request fits in what is in flight.
+    /// Creates the budgets. `config` must be validated, so that the largest request fits in the in-flight
+    /// budget.
     pub(crate) fn new(config: &Config) -> Self {
         let in_flight = config.request_bytes_in_flight.as_u64() - config.max_request_bytes.as_u64();
         Self {
@@ -89,20 +93,20 @@ pub(super) struct Inbox {
     stop: CancellationToken,
     /// Bytes received and not yet taken.
     buffer: BytesMut,
-    /// For a buffer of [`LARGE_BUFFER`].
+    /// Permit for a buffer of [`LARGE_BUFFER`].
     large: Option<OwnedSemaphorePermit>,
-    /// For a buffer that one request made larger than that, of the broker's bytes in flight.
+    /// In-flight permit for a request that exceeds that size.
     in_flight: Option<OwnedSemaphorePermit>,
-    /// For a request with the bytes that are set aside for one.
+    /// Permit for the single-request reserve.
     set_aside: Option<OwnedSemaphorePermit>,
-    /// Rings when a client may have been silent for a moment.
+    /// Fires when the client may have gone idle.
     timer: Option<Pin<Box<Sleep>>>,
-    /// Bytes of the largest request that is read.
+    /// The current request size limit.
     limit: usize,
 }
 
 impl Inbox {
-    /// Empty; takes small requests only until [`Inbox::trust`].
+    /// Creates an empty inbox, which accepts only small requests until [`Inbox::trust`].
     pub(super) fn new(shared: &Arc<Shared>, stop: &CancellationToken) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -116,47 +120,47 @@ impl Inbox {
         }
     }
 
-    /// It is known who the client is: from now on requests may be as large as configured.
+    /// Raises the request size limit to the configured one, once the client is authenticated.
     pub(super) fn trust(&mut self) {
         let limit = self.shared.config.max_request_bytes.as_u64();
         self.limit = usize::try_from(limit).unwrap_or(usize::MAX);
     }
 
-    /// Where bytes go that are read for another reason than to take a request.
+    /// Returns the buffer, for callers that read from the socket themselves.
     pub(super) fn unread(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
 
-    /// The next request without its length, if it is here whole.
+    /// Takes the next request, without its length prefix, if it is fully buffered.
     pub(super) fn ready(&mut self) -> Option<Bytes> {
         let length = self.peek()?;
         self.buffer.advance(frame::PREFIX_LEN);
         Some(self.buffer.split_to(length).freeze())
     }
 
-    /// [`Inbox::ready`] for a request that `is` what is looked for.
+    /// Like [`Inbox::ready`], but only if the request matches `is`.
     pub(super) fn ready_if(&mut self, is: impl FnOnce(&[u8]) -> bool) -> Option<Bytes> {
         let length = self.peek()?;
         let request = self.buffer.get(frame::PREFIX_LEN..)?.get(..length)?;
         if is(request) { self.ready() } else { None }
     }
 
-    /// Whether a request is here whole.
+    /// Returns true if a complete request is buffered.
     pub(super) fn has_request(&self) -> bool {
         self.peek().is_some()
     }
 
-    /// The length of the next request, if it is here whole.
+    /// Returns the length of the next request if it is fully buffered.
     fn peek(&self) -> Option<usize> {
         let prefix = self.buffer.first_chunk()?;
         let length = frame::parse_length(*prefix, frame::MIN_REQUEST_LEN, self.limit).ok()?;
         (self.buffer.len() - prefix.len() >= length).then_some(length)
     }
 
-    /// The next request without its length. `None` when the client has left between two requests, or the broker
-    /// stops and no whole request is here.
+    /// Reads the next request, without its length prefix. Returns `None` if the client disconnects between
+    /// requests, or if the broker is stopping and no complete request is buffered.
     pub(super) async fn next(&mut self, stream: &mut Stream) -> Result<Option<Bytes>, Closed> {
-        // The request before has been handled. The buffer it needed was that permit's.
+        // The previous request is done: release its buffer together with the permit.
         if self.set_aside.is_some() {
             self.shrink();
         }
@@ -183,8 +187,8 @@ impl Inbox {
         self.receive(stream, length, patience).await
     }
 
-    /// The request of `length` bytes that has begun, for the bytes of which its client has so much time: not the time that
-    /// it waits for us. `None` when the broker stops.
+    /// Reads the rest of a request of `length` bytes. The client's timeout excludes time spent waiting for
+    /// the broker. Returns `None` if the broker is stopping.
     async fn receive(
         &mut self,
         stream: &mut Stream,
@@ -225,8 +229,8 @@ impl Inbox {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    /// The length of the next request, of which there is a part, taken from the buffer, and how much time is left for the
-    /// rest. `None` when the broker stops.
+    /// Consumes the length prefix of a partly received request, and returns it with the time left to read the
+    /// rest. Returns `None` if the broker is stopping.
     async fn length(&mut self, stream: &mut Stream) -> Result<Option<(usize, Duration)>, Closed> {
         let stop = self.stop.clone();
         let patience = self.shared.config.request_read_timeout;
@@ -251,10 +255,10 @@ impl Inbox {
         }
     }
 
-    /// Bytes of a request for which there is memory.
+    /// Returns the request size that the current permits cover.
     ///
-    /// Small requests wait for nothing: a few large ones that are slow to arrive must not keep everybody from
-    /// asking for metadata. `max_connections` bounds them.
+    /// Small requests need no permit, so a few slow, large requests cannot block metadata requests.
+    /// `max_connections` bounds their memory.
     fn covered(&self) -> usize {
         match &self.in_flight {
             Some(permit) => permit.num_permits(),
@@ -263,8 +267,8 @@ impl Inbox {
         }
     }
 
-    /// Waits for memory for more of a request than the bytes that are `covered`: for how many in all. `None` when the broker
-    /// stops.
+    /// Waits for memory beyond the `covered` bytes and returns the new total, or `None` if the broker is
+    /// stopping.
     async fn admit(&mut self, covered: usize, length: usize) -> Option<usize> {
         let size = covered.saturating_mul(STEP).max(FIRST_STEP).min(length);
         // Just checked to be within the limits.
@@ -289,7 +293,7 @@ impl Inbox {
         }
     }
 
-    /// Reads until so many bytes are here.
+    /// Reads until `length` bytes are buffered.
     async fn read_until(&mut self, stream: &mut Stream, length: usize) -> Result<(), Closed> {
         while self.buffer.len() < length {
             if self.fill(stream, length).await? == 0 {
@@ -299,8 +303,8 @@ impl Inbox {
         Ok(())
     }
 
-    /// Reads the first bytes of a request; 0 when the client has left. A client that is silent for a moment has its
-    /// buffer taken from it. Cancel safe.
+    /// Reads the first bytes of a request; returns 0 on disconnect. Releases the buffer if the client goes
+    /// idle. Cancel safe.
     async fn first(&mut self, stream: &mut Stream) -> Result<usize, Closed> {
         if self.in_flight.is_some() && is_exhausted(&self.shared.request_memory.in_flight) {
             self.shrink();
@@ -308,7 +312,7 @@ impl Inbox {
         let idle_timeout = self.shared.config.idle_timeout;
         let linger = LINGER.min(idle_timeout);
         let since = Instant::now();
-        // One timer for all waits: it is set again when it rings, not for each request.
+        // All waits share one timer, which is reset when it fires rather than per request.
         let timer = self.timer.take();
         let mut timer = timer.unwrap_or_else(|| Box::pin(sleep_until(since + linger)));
         loop {
@@ -335,7 +339,7 @@ impl Inbox {
         Ok(read.map_err(|_| Closed::Idle)??)
     }
 
-    /// Lets go of what one request made larger than usual; of bytes that are here there are no more than usual.
+    /// Releases the extra memory of an oversized request. The buffered bytes must fit the usual size.
     fn shrink(&mut self) {
         self.in_flight = None;
         self.set_aside = None;
@@ -345,7 +349,7 @@ impl Inbox {
         }
     }
 
-    /// Bytes of the buffer between requests.
+    /// Returns the buffer size between requests.
     fn usual(&self) -> usize {
         if self.large.is_some() {
             LARGE_BUFFER
@@ -354,13 +358,13 @@ impl Inbox {
         }
     }
 
-    /// Reads what there is, into a buffer with room for `wanted` bytes in all. Cancel safe.
+    /// Reads the available bytes into a buffer with capacity for `wanted` in total. Cancel safe.
     async fn fill(&mut self, stream: &mut Stream, wanted: usize) -> io::Result<usize> {
         let (held, size) = (self.buffer.len(), wanted.max(self.usual()));
         if held == 0 || self.buffer.capacity() < wanted {
             self.make_room(size);
         }
-        // Behind a request that is larger than usual nothing is read: it is not known how large its successor is.
+        // Do not read past an oversized request: the size of the next one is unknown.
         let room = size.min(self.buffer.capacity()).saturating_sub(held);
         let read = stream.read_buf(&mut (&mut self.buffer).limit(room)).await?;
         if read == room && wanted <= SMALL_BUFFER && self.large.is_none() {
@@ -371,12 +375,12 @@ impl Inbox {
         Ok(read)
     }
 
-    /// Makes the buffer as large as `size`, with its memory if no request is left in that.
+    /// Grows the buffer to `size`, reusing its allocation if no request still refers to it.
     fn make_room(&mut self, size: usize) {
         if self.buffer.try_reclaim(size - self.buffer.len()) {
             return;
         }
-        // So that the next request of this length fits behind its own length.
+        // Leave space for the length prefix of the next request of this size.
         let mut buffer = BytesMut::with_capacity(frame::PREFIX_LEN + size);
         buffer.extend_from_slice(&self.buffer);
         self.buffer = buffer;
@@ -392,7 +396,7 @@ fn check_control(length: usize, begun: &[u8]) -> Result<(), frame::Error> {
     Ok(())
 }
 
-/// Whether somebody waits for a permit.
+/// Returns true if a request is waiting for a permit.
 fn is_exhausted(budget: &Semaphore) -> bool {
     budget.available_permits() == 0
 }

@@ -1,12 +1,10 @@
-//! One connection: frames in, answers out, in order.
+//! One connection: requests in, responses out, in order.
 //!
-//! Requests of a connection are handled in the order they came in, as in Apache Kafka, so a client may send the next
-//! before it has the answer to the last and still gets the answers in order. Whatever is wrong with a frame ends this
-//! connection and nothing else.
+//! Requests are handled in arrival order, as in Apache Kafka, so clients can pipeline them. A malformed frame
+//! closes only its own connection.
 //!
-//! A client that has several requests under way pays for one read and one write, not for one a request: requests to
-//! produce that are here together are handled together, and short answers wait in the outbox while further whole
-//! requests are here and each is answered without waiting for anything.
+//! Pipelined requests share one read and one write. Buffered produce requests are handled together, and short
+//! responses collect in the outbox as long as further buffered requests complete without waiting.
 //!
 //! ```text
 //!  TLS handshake ─► SASL ─┐
@@ -14,8 +12,8 @@
 //!  socket ─► Inbox ─► requests ─► handlers::dispatch_all ─► outbox ─► socket
 //! ```
 //!
-//! Where a listener has TLS or SASL, both must be over by `authentication_timeout` after the connection was
-//! accepted, and until then requests are small.
+//! The TLS handshake and SASL authentication must finish within `authentication_timeout` of the accept. Until
+//! then, only small requests are allowed.
 
 use std::{io, net::SocketAddr, pin::pin, sync::Arc, task::Poll, time::Duration};
 
@@ -42,49 +40,49 @@ mod inbox;
 
 pub(crate) use self::inbox::RequestMemory;
 
-/// How long the end of a TLS connection may take to be said.
+/// Timeout for the TLS shutdown.
 const GOODBYE: Duration = Duration::from_secs(1);
 
-/// Bytes of a file that are sent at once: others are served in between.
+/// File bytes sent per call, so that other connections are served in between.
 const SENT_AT_ONCE: usize = 1024 * 1024;
 
-/// Requests that are handled together, at most.
+/// Maximum number of requests handled together.
 const TOGETHER: usize = 64;
 
-/// Bytes of answers that wait in the outbox for more; a longer answer is written by itself.
+/// Outbox capacity; a longer response is written directly.
 const OUTBOX: usize = 16 * 1024;
 
-/// Why a connection was closed by this side.
+/// The reason that the broker closed a connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Closed {
-    /// No request has such a length.
+    /// The frame length is invalid.
     #[error(transparent)]
     BadLength(#[from] frame::Error),
-    /// Neither a request nor room for an answer for too long.
+    /// The client neither sent a request nor read a response for too long.
     #[error("idle for too long")]
     Idle,
-    /// A request began and did not end.
+    /// A request stalled midway.
     #[error("the request did not arrive in time")]
     Stalled,
-    /// The client closed the connection in the middle of a frame, or while its answer was awaited.
+    /// The client closed the connection in the middle of a frame, or while its response was awaited.
     #[error("the client disconnected")]
     ClientLeft,
     /// The TLS handshake failed.
     #[error("the TLS handshake failed: {0}")]
     Handshake(io::Error),
-    /// TLS where none is spoken.
+    /// A TLS handshake arrived on a listener without TLS.
     #[error("the client uses TLS, but this listener does not")]
     UnexpectedTls,
-    /// TLS handshake and authentication were not over in time.
+    /// The TLS handshake or authentication timed out.
     #[error("authentication timed out")]
     Unauthenticated,
     /// The client could not authenticate.
     #[error("not authenticated: {0}")]
     NotAuthenticated(Refusal),
-    /// The user is no longer among the users.
+    /// The user was removed.
     #[error("the user was removed")]
     UserRemoved,
-    /// The request is not answered.
+    /// The request was refused without a response.
     #[error(transparent)]
     Refused(#[from] handlers::Refused),
     /// The network failed.
@@ -93,7 +91,7 @@ pub(crate) enum Closed {
 }
 
 impl Closed {
-    /// Why somebody was not let in, and who it was as far as that is known.
+    /// Returns the cause of an authentication failure, with the client's identity if known.
     fn refusal(&self) -> Refusal {
         if let Self::NotAuthenticated(refusal) = self {
             return refusal.clone();
@@ -101,7 +99,7 @@ impl Closed {
         Refusal::new(self.to_string())
     }
 
-    /// Whether somebody was not let in.
+    /// Returns true for handshake and authentication failures.
     const fn is_rejection(&self) -> bool {
         matches!(
             self,
@@ -114,20 +112,20 @@ impl Closed {
     }
 }
 
-/// A connection as it was accepted.
+/// A newly accepted connection.
 #[derive(Debug)]
 pub(crate) struct Accepted {
     /// Its socket.
     pub(crate) socket: TcpStream,
     /// The client's address.
     pub(crate) peer: SocketAddr,
-    /// Where it came in.
+    /// The listener that accepted it.
     pub(crate) listener: Arc<ListenerConfig>,
-    /// Its place among `max_connections`.
+    /// Its slot within `max_connections`.
     pub(crate) ticket: Ticket,
 }
 
-/// Serves one connection until the client leaves, `stop` is cancelled or something is wrong.
+/// Serves one connection until the client disconnects, `stop` is cancelled or an error occurs.
 pub(crate) async fn run(
     shared: Arc<Shared>,
     accepted: Accepted,
@@ -181,12 +179,12 @@ async fn serve(
         outbox: BytesMut::new(),
     };
     let ended = connection.serve(deadline, &ticket).await;
-    // Best effort: who has gone does not hear it.
+    // Best effort: the client may have disconnected.
     let _said = timeout(GOODBYE, connection.stream.shutdown()).await;
     ended
 }
 
-/// The TLS handshake, where the listener has one, and who the client is by its certificate.
+/// Performs the TLS handshake if the listener has TLS, and identifies the client by its certificate.
 async fn secure(
     shared: &Shared,
     socket: TcpStream,
@@ -209,7 +207,7 @@ async fn secure(
     Ok((Stream::Tls(Box::new(stream)), principal))
 }
 
-/// Where the requests of a connection come from, for the handlers.
+/// The origin of a connection's requests, for the handlers.
 struct Origin {
     shared: Arc<Shared>,
     listener: Arc<ListenerConfig>,
@@ -237,12 +235,12 @@ struct Connection {
     stream: Stream,
     /// Requests not yet handled.
     inbox: Inbox,
-    /// Answers not yet written.
+    /// Responses not yet written.
     outbox: BytesMut,
 }
 
 impl Connection {
-    /// Answers until the client leaves or the broker stops; first of all it must be known who the client is.
+    /// Authenticates the client, then serves it until it disconnects or the broker stops.
     async fn serve(&mut self, deadline: Instant, ticket: &Ticket) -> Result<(), Closed> {
         if !self.origin.listener.protocol.has_sasl() {
             return self.answer_all(Some(ticket)).await;
@@ -263,7 +261,7 @@ impl Connection {
         }
     }
 
-    /// Answers a client that has been let in. Its first request confirms a ticket that no log-in has.
+    /// Serves an admitted client. Its first request confirms the ticket if authentication has not.
     async fn answer_all(&mut self, mut unconfirmed: Option<&Ticket>) -> Result<(), Closed> {
         self.inbox.trust();
         loop {
@@ -299,12 +297,12 @@ impl Connection {
         }
     }
 
-    /// Whether an answer may wait for more: it is short, and nothing goes with it.
+    /// Returns true if a response can wait in the outbox: it is short and has nothing attached.
     fn may_wait(&self, reply: &Reply) -> bool {
         reply.files.is_empty() && self.outbox.len() + reply.len() <= OUTBOX
     }
 
-    /// The request, and those behind it that are here and may be handled together with it.
+    /// Returns the request and the buffered requests after it that can be handled with it.
     fn together(&mut self, request: Bytes) -> Vec<Bytes> {
         let is_produce = handlers::is_produce(&request);
         let mut requests = vec![request];
@@ -317,13 +315,13 @@ impl Connection {
         requests
     }
 
-    /// Writes the answers that wait.
+    /// Writes the pending responses.
     async fn send(&mut self) -> Result<(), Closed> {
         let patience = self.origin.shared.config.idle_timeout;
         write_all(&mut self.stream, &mut self.outbox, patience).await
     }
 
-    /// Lets the client authenticate: who it is. `None` when it has left, or the broker stops.
+    /// Authenticates the client. Returns `None` if it disconnects or the broker stops.
     async fn authenticate(&mut self, ticket: &Ticket) -> Result<Option<Principal>, Closed> {
         let mut session = Session::Start;
         while let Some(frame) = self.inbox.next(&mut self.stream).await? {
@@ -349,8 +347,8 @@ impl Connection {
         Ok(None)
     }
 
-    /// Handles requests; if they wait for something, the answers so far go first. A client that leaves while its
-    /// answer is awaited frees what it held; but what it has produced is appended, for it may have asked for no answer.
+    /// Handles requests, first sending pending responses if they have to wait. A disconnect releases the
+    /// request's resources, but produced records are still appended, because the client may have used acks=0.
     async fn answer(&mut self, requests: Vec<Bytes>) -> Result<Answers, Closed> {
         let Self {
             origin,
@@ -405,7 +403,7 @@ impl Connection {
     }
 }
 
-/// Writes all of `bytes`, of which some must be taken within `patience`.
+/// Writes all of `bytes`, failing if there is no progress within `patience`.
 async fn write_all(
     stream: &mut Stream,
     bytes: &mut BytesMut,
@@ -427,7 +425,7 @@ async fn write_all(
     Ok(())
 }
 
-/// What `sending` gives; it has time until `patience` is over. A timer is made only when it has to wait.
+/// Awaits `sending` with a timeout of `patience`. Creates a timer only if it has to wait.
 async fn at_once_or_within<T>(
     patience: Duration,
     sending: impl Future<Output = io::Result<T>>,
@@ -440,7 +438,7 @@ async fn at_once_or_within<T>(
     Ok(sent.map_err(|_| Closed::Idle)??)
 }
 
-/// Sends a part of a log, of which some must be taken within `patience`.
+/// Sends a slice of a log, failing if there is no progress within `patience`.
 async fn send_file(
     stream: &mut Stream,
     slice: &LogSlice,
@@ -461,7 +459,7 @@ async fn send_file(
     Ok(())
 }
 
-/// Says so when a connection ends by a panic, which the runtime confines to its task.
+/// Logs a connection's panic, which the runtime confines to its task.
 struct PanicLog(SocketAddr);
 
 impl Drop for PanicLog {

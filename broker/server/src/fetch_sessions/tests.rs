@@ -1,4 +1,4 @@
-//! Sessions without sockets: what is answered, in which order, and who gives way.
+//! Tests sessions without sockets: response content, ordering and eviction.
 
 use super::*;
 use bytes::Bytes;
@@ -24,7 +24,7 @@ fn request(session_id: i32, session_epoch: i32, asked: &[(&str, i32, i64)]) -> F
     }
 }
 
-/// What a partition at rest gives.
+/// The result of an idle partition.
 fn at_rest() -> PartitionData {
     PartitionData {
         high_watermark: 5,
@@ -55,7 +55,7 @@ fn named(asked: &Asked) -> String {
     }
 }
 
-/// One request and its answer: the id of the session, what was looked at, what was answered.
+/// Runs one request. Returns the session id, the partitions read and the partitions in the response.
 fn exchange(
     sessions: &FetchSessions,
     mut request: FetchRequest,
@@ -120,7 +120,7 @@ fn an_incremental_answer_holds_what_is_new() {
     };
     assert_eq!(next(&only("a-0", cut)), ["a-0"]);
     assert_eq!(next(&|_| at_rest()), ["a-0"]);
-    // An error is told each time, and that it is gone, too.
+    // An error is reported every time, and so is its clearing.
     assert_eq!(next(&only("a-0", failed())), ["a-0"]);
     assert_eq!(next(&only("a-0", failed())), ["a-0"]);
     assert_eq!(next(&|_| at_rest()), ["a-0"]);
@@ -244,12 +244,12 @@ fn the_unused_and_then_the_smaller_give_way_and_nobody_else() {
     let alive = |id| sessions.lock().entries.contains_key(&id);
     let small = open(&sessions, &[("a", 0, 0)], start);
     let large = open(&sessions, &[("a", 0, 0), ("a", 1, 0)], start);
-    // Both are young: no room.
+    // Both are too recent to evict.
     assert_eq!(
         open(&sessions, &[("b", 0, 0), ("b", 1, 0)], start + SOON),
         0
     );
-    // Both are in use and settled: the larger newcomer takes the place of the smaller one.
+    // Both are active and old: the larger new session evicts the smaller one.
     let used = start + LATER;
     for id in [small, large] {
         exchange(&sessions, request(id, 1, &[]), used, |_| at_rest()).unwrap();
@@ -257,7 +257,7 @@ fn the_unused_and_then_the_smaller_give_way_and_nobody_else() {
     assert_eq!(open(&sessions, &[("c", 0, 0)], used + SOON), 0);
     let newcomer = open(&sessions, &[("b", 0, 0), ("b", 1, 0)], used + SOON);
     assert!(newcomer != 0 && !alive(small) && alive(large));
-    // Unused for long: any newcomer takes the place of the one longest unused.
+    // After a long idle time, any new session evicts the least recently used.
     let last = open(&sessions, &[("c", 0, 0)], used + LATER);
     assert!(last != 0 && !alive(large) && alive(newcomer));
     assert_eq!(sessions.lock().entries.len(), 2);

@@ -1,4 +1,4 @@
-//! What an operator can set about consumer groups.
+//! Consumer group configuration.
 
 use std::time::Duration;
 
@@ -22,13 +22,13 @@ pub struct Config {
     /// Kafka: `group.max.session.timeout.ms`.
     #[serde(with = "text_duration")]
     pub max_session_timeout: Duration,
-    /// How long the first rebalance of an empty group waits for more members; begun anew as they come, at most
-    /// for their rebalance timeout. Default 3 s. Kafka: `group.initial.rebalance.delay.ms`.
+    /// The time that an empty group's first rebalance waits for more members. It restarts as members join, up
+    /// to their rebalance timeout. Default 3 s. Kafka: `group.initial.rebalance.delay.ms`.
     #[serde(with = "text_duration")]
     pub initial_rebalance_delay: Duration,
-    /// Members of one group. Default 10000. Kafka: `group.max.size`, which has no bound by default.
+    /// Limit on members per group. Default 10000. Kafka: `group.max.size`, which has no bound by default.
     pub max_members: usize,
-    /// Groups in total; a request that would make one more gets `POLICY_VIOLATION`. Default 100000. No Kafka
+    /// Limit on groups; a request that would exceed it gets `POLICY_VIOLATION`. Default 100000. No Kafka
     /// property; it bounds memory.
     pub max_groups: usize,
     /// Largest sum of a member's protocols and their metadata. Default 1 MiB. No Kafka property; it bounds memory.
@@ -37,14 +37,14 @@ pub struct Config {
     /// Sum of the same over the members of all groups; a member beyond it gets `GROUP_MAX_SIZE_REACHED`. At least
     /// `max_member_bytes`. Default 128 MiB. No Kafka property; it bounds memory.
     pub max_members_bytes: ByteSize,
-    /// Time that offsets of a group without members are kept, from when the last member left or, without
-    /// members ever, from each commit. Default 168 h. Kafka: `offsets.retention.minutes`.
+    /// Retention of an empty group's offsets, counted from when the last member left, or from each commit if
+    /// it never had members. Default 168 h. Kafka: `offsets.retention.minutes`.
     #[serde(with = "text_duration")]
     pub offsets_retention: Duration,
-    /// Longest note kept with an offset, in bytes. Default 4096. Kafka: `offset.metadata.max.bytes`.
+    /// Size limit of offset metadata, in bytes. Default 4096. Kafka: `offset.metadata.max.bytes`.
     pub max_offset_metadata_bytes: usize,
-    /// Partitions of `__consumer_offsets` when it is made, which is at the first need. Default 1.
-    /// Kafka: `offsets.topic.num.partitions`, 50.
+    /// Partition count of `__consumer_offsets`, which is created on first use. Default 1. Kafka:
+    /// `offsets.topic.num.partitions`, 50.
     pub offsets_partitions: usize,
 }
 
@@ -66,7 +66,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// All problems, for the broker's own check.
+    /// Returns all validation errors.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let checks = [
             (

@@ -1,4 +1,4 @@
-//! All groups of this broker: finds them, runs their timers, waits for their answers.
+//! The group coordinator: looks up groups, runs their timers and awaits their responses.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -45,28 +45,28 @@ pub(crate) struct Coordinator {
     tasks: TaskTracker,
     topic: Arc<OffsetsTopic>,
     loaded: AtomicBool,
-    /// Topics deleted before the groups had been read; held while that ends.
+    /// Topics deleted while the groups were loading. The lock is held while loading finishes.
     gone: Mutex<BTreeSet<String>>,
     stop: CancellationToken,
     groups: RwLock<HashMap<ByteString, Arc<Cell>>>,
-    /// What is left of `groups.max_members_bytes`.
+    /// The remaining budget of `groups.max_members_bytes`.
     members_bytes: Arc<Semaphore>,
 }
 
-/// A group behind its lock.
+/// A group and its lock.
 #[derive(Debug)]
 struct Cell {
     inner: Mutex<Inner>,
-    /// A deadline may have come nearer.
+    /// Notified when the next deadline may have moved earlier.
     sooner: Notify,
 }
 
 #[derive(Debug)]
 struct Inner {
     group: Group,
-    /// Whether its timer runs.
+    /// True while the group's timer is running.
     timed: bool,
-    /// The flush that its last record owes.
+    /// The flush that the group's last record requires.
     owed: Option<Owed>,
 }
 
@@ -83,7 +83,7 @@ impl Cell {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A transition that panicked may have left members without an answer; their timers put that right.
+        // A transition that panicked may have left members without a response; their timers resolve that.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -119,7 +119,7 @@ impl Coordinator {
         &self.config.groups
     }
 
-    /// Reads what was written down; until it has, requests are told to come again.
+    /// Loads the persisted groups. Until then, requests get a retriable error.
     pub(crate) async fn load(self: &Arc<Self>) {
         let this = Arc::clone(self);
         if self.pool.run(move || this.load_blocking()).await.is_err() {
@@ -145,7 +145,7 @@ impl Coordinator {
             }
         });
         let (now, wall_ms) = (Instant::now(), self.clock.now_ms());
-        // Of topics that were deleted by a broker that ended before it had forgotten them.
+        // Topics that were deleted just before a shutdown or crash, and still have offsets.
         let mut unknown = BTreeSet::new();
         for (id, (stored, offsets)) in found {
             let topics = offsets.topics().map(|(name, _)| name);
@@ -172,7 +172,7 @@ impl Coordinator {
         self.loaded.store(true, Ordering::Release);
     }
 
-    /// Answers all that wait, and ends the timers. For shutdown.
+    /// Completes all pending requests and stops the timers, for shutdown.
     pub(crate) fn stop(&self) {
         self.stop.cancel();
     }
@@ -185,10 +185,10 @@ impl Coordinator {
         self.groups.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether groups can be served.
+    /// Checks that groups can be served.
     ///
     /// # Errors
-    /// Not read yet, or the broker stops.
+    /// The groups are still loading, or the broker is stopping.
     pub(crate) fn check_ready(&self) -> Result<(), ErrorCode> {
         if self.stop.is_cancelled() {
             Err(ErrorCode::CoordinatorNotAvailable)
@@ -199,21 +199,21 @@ impl Coordinator {
         }
     }
 
-    /// Whether a group can be served.
+    /// Checks that this group can be served.
     ///
     /// # Errors
-    /// As [`Self::check_ready`], or what it wrote is not known.
+    /// See [`Self::check_ready`]. Also fails if the group's persisted state is unavailable.
     pub(crate) fn check_served(&self, group: &str) -> Result<(), ErrorCode> {
         self.check_ready()?;
         self.topic.check(group)
     }
 
-    /// Whether what was written down has been read.
+    /// Returns true once the persisted groups are loaded.
     pub(crate) fn is_loaded(&self) -> bool {
         self.loaded.load(Ordering::Acquire)
     }
 
-    /// How many groups there are, and members of all of them.
+    /// Returns the total numbers of groups and members.
     pub(crate) fn count(&self) -> (usize, usize) {
         let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();
         let members = cells.iter().map(|cell| cell.lock().group.count_members());
@@ -243,7 +243,7 @@ impl Coordinator {
         Ok(cell)
     }
 
-    /// Runs a transition on a group, alone.
+    /// Runs a transition under the group's lock.
     fn change<T>(&self, cell: &Cell, transition: impl FnOnce(&mut Group, &At<'_>) -> T) -> T {
         let mut inner = cell.lock();
         let journal = self.topic.of_group(inner.group.id.clone());
@@ -260,8 +260,8 @@ impl Coordinator {
         changed
     }
 
-    /// Waits for the flush that a group's records owe (`flush.messages`, or a topic that shows only what is flushed).
-    /// Dropping it is safe: a flush that has begun ends by itself.
+    /// Waits for the flush that a group's records require (by `flush.messages` or flushed visibility). Cancel
+    /// safe: a started flush runs to completion.
     async fn settle(&self, cell: &Cell) -> Result<(), ErrorCode> {
         let owed = cell.lock().owed.clone();
         let Some(owed) = owed else { return Ok(()) };
@@ -281,7 +281,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Makes sure that the group's timer runs, and looks at its deadlines anew.
+    /// Starts the group's timer if needed, and makes it recheck the deadlines.
     fn arm(self: &Arc<Self>, cell: &Arc<Cell>) {
         let mut inner = cell.lock();
         if inner.group.next_deadline().is_none() {
@@ -310,10 +310,11 @@ impl Coordinator {
         }
     }
 
-    /// Makes the topic in which groups are written, if it is missing: off the runtime's threads, before a group is locked.
+    /// Creates the offsets topic if it is missing. Runs off the runtime's threads, before any group is
+    /// locked.
     ///
     /// # Errors
-    /// It cannot be made now; clients try again.
+    /// The topic cannot be created; clients retry.
     pub(crate) async fn make_topic(&self) -> Result<(), ErrorCode> {
         if self.topic.is_there() {
             return Ok(());
@@ -323,10 +324,10 @@ impl Coordinator {
         made.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
     }
 
-    /// Memory for the protocols of a member, of so many bytes.
+    /// Reserves `bytes` for a member's protocols.
     ///
     /// # Errors
-    /// The members of all groups have all of it.
+    /// The budget shared by all groups is exhausted.
     pub(crate) fn hold(&self, bytes: usize) -> Result<Arc<OwnedSemaphorePermit>, ErrorCode> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         let held = Arc::clone(&self.members_bytes).try_acquire_many_owned(permits);
@@ -336,7 +337,8 @@ impl Coordinator {
         })
     }
 
-    /// Joins a group; waits until its generation is complete. Dropped, it leaves the member its session timeout.
+    /// Joins a group and waits for the generation to complete. If cancelled, the member stays until its
+    /// session times out.
     pub(crate) async fn join(
         self: &Arc<Self>,
         group: &ByteString,
@@ -344,7 +346,7 @@ impl Coordinator {
     ) -> JoinGroupResponse {
         let member_id = join.member_id.clone();
         let refuse = |code| refused_join(code, member_id.clone());
-        // A join that no group would accept must not make one.
+        // An invalid join must not create a group.
         if self.check_served(group).is_ok() && self.find(group).is_none() {
             if !member_id.is_empty() {
                 return refuse(ErrorCode::UnknownMemberId);
@@ -361,7 +363,7 @@ impl Coordinator {
         self.answer(&cell, ask).await.unwrap_or_else(refuse)
     }
 
-    /// Waits for a member's assignment. Dropped, it leaves the member its session timeout.
+    /// Waits for a member's assignment. If cancelled, the member stays until its session times out.
     pub(crate) async fn sync(self: &Arc<Self>, group: &str, sync: Sync) -> SyncGroupResponse {
         let cell = match self.cell(group) {
             Ok(cell) => cell,
@@ -371,7 +373,7 @@ impl Coordinator {
         self.answer(&cell, ask).await.unwrap_or_else(refused_sync)
     }
 
-    /// Asks a group something that it may answer later.
+    /// Submits a request whose response the group may defer.
     async fn answer<T>(
         self: &Arc<Self>,
         cell: &Arc<Cell>,
@@ -395,7 +397,7 @@ impl Coordinator {
         response
     }
 
-    /// The group, made if it is not there, with the topic to write it down.
+    /// Returns the group, creating it and the offsets topic if needed.
     async fn cell_to_change(&self, group: &ByteString) -> Result<Arc<Cell>, ErrorCode> {
         self.check_served(group)?;
         self.make_topic().await?;
@@ -403,13 +405,13 @@ impl Coordinator {
         self.find_or_make(group)
     }
 
-    /// The group, if it is there.
+    /// Returns an existing group.
     fn cell(&self, group: &str) -> Result<Arc<Cell>, ErrorCode> {
         self.check_served(group)?;
         self.find(group).ok_or(ErrorCode::UnknownMemberId)
     }
 
-    /// A sign of life of a member.
+    /// Handles a member's heartbeat.
     ///
     /// # Errors
     /// See [`Group::heartbeat`].
@@ -418,10 +420,10 @@ impl Coordinator {
         self.change(&cell, |group, at| group.heartbeat(caller, at))
     }
 
-    /// Members leave a group; a code for each.
+    /// Removes members from a group and returns a code for each.
     ///
     /// # Errors
-    /// Not served now, or no such group.
+    /// The group is unavailable or does not exist.
     pub(crate) fn leave(
         self: &Arc<Self>,
         group: &str,
@@ -455,10 +457,10 @@ impl Coordinator {
         self.settle(&cell).await
     }
 
-    /// Looks at a group; `None` if there is none.
+    /// Inspects a group. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Not served now.
+    /// The group is unavailable.
     pub(crate) fn look<T>(
         &self,
         group: &str,
@@ -472,7 +474,7 @@ impl Coordinator {
     /// State and members of a group; `None` if there is none.
     ///
     /// # Errors
-    /// Not served now.
+    /// The group is unavailable.
     pub(crate) fn describe(&self, group: &str) -> Result<Option<Described>, ErrorCode> {
         let described = self.look(group, Group::describe)?;
         Ok(described.filter(|described| described.state != State::Dead.name()))
@@ -481,7 +483,7 @@ impl Coordinator {
     /// All groups.
     ///
     /// # Errors
-    /// Not served now.
+    /// The coordinator is unavailable.
     pub(crate) fn list(&self) -> Result<Vec<ListedGroup>, ErrorCode> {
         self.check_ready()?;
         let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();
@@ -501,10 +503,10 @@ impl Coordinator {
         self.settle(&cell).await
     }
 
-    /// The topics whose offsets a group may not lose now.
+    /// Returns the topics whose offsets must not be deleted from the group.
     ///
     /// # Errors
-    /// No such group, or it may lose none.
+    /// The group does not exist, or none of its offsets may be deleted.
     pub(crate) fn check_delete_offsets(
         &self,
         group: &str,
@@ -513,7 +515,7 @@ impl Coordinator {
         checked.unwrap_or(Err(ErrorCode::GroupIdNotFound))
     }
 
-    /// Forgets offsets of a group.
+    /// Deletes offsets of a group.
     ///
     /// # Errors
     /// No such group, or it could not be written.
@@ -528,7 +530,7 @@ impl Coordinator {
         self.settle(&cell).await
     }
 
-    /// Forgets all groups' offsets of a topic that has been deleted; while groups are being read, at the end of that.
+    /// Removes a deleted topic's offsets from all groups. Deferred while the groups are loading.
     pub(crate) fn forget_topic(&self, topic: &str) {
         let mut gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
         if self.is_loaded() {
@@ -539,18 +541,18 @@ impl Coordinator {
         }
     }
 
-    /// Whether what some groups wrote cannot be read, so that they are not served.
+    /// Returns true if some groups are not served because their state is unreadable.
     pub(crate) fn are_damaged(&self) -> bool {
         self.is_loaded() && self.topic.is_damaged()
     }
 
-    /// Has `delete` take away the topic in which groups are written, and ends all groups with it. Until that is done
-    /// requests are told to come again.
+    /// Calls `delete` to remove the offsets topic, and deletes all groups. Meanwhile, requests get a
+    /// retriable error.
     ///
     /// # Errors
-    /// Those of `delete`; then the groups stay.
+    /// Any error from `delete`, in which case the groups remain.
     pub(crate) fn begin_anew<E>(&self, delete: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
-        // Whoever wants a topic forgotten waits for the end of this.
+        // Blocks `forget_topic` until this is done.
         let _gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
         self.loaded.store(false, Ordering::Release);
         let deleted = delete();
@@ -572,8 +574,7 @@ impl Coordinator {
         );
     }
 
-    /// Forgets offsets that have been kept long enough by `steady_ms`, the clock that does not jump, and groups of which
-    /// nothing is left.
+    /// Removes expired offsets and vacant groups. `steady_ms` comes from the clock that does not jump.
     pub(crate) fn expire(&self, steady_ms: i64) {
         if self.check_ready().is_err() {
             return;
@@ -625,7 +626,7 @@ fn next_deadline_or_untimed(cell: &Cell) -> Option<Instant> {
     deadline
 }
 
-/// A client that waits for an answer; dropped before it has it, the client has left.
+/// A guard for a pending request. Dropping it before the response means that the client disconnected.
 struct Leaving<'a> {
     coordinator: &'a Arc<Coordinator>,
     cell: &'a Arc<Cell>,

@@ -1,5 +1,5 @@
-//! One group driven by bytes: joins, syncs, leaves, time that passes, a journal that refuses, a restart. What must
-//! hold after each step is checked by [`check`].
+//! Drives one group from fuzz input: joins, syncs, leaves, elapsed time, journal failures and restarts.
+//! [`check`] verifies the invariants after each step.
 
 use std::{cell::RefCell, time::Duration};
 
@@ -18,14 +18,14 @@ use super::{
     state::{At, Group, Journal, State},
 };
 
-/// Members that are remembered, to speak as them later.
+/// The number of member ids kept for later requests.
 const KNOWN: usize = 8;
 /// Steps of a rebalance that may be due at the same time.
 const STEPS: usize = 4;
-/// Timers due one after the other until every waiting member must have its answer.
+/// The number of timer expiries within which every waiting member must get a response.
 const PATIENCE: usize = 64;
 
-/// Keeps what was written, decoded from its bytes.
+/// An in-memory journal of decoded records.
 #[derive(Default)]
 struct Notebook {
     last: RefCell<Option<Entry>>,
@@ -52,7 +52,7 @@ impl Journal for Notebook {
     }
 }
 
-/// The input, a byte at a time; zeros behind its end.
+/// The input, read byte by byte and padded with zeros.
 struct Script<'a>(&'a [u8]);
 
 impl Script<'_> {
@@ -99,7 +99,7 @@ pub(crate) fn run(input: &[u8]) {
     bench.settle();
 }
 
-/// A record whose key has the first byte's length; a group that it says is restored and checked.
+/// Decodes a record whose first byte is the key length. If it holds a group, restores and checks it.
 fn decode_record(input: &[u8]) {
     let Some((length, rest)) = input.split_first() else {
         return;
@@ -256,7 +256,7 @@ impl Bench {
         }
     }
 
-    /// As if the broker had been killed: what was written last is there again.
+    /// Simulates a kill: restores the last persisted state.
     fn restart(&mut self) {
         self.joins.clear();
         self.syncs.clear();
@@ -275,8 +275,8 @@ impl Bench {
         self.with(Group::tick);
     }
 
-    /// The timer as the coordinator runs it: behind the deadline there is a later one, or it would spin. Steps that
-    /// have no time at all may follow each other.
+    /// Runs the timer like the coordinator. Deadlines must advance, or it would spin; only zero-length steps
+    /// may repeat a deadline.
     fn pass_to_deadline(&mut self) {
         let Some(deadline) = self.group.next_deadline() else {
             return;
@@ -295,7 +295,7 @@ impl Bench {
         panic!("due again at once: {:?}", self.group);
     }
 
-    /// With time alone, everybody who waits is answered.
+    /// Checks that time alone completes every pending request.
     fn settle(&mut self) {
         for _ in 0..PATIENCE {
             self.pass_to_deadline();
@@ -311,7 +311,7 @@ impl Bench {
         );
     }
 
-    /// Takes the answers that are there, and remembers the members they name.
+    /// Collects the available responses and records their member ids.
     fn hear(&mut self) {
         let mut known = Vec::new();
         self.joins.retain_mut(|answer| match answer.try_recv() {
@@ -333,7 +333,7 @@ impl Bench {
         self.known.drain(..surplus);
     }
 
-    /// A member that was told its id, nobody, or a stranger.
+    /// Picks an assigned, empty or unknown member id.
     fn member(&self, script: &mut Script<'_>) -> ByteString {
         let choice = usize::from(script.next());
         match choice % 4 {
@@ -366,7 +366,7 @@ fn instance(script: &mut Script<'_>) -> Option<ByteString> {
     (choice & 3 == 3).then(|| char::from(b'x' + (choice >> 2) % 3).to_string().into())
 }
 
-/// What holds of every group at any time.
+/// Checks the group's invariants.
 fn check(group: &Group) {
     let waits = |member: &Member| member.joining.is_some();
     match group.state {
@@ -390,7 +390,7 @@ fn check(group: &Group) {
 mod tests {
     #[test]
     fn a_group_keeps_its_rules_whatever_is_asked_of_it() {
-        // A generator of our own: the same bytes in each run.
+        // A deterministic generator.
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
         let mut next = move || {
             state ^= state << 13;

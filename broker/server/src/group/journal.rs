@@ -1,7 +1,6 @@
-//! The topic in which groups are written down, `__consumer_offsets`: which partition a group has, appending to it,
-//! reading it at the start.
+//! Group persistence in `__consumer_offsets`: partitioning, appending, and loading at startup.
 //!
-//! It is an ordinary compacted topic, in Apache Kafka's record format, made at the first need.
+//! It is an ordinary compacted topic in Apache Kafka's record format, created on first use.
 
 use std::{
     cell::RefCell,
@@ -41,9 +40,9 @@ pub(crate) struct OffsetsTopic {
     topics: Arc<Topics>,
     clock: Arc<dyn Clock>,
     partitions: usize,
-    /// Held while the topic is made, so that it is made once.
+    /// Serializes creation of the topic.
     making: Mutex<()>,
-    /// Partitions that were not read whole, by the topic's id: nobody knows what their groups committed.
+    /// Partitions, by topic id, that could not be read completely. Their groups' offsets are unknown.
     unread: Mutex<BTreeSet<(Uuid, i32)>>,
 }
 
@@ -58,7 +57,7 @@ impl OffsetsTopic {
         }
     }
 
-    /// Where a group is written.
+    /// Returns a group's journal.
     pub(crate) fn of_group(&self, group: ByteString) -> GroupJournal<'_> {
         GroupJournal {
             topic: self,
@@ -71,7 +70,7 @@ impl OffsetsTopic {
         self.topics.get(TOPIC)
     }
 
-    /// Whether there is a topic of this name.
+    /// Returns true if a topic with this name exists.
     pub(crate) fn knows(&self, topic: &str) -> bool {
         self.topics.get(topic).is_some()
     }
@@ -80,10 +79,10 @@ impl OffsetsTopic {
         self.existing().is_some()
     }
 
-    /// Makes the topic if it is missing. Blocks on the disk then.
+    /// Creates the topic if it is missing, which blocks on the disk.
     ///
     /// # Errors
-    /// It cannot be made now; clients try again.
+    /// The topic cannot be created; clients retry.
     pub(crate) fn make(&self) -> Result<(), ErrorCode> {
         let _making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
         if self.is_there() {
@@ -112,8 +111,8 @@ impl OffsetsTopic {
         self.topics.create(&name, self.partitions, overrides)
     }
 
-    /// Reads everything that is there, in order. Blocks on the disk. Groups of a partition that cannot be read whole are
-    /// not served: see [`Self::check`].
+    /// Reads all records in order. Blocks on the disk. Groups in a partition that cannot be read completely
+    /// are not served: see [`Self::check`].
     pub(crate) fn read_all(&self, mut take: impl FnMut(i32, Entry)) {
         let Some(topic) = self.existing() else { return };
         self.warn_of_settings(&topic);
@@ -143,7 +142,7 @@ impl OffsetsTopic {
         self.existing().map_or(0, |topic| index_of(group, &topic))
     }
 
-    /// Appends records to a partition as one batch, and returns the flush that they owe.
+    /// Appends records to a partition as one batch, and returns the flush that they require.
     pub(super) fn append(
         &self,
         index: i32,
@@ -165,7 +164,7 @@ impl OffsetsTopic {
         };
         let topic = self.existing().ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let partition = Arc::clone(topic.partition(index)?);
-        // As with acks=all: where only what is flushed counts, this does too.
+        // Behaves like acks=all: flushed visibility requires a flush here too.
         let placed = partition.append_one(batch, now).map_err(|error| {
             let group = records.first().map(|(key, _)| key.group());
             warn_seldom!(group, error = error.message(), "cannot write group state");
@@ -201,10 +200,10 @@ impl OffsetsTopic {
         self.unread.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether what a group wrote is known.
+    /// Checks that a group's persisted state is available.
     ///
     /// # Errors
-    /// Its partition is off line, or was not read whole.
+    /// Its partition is offline or was not read completely.
     pub(crate) fn check(&self, group: &str) -> Result<(), ErrorCode> {
         let Some(topic) = self.existing() else {
             return Ok(());
@@ -217,7 +216,7 @@ impl OffsetsTopic {
         Ok(())
     }
 
-    /// Waits until nothing holds up a group's partition for as long as a disk takes. Cancel safe.
+    /// Waits until no slow disk operation holds the group's partition. Cancel safe.
     pub(crate) async fn settled(&self, group: &str) {
         if let Some(topic) = self.existing()
             && let Ok(partition) = topic.partition(index_of(group, &topic))
@@ -226,7 +225,7 @@ impl OffsetsTopic {
         }
     }
 
-    /// Whether there are groups of which [`Self::check`] says that nobody knows them.
+    /// Returns true if [`Self::check`] fails for some groups.
     pub(crate) fn is_damaged(&self) -> bool {
         self.existing().is_some_and(|topic| {
             let mut partitions = topic.indexed();
@@ -238,7 +237,7 @@ impl OffsetsTopic {
         self.unread().contains(&(topic.topic_id, index)) || topic.partition(index).is_err()
     }
 
-    /// Tells of settings by which groups would be lost: those of a topic that somebody else has made.
+    /// Warns about settings that would lose groups, which a topic created by a client may have.
     fn warn_of_settings(&self, topic: &Topic) {
         if let Err(problem) = self.topics.check_settings(topic) {
             warn!(
@@ -298,7 +297,7 @@ fn read_partition(
     Ok(())
 }
 
-/// Where one group is written: always the same partition, so that its records stay in order.
+/// One group's journal. It always uses the same partition, so the records stay in order.
 #[derive(Debug)]
 pub(crate) struct GroupJournal<'a> {
     topic: &'a OffsetsTopic,
@@ -306,18 +305,18 @@ pub(crate) struct GroupJournal<'a> {
     owed: RefCell<Option<Owed>>,
 }
 
-/// A flush that is to come before an answer says that something is written: up to where, of which partition.
+/// A flush, up to an offset of a partition, that must complete before a write is acknowledged.
 #[derive(Debug, Clone)]
 pub(crate) struct Owed {
     pub(crate) partition: Arc<Partition>,
     pub(crate) end_offset: i64,
 }
 
-/// Bytes of a batch and its one record that are neither key nor value, at most.
+/// Maximum size of a single-record batch, excluding key and value.
 const BATCH_OVERHEAD: usize = 100;
 
 impl GroupJournal<'_> {
-    /// The flush that what was written owes, if any.
+    /// Returns the flush that the writes require, if any.
     pub(crate) fn into_owed(self) -> Option<Owed> {
         self.owed.into_inner()
     }

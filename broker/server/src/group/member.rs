@@ -17,35 +17,35 @@ use tokio::{
 };
 use uuid::Uuid;
 
-/// Where an answer goes that may have to wait. Dropped unsent, its client is told to look for the coordinator.
+/// The channel for a deferred response. Dropping it makes the client look up the coordinator again.
 pub(crate) type Answer<T> = oneshot::Sender<T>;
 
-/// Answers. A client that has left does not hear it, and is missed at the next deadline.
+/// Sends a response. A client that has disconnected is noticed at the next deadline.
 pub(crate) fn reply<T>(answer: Answer<T>, response: T) {
     drop(answer.send(response));
 }
 
-/// A copy that does not keep the memory of the request it came in.
+/// Copies a string so that it does not keep its request's buffer alive.
 pub(crate) fn own(text: &ByteString) -> ByteString {
     text.to_string().into()
 }
 
-/// Who a member is and what it can do, as its last join says.
+/// A member's identity and capabilities, from its last join.
 #[derive(Debug, Clone)]
 pub(crate) struct Profile {
-    /// Its static name (KIP-345).
+    /// The static instance id (KIP-345).
     pub(crate) instance_id: Option<ByteString>,
-    /// What its client calls itself.
+    /// The client id.
     pub(crate) client_id: ByteString,
-    /// Where it joined from.
+    /// The client's host.
     pub(crate) client_host: ByteString,
-    /// Time without a sign of life after which it is removed.
+    /// Time without a heartbeat after which the member is removed.
     pub(crate) session_timeout: Duration,
-    /// Time it has to join again in a rebalance.
+    /// Time allowed to rejoin in a rebalance.
     pub(crate) rebalance_timeout: Duration,
-    /// Names and metadata of its protocols, the dearest first.
+    /// Protocol names and metadata, in order of preference.
     pub(crate) protocols: Vec<(ByteString, Bytes)>,
-    /// Its share of `groups.max_members_bytes`, given back with it; none for one that was read from the log.
+    /// The member's share of `groups.max_members_bytes`; `None` if the member was loaded from the log.
     pub(crate) held: Option<Arc<OwnedSemaphorePermit>>,
 }
 
@@ -57,16 +57,16 @@ impl Profile {
         found.map_or_else(Bytes::new, |(_, metadata)| metadata.clone())
     }
 
-    /// Bytes that it takes in a stored group at least: without an assignment, with the shortest of its metadata.
+    /// Returns the member's minimum stored size: no assignment, and its shortest metadata.
     pub(crate) fn least_stored_bytes(&self, member_id: &str) -> usize {
         let metadata = self.protocols.iter().map(|(_, metadata)| metadata.len());
         let instance_id = self.instance_id.as_ref().map_or(0, |name| name.len());
         let texts = member_id.len() + instance_id + self.client_id.len() + self.client_host.len();
-        // Four lengths of texts, two of bytes, two timeouts.
+        // Four string lengths, two byte array lengths, two timeouts.
         texts + metadata.min().unwrap_or(0) + 4 * 2 + 2 * 4 + 2 * 4
     }
 
-    /// Whether it knows a protocol.
+    /// Returns true if the member supports a protocol.
     pub(crate) fn knows(&self, protocol: &str) -> bool {
         self.protocols.iter().any(|(name, _)| **name == *protocol)
     }
@@ -75,15 +75,15 @@ impl Profile {
 /// A member of a group.
 #[derive(Debug)]
 pub(crate) struct Member {
-    /// As its last join says.
+    /// The profile from the last join.
     pub(crate) profile: Profile,
     /// Its part of the assignment; empty until there is one.
     pub(crate) assignment: Bytes,
-    /// When it last gave a sign of life.
+    /// The time of the member's last activity.
     pub(crate) seen: Instant,
-    /// Its join that waits for the generation to be complete.
+    /// A pending join, waiting for the generation to complete.
     pub(crate) joining: Option<Answer<JoinGroupResponse>>,
-    /// Its sync that waits for the leader's assignment.
+    /// A pending sync, waiting for the leader's assignment.
     pub(crate) syncing: Option<Answer<SyncGroupResponse>>,
 }
 
@@ -98,21 +98,21 @@ impl Member {
         }
     }
 
-    /// When it is removed unless it gives a sign of life before; never while it waits for an answer.
+    /// Returns the session's expiry time, or `None` while a request is pending.
     pub(crate) fn expires(&self) -> Option<Instant> {
         let waits = self.joining.is_some() || self.syncing.is_some();
         (!waits).then(|| self.seen + self.profile.session_timeout)
     }
 }
 
-/// A new member's id: what its client or static name calls it, and something unique.
+/// Generates a member id from the client id or instance id and a unique suffix.
 pub(crate) fn new_member_id(profile: &Profile) -> ByteString {
     let name = profile.instance_id.as_ref().unwrap_or(&profile.client_id);
     format!("{name}-{}", Uuid::new_v4()).into()
 }
 
-/// The protocol that all members know and most of them prefer; of several the first in the alphabet. `None` if there
-/// is none that all know.
+/// Picks the protocol that all members support and most prefer, breaking ties alphabetically. Returns `None`
+/// if they have none in common.
 pub(crate) fn vote(members: &[&Profile]) -> Option<ByteString> {
     let mut known: HashMap<&ByteString, usize> = HashMap::new();
     for member in members {

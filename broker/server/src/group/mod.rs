@@ -1,4 +1,4 @@
-//! Consumer groups: who reads what, and how far they have come. One coordinator for all groups of this broker.
+//! Consumer groups: membership, assignments and committed offsets. One coordinator serves all groups.
 //!
 //! ```text
 //!  JoinGroup, SyncGroup, Heartbeat, LeaveGroup        OffsetCommit, OffsetFetch, …
@@ -10,10 +10,10 @@
 //!     └── at the start: reads the journal; until then COORDINATOR_LOAD_IN_PROGRESS
 //! ```
 //! - `coordinator`: finds groups, runs their timers, loads and expires them. The only part that waits.
-//! - `state`, `requests`, `member`: one group, without I/O but for the journal, with time as an argument.
-//! - `offsets`: committed offsets. `journal`, `records`: how both are written down, in Apache Kafka's format.
+//! - `state`, `requests`, `member`: one group, without I/O except for the journal, with time as an argument.
+//! - `offsets`: committed offsets. `journal`, `records`: persistence in Apache Kafka's format.
 //!
-//! Lock order: a group, then a change of topics (to make the topic), then a partition's log.
+//! Lock order: a group, then a change of topics (to create the topic), then a partition's log.
 
 mod config;
 mod coordinator;

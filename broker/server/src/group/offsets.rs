@@ -1,4 +1,4 @@
-//! The offsets a group has committed, and what becomes of them: commit, delete, expire.
+//! Commits, deletes and expires a group's offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,7 +67,7 @@ impl Group {
     /// Commits offsets that [`Group::check_commit`] has allowed, all or none.
     ///
     /// # Errors
-    /// From the journal.
+    /// The journal write failed.
     pub(crate) fn commit(
         &mut self,
         offsets: Vec<(ByteString, i32, Committed)>,
@@ -94,10 +94,10 @@ impl Group {
         }
     }
 
-    /// Whether offsets may be deleted at all, and of which topics not, as Kafka does it.
+    /// Checks that offsets may be deleted, by Kafka's rules, and returns the topics that are protected.
     ///
     /// # Errors
-    /// The group has members and is none of consumers.
+    /// The group has members and is not a consumer group.
     pub(crate) fn check_delete_offsets(&self) -> Result<BTreeSet<ByteString>, ErrorCode> {
         match self.state() {
             State::Dead => Err(ErrorCode::GroupIdNotFound),
@@ -125,10 +125,10 @@ impl Group {
         Ok(topics)
     }
 
-    /// Forgets offsets, all or none.
+    /// Deletes offsets atomically.
     ///
     /// # Errors
-    /// From the journal.
+    /// The journal write failed.
     pub(crate) fn delete_offsets(
         &mut self,
         offsets: &[(ByteString, i32)],
@@ -150,26 +150,27 @@ impl Group {
         Ok(())
     }
 
-    /// Forgets the offsets of a topic that is gone.
+    /// Removes the offsets of a deleted topic.
     ///
     /// # Errors
-    /// From the journal.
+    /// The journal write failed.
     pub(crate) fn forget_topic(&mut self, gone: &str, at: &At<'_>) -> Result<(), ErrorCode> {
         let offsets = self.offsets.all_where(|topic, _| **topic == *gone);
         self.delete_offsets(&offsets, at)
     }
 
-    /// Forgets what has been kept long enough: offsets of a group without members, from when its last member left, or
-    /// from the commit if that was later; of consumers those of topics that none of them reads any more (KIP-211).
+    /// Removes expired offsets (KIP-211). In an empty group, age counts from the last member's departure or
+    /// the commit, whichever is later. In an active consumer group, only offsets of unsubscribed topics
+    /// expire.
     ///
     /// # Errors
-    /// From the journal.
+    /// The journal write failed.
     pub(crate) fn expire_offsets(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
         let (read, since) = match self.state() {
             State::Empty if self.protocol_type.is_some() => (BTreeSet::new(), self.empty_since_ms),
             State::Empty => (BTreeSet::new(), i64::MIN),
             State::Stable if self.protocol_type.as_deref() == Some(CONSUMER) => {
-                // Subscriptions that are not understood may name any topic.
+                // An undecodable subscription could name any topic.
                 let Ok(read) = self.subscriptions() else {
                     return Ok(());
                 };
@@ -192,7 +193,7 @@ impl Group {
     /// Deletes the group, which must have no members, and its offsets.
     ///
     /// # Errors
-    /// It has members, it is gone, or the journal's.
+    /// The group has members or is already deleted, or the journal write failed.
     pub(crate) fn delete(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
         match self.state() {
             State::Dead => return Err(ErrorCode::GroupIdNotFound),
@@ -218,10 +219,10 @@ impl Group {
         Ok(())
     }
 
-    /// Deletes the group if there is nothing left of it; whether it is gone.
+    /// Deletes the group if it is vacant. Returns true if it is gone.
     ///
     /// # Errors
-    /// From the journal.
+    /// The journal write failed.
     pub(crate) fn bury_if_vacant(&mut self, at: &At<'_>) -> Result<bool, ErrorCode> {
         if self.is_vacant() {
             self.delete(at)?;

@@ -1,4 +1,4 @@
-//! What a record of `__consumer_offsets` says, in Apache Kafka's format.
+//! The records of `__consumer_offsets`, in Apache Kafka's format.
 //!
 //! ```text
 //! key:   version i16   0, 1: group, topic, partition          2: group
@@ -6,9 +6,9 @@
 //!                           note, when committed, expiry (1)        members: id, static name (3), client, host,
 //!                                                                   timeouts, metadata, assignment
 //! ```
-//! Written are key versions 1 and 2 with value version 3; read is every version above. A value of null takes back what
-//! its key says. (`OffsetCommitKey`, `OffsetCommitValue`, `GroupMetadataKey`, `GroupMetadataValue` in Kafka's message
-//! definitions.)
+//! The broker writes key versions 1 and 2 with value version 3, and reads every version listed above. A null
+//! value is a tombstone. See `OffsetCommitKey`, `OffsetCommitValue`, `GroupMetadataKey` and
+//! `GroupMetadataValue` in Kafka's message definitions.
 
 use broker_protocol::{
     ByteString, DecodeError,
@@ -21,10 +21,10 @@ const GROUP_KEY: i16 = 2;
 const OFFSET_VALUE: i16 = 3;
 const GROUP_VALUE: i16 = 3;
 
-/// Why a record says nothing to this broker.
+/// A failure to decode a record.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unreadable {
-    /// Bytes that end too early or have impossible lengths.
+    /// The bytes are truncated or contain invalid lengths.
     #[error(transparent)]
     Malformed(#[from] DecodeError),
     /// A version of a later Kafka.
@@ -45,7 +45,7 @@ pub(crate) struct Committed {
     pub(crate) offset: i64,
     /// Leader epoch of the last record read, −1 when unknown.
     pub(crate) leader_epoch: i32,
-    /// What the committer noted.
+    /// Metadata supplied with the commit.
     pub(crate) metadata: ByteString,
     /// Wall clock at the commit, in milliseconds since 1970.
     pub(crate) committed_ms: i64,
@@ -54,15 +54,15 @@ pub(crate) struct Committed {
 /// A generation of a group, as it is stored when it is complete and when its last member has left.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoredGroup {
-    /// What kind of group this is.
+    /// The protocol type, such as `consumer`.
     pub(crate) protocol_type: ByteString,
     /// Number of the generation.
     pub(crate) generation: i32,
     /// The protocol chosen.
     pub(crate) protocol: Option<ByteString>,
-    /// The member that assigned.
+    /// The group leader.
     pub(crate) leader: Option<ByteString>,
-    /// Wall clock when it came to be, in milliseconds since 1970; −1 when unknown.
+    /// Creation time in milliseconds since 1970; −1 if unknown.
     pub(crate) since_ms: i64,
     /// The members.
     pub(crate) members: Vec<StoredMember>,
@@ -79,12 +79,12 @@ pub(crate) struct StoredMember {
     pub(crate) rebalance_timeout_ms: i32,
     /// In milliseconds.
     pub(crate) session_timeout_ms: i32,
-    /// For the protocol chosen.
+    /// Metadata for the chosen protocol.
     pub(crate) metadata: Bytes,
     pub(crate) assignment: Bytes,
 }
 
-/// What a record is about.
+/// A record's key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Key {
     /// A group's offset of a partition.
@@ -97,7 +97,7 @@ pub(crate) enum Key {
     Group { group: ByteString },
 }
 
-/// One record: what it is about, and what it says; nothing takes it back.
+/// A record's key and value. A value of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Entry {
     Offset {
@@ -201,7 +201,7 @@ impl StoredGroup {
         put_string(&mut out, self.protocol.as_ref());
         put_string(&mut out, self.leader.as_ref());
         out.put_i64(self.since_ms);
-        // As many as the coordinator allows.
+        // The coordinator bounds the member count.
         out.put_i32(i32::try_from(self.members.len()).unwrap_or(i32::MAX));
         for member in &self.members {
             put_string(&mut out, Some(&member.member_id));
@@ -220,7 +220,7 @@ impl StoredGroup {
 /// Reads a record.
 ///
 /// # Errors
-/// Not in a format above.
+/// The record is not in a supported format.
 pub(crate) fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<Entry, Unreadable> {
     let mut key = Bytes::copy_from_slice(key.ok_or(Unreadable::NoKey)?);
     let mut value = value.map(Bytes::copy_from_slice);
@@ -303,7 +303,7 @@ fn string(buf: &mut Bytes, what: &'static str) -> Result<ByteString, Unreadable>
     nullable(buf)?.ok_or(Unreadable::Null(what))
 }
 
-/// Strings here came over the wire or from this broker; the longer ones are cut to what a length of two bytes holds.
+/// Writes a string, truncated to fit a two-byte length.
 fn put_string(out: &mut BytesMut, text: Option<&ByteString>) {
     let Some(text) = text else {
         out.put_i16(-1);
@@ -313,7 +313,7 @@ fn put_string(out: &mut BytesMut, text: Option<&ByteString>) {
     while !text.is_char_boundary(end) {
         end -= 1;
     }
-    // Just cut to fit.
+    // Truncated above, so it fits.
     out.put_i16(i16::try_from(end).unwrap_or(0));
     out.put_slice(text.as_bytes().get(..end).unwrap_or_default());
 }

@@ -1,7 +1,8 @@
 //! Moves the records of groups into the partition of `__consumer_offsets` that Kafka's rule gives them.
 //!
-//! Earlier builds placed groups by another rule. A start copies the live records, flushes the copies, and only then takes
-//! the originals back. After a crash in between a key is live in two partitions, and the newer value counts.
+//! Older data directories place groups by a different rule. At startup the broker copies the live records,
+//! flushes the copies, and only then writes tombstones for the originals. After a crash in between, a key is
+//! live in two partitions and the newer value wins.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! What members ask of a group, one transition each: join, sync, heartbeat, leave, and whether a commit is theirs.
+//! Group requests, one transition each: join, sync, heartbeat, leave and commit validation.
 
 use broker_protocol::{
     ByteString, ErrorCode,
@@ -17,17 +17,17 @@ use crate::seldom::warn_seldom;
 pub(crate) struct Join {
     /// Empty for a new member.
     pub(crate) member_id: ByteString,
-    /// What kind of group the member takes this for.
+    /// The protocol type that the member expects.
     pub(crate) protocol_type: ByteString,
-    /// Who it is.
+    /// The member's profile.
     pub(crate) profile: Profile,
-    /// Whether a new member without a static name must join again with the id it is given (version 4, KIP-394).
+    /// True if a new dynamic member must rejoin with its assigned id (version 4, KIP-394).
     pub(crate) needs_id: bool,
-    /// Whether the client understands "do not assign" (version 9, KIP-814).
+    /// True if the client supports skipping the assignment (version 9, KIP-814).
     pub(crate) may_skip_assignment: bool,
 }
 
-/// Who asks, in which generation.
+/// The requesting member and its generation.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
     pub(crate) member_id: ByteString,
@@ -41,19 +41,19 @@ pub(crate) struct Sync {
     pub(crate) caller: Caller,
     pub(crate) protocol_type: Option<ByteString>,
     pub(crate) protocol: Option<ByteString>,
-    /// From the leader: everybody's part.
+    /// The assignments of all members, sent by the leader.
     pub(crate) assignments: Vec<(ByteString, Bytes)>,
 }
 
-/// What becomes of a join.
+/// The outcome of a join.
 enum Admission {
     Answered(JoinGroupResponse),
-    /// When the generation is complete.
+    /// The response waits for the generation to complete.
     Waits(ByteString),
 }
 
 impl Group {
-    /// Joins; the answer comes when the generation is complete, or at once.
+    /// Handles a join. Responds immediately or when the generation is complete.
     pub(crate) fn join(&mut self, join: Join, answer: Answer<JoinGroupResponse>, at: &At<'_>) {
         let member_id = join.member_id.clone();
         let admission = self.admit(join, at);
@@ -95,7 +95,7 @@ impl Group {
         }
     }
 
-    /// Whether the members would still have a protocol in common.
+    /// Returns true if the members would still have a protocol in common.
     fn fits(&self, join: &Join) -> bool {
         if self.members.is_empty() {
             return true;
@@ -145,7 +145,7 @@ impl Group {
         let unchanged = member.profile.protocols == join.profile.protocols;
         let leads = self.leader.as_ref() == Some(&member_id);
         let answer_again = match self.state {
-            // The answer was lost.
+            // The response was lost.
             State::CompletingRebalance { .. } => unchanged,
             // A leader that joins again wants a new assignment.
             State::Stable => unchanged && !leads,
@@ -156,14 +156,14 @@ impl Group {
         if answer_again {
             return Ok(Admission::Answered(self.joined(&member_id, false)));
         }
-        // A static member keeps its name, whoever asks with its id alone.
+        // A static member keeps its instance id even if the request has only the member id.
         let instance_id = member.profile.instance_id.take();
         member.profile = Profile {
             instance_id,
             ..join.profile
         };
         if let Some(earlier) = member.joining.take() {
-            // The same member asks twice at once: the later request is the one it waits for.
+            // A member's newer request supersedes its pending one.
             let code = ErrorCode::RebalanceInProgress;
             reply(earlier, refused_join(code, member_id.clone()));
         }
@@ -171,7 +171,7 @@ impl Group {
         Ok(Admission::Waits(member_id))
     }
 
-    /// A static member has come back under its name: it takes the place of its former self, which is fenced.
+    /// Replaces and fences the previous member with the same instance id.
     fn replace(
         &mut self,
         holder: &ByteString,
@@ -195,7 +195,7 @@ impl Group {
             }
             let mut response = self.joined(&member_id, join.may_skip_assignment);
             if led && !join.may_skip_assignment {
-                // A client that would assign anew must not take itself for the leader.
+                // A client that cannot skip the assignment must not consider itself the leader.
                 response.leader = holder.clone();
                 response.members = Vec::new();
             }
@@ -228,7 +228,7 @@ impl Group {
         }
     }
 
-    /// Whether this is a member, and the one that has its static name now.
+    /// Checks that the member exists and currently holds its instance id.
     fn check_member(
         &self,
         member_id: &ByteString,
@@ -266,7 +266,7 @@ impl Group {
         }
     }
 
-    /// Hands in the leader's assignment, or waits for it.
+    /// Submits the leader's assignment, or waits for it.
     pub(crate) fn sync(&mut self, sync: Sync, answer: Answer<SyncGroupResponse>, at: &At<'_>) {
         let member_id = sync.caller.member_id.clone();
         if let Err(code) = self.check_sync(&sync) {
@@ -276,7 +276,7 @@ impl Group {
         if let Some(member) = self.members.get_mut(&member_id) {
             member.seen = at.now;
             if let Some(earlier) = member.syncing.replace(answer) {
-                // The same member asks twice at once: the later request is the one it waits for.
+                // A member's newer request supersedes its pending one.
                 reply(earlier, refused_sync(ErrorCode::RebalanceInProgress));
             }
         }
@@ -309,15 +309,15 @@ impl Group {
         }
     }
 
-    /// Takes the leader's assignment, durably, and gives everybody its part: nothing to those it does not name, which would
-    /// otherwise go on with what others have now.
+    /// Persists and distributes the leader's assignment. Omitted members get an empty one; otherwise they
+    /// would keep partitions that were reassigned.
     fn assign(&mut self, assignments: Vec<(ByteString, Bytes)>, at: &At<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
         }
         for (member_id, assignment) in assignments {
             if let Some(member) = self.members.get_mut(&member_id) {
-                // Not a part of the request, whose memory it would keep.
+                // Copy, so that the request's buffer can be freed.
                 member.assignment = Bytes::copy_from_slice(&assignment);
             }
         }
@@ -351,10 +351,10 @@ impl Group {
         }
     }
 
-    /// A sign of life.
+    /// Handles a heartbeat.
     ///
     /// # Errors
-    /// What the member must do: join again, or begin anew.
+    /// A code that makes the member rejoin, with or without its id.
     pub(crate) fn heartbeat(&mut self, caller: &Caller, at: &At<'_>) -> Result<(), ErrorCode> {
         self.check_caller(caller)?;
         self.see(&caller.member_id, at);
@@ -365,7 +365,7 @@ impl Group {
         }
     }
 
-    /// Members leave; a code for each.
+    /// Removes members and returns a code for each.
     pub(crate) fn leave(&mut self, members: &[MemberIdentity], at: &At<'_>) -> Vec<ErrorCode> {
         let left = members.iter().map(|member| self.leave_one(member));
         let left: Vec<Result<(), ErrorCode>> = left.collect();
@@ -392,7 +392,8 @@ impl Group {
         Ok(())
     }
 
-    /// A join or sync is not waited for any more: its client has left. The member has its session timeout to return.
+    /// Drops the pending join or sync of a disconnected client. The member may return within its session
+    /// timeout.
     pub(crate) fn abandon(&mut self, at: &At<'_>) {
         for member in self.members.values_mut() {
             let joining = member.joining.take_if(|answer| answer.is_closed());
@@ -403,7 +404,7 @@ impl Group {
         }
     }
 
-    /// Whether offsets may be committed by this caller; a member's commit is a sign of life.
+    /// Checks that the caller may commit offsets. A member's commit counts as a heartbeat.
     ///
     /// # Errors
     /// Not a member, not of this generation, or the generation is not complete.

@@ -1,4 +1,4 @@
-//! A group's state, its members and its timers: how a rebalance begins and how it ends.
+//! The group state machine: members, timers and rebalances.
 //!
 //! ```text
 //!           first join                 all have joined,              the leader's
@@ -7,8 +7,8 @@
 //!     ▲                     │    ▲                    │                            │
 //!     └── nobody joined ────┘    └── a member joins, leaves or expires ────────────┘
 //! ```
-//! Here is nothing that waits: requests come in with the channel for their answer (`requests.rs`), time with
-//! [`Group::tick`], and what must survive goes to the [`Journal`] before an answer says so.
+//! Nothing here waits. Requests arrive with a response channel (`requests.rs`), time advances through
+//! [`Group::tick`], and state is written to the [`Journal`] before it is acknowledged.
 //!
 //! Kafka: `GroupCoordinatorService`'s classic groups, KIP-62 (two timeouts), KIP-134 (initial delay), KIP-345 (static
 //! members), KIP-394 (a member must know its id).
@@ -35,53 +35,53 @@ use super::{
     records::{Key, StoredGroup, StoredMember},
 };
 
-/// Where what must survive the process is written.
+/// Persistent storage for group state.
 pub(crate) trait Journal {
-    /// Writes records, all or none; null values take back what the key says.
+    /// Writes records atomically; null values are tombstones.
     ///
     /// # Errors
     /// The code for the client.
     fn write(&self, records: &[(Key, Option<Bytes>)]) -> Result<(), ErrorCode>;
 
-    /// Bytes that key and value of one record may have.
+    /// Returns the size limit of one record's key and value.
     fn max_record_bytes(&self) -> usize;
 }
 
-/// What a transition may use: both clocks, the limits, the journal.
+/// The context of a transition: clocks, limits and journal.
 #[derive(Clone, Copy)]
 pub(crate) struct At<'a> {
-    /// For deadlines.
+    /// Monotonic time, for deadlines.
     pub(crate) now: Instant,
-    /// Milliseconds since 1970, for what is written down.
+    /// Milliseconds since 1970, for persisted records.
     pub(crate) wall_ms: i64,
-    /// What an operator has set.
+    /// The group configuration.
     pub(crate) config: &'a Config,
-    /// Where to write.
+    /// The group's journal.
     pub(crate) journal: &'a dyn Journal,
 }
 
-/// What a group is doing.
+/// The state of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     /// No members; perhaps offsets.
     Empty,
     /// Members are joining.
     PreparingRebalance {
-        /// When those that have not joined are given up.
+        /// The deadline for members to join.
         deadline: Instant,
-        /// In the first rebalance of an empty group: until when it may be put off as members come.
+        /// The latest time to which new members can extend an empty group's first rebalance.
         put_off_until: Option<Instant>,
-        /// Whether one came since it was last put off.
+        /// True if a member joined since the last extension.
         grown: bool,
     },
     /// The leader is assigning.
     CompletingRebalance {
-        /// When members that have not asked for their assignment are given up.
+        /// The deadline for members to request their assignment.
         deadline: Instant,
     },
-    /// Every member can have its assignment.
+    /// The assignment is available to all members.
     Stable,
-    /// Deleted; whoever still holds it must look for the group again.
+    /// Deleted. A caller that still holds the group must look it up again.
     Dead,
 }
 
@@ -98,7 +98,7 @@ impl State {
     }
 }
 
-/// What `DescribeGroups` says of a group.
+/// A group's entry in `DescribeGroups`.
 #[derive(Debug)]
 pub(crate) struct Described {
     pub(crate) state: &'static str,
@@ -113,21 +113,21 @@ pub(crate) struct Group {
     pub(crate) id: ByteString,
     pub(super) state: State,
     pub(super) generation: i32,
-    /// Of the first member; kept while the group is empty.
+    /// Set by the first member, and kept while the group is empty.
     pub(super) protocol_type: Option<ByteString>,
     /// The protocol chosen for this generation.
     pub(super) protocol: Option<ByteString>,
     pub(super) leader: Option<ByteString>,
     pub(super) members: BTreeMap<ByteString, Member>,
-    /// Static names and who has them.
+    /// Member ids by instance id.
     pub(super) instances: HashMap<ByteString, ByteString>,
-    /// Ids given to clients that have not joined with them yet, and until when they may.
+    /// Assigned member ids that have not been used to join yet, with their deadlines.
     pub(super) promised: HashMap<ByteString, Instant>,
     /// Wall clock when the last member left.
     pub(super) empty_since_ms: i64,
-    /// Whether the journal has the group, not only offsets.
+    /// True if the journal holds group metadata, not only offsets.
     pub(super) stored: bool,
-    /// What it has read.
+    /// The committed offsets.
     pub(crate) offsets: Offsets,
 }
 
@@ -149,7 +149,7 @@ impl Group {
         }
     }
 
-    /// A group as the journal has it. Its members have their session timeout to show that they live.
+    /// Restores a group from the journal. Its members must heartbeat within their session timeout.
     pub(crate) fn restored(id: ByteString, stored: StoredGroup, now: Instant) -> Self {
         let mut group = Self::new(id, stored.since_ms);
         group.stored = true;
@@ -172,7 +172,7 @@ impl Group {
         self.state
     }
 
-    /// Whether it can be forgotten: no members, nobody about to join, no offsets.
+    /// Returns true if the group has no members, pending members or offsets.
     pub(super) fn is_vacant(&self) -> bool {
         self.state == State::Empty && self.promised.is_empty() && self.offsets.is_empty()
     }
@@ -182,7 +182,7 @@ impl Group {
         self.members.len()
     }
 
-    /// When the next timer is due.
+    /// Returns the earliest deadline.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let state = match self.state {
             State::PreparingRebalance { deadline, .. }
@@ -194,7 +194,7 @@ impl Group {
         members.chain(promised).chain(state).min()
     }
 
-    /// Does what is due: forgets ids not used, removes members not heard of, ends a rebalance whose time is up.
+    /// Handles expired deadlines: unused member ids, sessions and the rebalance.
     pub(crate) fn tick(&mut self, at: &At<'_>) {
         self.promised.retain(|_, until| *until > at.now);
         let due = |member: &Member| member.expires().is_some_and(|expires| expires <= at.now);
@@ -219,7 +219,7 @@ impl Group {
         self.complete_join_if_all_are_here(at);
     }
 
-    /// Takes members out; whether there were any.
+    /// Removes the matching members. Returns true if there were any.
     fn remove_where(&mut self, gone: impl Fn(&Member) -> bool) -> bool {
         let members = self.members.iter().filter(|(_, member)| gone(member));
         let ids: Vec<ByteString> = members.map(|(id, _)| id.clone()).collect();
@@ -253,7 +253,7 @@ impl Group {
         self.members.insert(member_id, member);
     }
 
-    /// Takes a member out; whatever it waits for is answered with `UNKNOWN_MEMBER_ID`.
+    /// Removes a member and fails its pending requests with `UNKNOWN_MEMBER_ID`.
     pub(super) fn remove(&mut self, member_id: &ByteString) {
         let Some(mut member) = self.members.remove(member_id) else {
             return;
@@ -267,7 +267,7 @@ impl Group {
         }
     }
 
-    /// Ends the group with all that it knew: what it wrote is gone. Its members are told to begin anew.
+    /// Discards the group after its persisted state was deleted. Its members must rejoin from scratch.
     pub(super) fn disband(&mut self) {
         self.remove_where(|_| true);
         self.promised.clear();
@@ -311,8 +311,8 @@ impl Group {
         };
     }
 
-    /// Static members only, and none is here: waits for one, or for their sessions to end. Nothing else can change it, so
-    /// that a time to join of 0 would have the timer spin.
+    /// Waits for a static member to rejoin or expire, when only absent static members remain. Nothing else
+    /// can change the state, so a rebalance timeout of 0 would make the timer spin.
     fn wait_for_static_members(&mut self, at: &At<'_>) {
         self.prepare(at);
         let sessions = self.members.values().filter_map(Member::expires).min();
@@ -321,7 +321,7 @@ impl Group {
         }
     }
 
-    /// The longest that any member may need.
+    /// Returns the longest rebalance timeout of any member.
     fn rebalance_timeout(&self) -> Duration {
         let timeouts = self
             .members
@@ -330,7 +330,8 @@ impl Group {
         timeouts.max().unwrap_or_default()
     }
 
-    /// Ends the joining if nobody is missing; the first rebalance of an empty group waits for its time all the same.
+    /// Completes the join phase if all members have joined. An empty group's first rebalance still waits out
+    /// its delay.
     pub(super) fn complete_join_if_all_are_here(&mut self, at: &At<'_>) {
         let State::PreparingRebalance {
             put_off_until: None,
@@ -363,7 +364,7 @@ impl Group {
         self.complete_join(at);
     }
 
-    /// Begins a generation with those that have joined. Static members may be missing, others are out.
+    /// Starts a generation. Members that have not joined are removed, unless they are static.
     fn complete_join(&mut self, at: &At<'_>) {
         let missing = |member: &Member| member.joining.is_none();
         self.remove_where(|member| missing(member) && member.profile.instance_id.is_none());
@@ -402,7 +403,7 @@ impl Group {
         self.leader = None;
         self.empty_since_ms = at.wall_ms;
         if let Err(code) = self.store(at) {
-            // At worst a restart brings back members that nobody hears of, and they expire.
+            // At worst, a restart restores stale members, which then expire.
             tracing::warn!(group = %self.id, ?code, "cannot persist the empty group");
         }
     }
@@ -413,7 +414,7 @@ impl Group {
         vote(&profiles.collect::<Vec<_>>())
     }
 
-    /// The answer to a member's join in this generation.
+    /// The response to a member's join in this generation.
     pub(super) fn joined(
         &self,
         member_id: &ByteString,
@@ -439,7 +440,7 @@ impl Group {
         }
     }
 
-    /// For `DescribeGroups`: metadata and assignments only when the generation is complete.
+    /// Builds the `DescribeGroups` entry. Only a complete generation includes metadata and assignments.
     pub(crate) fn describe(&self) -> Described {
         let stable = self.state == State::Stable;
         let protocol = self.protocol.clone().filter(|_| stable).unwrap_or_default();
@@ -463,7 +464,7 @@ impl Group {
         }
     }
 
-    /// For `ListGroups`; `None` once it is dead.
+    /// Builds the `ListGroups` entry, or returns `None` if the group is dead.
     pub(crate) fn listed(&self) -> Option<ListedGroup> {
         (self.state != State::Dead).then(|| ListedGroup {
             group_id: self.id.clone(),
@@ -473,10 +474,10 @@ impl Group {
         })
     }
 
-    /// Writes the generation down.
+    /// Persists the generation.
     ///
     /// # Errors
-    /// From the journal; `UNKNOWN_SERVER_ERROR` if it is too large, as Kafka says it.
+    /// The journal write failed. An oversized record gives `UNKNOWN_SERVER_ERROR`, as in Kafka.
     pub(super) fn store(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
         let millis = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
         let protocol = self.protocol.as_deref().unwrap_or_default();
@@ -513,8 +514,8 @@ impl Group {
         Ok(())
     }
 
-    /// Whether the generation could be written down with this member in it, assignments aside; with whichever protocol
-    /// is chosen.
+    /// Returns true if the generation, with this member but without assignments, could fit in a record under
+    /// some protocol.
     pub(super) fn has_room(&self, member_id: &str, profile: &Profile, at: &At<'_>) -> bool {
         let replaced = |id: &str, member: &Member| {
             let instance_id = &member.profile.instance_id;
@@ -550,7 +551,7 @@ fn restored_member(
     (stored.member_id, member)
 }
 
-/// Answers whatever a member waits for with an error.
+/// Fails a member's pending requests.
 pub(super) fn dismiss(member: &mut Member, member_id: &ByteString, code: ErrorCode) {
     if let Some(answer) = member.joining.take() {
         reply(answer, refused_join(code, member_id.clone()));

@@ -1,4 +1,4 @@
-//! One group without a network: who joins, who leaves, what each is told, what is written down.
+//! Tests one group without a network: joins, leaves, responses and persistence.
 
 use std::{cell::RefCell, time::Duration};
 
@@ -20,7 +20,7 @@ use super::{
 type Joined = oneshot::Receiver<JoinGroupResponse>;
 type Synced = oneshot::Receiver<SyncGroupResponse>;
 
-/// Remembers what was written, or refuses it.
+/// A journal that records writes, or fails them.
 struct Notebook {
     written: RefCell<Vec<Entry>>,
     refuses: RefCell<Option<ErrorCode>>,
@@ -157,7 +157,7 @@ fn profile() -> Profile {
     }
 }
 
-/// As the consumer protocol has it, version 0.
+/// Encodes a subscription in version 0 of the consumer protocol.
 fn subscription(topic: &str) -> Bytes {
     let mut bytes = b"\0\0\0\0\0\x01\0".to_vec();
     bytes.push(u8::try_from(topic.len()).unwrap());
@@ -325,7 +325,7 @@ fn who_does_not_join_again_in_time_is_out() {
     let mut second = bench.join(new_member());
     for _ in 0..7 {
         bench.pass(SESSION - Duration::from_secs(1));
-        // It lives, and does nothing.
+        // The leader heartbeats but does nothing else.
         let _ = bench.heartbeat(&leader, 1);
     }
     let second = told(&mut second);
@@ -513,7 +513,7 @@ fn a_static_member_that_joins_again_by_its_id_alone_keeps_its_name() {
     let mut joined = bench.join(instance("one"));
     let old = told(&mut joined).member_id;
     let mut nameless = bench.join(again(&old));
-    // The same protocols while the generation is being completed: the answer again.
+    // Rejoining with the same protocols while the generation completes repeats the response.
     assert_eq!(told(&mut nameless).error_code, 0);
     let mut changed = again(&old);
     changed.profile.protocols[0].1 = subscription("payments");
@@ -529,7 +529,7 @@ fn a_static_member_that_joins_again_by_its_id_alone_keeps_its_name() {
 #[test]
 fn static_members_without_time_to_join_are_waited_for_until_their_session_ends() {
     let mut bench = Bench::new();
-    // The rebalance waits for one that has only its id, until the static one has left in the middle of its join.
+    // A pending member holds up the rebalance while the static member leaves mid-join.
     drop(bench.join(Join {
         needs_id: true,
         ..new_member()

@@ -1,7 +1,7 @@
-//! Answers about features that this broker lacks: ACLs, quotas, users kept through Kafka's API, and transactions.
+//! Responses for features that this broker lacks: ACLs, quotas, users kept through Kafka's API, and transactions.
 //!
-//! Tools take a missing API for an outdated broker. So the first three are served as by an Apache Kafka that has no
-//! authorizer, no quotas and no stored users; changes are refused with the reason.
+//! Tools treat a missing API as an outdated broker, so the first three behave like Apache Kafka without an
+//! authorizer, quotas or stored users. Changes are refused with an explanation.
 
 use broker_protocol::{
     ByteString, ErrorCode,
@@ -28,7 +28,7 @@ const NO_ACLS: &str = "this broker has no ACLs";
 const NO_QUOTAS: &str = "this broker has no quotas";
 const NO_USERS: &str = "this broker keeps its users in broker.sasl.users_file only";
 
-/// Answers a request about ACLs, quotas or users; refuses any other.
+/// Handles a request about ACLs, quotas or users; refuses any other.
 pub(super) fn call(
     api: ApiKey,
     header: &RequestHeader,

@@ -1,8 +1,8 @@
-//! `AlterConfigs` 0–2: all settings of a topic at once; what is not named goes back to its default.
+//! `AlterConfigs` 0–2: replaces all settings of a topic; omitted settings revert to their defaults.
 //!
-//! A change is durable before it shows, and holds for what is appended afterwards. Deviations from Apache Kafka:
-//! settings of a broker are not changed on the wire but in its configuration file, and say so; loggers, groups and
-//! client metrics have none; `__consumer_offsets` gets none that would lose groups (`INVALID_CONFIG`).
+//! A change is durable before it is visible, and applies to later appends. Deviations from Apache Kafka:
+//! broker settings change only in the configuration file; loggers, groups and client metrics have no
+//! settings; `__consumer_offsets` refuses settings that would lose groups (`INVALID_CONFIG`).
 
 use std::{
     collections::{HashMap, HashSet},
@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{config::Config, pool::Failed, topic_config::Overrides, topics::ChangeError};
 
-/// A code and its sentence.
+/// An error code and its message.
 pub(super) type Refusal = (ErrorCode, String);
 
 pub(super) async fn handle(
@@ -66,15 +66,15 @@ pub(super) async fn handle(
 
 /// The resource of a change.
 pub(super) struct Target {
-    /// Kafka's number of its kind.
+    /// Kafka's resource type.
     pub(super) kind: i8,
     /// Its name.
     pub(super) name: ByteString,
-    /// Whether nothing shall be changed.
+    /// Validates the change without applying it.
     pub(super) validate_only: bool,
 }
 
-/// The name of a setting and whether it has a value or needs none: what both requests are checked for.
+/// The parts of a setting that both request types validate: its name, and the presence of a required value.
 pub(super) trait Setting {
     fn name(&self) -> &ByteString;
     fn lacks_value(&self) -> bool;
@@ -104,7 +104,7 @@ pub(super) fn doubled<'a>(
         .collect()
 }
 
-/// Refuses what no order of the changes would make sense of.
+/// Refuses duplicate resources, duplicate settings and missing values.
 pub(super) fn check_names(
     target: &Target,
     doubled: &HashSet<(i8, ByteString)>,
@@ -126,7 +126,8 @@ pub(super) fn check_names(
     Ok(())
 }
 
-/// Changes the settings of a resource to what `edit` makes of the broker's and the topic's.
+/// Replaces a resource's settings with the result of `edit`, which gets the broker's and the topic's
+/// settings.
 pub(super) async fn change(
     context: &Context<'_>,
     target: &Target,
@@ -169,7 +170,7 @@ pub(super) async fn change(
     }
 }
 
-/// Code and message as both responses have them.
+/// Converts a result to the code and message of either response.
 pub(super) fn outcome(changed: Result<(), Refusal>) -> (i16, Option<ByteString>) {
     match changed {
         Ok(()) => (ErrorCode::None.code(), None),

@@ -1,4 +1,4 @@
-//! `AlterPartitionReassignments` 0–1: to the replicas that a partition has, which is this broker, and no others.
+//! `AlterPartitionReassignments` 0–1: accepts only the existing assignment, which is this broker.
 
 use broker_protocol::{
     ErrorCode,
@@ -12,7 +12,7 @@ use broker_protocol::{
 
 use super::Context;
 
-/// A code and its sentence.
+/// An error code and its message.
 type Refusal = (ErrorCode, String);
 
 pub(super) fn handle(
@@ -29,7 +29,7 @@ pub(super) fn handle(
                 .ok_or(ErrorCode::UnknownTopicOrPartition);
             let found = found.and_then(|topic| topic.partition(wanted.partition_index).map(|_| ()));
             let moved = match found {
-                // The assignment of a partition that is off line is the same.
+                // An offline partition has the same assignment.
                 Ok(()) | Err(ErrorCode::KafkaStorageError) => {
                     check(context.broker.config.node_id, wanted, may_change_factor)
                 }

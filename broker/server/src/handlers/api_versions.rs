@@ -1,10 +1,10 @@
 //! `ApiVersions` 0–4: the table of [`super::SERVED`].
 //!
-//! A version that is too new is answered in the form of version 0 with error 35 and the range, so that the
-//! client can ask again. Deviation from Apache Kafka: no features are reported.
+//! A version that is too new gets a version 0 response with error 35 and the supported range, so the client
+//! can retry. Deviation from Apache Kafka: no features are reported.
 //!
-//! APIs that are ours are offered to clients that call themselves `logferry`, and to no others: whatever those do with numbers that
-//! they do not know, they never see one.
+//! logferry's own APIs are advertised only to clients that identify as `logferry`, so other clients never see
+//! unknown API keys.
 
 use broker_protocol::{
     ErrorCode,
@@ -14,7 +14,7 @@ use broker_protocol::{
 /// First version in which clients name their software.
 const NAMED_SOFTWARE: i16 = 3;
 
-/// What our own software calls itself.
+/// The software name that logferry's client sends.
 const OUR_SOFTWARE: &str = "logferry";
 
 pub(super) fn handle(version: i16, request: ApiVersionsRequest) -> ApiVersionsResponse {
@@ -38,7 +38,7 @@ pub(super) fn handle(version: i16, request: ApiVersionsRequest) -> ApiVersionsRe
     }
 }
 
-/// The answer to a version above the table, to be encoded as version 0.
+/// The response to a version above the table, to be encoded as version 0.
 pub(super) fn too_new() -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),

@@ -1,8 +1,8 @@
 //! `CreateTopics` 2–7.
 //!
-//! One broker: a replication factor of 1 or "the default" only, and assignments that name this broker only.
-//! Deviation from Apache Kafka: settings that this broker would not keep are refused (see `topic_config`), and those of
-//! `__consumer_offsets` that would lose groups.
+//! With one broker, the replication factor must be 1 or the default, and assignments must name only this
+//! broker. Deviation from Apache Kafka: unsupported settings are refused (see `topic_config`), as are
+//! settings of `__consumer_offsets` that would lose groups.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -18,7 +18,7 @@ use broker_protocol::{
 use super::{Context, describe_configs};
 use crate::{pool::Failed, shared::Shared, topic_config::Overrides};
 
-/// A code and its sentence.
+/// An error code and its message.
 type Refusal = (ErrorCode, String);
 
 pub(super) async fn handle(
@@ -34,7 +34,7 @@ pub(super) async fn handle(
         let times = named.insert(topic.name.clone(), 0);
         let name = topic.name.clone();
         let result = match times {
-            // Answered with its first mention.
+            // Already handled at its first occurrence.
             Some(0) => continue,
             Some(1) => create(context, topic, request.validate_only).await,
             _ => Err((ErrorCode::InvalidRequest, "duplicate topic name".to_owned())),
@@ -100,7 +100,7 @@ async fn create(
         name: topic.name,
         topic_id,
         error_message: None,
-        // Bounded by max_partitions, a 32-bit number that a request's number of partitions was below.
+        // The count is bounded by max_partitions and by the request's 32-bit field.
         num_partitions: i32::try_from(partitions).unwrap_or(i32::MAX),
         replication_factor: 1,
         configs: Some(configs),
@@ -108,7 +108,7 @@ async fn create(
     })
 }
 
-/// The number of partitions asked for, after all checks of numbers and assignments.
+/// Validates the counts and assignments, and returns the requested number of partitions.
 fn partitions(config: &crate::Config, topic: &CreatableTopic) -> Result<usize, Refusal> {
     if !topic.assignments.is_empty() {
         return assigned(config.node_id, topic);

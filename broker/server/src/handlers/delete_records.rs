@@ -1,6 +1,6 @@
-//! `DeleteRecords` 0–2: moves the start of a log up to an offset, −1 for all there is.
+//! `DeleteRecords` 0–2: advances the log start to an offset, or to the high watermark for −1.
 //!
-//! Not of the broker's own topics, which would lose groups, and not of topics that are compacted only, as in Apache Kafka.
+//! Refused for internal topics, which would lose groups, and for compact-only topics, as in Apache Kafka.
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ pub(super) async fn handle(
     }
 }
 
-/// Moves the start; where it is then.
+/// Advances the log start offset and returns it.
 async fn delete(
     context: &Context<'_>,
     topic: &str,

@@ -1,4 +1,4 @@
-//! `DeleteTopics` 1–6: by name, from 6 also by id. The records are gone for good when it is answered.
+//! `DeleteTopics` 1–6: by name, or by id from version 6. The deletion is durable before the response.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -80,7 +80,7 @@ pub(super) async fn handle(
     }
 }
 
-/// Looks a topic up and adds it to `doomed`, unless it is the broker's own.
+/// Looks a topic up and adds it to `doomed`, unless it is internal.
 fn find(
     context: &Context<'_>,
     wanted: &DeleteTopicState,

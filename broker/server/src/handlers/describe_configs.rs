@@ -1,6 +1,6 @@
 //! `DescribeConfigs` 1–4: settings of topics and of this broker, under Apache Kafka's names.
 //!
-//! Deviation: of the broker only the properties that this configuration has an equivalent for.
+//! Deviation: only broker properties with a logferry equivalent are reported.
 
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
@@ -29,7 +29,7 @@ pub(super) const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-/// Where a value comes from, as Kafka numbers it.
+/// Kafka's codes for the source of a value.
 const FROM_TOPIC: i8 = 1;
 const FROM_FILE: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
@@ -38,9 +38,9 @@ const FROM_DEFAULT: i8 = 5;
 pub(super) struct Described {
     /// Kafka's name.
     pub(super) name: &'static str,
-    /// As text.
+    /// The value as text.
     pub(super) value: String,
-    /// Kafka's number of where it comes from.
+    /// Kafka's code for the value's source.
     pub(super) source: i8,
     default: String,
     kind: Kind,
@@ -48,8 +48,8 @@ pub(super) struct Described {
 }
 
 impl Described {
-    /// Whether Kafka lacks the setting. Such settings are described as read-only although they can be changed: tools that
-    /// copy a topic's settings to Kafka leave read-only ones out.
+    /// Returns true if Kafka lacks the setting. Such settings are described as read-only although they can be
+    /// changed: tools that copy a topic's settings to Kafka leave read-only ones out.
     pub(super) fn is_ours(&self) -> bool {
         self.name.starts_with("logferry.")
     }

@@ -1,4 +1,4 @@
-//! `DescribeGroups` 0–6: state and members of groups. One that does not exist is `Dead`, from version 6 on an error.
+//! `DescribeGroups` 0–6: state and members of groups. An unknown group is `Dead`, or an error from version 6.
 
 use broker_protocol::{
     ByteString, ErrorCode,
@@ -7,7 +7,7 @@ use broker_protocol::{
 
 use super::{Context, group_operations, once_each};
 
-/// First version in which a group that is not there is an error.
+/// First version in which an unknown group is an error.
 const ABSENCE_IS_AN_ERROR: i16 = 6;
 
 pub(super) fn handle(

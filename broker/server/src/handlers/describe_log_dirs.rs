@@ -1,7 +1,7 @@
 //! `DescribeLogDirs` 1–4: the one data directory, its partitions and their sizes.
 //!
-//! A partition that is off line is not in it, as in Apache Kafka. There a failure takes the whole directory off line, here
-//! the partition that met it, so the directory is `KAFKA_STORAGE_ERROR` when no partition is left.
+//! Offline partitions are omitted, as in Apache Kafka. A failure takes Kafka's whole directory offline but
+//! only one partition here, so the directory reports `KAFKA_STORAGE_ERROR` only when no partition is left.
 
 use std::sync::Arc;
 

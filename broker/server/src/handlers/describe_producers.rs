@@ -1,6 +1,6 @@
-//! `DescribeProducers` 0: who wrote to a partition under a producer id and has not been forgotten yet.
+//! `DescribeProducers` 0: the unexpired producer ids that wrote to a partition.
 //!
-//! Transactions are those of a mirror's source: producers of our own have none.
+//! Any transactions come from a mirror's source: local producers cannot open them.
 
 use broker_log::ActiveProducer;
 use broker_protocol::{

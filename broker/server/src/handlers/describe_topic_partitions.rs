@@ -1,7 +1,7 @@
 //! `DescribeTopicPartitions` 0: topics in the order of their names, a page of partitions at a time (KIP-966).
 //!
-//! Replicas that may lead although out of sync do not exist with one replica: the lists of them are empty. A cursor
-//! below zero is `INVALID_REQUEST` for every topic asked for.
+//! With one replica, the lists of eligible leader replicas are empty. A negative cursor gives
+//! `INVALID_REQUEST` for every requested topic.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,7 +18,7 @@ use broker_protocol::{
 use super::{Context, topic_operations};
 use crate::{partition::Partition, topics::Topic};
 
-/// Most partitions in an answer, whatever is asked for. Kafka: `max.request.partition.size.limit`.
+/// Limit on partitions per response. Kafka: `max.request.partition.size.limit`.
 const MAX_PARTITIONS: i32 = 2000;
 
 pub(super) fn handle(
@@ -69,7 +69,7 @@ pub(super) fn handle(
                 partition_index,
             }));
         }
-        // A topic of which nothing fits begins the next page.
+        // If none of a topic's partitions fit, the topic starts the next page.
         if left > 0 {
             let node_id = context.broker.config.node_id;
             let partitions = page.iter().take(left);

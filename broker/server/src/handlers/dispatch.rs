@@ -1,5 +1,5 @@
-//! The way from a frame to its handler and back: the header is read, the version looked up, the message decoded, the
-//! handler called, its answer encoded; and all of it is counted.
+//! Request dispatch: reads the header, checks the version, decodes the message, calls the handler, encodes
+//! the response and updates the metrics.
 
 use std::time::{Duration, Instant};
 
@@ -25,10 +25,9 @@ use super::{
 };
 use crate::security::Session;
 
-/// Decodes one request, runs its handler, encodes the answer. `None` for a produce request that wants none.
+/// Decodes one request, runs its handler and encodes the response. Returns `None` for acks=0.
 ///
-/// Dropping the future is safe between requests' effects: an append or a change of topics that has begun is
-/// completed, its answer is lost.
+/// Cancel safe: an append or topic change that has started completes, and only its response is lost.
 async fn dispatch(context: &Context<'_>, body: Bytes) -> Result<Option<Reply>, Refused> {
     let begun = Instant::now();
     let mut counted = Counted::begin(context, &body);
@@ -41,7 +40,7 @@ async fn dispatch(context: &Context<'_>, body: Bytes) -> Result<Option<Reply>, R
     answered
 }
 
-/// Whether a request is to produce, and may be handled together with those before and behind it.
+/// Returns true for a produce request, which can be handled together with adjacent ones.
 pub(crate) fn is_produce(body: &[u8]) -> bool {
     let Some(&[k0, k1, v0, v1]) = body.first_chunk() else {
         return false;
@@ -50,7 +49,7 @@ pub(crate) fn is_produce(body: &[u8]) -> bool {
         && (produce::MIN_VERSION..=produce::MAX_VERSION).contains(&i16::from_be_bytes([v0, v1]))
 }
 
-/// Whether a request that begins so is one that carries records; those alone are large with reason.
+/// Returns true if a request with this prefix carries records. Only such requests may be large.
 pub(crate) fn has_records(begun: &[u8]) -> bool {
     let key = begun.first_chunk().map(|key| i16::from_be_bytes(*key));
     [ApiKey::Produce, ApiKey::MirrorAppend]
@@ -58,17 +57,17 @@ pub(crate) fn has_records(begun: &[u8]) -> bool {
         .contains(&key)
 }
 
-/// What one or several requests are answered.
+/// The responses to one or more requests.
 #[derive(Debug)]
 pub(crate) struct Answers {
-    /// The answers, one behind the other. `None` if no request wanted one.
+    /// The concatenated responses, or `None` if no request needs one.
     pub(crate) reply: Option<Reply>,
-    /// Why the request behind them is not answered.
+    /// The reason that the following request was refused.
     pub(crate) refused: Option<Refused>,
 }
 
-/// [`dispatch`] for one request, or for several of one connection that came one behind the other and all of which
-/// [`is_produce`]: their batches are written together.
+/// Like [`dispatch`], but also accepts consecutive requests of one connection that all satisfy
+/// [`is_produce`]. Their batches are written together.
 pub(crate) async fn dispatch_all(context: &Context<'_>, mut bodies: Vec<Bytes>) -> Answers {
     let Some(body) = bodies.pop_if(|body| !is_produce(body)) else {
         return dispatch_produce(context, bodies).await;
@@ -144,7 +143,7 @@ impl Answers {
     }
 }
 
-/// What is counted of a request.
+/// The metrics of one request.
 struct Counted {
     api: Option<ApiKey>,
 }
@@ -156,7 +155,7 @@ impl Counted {
         Self { api: None }
     }
 
-    /// It has been answered with so many bytes and with these errors in them.
+    /// Records the response's size and errors.
     fn end(self, context: &Context<'_>, bytes: usize, errors: &[i16], taken: Duration) {
         let metrics = &context.broker.metrics;
         let Some(api) = self.api else { return };
@@ -281,12 +280,12 @@ async fn call(
             let response = describe_cluster::handle(context, &request);
             answered(&response, version, header)
         }
-        // Produce is not for one request alone: see `dispatch_produce`.
+        // Produce requests are batched: see `dispatch_produce`.
         ApiKey::Produce | _ => absent_features::call(api, header, body),
     }
 }
 
-/// Answers one request of a client that has yet to authenticate; `session` says how far it has come.
+/// Handles one request from an unauthenticated client; `session` holds the SASL state.
 pub(crate) fn authenticate(
     context: &Context<'_>,
     session: &mut Session,
@@ -354,7 +353,7 @@ fn read_header(
     Ok((header, api))
 }
 
-/// The answer to an `ApiVersions` request above the table.
+/// The response to an `ApiVersions` request above the table.
 fn too_new(api: ApiKey, header: &RequestHeader) -> Result<Option<Reply>, EncodeError> {
     let known = SERVED
         .iter()

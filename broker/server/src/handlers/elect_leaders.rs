@@ -1,4 +1,4 @@
-//! `ElectLeaders` 0–2: one broker leads what it can lead, so no election is ever needed.
+//! `ElectLeaders` 0–2: the only broker leads every online partition, so no election is ever needed.
 //!
 //! A partition whose log could not be opened, or has failed since, has no leader and no other replica to become one.
 
@@ -14,7 +14,7 @@ use super::Context;
 
 /// Elects the first replica of the assignment.
 const PREFERRED: i8 = 0;
-/// Elects any replica that lives.
+/// Elects any live replica.
 const UNCLEAN: i8 = 1;
 
 const NOT_NEEDED: &str = "this broker is the only replica and already leads the partition";
@@ -55,7 +55,7 @@ pub(super) fn handle(context: &Context<'_>, request: ElectLeadersRequest) -> Ele
                 }
             })
             .collect(),
-        // Of all, only those where an election would be needed are told.
+        // A request for all partitions reports only the ones that would need an election.
         None => {
             let all = topics.all();
             let results = all.iter().map(|topic| {

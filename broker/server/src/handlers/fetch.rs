@@ -1,13 +1,13 @@
 //! Fetch 4–18: whole batches from an offset on, waiting for them up to `max_wait_ms`; in sessions from 7, topics by
 //! id from 13.
 //!
-//! A topic id that stood for a topic which was made again since is `INCONSISTENT_TOPIC_ID` in a session that knew it,
-//! any other that is not there `UNKNOWN_TOPIC_ID`. Deviations from Apache Kafka: followers are served like consumers;
-//! records end at a batch's end, never within one; a request without partitions opens no session, and sessions hold
-//! a bounded number of partitions (see `fetch_sessions`).
+//! The id of a topic that was since recreated gives `INCONSISTENT_TOPIC_ID` in a session that knew it; any
+//! other unknown id gives `UNKNOWN_TOPIC_ID`. Deviations from Apache Kafka: followers are served like
+//! consumers; batches are never truncated; a request without partitions opens no session; sessions hold a
+//! bounded number of partitions (see `fetch_sessions`).
 //!
-//! Who reads committed records only gets nothing at or behind the last stable offset, and of what lies before a list of the
-//! aborted transactions, to leave their records out.
+//! A `read_committed` client gets only records below the last stable offset, with a list of the aborted
+//! transactions to filter out.
 //!
 //! ```text
 //!  session ─► resolve ─► slice (index only) ─► enough? ─no─► wait for an append ─┐
@@ -47,9 +47,9 @@ use crate::{
     topics::Topic,
 };
 
-/// Up to so many bytes are read on the runtime thread, if they are in the page cache: less than a hop to the pool costs.
+/// Cached reads up to this size run on the runtime thread, which is cheaper than handing them to the pool.
 const INLINE_READ: usize = 256 * 1024;
-/// From so many bytes on a partition's records are sent from their file: below, the calls cost more than the copy.
+/// Records of at least this size are sent from their file; below it, the system calls cost more than a copy.
 const SEND_FROM_FILE: usize = 32 * 1024;
 /// First version that names topics by id.
 const BY_ID: i16 = 13;
@@ -62,7 +62,7 @@ struct Wanted {
     asked: Asked,
 }
 
-/// What one partition gives, before its bytes are read.
+/// One partition's result, before its bytes are read.
 enum Found {
     Error(ErrorCode, Option<Offsets>),
     Diverging(EpochEndOffset, Offsets),
@@ -81,27 +81,29 @@ impl Found {
     }
 }
 
-/// One look at all partitions.
+/// One pass over all partitions.
 struct Round {
     found: Vec<Found>,
     bytes: usize,
-    /// Something that the client should hear of at once.
+    /// True if the response must be sent immediately.
     urgent: bool,
-    /// An open transaction holds records back, so that bytes appended say nothing of those that can be read.
+    /// True if an open transaction hides records. The wait must not count appended bytes then: they stay
+    /// invisible until one small marker reveals them all.
     held_back: bool,
-    /// For the files of the slices.
+    /// Permits for the slices' open files.
     files: Option<OwnedSemaphorePermit>,
 }
 
-/// Files that one answer is made of at most; further partitions have their turn in the next one.
+/// Limit on files per response, which holds one open per partition. Further partitions are served by the next
+/// fetch.
 const FILES: usize = 64;
 
-/// The answer, and what of it is elsewhere.
+/// A response and the resources attached to it.
 pub(super) struct Fetched {
     pub(super) response: FetchResponse,
-    /// Kept until the answer has been written: bytes and open files.
+    /// Kept until the response has been written: bytes and open files.
     pub(super) permits: Permits,
-    /// Records that are sent from their files, by the number of their place in the response.
+    /// Records to send from files, indexed by their position in the response.
     apart: Vec<Option<LogSlice>>,
 }
 
@@ -117,7 +119,7 @@ impl Fetched {
         }
     }
 
-    /// What is to be sent from files, and before which byte of the response, which has been encoded.
+    /// Returns the file slices with their byte positions in the encoded response.
     pub(super) fn files(&mut self) -> Vec<(usize, LogSlice)> {
         let topics = self.response.responses.iter();
         let records = topics.flat_map(|topic| topic.partitions.iter().map(|data| &data.records));
@@ -182,7 +184,7 @@ pub(super) async fn handle(
     }
 }
 
-/// Puts neighbours of one topic together.
+/// Groups adjacent partitions of the same topic.
 fn by_topic(partitions: Vec<Answered>) -> Vec<FetchableTopicResponse> {
     let mut topics: Vec<FetchableTopicResponse> = Vec::new();
     let mut last: Option<TopicRef> = None;
@@ -206,7 +208,7 @@ fn by_topic(partitions: Vec<Answered>) -> Vec<FetchableTopicResponse> {
     topics
 }
 
-/// About the bytes that a response takes in memory, so that records are copied once.
+/// Estimates the response's size in memory, so that records are copied only once.
 pub(super) fn size_of(response: &FetchResponse) -> usize {
     let topics = response.responses.iter();
     let partitions = topics.clone().flat_map(|topic| &topic.partitions);
@@ -217,7 +219,7 @@ pub(super) fn size_of(response: &FetchResponse) -> usize {
     topics.map(|topic| 20 + topic.topic.len()).sum::<usize>() + records.sum::<usize>() + 30
 }
 
-/// A limit from the wire, where a negative one means nothing, under our own.
+/// Clamps a client's limit to `0..=cap`.
 fn at_most(limit: i32, cap: u64) -> usize {
     let cap = usize::try_from(cap).unwrap_or(usize::MAX);
     usize::try_from(limit).unwrap_or(0).min(cap)
@@ -260,17 +262,17 @@ fn find(context: &Context<'_>, asked: &Asked) -> Result<Arc<Topic>, ErrorCode> {
     }
 }
 
-/// What a client waits for.
+/// The condition that a client waits for.
 #[derive(Debug, Clone, Copy)]
 struct Enough {
     max_wait_ms: i32,
     min_bytes: i32,
     max_bytes: usize,
-    /// It reads only what is committed.
+    /// True for `read_committed`.
     committed: bool,
 }
 
-/// Up to where a client may read.
+/// Returns the end of the offsets that a client may read.
 fn visible_end(offsets: &Offsets, committed: bool) -> i64 {
     if committed {
         offsets.last_stable
@@ -279,8 +281,8 @@ fn visible_end(offsets: &Offsets, committed: bool) -> i64 {
     }
 }
 
-/// Looks until there are `min_bytes`, something urgent, no time left or the broker stops. Sleeps in between;
-/// every append to one of the partitions wakes it.
+/// Waits for `min_bytes`, an urgent result, the timeout or shutdown. Every append to one of the partitions
+/// wakes it.
 async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enough) -> Round {
     let Enough {
         max_wait_ms,
@@ -288,7 +290,7 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
         max_bytes,
         committed,
     } = enough;
-    // By the clock that it sleeps by.
+    // Use the same clock as the sleep.
     let began = tokio::time::Instant::now();
     let max_wait = Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
     let min_bytes = usize::try_from(min_bytes).unwrap_or(0).min(max_bytes);
@@ -301,7 +303,7 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
             return round;
         }
         let (Some(watch), Some(appended)) = (&watch, appended) else {
-            // Registered first and looked at again: an append in between is not missed.
+            // Register, then check again, so that an append in between is not missed.
             let partitions = wanted
                 .iter()
                 .filter_map(|wanted| wanted.partition.clone().ok());
@@ -310,7 +312,7 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
         };
         let missing = (min_bytes - round.bytes) as u64;
         let held_back = round.held_back;
-        // Lets go of the files while it waits.
+        // Release the files while waiting.
         drop(round);
         let mut seen = appended;
         loop {
@@ -320,8 +322,8 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
                 woken = watch.changed(left) => woken,
             };
             let now = watch.appended_bytes();
-            // Woken without more bytes: a partition was closed, or only the watermark moved. Behind the end of a transaction
-            // there may be enough at once.
+            // A wakeup without new bytes means that a partition closed or only the watermark moved. The end
+            // of a transaction can reveal enough bytes at once.
             if !woken || held_back || now - appended >= missing || now == seen {
                 break;
             }
@@ -330,13 +332,13 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
     }
 }
 
-/// Finds what each partition would give within the limits, without reading it. The first partition that has
-/// anything gives one whole batch, however large (KIP-74).
+/// Locates each partition's records within the limits, without reading them. The first non-empty partition
+/// returns at least one whole batch, however large (KIP-74).
 fn look(context: &Context<'_>, wanted: &[Wanted], max_bytes: usize, committed: bool) -> Round {
     let files = u32::try_from(wanted.len().min(FILES)).unwrap_or(1);
     let files = Arc::clone(&context.broker.fetch_files).try_acquire_many_owned(files);
     let files = files.ok();
-    // Every client gets on, if only by one partition after the other.
+    // Every client makes progress, at worst one partition at a time.
     let mut files_left = files.as_ref().map_or(1, OwnedSemaphorePermit::num_permits);
     let mut round = Round {
         found: Vec::with_capacity(wanted.len()),
@@ -353,7 +355,7 @@ fn look(context: &Context<'_>, wanted: &[Wanted], max_bytes: usize, committed: b
                 let mut max_bytes = at_most(request.partition_max_bytes, left as u64);
                 let mut min_one_batch = round.bytes == 0;
                 if files_left == 0 {
-                    // It may have something, so that the client should ask again soon.
+                    // The partition may have records, so the client should fetch again soon.
                     round.urgent = true;
                     (max_bytes, min_one_batch) = (0, false);
                 }
@@ -399,7 +401,7 @@ fn look_at(
     if request.last_fetched_epoch >= 0 {
         let end = partition.end_of_leader_epoch(request.last_fetched_epoch);
         if end.leader_epoch < 0 || end.end_offset < 0 {
-            // An epoch that the log cannot place: Kafka has the client start over, too.
+            // The log cannot locate this epoch. Kafka also makes the client reset.
             return Found::Error(ErrorCode::OffsetOutOfRange, Some(reader.offsets()));
         }
         if end.leader_epoch < request.last_fetched_epoch || end.end_offset < request.fetch_offset {
@@ -412,7 +414,7 @@ fn look_at(
     }
     let offset = request.fetch_offset;
     let before = reader.offsets();
-    // Between high watermark and log end there is nothing to see yet; it is no place that the log lacks.
+    // Offsets between the high watermark and the log end are not visible yet, but are in range.
     if offset < before.log_start || offset > before.log_end {
         return Found::Error(ErrorCode::OffsetOutOfRange, Some(before));
     }
@@ -450,7 +452,7 @@ fn failed(partition: &Partition, error: &broker_log::Error) -> Found {
     Found::Error(code, Some(partition.reader().offsets()))
 }
 
-/// What a partition's answer is made of.
+/// The parts of one partition's response.
 struct Part {
     found: Found,
     records: Payload,
@@ -467,15 +469,15 @@ impl Part {
     }
 }
 
-/// The records of a round, in memory or apart.
+/// The records of a round, in memory or in files.
 struct Read {
     records: Vec<Part>,
     apart: Vec<Option<LogSlice>>,
     permits: Permits,
 }
 
-/// Reads the bytes of a round, within the broker's bytes in flight: when those are used up, only the first
-/// batch of the first partition, so that every client gets on. What is large is left in its file.
+/// Reads a round's bytes within the in-flight budget. If that is exhausted, reads only the first batch of the
+/// first partition, so every client makes progress. Large slices stay in their files.
 async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, committed: bool) -> Read {
     let Round {
         mut found, files, ..
@@ -572,7 +574,7 @@ fn to_read(found: &mut Found, wanted: &Wanted, committed: bool) -> Option<ToRead
 }
 
 impl ToRead {
-    /// Whether reading it will not wait for the disk.
+    /// Returns true if reading it will not wait for the disk.
     fn is_cached(&self) -> bool {
         let searched = self.committed_from.as_ref();
         let reads_index = searched.is_some_and(|(reader, from)| reader.may_have_aborted(*from));
@@ -588,7 +590,8 @@ impl ToRead {
             slice,
             committed_from,
         } = self;
-        // Also where there are none: what retention has taken meanwhile is not answered, since its transactions are gone too.
+        // Look up aborted transactions after locating the batches, even if there are none. The lookup refuses
+        // a range that retention has deleted meanwhile, because its abort markers may be gone too.
         let aborted = match committed_from {
             Some((reader, from)) => reader.aborted_transactions(from, slice.end_offset())?,
             None => Vec::new(),
@@ -609,7 +612,7 @@ impl ToRead {
     }
 }
 
-/// Cuts a round down to the first batch it holds; its size in bytes.
+/// Reduces a round to its first batch and returns that batch's size.
 fn keep_one_batch(wanted: &[Wanted], found: &mut [Found], committed: bool) -> usize {
     let mut kept = 0;
     for (wanted, found) in wanted.iter().zip(found) {

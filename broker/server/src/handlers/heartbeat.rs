@@ -1,4 +1,4 @@
-//! `Heartbeat` 0–4: a member's sign of life, and how it learns of a rebalance.
+//! `Heartbeat` 0–4: keeps a member's session alive and notifies it of a rebalance.
 
 use broker_protocol::{
     ErrorCode,

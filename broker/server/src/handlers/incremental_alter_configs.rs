@@ -1,8 +1,8 @@
 //! `IncrementalAlterConfigs` 0–1: sets and deletes settings of a topic, appends to lists and subtracts from them.
 //!
-//! As in Apache Kafka an append to a list that the topic does not set begins with the default, words that are
-//! there are not added twice, and deleting what is not set succeeds. Deviations: see `alter_configs`; deleting
-//! `logferry.mirror` makes a mirror's copy a topic of its own, and setting it makes a topic a copy.
+//! As in Apache Kafka, appending to an unset list starts from the default, duplicates are not added, and
+//! deleting an unset value succeeds. Deviations: see `alter_configs`; deleting `logferry.mirror` promotes a
+//! copy, and setting it demotes a topic.
 
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
@@ -23,7 +23,7 @@ use crate::{
     topic_config::{self, Kind, MIRROR, Overrides},
 };
 
-/// Kafka's numbers of what to do with a setting.
+/// Kafka's operation codes.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
@@ -85,7 +85,7 @@ impl Setting for AlterableConfig {
     }
 }
 
-/// What makes a mirror's copy a topic of its own, or such a topic a copy again: its setting is deleted, or set.
+/// Promotes a topic when its mirror setting is deleted, or demotes it when the setting is set.
 async fn change_mirror(
     context: &Context<'_>,
     target: &Target,
@@ -170,7 +170,7 @@ fn apply(
         .map_err(|message| (ErrorCode::InvalidConfig, message))
 }
 
-/// A list with words added that it lacks, or taken away.
+/// Adds missing items to a list, or removes items from it.
 fn combine(current: &str, given: &str, append: bool) -> String {
     let words = |list| str::split(list, ',').map(str::trim);
     let mut combined: Vec<&str> = words(current).filter(|word| !word.is_empty()).collect();

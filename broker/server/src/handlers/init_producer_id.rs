@@ -40,7 +40,8 @@ pub(super) async fn handle(
                 error = &error as &dyn std::error::Error,
                 "cannot allocate a producer id"
             );
-            // Producers retry this code. COORDINATOR_NOT_AVAILABLE makes the Java producer look for a coordinator it lacks.
+            // Producers retry this code. COORDINATOR_NOT_AVAILABLE makes the Java producer look for a
+            // coordinator it lacks.
             refuse(ErrorCode::CoordinatorLoadInProgress)
         }
     }

@@ -1,10 +1,12 @@
-//! `JoinGroup` 0–9: becomes a member of a group. Answered when everybody has joined, or the time for it is up.
+//! `JoinGroup` 0–9: joins a group. Responds when all members have joined or the rebalance times out.
 //!
-//! From version 4 on a new member without a static name is first told its id (KIP-394). Deviations from Apache Kafka:
-//! a client that leaves while it waits gives up its place in the rebalance (Kafka counts it as joined); a member's
-//! protocols are bounded (`groups.max_member_bytes`), and so are those of all members (`groups.max_members_bytes`) and the groups (`POLICY_VIOLATION`); a member with which its
-//! group would not fit a record of `__consumer_offsets` is refused (`GROUP_MAX_SIZE_REACHED`; Kafka refuses all members,
-//! at their sync).
+//! From version 4, a new dynamic member first receives its id (KIP-394). Deviations from Apache Kafka:
+//!
+//! - A client that disconnects while waiting drops out of the rebalance; Kafka counts it as joined.
+//! - Protocol metadata is limited per member (`groups.max_member_bytes`) and in total
+//!   (`groups.max_members_bytes`), and so is the number of groups (`POLICY_VIOLATION`).
+//! - A member that would make its group too large for a record of `__consumer_offsets` gets
+//!   `GROUP_MAX_SIZE_REACHED`; Kafka fails all members at their sync.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +22,7 @@ use crate::group::{Join, Profile, own, refused_join};
 
 /// First version whose new members must know their id before they join.
 const NEEDS_ID: i16 = 4;
-/// First version in which no protocol is null, not empty.
+/// First version that encodes an absent protocol as null instead of empty.
 const NULL_PROTOCOL: i16 = 7;
 /// First version that can say "do not assign".
 const SKIPS_ASSIGNMENT: i16 = 9;
@@ -46,7 +48,7 @@ pub(super) async fn handle(
     response
 }
 
-/// Checks what does not depend on the group; memory for the member.
+/// Runs the checks that do not depend on the group, and reserves memory for the member.
 fn check(
     context: &Context<'_>,
     request: &JoinGroupRequest,
@@ -98,7 +100,7 @@ fn join(
     }
 }
 
-/// A time from the wire, where a negative one is none.
+/// Converts milliseconds from the wire; negative values become zero.
 fn duration(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }

@@ -1,4 +1,4 @@
-//! `LeaveGroup` 0–5: members leave, up to version 2 one, then several, by id or static name.
+//! `LeaveGroup` 0–5: removes one member or, from version 3, several by member id or instance id.
 
 use broker_protocol::{
     ErrorCode,
@@ -32,7 +32,7 @@ pub(super) fn handle(
     };
     let codes = match left {
         Ok(codes) => codes,
-        // Of a group that is not there nobody is a member; anything else concerns the request as a whole.
+        // An unknown group is reported per member; any other error applies to the whole request.
         Err(ErrorCode::UnknownMemberId) => vec![ErrorCode::UnknownMemberId; members.len()],
         Err(code) => return respond(code, Vec::new()),
     };

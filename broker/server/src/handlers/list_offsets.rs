@@ -1,9 +1,9 @@
 //! `ListOffsets` 1–10: the offset of a time, and the special ones: −1 latest, −2 earliest, −3 of the largest time,
 //! −4 earliest on this broker's disk, −5 latest in tiered storage.
 //!
-//! As in Apache Kafka without tiered storage −4 is the earliest and −5 finds nothing, a special time below the
-//! version that brought it is `UNSUPPORTED_VERSION`, and a partition named twice is `INVALID_REQUEST`. Deviation:
-//! the time-out of version 10 is not used, since nothing is asked of other machines.
+//! As in Apache Kafka without tiered storage, −4 is the earliest offset and −5 finds nothing. A special
+//! timestamp in a version that predates it gives `UNSUPPORTED_VERSION`, and a duplicate partition
+//! `INVALID_REQUEST`. Deviation: the timeout of version 10 is unused, since no lookup is remote.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -24,11 +24,11 @@ use crate::{partition::Partition, pool::Failed, seldom::warn_seldom};
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
-/// First version that tells leader epochs.
+/// First version that returns leader epochs.
 const WITH_LEADER_EPOCH: i16 = 4;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
-/// The version that brought each special time.
+/// The version that introduced each special timestamp.
 const SPECIAL: [(i64, i16); 5] = [
     (LATEST, 1),
     (EARLIEST, 1),

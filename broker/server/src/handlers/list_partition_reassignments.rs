@@ -1,4 +1,4 @@
-//! `ListPartitionReassignments` 0: nothing ever moves between brokers where there is one.
+//! `ListPartitionReassignments` 0: always empty, because there is only one broker.
 
 use broker_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,

@@ -1,8 +1,8 @@
 //! Metadata 0–13: brokers, topics, leaders; with topic ids from 10, lookups by them from 12.
 //!
-//! A topic that is named and unknown is created where configuration and request allow it, before the answer:
-//! Apache Kafka answers `LEADER_NOT_AVAILABLE` first. Deviations: nothing is forbidden, so the operations that
-//! a client may ask for are all of them; names that differ in `.` and `_` only do not collide.
+//! If the configuration and the request allow it, an unknown topic is created before the response; Apache
+//! Kafka first returns `LEADER_NOT_AVAILABLE`. Other deviations: all operations are reported as authorized,
+//! and names that differ only in `.` and `_` do not collide.
 
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ async fn find(
 async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, ErrorCode> {
     let broker = Arc::clone(context.broker);
     if name.as_str() == CONSUMER_OFFSETS {
-        // With the settings that groups need; by those of any topic they would be lost by age.
+        // Use the settings that groups need: default retention would delete them.
         broker.groups.make_topic().await?;
         let made = broker.topics.get(name.as_str());
         return made.ok_or(ErrorCode::UnknownTopicOrPartition);
@@ -145,7 +145,7 @@ async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, Er
 }
 
 fn unknown(wanted: MetadataRequestTopic, code: ErrorCode) -> MetadataResponseTopic {
-    // Null only where the request asked by id: a name is never null in the versions before those.
+    // The name is null only for a lookup by id; earlier versions do not allow null.
     let by_id = !wanted.topic_id.is_nil() && code == ErrorCode::UnknownTopicId;
     MetadataResponseTopic {
         error_code: code.code(),

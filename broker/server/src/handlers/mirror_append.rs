@@ -1,7 +1,7 @@
-//! `MirrorAppend` 0, ours: record batches at the offsets that they have, for the newest mirror of each topic.
+//! `MirrorAppend` 0 (logferry only): appends batches at their original offsets, for a topic's newest mirror.
 //!
-//! Each partition is answered for itself, and an answer says where it stands, with an error too: a mirror that does not know
-//! whether an append before this one arrived learns it here.
+//! Each partition's result includes its offsets, even on error, so a mirror learns whether an earlier append
+//! arrived.
 
 use broker_protocol::{
     ErrorCode,
@@ -61,7 +61,7 @@ async fn one(
     let appended = match found {
         Ok(at) => {
             let appended = append(target, &at, wanted).await;
-            // As it is now, whatever came of it.
+            // Report the current offsets, whatever the outcome.
             let now = target.find(topic_id, result.partition, mirror_epoch);
             stand(&mut result, now.as_ref().unwrap_or(&at));
             appended
@@ -70,7 +70,7 @@ async fn one(
     };
     if let Err(error) = appended {
         let (code, message) = (error.error_code(), error.to_string());
-        // A full disk is told by who looks after the space.
+        // The `space` module already logs a full disk.
         if code == ErrorCode::KafkaStorageError && error.kind() != MirrorErrorKind::Retriable {
             warn!(%topic_id, partition = result.partition, error = message, "a mirror's append failed");
         }

@@ -1,4 +1,4 @@
-//! `MirrorBegin` 0, ours: a mirror that is a process of its own makes a copy of a topic, or goes on with one.
+//! `MirrorBegin` 0 (logferry only): a standalone mirror creates or resumes the copy of a topic.
 
 use broker_protocol::{
     ByteString, ErrorCode, TopicId, TopicName,

@@ -1,4 +1,4 @@
-//! `MirrorMoveStart` 0, ours: a copy begins where its source does, or forgets what its source has forgotten.
+//! `MirrorMoveStart` 0 (logferry only): sets a copy's first offset, or advances it to follow the source.
 
 use broker_protocol::messages::{MirrorMoveStartRequest, MirrorMoveStartResponse};
 

@@ -1,9 +1,9 @@
-//! One file per API, named as its messages; here the table of what is served, in `dispatch` the way from a frame to
-//! the handler and back, in `reply` what goes back.
+//! Request handlers, one file per API. This module lists the supported versions, `dispatch` routes frames to
+//! handlers, and `reply` encodes responses.
 //!
-//! A handler gets a decoded request and gives the response; codes of single topics and partitions are in it.
-//! What cannot be answered (bytes that are no request, an API or version that is not served) closes the
-//! connection, as Apache Kafka does; clients learn the table from `ApiVersions` first.
+//! A handler turns a decoded request into a response, including per-topic and per-partition error codes. A
+//! malformed request or an unsupported API or version closes the connection, as in Apache Kafka; clients
+//! learn the supported versions from `ApiVersions`.
 
 use std::{collections::HashSet, hash::Hash, net::SocketAddr, sync::Arc};
 
@@ -66,9 +66,9 @@ pub(crate) use reply::{Refused, Reply};
 pub(crate) struct Served {
     /// The API.
     pub(crate) api: ApiKey,
-    /// Lowest version that is answered.
+    /// Lowest supported version.
     pub(crate) min: i16,
-    /// Highest version that is answered.
+    /// Highest supported version.
     pub(crate) max: i16,
 }
 
@@ -76,8 +76,9 @@ const fn served(api: ApiKey, min: i16, max: i16) -> Served {
     Served { api, min, max }
 }
 
-/// What `ApiVersions` offers and [`dispatch`] answers; what is ours it offers to our own software only. Produce below 3 is offered because clients choose codecs by
-/// the minimum, and answered with an error.
+/// The APIs that `ApiVersions` advertises and [`dispatch`] handles. logferry's own APIs are advertised only
+/// to its own client. Produce below version 3 returns an error, but is advertised because clients choose
+/// codecs by the minimum version.
 pub(crate) const SERVED: &[Served] = &[
     served(ApiKey::Produce, 0, produce::MAX_VERSION),
     served(ApiKey::Fetch, 4, 18),
@@ -125,16 +126,16 @@ pub(crate) const SERVED: &[Served] = &[
     served(ApiKey::MirrorMoveStart, 0, 0),
 ];
 
-/// Where a request comes from and what it may use.
+/// A request's origin and the resources available to it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Context<'a> {
-    /// What all connections share.
+    /// The shared broker state.
     pub(crate) broker: &'a Arc<Shared>,
-    /// Cancelled when the broker stops: whoever waits answers with what there is.
+    /// Cancelled at shutdown; waiting handlers then respond immediately.
     pub(crate) stop: &'a CancellationToken,
-    /// The listener that the client came by.
+    /// The listener that the client connected to.
     pub(crate) listener: &'a ListenerConfig,
-    /// Who the client is.
+    /// The client's identity.
     pub(crate) principal: &'a Principal,
     /// The address of this broker that the client reached.
     pub(crate) local: SocketAddr,
@@ -143,7 +144,7 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// This client, for the rights of mirrors.
+    /// Returns the client's identity for mirror permission checks.
     fn applicant(&self) -> Applicant<'_> {
         Applicant {
             principal: self.principal,
@@ -152,7 +153,7 @@ impl Context<'_> {
         }
     }
 
-    /// The host and port that this client is told to connect to: those of the listener that it came by.
+    /// Returns the advertised host and port of the client's listener.
     fn advertised(&self) -> (String, i32) {
         let configured = self
             .listener
@@ -171,15 +172,15 @@ impl Context<'_> {
     }
 }
 
-/// Each thing that a request names, once: an answer is then no larger than what the broker knows, however often a small
-/// request asks for it. Apache Kafka answers most of them as often as they are named.
+/// Deduplicates a request's items, so a small request cannot produce an arbitrarily large response. Apache
+/// Kafka mostly responds once per occurrence.
 fn once_each<T, K: Eq + Hash>(mut named: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
     let mut seen = HashSet::new();
     named.retain(|one| seen.insert(key(one)));
     named
 }
 
-/// Bits of what a client may do, where nothing is forbidden: Kafka's ACL operations of the resource.
+/// Builds Kafka's bit mask of authorized ACL operations.
 fn operations(allowed: &[u32]) -> i32 {
     allowed
         .iter()

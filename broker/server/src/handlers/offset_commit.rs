@@ -1,8 +1,8 @@
-//! `OffsetCommit` 2–9: a group's offsets, with a note and the leader epoch; written before it is answered.
+//! `OffsetCommit` 2–9: persists a group's offsets, with metadata and leader epoch, before responding.
 //!
-//! Partitions that do not exist and notes that are too long are refused each for itself; what is left of a request is
-//! committed whole or not at all. Deviation from Apache Kafka: the retention time of versions 2–4 is ignored, as
-//! Kafka does with its default setting; `groups.offsets_retention` counts.
+//! Unknown partitions and oversized metadata are refused individually; the rest is committed atomically.
+//! Deviation from Apache Kafka: the retention time of versions 2–4 is ignored, as with Kafka's default
+//! setting; `groups.offsets_retention` applies.
 
 use broker_protocol::{
     ErrorCode,
@@ -78,7 +78,7 @@ fn check(
         .topics
         .partition(topic, partition.partition_index)
     {
-        // A partition that is off line for now has a place all the same.
+        // Offsets can be committed for an offline partition.
         Ok(_) | Err(ErrorCode::KafkaStorageError) => Ok(()),
         Err(code) => Err(code),
     }

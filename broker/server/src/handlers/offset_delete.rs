@@ -1,4 +1,4 @@
-//! `OffsetDelete` 0: forgets a group's offsets of partitions that its members have not subscribed to.
+//! `OffsetDelete` 0: deletes a group's offsets of partitions that its members have not subscribed to.
 
 use broker_protocol::{
     ErrorCode,

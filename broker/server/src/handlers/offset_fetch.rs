@@ -1,4 +1,4 @@
-//! `OffsetFetch` 1–9: a group's committed offsets, −1 where there is none. Up to version 7 of one group, then of several.
+//! `OffsetFetch` 1–9: a group's committed offsets, or −1 if there is none. Version 8 adds multiple groups.
 //!
 //! There are no transactions, so every offset is stable.
 
@@ -52,7 +52,7 @@ pub(super) fn handle(
     respond_to_one(version, &group, fetch(context, &group))
 }
 
-/// Each topic and partition of a group once.
+/// Deduplicates a group's topics and partitions.
 fn once(group: OffsetFetchRequestGroup) -> OffsetFetchRequestGroup {
     let topics = group.topics.map(|topics| {
         let mut topics = once_each(topics, |topic| topic.name.clone());

@@ -1,4 +1,4 @@
-//! `OffsetForLeaderEpoch` 2–4: where a leader epoch ended, so that a reader learns of a cut.
+//! `OffsetForLeaderEpoch` 2–4: the end offset of a leader epoch, which lets readers detect truncation.
 
 use broker_protocol::{
     ErrorCode,

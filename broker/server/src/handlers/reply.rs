@@ -1,4 +1,4 @@
-//! What goes back to a client: a frame, or why there is none and the connection is closed.
+//! The result of a request: a response frame, or the reason to close the connection.
 
 use broker_log::LogSlice;
 use broker_protocol::{
@@ -10,24 +10,24 @@ use bytes::BytesMut;
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::error;
 
-/// Of two budgets, as far as something was taken from them.
+/// The permits, if any, taken from the two fetch budgets.
 pub(crate) type Permits = [Option<OwnedSemaphorePermit>; 2];
 
-/// An answer as it goes over the wire.
+/// An encoded response.
 #[derive(Debug)]
 pub(crate) struct Reply {
-    /// Length, header and message, but for what is in `files`.
+    /// Length, header and message, excluding the bytes in `files`.
     pub(crate) frame: BytesMut,
-    /// Bytes of files, and before which byte of the frame they belong; in their order.
+    /// File slices in order, each with its insertion position in the frame.
     pub(crate) files: Vec<(usize, LogSlice)>,
     /// Kept until the frame has been written.
     pub(crate) permits: Permits,
-    /// Kafka's numbers of the errors in it.
+    /// The error codes in the response.
     pub(crate) errors: Vec<i16>,
 }
 
 impl Reply {
-    /// One that is all in `frame`.
+    /// Creates a reply without file slices.
     pub(super) fn whole(frame: BytesMut, errors: Vec<i16>) -> Self {
         Self {
             frame,
@@ -44,27 +44,27 @@ impl Reply {
     }
 }
 
-/// Why a request is not answered and its connection closed.
+/// The reason that a request closes its connection without a response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
-    /// Not a request, or not one of its version.
+    /// The request cannot be decoded in its version.
     #[error("malformed request")]
     Malformed(#[from] DecodeError),
-    /// Not in the table.
+    /// The API or version is unsupported.
     #[error("{} version {version} is not supported", api.name())]
     NotServed { api: ApiKey, version: i16 },
     /// A produce request without acknowledgement failed; closing is the only way to say so.
     #[error("a produce request with acks=0 failed: {reason}")]
     Unacknowledged { reason: String },
-    /// Nothing but the authentication is answered before it.
+    /// The client has not authenticated.
     #[error("{} before authentication", api.name())]
     Unauthenticated { api: ApiKey },
-    /// An answer that does not fit its version: a mistake in a handler.
+    /// The response is invalid for its version: a bug in a handler.
     #[error("cannot encode the response")]
     Unencodable(#[from] EncodeError),
 }
 
-/// [`reply`], for a handler that always answers.
+/// Like [`reply`], for a handler that always responds.
 pub(super) fn answered<M: Message>(
     response: &M,
     version: i16,
@@ -82,7 +82,7 @@ pub(super) fn reply<M: Message>(
     reply_into(BytesMut::new(), response, version, header)
 }
 
-/// [`reply`] behind what is in `frame`.
+/// Like [`reply`], but appends to `frame`.
 pub(super) fn reply_into<M: Message>(
     mut frame: BytesMut,
     response: &M,
@@ -93,7 +93,7 @@ pub(super) fn reply_into<M: Message>(
     Ok(Reply::whole(frame, errors))
 }
 
-/// Appends an answer; the errors in it.
+/// Appends a response and returns its error codes.
 pub(super) fn encode<M: Message>(
     out: &mut BytesMut,
     response: &M,

@@ -1,9 +1,9 @@
 //! `SaslAuthenticate` 0–2: the tokens of the mechanism that `SaslHandshake` named.
 //!
-//! A failure is answered with `SASL_AUTHENTICATION_FAILED` and one message for every reason, after a delay, and
-//! closes the connection, as in Apache Kafka. Deviations: a SCRAM user who does not exist gets a challenge all the
-//! same and fails at the end, like one with a wrong password; names of delegation tokens are users like others.
-//! The lifetime of a session is 0: nobody must authenticate anew, and who tries gets `ILLEGAL_SASL_STATE`.
+//! As in Apache Kafka, every failure returns `SASL_AUTHENTICATION_FAILED` with the same message after a
+//! delay, and closes the connection. Deviations: an unknown SCRAM user still gets a challenge and fails like
+//! a wrong password; delegation token names are ordinary users. The session lifetime is 0: reauthentication
+//! is not required, and an attempt gets `ILLEGAL_SASL_STATE`.
 
 use broker_protocol::{
     ErrorCode,

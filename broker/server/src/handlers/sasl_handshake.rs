@@ -1,9 +1,8 @@
-//! `SaslHandshake` 0–1: which mechanism the client authenticates by.
+//! `SaslHandshake` 0–1: selects the authentication mechanism.
 //!
-//! Version 0 is offered because librdkafka looks for it before it believes in SASL at all, and refused with
-//! `UNSUPPORTED_VERSION` when it is used: after it tokens would travel without `SaslAuthenticate`. Deviation from
-//! Apache Kafka, which still does that. After authentication, and on listeners without SASL, the answer is
-//! `ILLEGAL_SASL_STATE`, as there.
+//! Version 0 is advertised because librdkafka uses it to detect SASL support. Unlike Apache Kafka, the broker
+//! refuses it with `UNSUPPORTED_VERSION`, because it sends tokens without `SaslAuthenticate`. After
+//! authentication, and on listeners without SASL, the response is `ILLEGAL_SASL_STATE`, as in Kafka.
 
 use broker_protocol::{
     ErrorCode,

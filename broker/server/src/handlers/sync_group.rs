@@ -1,7 +1,7 @@
-//! `SyncGroup` 0–5: a member's part of the assignment, which the leader hands in.
+//! `SyncGroup` 0–5: a member's part of the assignment, which the leader submits.
 //!
-//! As in Apache Kafka one that does not fit a record of `__consumer_offsets` fails for all members with
-//! `UNKNOWN_SERVER_ERROR`, and the group begins a new generation.
+//! As in Apache Kafka, an assignment too large for a record of `__consumer_offsets` fails all members with
+//! `UNKNOWN_SERVER_ERROR`, and the group starts a new generation.
 
 use broker_protocol::{
     ErrorCode,

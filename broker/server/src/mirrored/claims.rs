@@ -1,4 +1,4 @@
-//! Which mirror of this process copies which topic, and what the mirrors tell operators of themselves.
+//! Tracks the topics that each in-process mirror owns, and collects the mirrors' status.
 
 use std::{
     collections::BTreeMap,
@@ -11,29 +11,29 @@ use uuid::Uuid;
 
 use super::MirrorError;
 
-/// A mirror in this process, or one request of one elsewhere.
+/// An in-process mirror, or one request from a remote mirror.
 #[derive(Debug)]
 pub(super) struct Source {
-    /// What operators call it.
+    /// The display name.
     pub(super) name: String,
-    /// Others that are elsewhere need not wait for it: their mirror epochs keep them apart.
+    /// True for a remote mirror. Remote mirrors exclude each other by epoch rather than by claim.
     pub(super) is_elsewhere: bool,
 }
 
 /// A mirror as operators see it.
 #[derive(Debug, Clone)]
 pub struct MirrorReport {
-    /// What they call it.
+    /// The display name.
     pub name: String,
-    /// Why nothing is known of its source now.
+    /// The reason that the source is unavailable.
     pub source_error: Option<String>,
-    /// Names and patterns that no topic of the source fits.
+    /// Names and patterns that match no source topic.
     pub unmet: Vec<String>,
-    /// Bytes copied since it began, also of topics that are gone.
+    /// Bytes copied since the mirror started, including deleted topics.
     pub copied_bytes: u64,
-    /// Time since its consumer groups were last in step; `None` if it syncs none.
+    /// Time since its consumer groups were last in sync; `None` if it syncs none.
     pub group_sync_age: Option<Duration>,
-    /// What it copies.
+    /// The mirrored partitions.
     pub partitions: Vec<MirrorStatus>,
 }
 
@@ -44,28 +44,28 @@ pub struct MirrorStatus {
     pub topic: TopicName,
     /// Its number.
     pub partition: i32,
-    /// What it is doing, in one word of a few.
+    /// The name of the partition's state.
     pub state: &'static str,
-    /// Where the copy ends, if that is known.
+    /// The copy's log end offset, if known.
     pub log_end_offset: Option<i64>,
-    /// Offsets that the copy lacks, where that is known.
+    /// The lag in offsets, if known.
     pub lag_records: Option<i64>,
-    /// About how many bytes that is, where it can be told.
+    /// The estimated lag in bytes, if known.
     pub lag_bytes: Option<u64>,
-    /// How far it is behind, where that is known.
+    /// The time lag, if known.
     pub lag: Option<Duration>,
-    /// Time since the source last answered for it.
+    /// Time since the source last responded for this partition.
     pub silent: Option<Duration>,
     /// Bytes copied since the mirror began.
     pub copied_bytes: u64,
-    /// The last reason for which it did not follow, and how long ago that was.
+    /// The last error and its age.
     pub last_error: Option<(String, Duration)>,
 }
 
-/// Says how far a mirror is; `now_ms` is the wall clock.
+/// Returns a mirror's status, given the wall-clock time in milliseconds.
 pub(super) type Watcher = Box<dyn Fn(i64) -> MirrorReport + Send + Sync>;
 
-/// Which mirror of this process has which topic, and what they say of themselves. One that ends leaves its topics to others.
+/// The topics and status callbacks of in-process mirrors. A mirror releases its topics when it ends.
 #[derive(Default)]
 pub(crate) struct Claims {
     topics: Mutex<BTreeMap<TopicName, Claim>>,
@@ -115,7 +115,7 @@ impl Claims {
         self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets a mirror have a topic; what it has begun of it.
+    /// Claims a topic for a mirror. Returns the topic id and epoch if the mirror has already begun it.
     pub(super) fn claim(
         &self,
         topic: &TopicName,
@@ -129,13 +129,13 @@ impl Claims {
         };
         let claim = claims.entry(topic.clone()).or_insert(fresh);
         if !claim.is_of(source) {
-            // It was that of a mirror that has ended, or is elsewhere as this one.
+            // The previous owner has ended, or both mirrors are remote.
             (claim.source, claim.begun) = (Arc::downgrade(source), None);
         }
         Ok(claim.begun)
     }
 
-    /// Whether a mirror may have a topic.
+    /// Checks that a mirror may claim a topic.
     pub(super) fn check(&self, topic: &TopicName, source: &Arc<Source>) -> Result<(), MirrorError> {
         check_holder(self.lock().get(topic), topic, source)
     }
@@ -155,7 +155,7 @@ impl Claims {
         }
     }
 
-    /// Asks `watcher` whenever somebody wants to know how far a mirror is, as long as that lives.
+    /// Registers a status callback for the lifetime of the mirror.
     pub(super) fn watch(&self, source: &Arc<Source>, watcher: Watcher) {
         self.watched().push((Arc::downgrade(source), watcher));
     }
@@ -164,7 +164,7 @@ impl Claims {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What all mirrors say.
+    /// Returns the status of all mirrors.
     pub(crate) fn reports(&self, now_ms: i64) -> Vec<MirrorReport> {
         let mut watched = self.watched();
         watched.retain(|(source, _)| source.strong_count() > 0);

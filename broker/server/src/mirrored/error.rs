@@ -1,4 +1,4 @@
-//! Why a mirror cannot write, and what is to be done about it.
+//! Errors of mirror writes, and how to handle them.
 
 use broker_protocol::{ErrorCode, TopicId, TopicName};
 
@@ -8,21 +8,21 @@ use crate::{
     topics::ChangeError,
 };
 
-/// Why a mirror cannot write.
+/// The reason that a mirror cannot write.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum MirrorError {
-    /// A topic of the name takes records of its own, or is the copy of another.
+    /// A topic with this name exists, and is a regular topic or a copy of a different one.
     #[error(
         "topic {topic} already exists at the target and is {is}; exclude it from the mirror, or delete it"
     )]
     NotThisCopy {
         /// The topic.
         topic: TopicName,
-        /// What it is.
+        /// A description of the existing topic.
         is: String,
     },
-    /// The topic takes records of its own.
+    /// The topic accepts producers: it was promoted, or is the original.
     #[error(
         "topic {topic} is writable at the target and is not copied: it was promoted, or it is the original of the \
          source's topic; `logferry mirror demote` makes it a copy again"
@@ -38,9 +38,9 @@ pub enum MirrorError {
     MorePartitions {
         /// The topic.
         topic: TopicName,
-        /// Here.
+        /// The copy's partition count.
         here: usize,
-        /// There.
+        /// The source's partition count.
         there: usize,
     },
     /// Another mirror of this broker copies it.
@@ -50,12 +50,12 @@ pub enum MirrorError {
     Claimed {
         /// The topic.
         topic: TopicName,
-        /// Who copies it.
+        /// The mirror that owns the topic.
         by: String,
-        /// Who wants to.
+        /// The mirror that was refused.
         wanted_by: String,
     },
-    /// Somebody wants it to stay as it is for now.
+    /// An operator paused the copy.
     #[error(
         "copying {topic} is paused; to continue, run logferry mirror resume, or delete its setting {MIRROR_PAUSED}"
     )]
@@ -63,7 +63,7 @@ pub enum MirrorError {
         /// The topic.
         topic: TopicName,
     },
-    /// The client lacks the right.
+    /// The client lacks permission.
     #[error(
         "user {user} on listener {listener} may not {action}; add the user to broker.mirror_users, or the \
          listener to broker.mirror_listeners, and list all other mirrors of this broker as well"
@@ -71,12 +71,12 @@ pub enum MirrorError {
     NotAllowed {
         /// The client's user.
         user: String,
-        /// The listener that it came by.
+        /// The client's listener.
         listener: String,
         /// The refused action.
         action: &'static str,
     },
-    /// What is to be copied cannot be.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
     /// No topic has the id.
@@ -93,47 +93,47 @@ pub enum MirrorError {
         /// Its number.
         partition: i32,
     },
-    /// The mirror has not begun since the broker was started, or not this copy.
+    /// The mirror has not begun this copy since the broker started.
     #[error(
         "{what}: the mirror has not sent MirrorBegin since the broker started or the copy was created; it must \
          begin again"
     )]
     NotBegun {
-        /// Which partition or topic.
+        /// The partition or topic.
         what: String,
     },
-    /// A mirror believes the copy to end elsewhere.
+    /// The copy does not end at the offset that the mirror expects.
     #[error("{partition}: {message}")]
     NotTheEnd {
-        /// Which.
+        /// The partition.
         partition: String,
-        /// What is wrong.
+        /// The details.
         message: String,
     },
-    /// Bytes that are no batches.
+    /// The record batches are malformed.
     #[error("{partition}: malformed record batches: {message}")]
     NoBatches {
-        /// Which.
+        /// The partition.
         partition: String,
-        /// What is wrong.
+        /// The details.
         message: String,
     },
     /// A newer mirror writes it, or it has been promoted.
     #[error("{what}: another mirror took over, or the topic was promoted")]
     Fenced {
-        /// Which partition or topic.
+        /// The partition or topic.
         what: String,
     },
     /// The topic has been deleted here.
     #[error("{partition} was deleted at the target")]
     Gone {
-        /// Which.
+        /// The partition.
         partition: String,
     },
     /// The partition's directory or disk has failed.
     #[error("{partition} is offline at the target; check the broker's log")]
     Offline {
-        /// Which.
+        /// The partition.
         partition: String,
     },
     /// The disk is full.
@@ -142,7 +142,7 @@ pub enum MirrorError {
     /// A change of topics failed.
     #[error("{message}")]
     Change {
-        /// Why.
+        /// The cause.
         message: String,
         /// Kafka's code for it.
         code: ErrorCode,
@@ -150,16 +150,16 @@ pub enum MirrorError {
     /// The log refused or failed.
     #[error("{partition}: {message}")]
     Log {
-        /// Which.
+        /// The partition.
         partition: String,
-        /// Why.
+        /// The cause.
         message: String,
         /// Kafka's code for it.
         code: ErrorCode,
-        /// Whether trying again may help.
+        /// True if a retry may succeed.
         retriable: bool,
     },
-    /// Something went wrong that should not be possible.
+    /// An internal error.
     #[error("the mirror's change failed with an internal broker error")]
     Internal,
 }
@@ -173,18 +173,18 @@ impl From<ChangeError> for MirrorError {
     }
 }
 
-/// What to do about a [`MirrorError`].
+/// The way to handle a [`MirrorError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MirrorErrorKind {
-    /// Try again soon.
+    /// Retry soon.
     Retriable,
     /// Follow the topic again.
     Gone,
-    /// Nothing, until somebody has changed something.
+    /// Stop until an operator intervenes.
     Refused,
-    /// Wait: nothing is wrong, and somebody will let it go on.
+    /// Wait until the copy is resumed. Not a failure.
     Paused,
-    /// Leave it alone: nothing is wrong, and it is no copy any more.
+    /// Skip the topic, which is no longer a copy. Not a failure.
     Promoted,
 }
 
@@ -202,7 +202,7 @@ impl MirrorErrorKind {
 }
 
 impl MirrorError {
-    /// What to do about it.
+    /// Returns the way to handle this error.
     #[must_use]
     pub fn kind(&self) -> MirrorErrorKind {
         match self {
@@ -254,7 +254,7 @@ impl MirrorError {
     }
 }
 
-/// Why a partition did not take something.
+/// Converts a partition's error.
 pub(super) fn failed(partition: &Partition, error: &Unavailable) -> MirrorError {
     let named = partition.id().to_string();
     match error {

@@ -1,11 +1,11 @@
-//! Consumer groups of a copy's source, kept in step here.
+//! Syncs consumer group offsets from a copy's source.
 
 use broker_protocol::{ByteString, ErrorCode, TopicName};
 
 use super::{MirrorError, MirrorTarget};
 use crate::group::{Caller, Committed};
 
-/// How far a group is in a partition of a copy.
+/// A group's position in a mirrored partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupPosition {
     /// The topic.
@@ -14,13 +14,13 @@ pub struct GroupPosition {
     pub partition: i32,
     /// Offset of the next record to be read.
     pub offset: i64,
-    /// The note that the group keeps with it.
+    /// The offset's metadata.
     pub metadata: String,
 }
 
 impl MirrorTarget {
-    /// Moves a group that has no members here up to these positions, never back, and to where the copies begin at least. False if
-    /// it has members: then nothing is changed.
+    /// Advances an empty group to these positions, and at least to the copies' log start. Never moves it
+    /// back. Returns false and changes nothing if the group has members.
     ///
     /// # Errors
     /// The group is not served now, or its offsets cannot be written.

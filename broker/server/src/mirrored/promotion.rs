@@ -1,4 +1,4 @@
-//! A copy becomes a topic of its own, and a topic the copy of what was copied from it.
+//! Promotion of a copy to a regular topic, and demotion back to a copy.
 //!
 //! ```text
 //!  copy ─ promote ─► takes producers' records, by leader epochs above those of its source
@@ -20,7 +20,7 @@ use crate::{
     topics::{Topic, Topics},
 };
 
-/// Makes a copy a topic of its own: no mirror writes it any more, and producers may. Transactions that are open are aborted.
+/// Promotes a copy: fences its mirror, aborts open transactions and admits producers.
 ///
 /// # Errors
 /// No such topic, or metadata that cannot be written.
@@ -29,11 +29,11 @@ pub(crate) async fn promote(shared: &Arc<Shared>, name: TopicName) -> Result<(),
     run(shared, move || release(&this, &name)).await
 }
 
-/// Makes a topic the copy of that in another cluster: producers are refused, and a mirror may write. That it fits there is looked at
-/// by the mirror.
+/// Demotes a topic to a copy of the topic in another cluster: producers are refused and a mirror may write.
+/// The mirror checks that the two logs match.
 ///
 /// # Errors
-/// No such topic, it is the copy of another cluster's or can be none, or metadata that cannot be written.
+/// The topic does not exist, mirrors a different cluster or cannot be a copy; or the metadata write failed.
 pub(crate) async fn demote(
     shared: &Arc<Shared>,
     name: TopicName,
@@ -59,7 +59,7 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), Mir
             mirror.cluster_id
         ))),
     };
-    // Requests to produce may be under way. A mirror that writes it already goes on.
+    // Produce requests may be in flight. A mirror that already writes the topic continues.
     let close = |topic: &Topic| {
         let mirror = topic.mirror.as_ref();
         let is_begun = mirror.is_some_and(|mirror| mirror.mirror_epoch != MirrorOf::NOT_BEGUN);
@@ -74,8 +74,8 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), Mir
     Ok(())
 }
 
-/// The promoted topic has leader epochs of its own, above those of its source, no open transactions, and knows no producers: ids
-/// that the source gave out are given out here, too.
+/// Raises the topic's leader epochs above the source's, aborts open transactions, and clears producer state,
+/// because the source's producer ids can collide with local ones.
 fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
     let end = |topic: &mut Topic| {
         topic.mirror = None;
@@ -106,7 +106,8 @@ fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
     Ok(())
 }
 
-/// Ends what a promotion that was cut short has left open: nobody else would.
+/// Aborts the transactions left open by a promotion that a crash interrupted. The topic has no mirror any
+/// more, so nothing else would end them.
 pub(crate) fn finish_promotions(topics: &Topics, clock: &dyn Clock) {
     let now = Now {
         wall_ms: clock.now_ms(),

@@ -1,11 +1,11 @@
-//! What mirrors that are processes of their own need beside the door: what they name by numbers is looked up here, who may not
-//! write is told why, and what comes over the wire is believed no more than a request to produce.
+//! Support for standalone mirrors: resolves ids, checks mirror epochs, and validates input as strictly as a
+//! produce request.
 //!
 //! ```text
 //!  topic id, partition, mirror epoch ─► the newest mirror? ─► begun since the start? ─► batches, in runs ─► log
 //! ```
-//! A broker that was started again lets no mirror write before it has begun anew: only then does the mirror know where the
-//! copy ends, which may be before what was acknowledged if the machine had crashed.
+//! After a restart the broker accepts no writes until the mirror begins again, even with the right epoch. A
+//! machine crash may have lost acknowledged appends, and a mirror that simply continued would leave a gap.
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ use super::{
 };
 use crate::{partition::Partition, shared::Shared, topics::Topic};
 
-/// Batches of one write: so many are taken apart at a time, however small they are.
+/// Maximum number of batches parsed per write, however small they are.
 const BATCHES_AT_ONCE: usize = 1024;
 
 impl MirrorTarget {
-    /// The door for one request of a mirror elsewhere.
+    /// Creates the target for one request from a remote mirror.
     pub(crate) fn elsewhere(shared: &Arc<Shared>) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -34,11 +34,12 @@ impl MirrorTarget {
         }
     }
 
-    /// Begins to copy a topic as [`MirrorTarget::follow`] does. The mirror says which mirror epoch it holds already, -1 for
-    /// none: while that is the newest, and the broker has not been started again, nobody is fenced.
+    /// Like [`MirrorTarget::follow`], but the mirror passes its current epoch, or -1. If that epoch is the
+    /// newest and the broker has not restarted, no mirror is fenced.
     ///
     /// # Errors
-    /// As there; [`MirrorError::Fenced`] if a later mirror has begun, [`MirrorError::NotBegun`] if the copy is another.
+    /// Same as `follow`; also [`MirrorError::Fenced`] if a later mirror has begun, and
+    /// [`MirrorError::NotBegun`] if the copy was recreated.
     pub(crate) async fn begin(
         &self,
         topic: MirroredTopic,
@@ -48,10 +49,11 @@ impl MirrorTarget {
         self.follow_as(topic, holds).await
     }
 
-    /// What [`MirrorTarget::begin`] would be refused with; where each partition that is here stands. Changes nothing.
+    /// Validates a [`MirrorTarget::begin`] without changing anything, and returns the existing partitions'
+    /// state.
     ///
     /// # Errors
-    /// As there.
+    /// Same as `begin`.
     pub(crate) fn check(&self, wanted: &MirroredTopic) -> Result<FollowedTopic, MirrorError> {
         let topics = &self.shared.topics;
         check_source(topics, wanted)?;
@@ -83,10 +85,10 @@ impl MirrorTarget {
         })
     }
 
-    /// The partition that a mirror names, and where it stands.
+    /// Looks up a partition for a mirror and returns its state.
     ///
     /// # Errors
-    /// There is none, it is off line, the mirror is not the newest, or has to begin anew.
+    /// The partition is unknown or offline, or the mirror is fenced or must begin again.
     pub(crate) fn find(
         &self,
         topic_id: Uuid,
@@ -111,13 +113,14 @@ impl MirrorTarget {
         stand(&partition_of(partition, mirror_epoch), false)
     }
 
-    /// Appends the batches in `records` behind the log end that is `believed`; where the log ends then. What cannot be
-    /// appended ends it: what lies before it may be in the log.
+    /// Appends the batches in `records` if the log ends at `believed`, and returns the new log end. That
+    /// check distinguishes an append whose response was lost from one that never arrived. Stops at the first
+    /// bad batch; earlier batches may have been appended.
     ///
     /// Blocks the thread for writes to the page cache.
     ///
     /// # Errors
-    /// As [`MirrorTarget::append`]; bytes that are no batches; a log that ends elsewhere.
+    /// See [`MirrorTarget::append`]. Also fails on malformed batches or an unexpected log end.
     pub(crate) async fn append_bytes(
         &self,
         to: &MirroredPartition,
@@ -153,10 +156,11 @@ fn partition_of(partition: &Arc<Partition>, mirror_epoch: i32) -> MirroredPartit
     }
 }
 
-/// Whether the mirror with this epoch may write: no newer one has begun, and it has begun since the partition was opened.
+/// Checks that this mirror epoch is the newest, and has begun since the partition was opened.
 fn check_right(topic: &Topic, partition: &Partition, mirror_epoch: i32) -> Result<(), MirrorError> {
     let what = || partition.id().to_string();
-    // A partition that no mirror may write has the epoch of none: that must not be a key to it.
+    // Refuse negative epochs from the wire: a partition without a mirror has epoch -1, and a request with
+    // -1 must not match it.
     let newest = topic.mirror.as_ref().map(|mirror| mirror.mirror_epoch);
     match newest.filter(|newest| mirror_epoch >= 0 && mirror_epoch >= *newest) {
         None => Err(MirrorError::Fenced { what: what() }),

@@ -1,4 +1,4 @@
-//! The clients that may act as mirrors, until there are ACLs.
+//! Permissions for clients that act as mirrors, in the absence of ACLs.
 //!
 //! | | `mirror_users` or `mirror_listeners` set | neither set |
 //! |---|---|---|
@@ -6,8 +6,9 @@
 //! | write an existing copy | the named clients | the user who began it, and local clients |
 //! | demote | the named clients | local clients |
 //!
-//! A local client comes from a loopback address without a log-in. The second column lets mirrors go on whose broker has
-//! never named them. Owners have a file of their own, so that earlier builds still read `topics.json`.
+//! A local client is an unauthenticated one on a loopback address. The second column keeps mirrors working on
+//! a broker that does not list them. Owners are stored in a separate file, so that older builds can still
+//! read `topics.json`.
 
 use std::{
     collections::BTreeMap,
@@ -28,16 +29,16 @@ use crate::{
 
 const FILE_NAME: &str = "mirror-owners.json";
 
-/// An action that needs a right.
+/// An action that needs permission.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Action {
-    /// Making or writing the copy with this topic id.
+    /// Creating or writing the copy with this topic id.
     Write(Uuid),
     Promote,
     Demote,
 }
 
-/// The client that asks.
+/// The requesting client.
 #[derive(Debug)]
 pub(crate) struct Applicant<'a> {
     pub(crate) principal: &'a Principal,
@@ -61,7 +62,7 @@ impl Applicant<'_> {
                 .any(|name| name == self.principal.name())
     }
 
-    /// Checks the right to an action.
+    /// Checks that the client may perform an action.
     ///
     /// # Errors
     /// [`MirrorError::NotAllowed`].
@@ -98,7 +99,7 @@ impl Applicant<'_> {
         Err(error)
     }
 
-    /// Notes this client as the owner of a copy that it has begun. Dropping it is safe.
+    /// Records this client as the owner of a copy that it has begun. Cancel safe.
     pub(crate) async fn take_ownership(&self, shared: &Arc<Shared>, topic_id: Uuid) {
         let (this, user) = (Arc::clone(shared), self.principal.name().to_owned());
         let before = shared.mirror_rights.owners().insert(topic_id, user.clone());
@@ -115,7 +116,7 @@ impl Applicant<'_> {
     }
 }
 
-/// Whether the topic is a copy that a mirror has written since it was made or demoted.
+/// Returns true if the topic is a copy that a mirror has written since it was created or demoted.
 fn has_been_begun(topics: &Topics, topic_id: Uuid) -> bool {
     let epoch = topics
         .by_id(topic_id)
@@ -135,7 +136,7 @@ impl Rights {
     /// Reads the owners.
     ///
     /// # Errors
-    /// The file is there and cannot be read.
+    /// The file exists but cannot be read.
     pub(crate) fn open(data_dir: &Path) -> Result<Self, Error> {
         let path = data_dir.join(FILE_NAME);
         let owners = match fs::read(&path) {

@@ -52,7 +52,7 @@ async fn asked_again_by_the_same_mirror_it_is_the_same_copy() {
     let again = grown.partitions.remove(0).unwrap();
     assert!(again.partition == first.partition && !again.is_new);
     assert_eq!((again.log_end_offset, again.leader_epoch), (1, Some(3)));
-    // A mirror of the next process is another.
+    // After a process restart it counts as a different mirror.
     drop(target);
     let other = broker.mirror_targets()("mirror[0]".to_owned());
     let other = only(other.follow(topic(2, &[])).await.unwrap());

@@ -1,4 +1,4 @@
-//! What an operator sets about listeners, TLS and SASL.
+//! Listener, TLS and SASL configuration.
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 
@@ -10,14 +10,14 @@ use crate::{
     quantity::text_duration,
 };
 
-/// How clients of a listener speak, and whether they say who they are.
+/// A listener's encryption and authentication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SecurityProtocol {
     /// Neither encrypted nor authenticated. Kafka: `PLAINTEXT`.
     #[default]
     Plaintext,
-    /// TLS; the client may show a certificate. Kafka: `SSL`.
+    /// TLS; the client may present a certificate. Kafka: `SSL`.
     Ssl,
     /// SASL without encryption. Kafka: `SASL_PLAINTEXT`.
     SaslPlaintext,
@@ -36,12 +36,12 @@ impl SecurityProtocol {
         }
     }
 
-    /// Whether connections begin with a TLS handshake.
+    /// Returns true if connections begin with a TLS handshake.
     pub const fn has_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients authenticate by SASL.
+    /// Returns true if clients authenticate by SASL.
     pub const fn has_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
@@ -61,29 +61,29 @@ pub struct ListenerConfig {
     pub name: String,
     /// Address to listen on, `host:port`. Kafka: an entry of `listeners`.
     pub listen: String,
-    /// Address that clients of this listener are told to connect to. Default: the one that each client's own
-    /// connection reached. Kafka: an entry of `advertised.listeners`.
+    /// Address advertised to this listener's clients. Default: the address that each client connected to.
+    /// Kafka: an entry of `advertised.listeners`.
     #[serde(default)]
     pub advertised: Option<String>,
-    /// How its clients speak. Default `plaintext`. Kafka: an entry of `listener.security.protocol.map`.
+    /// The security protocol. Default `plaintext`. Kafka: an entry of `listener.security.protocol.map`.
     #[serde(default)]
     pub protocol: SecurityProtocol,
 }
 
-/// Whether clients of `ssl` listeners show a certificate.
+/// The client certificate policy of `ssl` listeners.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClientAuth {
-    /// They are not asked.
+    /// No certificate is requested.
     #[default]
     None,
-    /// They are asked; one who has none is anonymous, one whose certificate is not good is turned away.
+    /// A certificate is optional. A client without one is anonymous; an invalid one is rejected.
     Requested,
-    /// Only those with a good certificate are let in.
+    /// A valid certificate is required.
     Required,
 }
 
-/// The oldest TLS that is spoken.
+/// The minimum TLS version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum TlsVersion {
     /// TLS 1.2 and 1.3.
@@ -99,18 +99,17 @@ pub enum TlsVersion {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(from = "WrittenTls")]
 pub struct TlsConfig {
-    /// Certificate of this broker and those between it and the authority's, PEM. Required.
-    /// Kafka: `ssl.keystore.certificate.chain`.
+    /// The broker's certificate and any intermediates, PEM. Required. Kafka:
+    /// `ssl.keystore.certificate.chain`.
     pub certificate_file: PathBuf,
     /// Its private key, PEM, not encrypted. Required. Kafka: `ssl.keystore.key`.
     pub key_file: PathBuf,
-    /// Certificates of the authorities that clients' certificates are checked by, PEM. Default: none.
-    /// Kafka: `ssl.truststore.certificates`.
+    /// CA certificates for verifying clients, PEM. Default: none. Kafka: `ssl.truststore.certificates`.
     pub client_ca_file: Option<PathBuf>,
-    /// Whether clients of `ssl` listeners show a certificate; those of `sasl_ssl` never need one.
-    /// Default `none`. Kafka: `ssl.client.auth`.
+    /// Client certificate policy of `ssl` listeners; `sasl_ssl` never requires one. Default `none`. Kafka:
+    /// `ssl.client.auth`.
     pub client_auth: ClientAuth,
-    /// Oldest TLS that is spoken, `1.2` or `1.3`. Default `1.2`. Kafka: `ssl.enabled.protocols`.
+    /// Minimum TLS version, `1.2` or `1.3`. Default `1.2`. Kafka: `ssl.enabled.protocols`.
     pub min_version: TlsVersion,
 }
 
@@ -142,15 +141,15 @@ impl From<WrittenTls> for TlsConfig {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SaslConfig {
-    /// Mechanisms on offer. Default `SCRAM-SHA-256` and `SCRAM-SHA-512`. Kafka: `sasl.enabled.mechanisms`.
+    /// Enabled mechanisms. Default `SCRAM-SHA-256` and `SCRAM-SHA-512`. Kafka: `sasl.enabled.mechanisms`.
     pub mechanisms: Vec<Mechanism>,
-    /// File of the users, a line each: `user = password`, or `user = SCRAM-SHA-256=[…]` with a credential as
+    /// Users file, one user per line: `user = password`, or `user = SCRAM-SHA-256=[…]` with a credential as
     /// Kafka's tools print it. Default: none. Kafka: `sasl.jaas.config`.
     pub users_file: Option<PathBuf>,
-    /// Users beside those of the file, by name; meant for the environment. Default: none.
+    /// Additional users by name, intended for environment variables. Default: none.
     pub users: BTreeMap<String, Secret>,
-    /// Wait before a client is told that it failed. Default 100 ms.
-    /// Kafka: `connection.failed.authentication.delay.ms`.
+    /// Delay before reporting a failed authentication. Default 100 ms. Kafka:
+    /// `connection.failed.authentication.delay.ms`.
     #[serde(with = "text_duration")]
     pub failure_delay: Duration,
 }
@@ -167,14 +166,14 @@ impl Default for SaslConfig {
 }
 
 impl SaslConfig {
-    /// Whether passwords come as they are.
+    /// Returns true if PLAIN is enabled.
     pub(crate) fn offers_plain(&self) -> bool {
         self.mechanisms.contains(&Mechanism::Plain)
     }
 }
 
 impl Config {
-    /// Every listener, that of `listen` first, under the name of its protocol.
+    /// Returns all listeners. The first is `listen`, named after its protocol.
     pub fn all_listeners(&self) -> Vec<ListenerConfig> {
         let first = ListenerConfig {
             name: self.protocol.name().to_owned(),
@@ -188,7 +187,7 @@ impl Config {
     }
 }
 
-/// What is wrong with listeners, TLS and SASL; addresses of the first listener are checked elsewhere.
+/// Validates listeners, TLS and SASL. The first listener's addresses are checked elsewhere.
 pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut check = |ok: bool, key: &'static str, what: String| {
@@ -254,7 +253,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     problems
 }
 
-/// What is wrong within `[broker.tls]`, `[broker.sasl]` and what goes with them.
+/// Validates `[broker.tls]`, `[broker.sasl]` and the related settings.
 fn half_set(config: &Config) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut check = |ok: bool, key: &'static str, what: String| {

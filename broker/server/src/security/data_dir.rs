@@ -23,7 +23,7 @@ fn stored_seed(data_dir: &Path) -> Option<Seed> {
     bytes.as_slice().try_into().ok().map(Zeroizing::new)
 }
 
-/// The stored seed, or a new one. A lost seed locks nobody out.
+/// Returns the stored seed, or a new one. Losing the seed does not invalidate passwords.
 pub(super) fn seed(data_dir: &Path) -> Result<Seed, Error> {
     let seed = stored_seed(data_dir).or_else(|| random().ok().map(Zeroizing::new));
     seed.ok_or_else(|| unusable(&data_dir.join(SEED_FILE), FileFault::NoRandom))
@@ -53,7 +53,7 @@ pub(super) fn keep_seed(data_dir: &Path, seed: &Seed) -> Option<String> {
     ))
 }
 
-/// Closes a directory that the broker has just made to other users. Returns a warning if that fails.
+/// Denies other users access to a newly created directory. Returns a warning if that fails.
 pub(super) fn close_to_others(data_dir: &Path) -> Option<String> {
     let closed = fs::metadata(data_dir).and_then(|found| {
         fs::set_permissions(

@@ -1,4 +1,4 @@
-//! Clients that were not let in: who, why, and how many without a line each.
+//! Rate-limited logging of authentication failures.
 
 use std::{
     collections::BTreeMap,
@@ -12,12 +12,12 @@ use tracing::warn;
 
 /// At most one warning about failed authentication in this time; the others are counted.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
-/// Reasons that are counted by themselves between two warnings; what comes beyond is counted together.
+/// Distinct reasons counted between two warnings; further reasons share one count.
 const MAX_REASONS: usize = 8;
-/// Most characters of what a client says that are repeated.
+/// Maximum characters of client-supplied text that are logged.
 const MAX_CHARS: usize = 128;
 
-/// Why a client is not let in, and who it said it was. For the log, not for the client.
+/// An authentication failure and the identity that the client claimed. Logged, never sent to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     reason: String,
@@ -26,7 +26,7 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    /// For a reason, which holds nothing of what the client said.
+    /// Creates a refusal. `reason` must not contain client-supplied text.
     pub(crate) fn new(reason: impl Into<String>) -> Self {
         Self {
             reason: reason.into(),
@@ -35,13 +35,13 @@ impl Refusal {
         }
     }
 
-    /// As whom it wanted to be let in: its own words, however long and strange.
+    /// Adds the user name, which is untrusted.
     pub(super) fn of_user(mut self, user: Option<&str>) -> Self {
         self.user = user.map(printable);
         self
     }
 
-    /// How: its own words, too.
+    /// Adds the mechanism name, which is untrusted.
     pub(super) fn by_mechanism(mut self, mechanism: &str) -> Self {
         self.mechanism = Some(printable(mechanism));
         self
@@ -60,7 +60,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// What a stranger says, in one line of bounded length that does nothing to a terminal.
+/// Escapes and truncates untrusted text to one line that is safe for a terminal.
 pub(crate) fn printable(said: &str) -> String {
     let mut characters = said.chars();
     let mut shown: String = (&mut characters)
@@ -78,7 +78,7 @@ pub(crate) fn printable(said: &str) -> String {
     shown
 }
 
-/// Tells of clients that were not let in, at most every ten seconds.
+/// Logs authentication failures at most once every ten seconds.
 #[derive(Debug, Default)]
 pub(super) struct Failures(Mutex<State>);
 
@@ -88,7 +88,7 @@ struct State {
     unsaid: Unsaid,
 }
 
-/// How many had no line of their own, by reason.
+/// Counts of suppressed failures, by reason.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Unsaid {
     by_reason: BTreeMap<String, u64>,
@@ -126,7 +126,7 @@ impl fmt::Display for Unsaid {
 }
 
 impl Failures {
-    /// Tells of one, with how many had no line since the last; or counts it.
+    /// Logs a failure with the counts suppressed since the last line, or only counts it.
     pub(super) fn note(&self, peer: SocketAddr, listener: &str, refusal: &Refusal) {
         let Some(unsaid) = self.due(&refusal.reason) else {
             return;
@@ -145,7 +145,7 @@ impl Failures {
         );
     }
 
-    /// What was not said, if it is time to say something again.
+    /// Returns the suppressed counts if another line is due.
     fn due(&self, reason: &str) -> Option<Unsaid> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let due = state

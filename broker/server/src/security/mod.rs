@@ -1,13 +1,13 @@
-//! Who may talk to the broker, and how: listeners, TLS, SASL.
+//! Encryption and authentication: listeners, TLS and SASL.
 //!
 //! ```text
 //!  listener ─► TLS handshake ─► SASL exchange ─► requests, in the name of a Principal
 //!               tls               session, users
 //! ```
 //!
-//! Both steps share one deadline, `authentication_timeout`, and happen in the connection's own task. Nothing of
-//! a token, a password or a key reaches a log or an answer; a client that fails is not told which part was wrong.
-//! Certificates, keys and users are read again when their files change ([`Security::refresh`]).
+//! Both steps run in the connection's task and share one deadline, `authentication_timeout`. Tokens,
+//! passwords and keys never reach a log or a response, and a client cannot see which credential was wrong.
+//! Certificates, keys and users are reloaded when their files change ([`Security::refresh`]).
 
 pub(crate) mod config;
 mod data_dir;
@@ -42,14 +42,14 @@ pub(crate) use failures::{Refusal, printable};
 pub(crate) use session::Session;
 pub(crate) use tls::subject;
 
-/// Why a file of certificates, keys or users is not usable. Nothing of its content is in it.
+/// The reason that a certificate, key or users file is unusable. Never includes the file's content.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileFault {
     /// It cannot be read.
     #[error("it cannot be read")]
     Unreadable(#[source] io::Error),
-    /// A section of it is damaged.
+    /// A PEM section is malformed.
     #[error("it contains a malformed PEM section")]
     NotPem,
     /// It has no certificate.
@@ -58,44 +58,44 @@ pub enum FileFault {
     /// It has no private key.
     #[error("it contains no private key (PKCS#8, PKCS#1 or SEC1, not encrypted)")]
     NoKey,
-    /// The private key is that of another certificate.
+    /// The private key does not match the certificate.
     #[error("key_file does not match certificate_file")]
     OtherKey,
-    /// Its first certificate is of an old kind that no client takes.
+    /// The first certificate is X.509 version 1, which clients reject.
     #[error("it is X.509 version 1; version 3 with subjectAltName is needed")]
     Version1,
     /// Certificate, key or authority cannot be used.
     #[error("it cannot be used for TLS")]
     Tls(#[source] tokio_rustls::rustls::Error),
-    /// The certificates that clients are checked by cannot be used.
+    /// The client CA certificates are unusable.
     #[error("it cannot be used to verify clients: {0}")]
     ClientCa(String),
-    /// A line, counted from 1, says no user.
+    /// A line is not a valid user entry.
     #[error("line {line}: {what}")]
     Line {
-        /// Its number.
+        /// The line number, from 1.
         line: usize,
-        /// What is wrong, without what stands there.
+        /// The problem, without the line's content.
         what: String,
     },
-    /// The system gives no random bytes for salts.
+    /// The OS cannot supply random bytes for salts.
     #[error("cannot get random bytes from the operating system")]
     NoRandom,
 }
 
-/// Who a connection speaks for: Kafka's `User:NAME`.
+/// A connection's identity: Kafka's `User:NAME`.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Principal(Arc<str>);
 
 impl Principal {
     const ANONYMOUS: &str = "ANONYMOUS";
 
-    /// By SASL name, or by the subject of a client's certificate.
+    /// Creates a principal from a SASL name or a certificate subject.
     pub(crate) fn user(name: &str) -> Self {
         Self(Arc::from(name))
     }
 
-    /// Nobody in particular.
+    /// Returns the principal of unauthenticated clients.
     pub(crate) fn anonymous() -> Self {
         Self::user(Self::ANONYMOUS)
     }
@@ -122,13 +122,13 @@ impl fmt::Debug for Principal {
     }
 }
 
-/// What was read of the files, and who failed lately.
+/// The loaded certificates and users, and recent authentication failures.
 #[derive(Debug)]
 pub(crate) struct Security {
     tls: Option<Tls>,
     users: Option<Users>,
     failures: Failures,
-    /// What was last found to do about the certificate.
+    /// The certificate's status at the last check.
     concern: Mutex<Concern>,
 }
 
@@ -147,7 +147,7 @@ impl Security {
         })
     }
 
-    /// Protects the locked data directory, which `is_new` if this start made it. Returns warnings.
+    /// Protects the locked data directory, which `is_new` if this start created it. Returns warnings.
     pub(crate) fn protect(&self, config: &Config, is_new: bool) -> Vec<String> {
         let (path, mut warnings) = (&config.data_dir, Vec::new());
         let by_certificate = config
@@ -165,7 +165,7 @@ impl Security {
         warnings
     }
 
-    /// Says what an operator should know of before clients come.
+    /// Logs the security warnings at startup.
     pub(crate) fn warn_at_start(&self, config: &Config, now_ms: i64) {
         for oddity in warnings::of_config(config) {
             oddity.warn();
@@ -174,7 +174,7 @@ impl Security {
         self.look_at_certificate(now_ms, true);
     }
 
-    /// Says what is odd about the files as they were read last.
+    /// Logs warnings about the files as last loaded.
     fn warn_of_files(&self) {
         let users = self.users.as_ref().and_then(Users::file);
         let key = self.tls.as_ref().map(Tls::key_file);
@@ -190,7 +190,7 @@ impl Security {
         }
     }
 
-    /// Warns of a certificate that is not good for long; if not `always`, only when that has become so.
+    /// Warns about an invalid or expiring certificate: only when its status changes, unless `always` is set.
     fn look_at_certificate(&self, now_ms: i64, always: bool) {
         let Some(validity) = self.tls.as_ref().and_then(Tls::validity) else {
             return;
@@ -204,28 +204,28 @@ impl Security {
         }
     }
 
-    /// When the broker's certificate ends, in seconds since 1970; none without TLS.
+    /// Returns the certificate's expiry in seconds since 1970, or `None` without TLS.
     pub(crate) fn certificate_end_s(&self) -> Option<i64> {
         Some(self.tls.as_ref()?.validity()?.to_s)
     }
 
-    /// Whether anything was read of files.
+    /// Returns true if any files were loaded.
     pub(crate) const fn has_files(&self) -> bool {
         self.tls.is_some() || self.users.is_some()
     }
 
-    /// What accepts TLS; none where the configuration has no listener with it.
+    /// Returns the TLS state, or `None` if no listener uses TLS.
     pub(crate) fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }
 
-    /// Who may authenticate; none where the configuration has no listener with SASL.
+    /// Returns the users, or `None` if no listener uses SASL.
     pub(crate) fn users(&self) -> Option<&Users> {
         self.users.as_ref()
     }
 
-    /// Looks at the files, and reads those again that have changed, or all if somebody asked. What cannot be read
-    /// or used is left as it was, with a warning, until it changes again. Blocks.
+    /// Reloads the changed files, or all files on request. If a file is unusable, warns and keeps its
+    /// previous content until it changes again. Blocks.
     pub(crate) fn refresh(&self, why: Why, now_ms: i64) {
         let certificates = Outcome::of(self.tls.as_ref().map(|tls| tls.refresh(why)));
         let users = Outcome::of(self.users.as_ref().map(|users| users.refresh(why)));
@@ -237,13 +237,13 @@ impl Security {
         self.look_at_certificate(now_ms, read || why == Why::Asked);
     }
 
-    /// Tells of a client that was not let in, at most every ten seconds.
+    /// Logs an authentication failure, at most once every ten seconds.
     pub(crate) fn note_failure(&self, peer: SocketAddr, listener: &str, refusal: &Refusal) {
         self.failures.note(peer, listener, refusal);
     }
 }
 
-/// How a file looks from outside: another stamp means another content.
+/// File metadata used to detect changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Stamp(Option<(SystemTime, u64, u64)>);
 

@@ -1,4 +1,4 @@
-//! Reads certificates and users again: when their files change, and when somebody asks.
+//! Reloads certificates and users when their files change, and on request.
 
 use std::{fmt, sync::Arc};
 
@@ -12,37 +12,37 @@ use tracing::{info, warn};
 
 use crate::{error::Error, pool::Failed, shared::Shared};
 
-/// Asks a broker to read its certificates and users again, whether or not their files look changed. The outcome
-/// is a line in its log.
+/// A handle that makes a broker reload its certificates and users, changed or not. The broker logs the
+/// outcome.
 #[derive(Debug, Clone, Default)]
 pub struct Reloader(Arc<Notify>);
 
 impl Reloader {
-    /// Asks. One who asks before the broker serves is heard when it does; asking often at once counts once.
+    /// Requests a reload. Requests are coalesced, and deferred until the broker is serving.
     pub fn reload(&self) {
         self.0.notify_one();
     }
 }
 
-/// Why files are looked at.
+/// The trigger of a reload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// Time has passed: those that look the same are left.
+    /// The periodic check, which skips unchanged files.
     Interval,
-    /// Somebody asked: all are read.
+    /// An explicit request, which reloads all files.
     Asked,
 }
 
-/// What came of reading one kind of files.
+/// The result of reloading one kind of file.
 #[derive(Debug)]
 pub(super) enum Outcome {
     /// Nothing of the kind is configured.
     None,
-    /// They look as before.
+    /// The files are unchanged.
     Unchanged,
-    /// They were read.
+    /// The files were reloaded.
     Read,
-    /// They cannot be used, and what was read before stays.
+    /// The files are unusable, so the previous content stays in effect.
     Failed(Error),
 }
 
@@ -71,7 +71,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Says what came of looking at the files; nothing if nobody asked and nothing was read.
+/// Logs the outcome, unless a periodic check found no change.
 pub(super) fn tell(why: Why, certificates: &Outcome, users: &Outcome) {
     let both = [certificates, users];
     let failed = both.iter().any(|one| matches!(one, Outcome::Failed(_)));
@@ -84,7 +84,7 @@ pub(super) fn tell(why: Why, certificates: &Outcome, users: &Outcome) {
     }
 }
 
-/// Looks at the files every `reload_interval`, and when asked, until `stop`.
+/// Checks the files every `reload_interval` and on request, until `stop`.
 pub(crate) async fn run(shared: Arc<Shared>, reloader: Reloader, stop: CancellationToken) {
     let has_files = shared.security.has_files();
     let mut ticks = interval(shared.config.reload_interval);

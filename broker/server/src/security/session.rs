@@ -5,7 +5,7 @@
 //!                              └─ SaslAuthenticate ─► Challenged ── SaslAuthenticate ─► Done   (SCRAM)
 //! ```
 //!
-//! Whatever does not fit ends in `Failed`: its answer is the last one.
+//! Any unexpected input leads to `Failed`, whose response is the last.
 
 use broker_protocol::{
     ByteString, ErrorCode,
@@ -19,10 +19,10 @@ use bytes::Bytes;
 
 use super::{Principal, Refusal, users::Users};
 
-/// The same for every reason.
+/// The message for every failure, whatever the cause.
 const FAILED: ByteString = ByteString::from_static("authentication failed: invalid credentials");
 
-/// Where the exchange stands.
+/// The state of the exchange.
 #[derive(Debug)]
 pub(crate) enum Session {
     /// No mechanism is named yet.
@@ -31,16 +31,16 @@ pub(crate) enum Session {
     Chosen(Mechanism),
     /// A SCRAM challenge was sent.
     Challenged {
-        /// What checks the answer.
+        /// Verifies the client's proof.
         server: Server,
-        /// Who the client says it is.
+        /// The claimed user name.
         username: String,
-        /// As chosen.
+        /// The chosen mechanism.
         mechanism: Mechanism,
     },
-    /// The client is who it says.
+    /// The client is authenticated.
     Done(Principal),
-    /// The connection ends, for this reason, which is not for the client.
+    /// Authentication failed and the connection closes. The reason is not sent to the client.
     Failed(Refusal),
 }
 

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::error::Error;
 
-/// What was read of the files of `[broker.tls]`.
+/// The loaded files of `[broker.tls]`.
 #[derive(Debug)]
 pub(crate) struct Tls {
     config: TlsConfig,
@@ -45,7 +45,7 @@ struct Current {
     validity: Option<Validity>,
     /// Asks clients for certificates as configured.
     ssl: Arc<ServerConfig>,
-    /// Asks for none: SASL says who they are.
+    /// Requests no certificate, because SASL identifies the client.
     sasl_ssl: Arc<ServerConfig>,
 }
 
@@ -58,18 +58,18 @@ impl Tls {
         })
     }
 
-    /// How long the certificate is good; none if it does not say so in a way that can be read.
+    /// Returns the certificate's validity period, or `None` if it cannot be parsed.
     pub(super) fn validity(&self) -> Option<Validity> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         current.validity
     }
 
-    /// Where the private key is.
+    /// Returns the path of the private key.
     pub(super) fn key_file(&self) -> &Path {
         &self.config.key_file
     }
 
-    /// What accepts the next connection.
+    /// Returns the acceptor for the next connection.
     pub(crate) fn acceptor(&self, protocol: SecurityProtocol) -> TlsAcceptor {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         TlsAcceptor::from(Arc::clone(if protocol == SecurityProtocol::Ssl {
@@ -79,15 +79,15 @@ impl Tls {
         }))
     }
 
-    /// Reads the files again if one has changed or somebody asks, and says whether. Connections that are open stay
-    /// as they are.
+    /// Reloads the files on change or on request, and returns true if it did. Open connections are
+    /// unaffected.
     pub(super) fn refresh(&self, why: Why) -> Result<bool, Error> {
         let seen = Stamp::all(files(&self.config));
         let lock = || self.current.write().unwrap_or_else(PoisonError::into_inner);
         if why == Why::Interval && lock().seen == seen {
             return Ok(false);
         }
-        // Whatever comes of it, these files are not tried again until they change.
+        // Even on failure, do not retry until the files change.
         lock().seen = seen;
         let read = read(&self.config)?;
         *lock() = read;
@@ -185,7 +185,7 @@ fn pem_fault(error: pem::Error, nothing: FileFault) -> FileFault {
     if matches!(error, pem::Error::NoItemsFound) {
         return nothing;
     }
-    // Its own text may hold a line of the file.
+    // The parser's error may quote a line of the file.
     FileFault::NotPem
 }
 

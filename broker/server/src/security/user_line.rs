@@ -1,4 +1,4 @@
-//! Makes a line of the file of the users, which holds a credential instead of a password.
+//! Generates a users file line that holds a credential instead of a password.
 
 use broker_protocol::sasl::{
     Fault, Mechanism, Secret, random,
@@ -8,11 +8,11 @@ use broker_protocol::sasl::{
 /// Bytes of a salt.
 const SALT_BYTES: usize = 16;
 
-/// Why there is no line for a user. Nothing of the password is in it.
+/// The reason that no line can be generated. Never includes the password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UserLineFault {
-    /// Read from the file it would be another name, or none.
+    /// The name cannot be represented in the users file.
     #[error(
         "a user name must not be empty, begin with #, contain = or control characters, or have leading or \
          trailing whitespace"
@@ -26,10 +26,10 @@ pub enum UserLineFault {
         "{0} has no credentials to store: write the plain password to the users file as `name = password`"
     )]
     Mechanism(Mechanism),
-    /// Clients would refuse them, or the broker.
+    /// Clients or the broker would refuse the iteration count.
     #[error("{0} iterations are outside {MIN_ITERATIONS}..={MAX_ITERATIONS}")]
     Iterations(u32),
-    /// No salt.
+    /// No random salt is available.
     #[error("cannot get random bytes from the operating system")]
     NoRandom,
 }
@@ -38,7 +38,7 @@ pub enum UserLineFault {
 /// logs in with this password and this mechanism. Computes for milliseconds, up to a second with very many iterations.
 ///
 /// # Errors
-/// There can be no such line.
+/// The input is invalid, or no random salt is available.
 pub fn user_line(
     name: &str,
     mechanism: Mechanism,

@@ -1,10 +1,10 @@
-//! Who may authenticate by SASL, and by what.
+//! SASL users and their credentials.
 //!
-//! The file has a line a user, `user = password`; blank lines and those that begin with `#` are skipped. Blanks
-//! around the first `=` and at the line's ends do not count; quotes and `#` in a password are part of it. Instead of
-//! a password a line may hold a SCRAM credential as Kafka's tools print it and [`user_line`](super::user_line) does,
-//! `user = SCRAM-SHA-256=[salt=…,stored_key=…,server_key=…,iterations=…]`; a user may have a line for each mechanism.
-//! Of a password only what checks it is kept.
+//! The file has one `user = password` per line; blank lines and lines that begin with `#` are skipped.
+//! Whitespace around the first `=` and at both ends is ignored; quotes and `#` are part of a password. A line
+//! may instead hold a SCRAM credential as printed by Kafka's tools or [`user_line`](super::user_line), `user
+//! = SCRAM-SHA-256=[salt=…,stored_key=…,server_key=…,iterations=…]`, with one line per mechanism. The broker
+//! keeps only verifiers, not passwords.
 
 use std::{
     collections::HashMap,
@@ -24,11 +24,11 @@ use zeroize::Zeroizing;
 use super::{FileFault, Stamp, config::SaslConfig, data_dir::Seed, reload::Why, unusable};
 use crate::error::Error;
 
-/// Everybody who may authenticate.
+/// All SASL users.
 #[derive(Debug)]
 pub(crate) struct Users {
     config: SaslConfig,
-    /// Makes the salts of users with a password and of users who do not exist.
+    /// Derives the salts for plain passwords and unknown users.
     pub(super) seed: Seed,
     current: RwLock<Current>,
 }
@@ -58,17 +58,17 @@ impl Users {
         })
     }
 
-    /// Where they are read from.
+    /// Returns the path of the users file.
     pub(super) fn file(&self) -> Option<&Path> {
         self.config.users_file.as_deref()
     }
 
-    /// As configured.
+    /// Returns the SASL configuration.
     pub(crate) const fn config(&self) -> &SaslConfig {
         &self.config
     }
 
-    /// Whether no user has what a mechanism on offer checks.
+    /// Returns true if no user has credentials for an enabled mechanism.
     pub(super) fn is_nobody(&self) -> bool {
         let offered = |user: &User| {
             let has = |mechanism: &Mechanism| user.has(*mechanism);
@@ -77,14 +77,15 @@ impl Users {
         !self.users().values().any(offered)
     }
 
-    /// Reads the file again if it has changed or somebody asks, and says whether. Ends the connections of removed users.
+    /// Reloads the file on change or on request, and returns true if it did. Closes removed users'
+    /// connections.
     pub(super) fn refresh(&self, why: Why) -> Result<bool, Error> {
         let seen = Stamp::all(&self.config.users_file);
         let lock = || self.current.write().unwrap_or_else(PoisonError::into_inner);
         if why == Why::Interval && lock().seen == seen {
             return Ok(false);
         }
-        // Whatever comes of it, this file is not tried again until it changes.
+        // Even on failure, do not retry until the file changes.
         lock().seen = seen;
         let before = self.users();
         let read = read(&self.config, &self.seed, &before)?;
@@ -102,7 +103,8 @@ impl Users {
         Some(self.users().get(username)?.removed.child_token())
     }
 
-    /// The reason why no password lets this user in by this mechanism, if none does. For the log only.
+    /// Returns the reason, if any, that this user can never authenticate with this mechanism. Only for
+    /// logging.
     pub(super) fn obstacle(&self, username: &str, mechanism: Mechanism) -> Option<String> {
         match self.users().get(username) {
             None => Some("there is no such user".to_owned()),
@@ -120,15 +122,15 @@ impl Users {
         }
     }
 
-    /// Whether the user exists and this is the password.
+    /// Returns true if the user exists and this is the password.
     pub(crate) fn has_password(&self, username: &str, password: &str) -> bool {
         let users = self.users();
         let stored = users.get(username).and_then(|user| user.plain.as_ref());
         stored.is_some_and(|stored| stored.matches(password))
     }
 
-    /// What the user's proof is checked by. For one who does not exist, something that no proof fits: the
-    /// exchange goes on and fails as with a wrong password.
+    /// Returns the user's SCRAM credential. An unknown user gets one that no proof matches, so the exchange
+    /// fails like a wrong password.
     pub(crate) fn credential(&self, hash: Hash, username: &str) -> Credential {
         let users = self.users();
         let stored = users.get(username).and_then(|user| match hash {
@@ -185,7 +187,7 @@ fn add_line(
     seed: &Seed,
     line: &str,
 ) -> Result<(), String> {
-    // Files that were joined have a mark on later lines, too.
+    // Concatenated files can have a byte-order mark on later lines.
     let line = without_bom(line).trim();
     if line.is_empty() || line.starts_with('#') {
         return Ok(());
@@ -194,7 +196,7 @@ fn add_line(
     add(users, config, seed, name.trim(), secret.trim())
 }
 
-/// Adds what a user authenticates by, for each mechanism on offer. Errors never hold the secret.
+/// Adds a user's credentials for each enabled mechanism. Errors never include the secret.
 fn add(
     users: &mut HashMap<String, User>,
     config: &SaslConfig,

@@ -1,34 +1,34 @@
-//! How long the broker's certificate is good.
+//! The validity period of the broker's certificate.
 
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tracing::warn;
 use x509_cert::der::Decode;
 
-/// A certificate that ends sooner is warned of.
+/// The remaining validity below which the broker warns.
 const SOON_S: i64 = 14 * 24 * 60 * 60;
 
-/// When every certificate of a chain is good, in seconds since 1970, both ends included.
+/// The inclusive period in which every certificate of a chain is valid, in seconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Validity {
     pub(super) from_s: i64,
     pub(super) to_s: i64,
 }
 
-/// What is to be done about a certificate.
+/// The status of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Concern {
-    /// Nothing.
+    /// Valid.
     Good,
-    /// It will be good at some later time.
+    /// Not valid yet.
     NotYet,
-    /// It is good for less than 14 days.
+    /// Expires in less than 14 days.
     Soon,
-    /// It was good until some time ago.
+    /// Expired.
     Expired,
 }
 
 impl Validity {
-    /// Of a chain; none if no certificate of it can be read.
+    /// Returns a chain's validity, or `None` if no certificate can be parsed.
     pub(super) fn of(chain: &[CertificateDer<'_>]) -> Option<Self> {
         let each = chain.iter().filter_map(|certificate| {
             let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
@@ -47,7 +47,7 @@ impl Validity {
         })
     }
 
-    /// As of a time.
+    /// Returns the status at `now_ms`.
     pub(super) fn concern(self, now_ms: i64) -> Concern {
         let now_s = now_ms.div_euclid(1000);
         if now_s > self.to_s {
@@ -61,7 +61,7 @@ impl Validity {
         }
     }
 
-    /// Warns, if there is something to be done.
+    /// Logs a warning if the status needs attention.
     pub(super) fn warn(self, concern: Concern) {
         let shown = |seconds| {
             jiff::Timestamp::from_second(seconds).map_or_else(

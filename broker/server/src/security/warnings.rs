@@ -1,4 +1,4 @@
-//! What an operator should know of before clients come: nothing here is wrong enough to refuse.
+//! Startup warnings about security settings that are risky but valid.
 
 use std::{
     net::IpAddr,
@@ -10,23 +10,23 @@ use tracing::warn;
 use super::config::{ClientAuth, ListenerConfig, SecurityProtocol};
 use crate::config::{Config, host_and_port};
 
-/// Something odd about listeners, or the files that they need.
+/// A warning about the listeners or their files.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Oddity {
-    /// PLAIN is on offer, and a listener of this name has SASL without TLS.
+    /// PLAIN is enabled, and this listener uses SASL without TLS.
     PlainWithoutTls { listener: String },
-    /// Clients from other machines get in without a log-in.
+    /// Remote clients can connect without authenticating.
     OpenListener { listener: String, address: String },
-    /// Certificates of clients are wanted, and no listener asks for them.
+    /// `client_auth` is set, but no listener requests certificates.
     ClientAuthUnused,
-    /// No user has anything that a mechanism on offer checks.
+    /// No user has credentials for an enabled mechanism.
     NobodyCanLogIn { path: Option<PathBuf> },
     /// Users other than the owner may read a secret, or more than the owner may change it.
     OpenFile { path: PathBuf },
 }
 
 impl Oddity {
-    /// Says it.
+    /// Logs the warning.
     pub(super) fn warn(&self) {
         match self {
             Self::PlainWithoutTls { listener } => {
@@ -54,7 +54,7 @@ impl Oddity {
     }
 }
 
-/// What is odd about a valid configuration.
+/// Returns the warnings for a valid configuration.
 pub(super) fn of_config(config: &Config) -> Vec<Oddity> {
     let mut found = Vec::new();
     let listeners = config.all_listeners();
@@ -81,7 +81,7 @@ pub(super) fn of_config(config: &Config) -> Vec<Oddity> {
     found
 }
 
-/// Whether only programs of this machine can connect, by what stands in the address.
+/// Returns true if the address names a loopback interface.
 fn is_loopback(address: &str) -> bool {
     let host = host_and_port(address).map(|(host, _)| host);
     host.is_some_and(|host| {
@@ -90,7 +90,7 @@ fn is_loopback(address: &str) -> bool {
     })
 }
 
-/// Whether more may be done with a file of secrets than that its group reads it.
+/// Returns true if a secret file is readable by others, or writable by its group or others.
 pub(super) fn is_open_to_others(path: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt;
     /// Read by others, written by the group, written by others.

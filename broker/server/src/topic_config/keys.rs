@@ -1,4 +1,5 @@
-//! The table of settings: Kafka's names, types and defaults, what a value may be, and whether this broker acts on it.
+//! The table of topic settings: Kafka's names, types, defaults, valid values, and their effect in this
+//! broker.
 
 use std::time::Duration;
 
@@ -40,12 +41,12 @@ impl Kind {
     }
 }
 
-/// Whether this broker acts on a setting.
+/// The effect of a setting in this broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// Acted upon.
     Enforced,
-    /// Stored and answered; nothing acts on it in this version.
+    /// Stored and reported, but ignored in this version.
     Kept,
 }
 
@@ -75,7 +76,7 @@ pub(crate) struct Key {
     pub(crate) name: &'static str,
     /// Type on the wire.
     pub(crate) kind: Kind,
-    /// Whether it does anything.
+    /// The effect in this broker.
     pub(crate) effect: Effect,
     /// One sentence for `DescribeConfigs`.
     pub(crate) documentation: &'static str,
@@ -110,7 +111,7 @@ impl Key {
     /// Checks a normalised value.
     ///
     /// # Errors
-    /// The sentence to answer with `INVALID_CONFIG`.
+    /// The message to return with `INVALID_CONFIG`.
     pub(crate) fn check(&self, value: &str) -> Result<(), String> {
         let refuse = |wanted: String| {
             Err(format!(

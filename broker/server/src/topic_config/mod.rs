@@ -1,10 +1,10 @@
-//! Topic settings under Apache Kafka's names: which exist, what they may be, what a topic without them does.
+//! Topic settings under Apache Kafka's names, with their valid values and defaults.
 //!
 //! ```text
 //! text from the wire or the metadata ──► Overrides (each known and well-formed) ──► TopicConfig ──► LogConfig
 //! ```
-//! A setting that Kafka has and the table in [`keys`] lacks is refused with `INVALID_CONFIG`, so that nobody believes in
-//! a promise that is not kept. [`Effect::Kept`] marks settings that are stored and answered but not yet acted on.
+//! A Kafka setting that is missing from the table in [`keys`] is refused with `INVALID_CONFIG` rather than
+//! silently ignored. [`Effect::Kept`] marks settings that are stored and reported but have no effect.
 
 use broker_log::{CompactionConfig, LogConfig, TimestampType, Visibility};
 
@@ -19,7 +19,7 @@ pub(crate) use broker_protocol::topic_settings::{
 pub(crate) use keys::{Effect, KEYS, Kind, bytes_as_long, key, millis, unlimited};
 pub(crate) use overrides::Overrides;
 
-/// Kafka's name of the topic in which groups are written down.
+/// The name of the topic that stores group state.
 pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
 /// A ratio from 0 to 1 in millionths.
@@ -37,11 +37,11 @@ fn millionths(ratio: f64) -> u32 {
 pub(crate) struct TopicConfig {
     /// Replicas that acks=all needs.
     pub(crate) min_insync_replicas: i64,
-    /// Whether its mirror is to leave it as it is for now.
+    /// True if mirroring of the topic is paused.
     pub(crate) mirror_paused: bool,
-    /// Whether its mirror may go on behind records that it will never get.
+    /// True if the mirror may skip records that the source has deleted.
     pub(crate) accepts_gaps: bool,
-    /// What the log needs to know of them.
+    /// The settings that apply to the log.
     pub(crate) log: LogConfig,
 }
 

@@ -1,4 +1,4 @@
-//! The settings of a topic that are its own.
+//! Topic-level overrides of the broker's defaults.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,7 @@ use tracing::warn;
 use super::{CONSUMER_OFFSETS, Settings, keys};
 use crate::config::Config;
 
-/// What a topic's settings are when written down: only those that differ from the broker's, each of them in the table and
-/// well-formed. As text it is a map from name to value.
+/// A topic's validated overrides. Serialized as a map from name to value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     try_from = "BTreeMap<String, String>",
@@ -19,10 +18,10 @@ use crate::config::Config;
 pub(crate) struct Overrides(BTreeMap<String, String>);
 
 impl Overrides {
-    /// Those of a request or a program.
+    /// Builds overrides from name-value pairs.
     ///
     /// # Errors
-    /// The sentence to answer with `INVALID_CONFIG`, for the first that is unknown, malformed or null.
+    /// The `INVALID_CONFIG` message for the first unknown, malformed or null setting.
     pub(crate) fn of<'a>(
         settings: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
     ) -> Result<Self, String> {
@@ -36,10 +35,10 @@ impl Overrides {
         Ok(overrides)
     }
 
-    /// Sets one, in place of its value so far.
+    /// Sets or replaces one value.
     ///
     /// # Errors
-    /// The sentence to answer with `INVALID_CONFIG`, if it is unknown or malformed; then nothing is changed.
+    /// The `INVALID_CONFIG` message for an unknown or malformed setting. Nothing is changed.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let key = keys::key(name).ok_or_else(|| format!("unknown topic config name: {name}"))?;
         let value = key.normalised(value);
@@ -48,7 +47,7 @@ impl Overrides {
         Ok(())
     }
 
-    /// Lets the broker's value hold again.
+    /// Reverts a setting to the broker's default.
     pub(crate) fn remove(&mut self, name: &str) {
         self.0.remove(name);
     }
@@ -58,15 +57,15 @@ impl Overrides {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Whether the topic has nothing of its own.
+    /// Returns true if there are no overrides.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Checks them beside each other, and for what the topic is.
+    /// Checks the settings against each other and against the kind of topic.
     ///
     /// # Errors
-    /// The sentence to answer with `INVALID_CONFIG`.
+    /// The `INVALID_CONFIG` message.
     pub(crate) fn check_for(&self, topic: &str, config: &Config) -> Result<(), String> {
         self.check_lags()?;
         if topic == CONSUMER_OFFSETS {
@@ -86,7 +85,7 @@ impl Overrides {
         }
     }
 
-    /// Apache Kafka allows any settings here, and then loses groups by them.
+    /// Refuses settings that would lose groups, which Apache Kafka allows.
     fn check_offsets_topic(&self, config: &Config) -> Result<(), String> {
         let settings = Settings {
             config,

@@ -28,7 +28,7 @@ async fn metadata(
 ) -> MetadataResponse {
     let request = MetadataRequest {
         topics: Some(topics.iter().map(|topic| by_name(topic)).collect()),
-        // Before version 4 it goes without saying.
+        // Implicit before version 4.
         allow_auto_topic_creation: create || version < 4,
         ..MetadataRequest::default()
     };

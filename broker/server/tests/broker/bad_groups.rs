@@ -1,5 +1,4 @@
-//! Groups as nobody should ask for them: names that look like paths or terminals, lengths that lie, more than memory
-//! should hold.
+//! Invalid group requests: names with path or terminal characters, false lengths and oversized data.
 
 use std::{fs, time::Duration};
 
@@ -164,7 +163,7 @@ async fn names_longer_than_a_string_are_no_request() {
     let mut wire = broker.connect().await;
     wire.send(&commit_request(&"x".repeat(0x8000), 1), 8).await;
     wire.assert_closed().await;
-    // It would be cut in what is written down, and could not be listed to clients of older versions.
+    // The name would be truncated in storage, and older clients could not list it.
     assert!(groups(&mut bystander, 0).await.is_empty());
 }
 
@@ -222,7 +221,7 @@ async fn subscriptions_that_lie_about_their_lengths_are_kept_and_never_followed(
         assert_eq!(joined.members[0].metadata, metadata);
         let synced = wire.call(&sync_request(&group, &joined, metadata), 3).await;
         assert_eq!((synced.error_code, &synced.assignment[..]), (0, metadata));
-        // Which topics its members read must be known before offsets go.
+        // Deleting offsets requires decodable subscriptions.
         let request = OffsetDeleteRequest {
             group_id: group.as_str().into(),
             topics: vec![OffsetDeleteRequestTopic {
@@ -279,7 +278,7 @@ async fn joins_that_lie_about_their_lengths_close_their_connection_only() {
         wire.assert_closed().await;
         assert!(groups(&mut bystander, 4).await.is_empty(), "after {what}");
     }
-    // The same request without a lie.
+    // The same request with correct lengths.
     let mut wire = broker.connect().await;
     wire.raw(&raw_join(b"\0\0\0\x01\0\x01r\0\0\0\x01m")).await;
     assert_eq!(wire.receive::<JoinGroupRequest>(3).await.1.error_code, 0);
@@ -309,7 +308,7 @@ async fn an_assignment_that_fits_no_record_is_refused_and_the_group_goes_on() {
     let sync = |joined: &JoinGroupResponse, part| sync_request("large", joined, part);
     let synced = wire.call(&sync(&joined, &[2; 1_000]), 3).await;
     assert_eq!(name(synced.error_code), "UNKNOWN_SERVER_ERROR");
-    // Another with as much has no place beside it.
+    // A second member of that size does not fit.
     let mut other = broker.connect().await;
     let refused = join(&mut other, "large", Bytes::from(vec![1; 1_000])).await;
     assert_eq!(name(refused.error_code), "GROUP_MAX_SIZE_REACHED");

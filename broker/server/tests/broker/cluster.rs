@@ -15,7 +15,7 @@ use broker_protocol::messages::{
 
 use crate::support::{TestBroker, Wire, batch, name, sequenced};
 
-/// Spoils partition `index` of `orders`, so that the next start finds it off line.
+/// Corrupts partition `index` of `orders`, so that it is offline after the next start.
 fn spoil(folder: &Arc<tempfile::TempDir>, index: u32) {
     let partition = folder.path().join(format!("data/orders-{index}"));
     std::fs::write(partition.join("partition.metadata"), "no metadata").unwrap();
@@ -240,7 +240,7 @@ async fn partitions_are_listed_a_page_at_a_time() {
         shape(&next),
         (vec![row("a", &[2]), row("b", &[0])], at("b", 1))
     );
-    // What fits exactly leaves the next topic to the next page.
+    // After an exact fit, the next topic starts on the next page.
     let next = page(&mut wire, &[], 1, Some(("b", 1))).await;
     assert_eq!(shape(&next), (vec![row("b", &[1])], at("c", 0)));
     let last = page(&mut wire, &[], 1, Some(("c", 0))).await;

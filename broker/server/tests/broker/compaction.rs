@@ -188,7 +188,7 @@ async fn what_a_client_produced_before_it_left_is_appended() {
     const CLIENTS: i64 = 50;
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
-    // Its batches are unpacked before they are appended, which takes a moment.
+    // Its batches are decompressed before they are appended, which takes a moment.
     wire.create_topic_with("table", 1, &[CONFIGS[0]]).await;
     for _ in 0..CLIENTS {
         let mut request = produce_request("table", 0, record("a", Some("1")));

@@ -42,7 +42,7 @@ pub(crate) fn changes(
     }
 }
 
-/// Sends the changes; the code and sentence of each resource.
+/// Sends the changes and returns each resource's code and message.
 pub(crate) async fn alter(
     wire: &mut Wire,
     resources: Vec<incremental::AlterConfigsResource>,
@@ -308,7 +308,7 @@ async fn a_change_that_cannot_be_written_does_not_show() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;
-    // In the way of the file that the metadata is written to.
+    // Block the temporary metadata file.
     std::fs::create_dir(broker.folder.path().join("data/topics.new")).unwrap();
     let set = [("max.message.bytes", SET, Some("100"))];
     assert_eq!(

@@ -1,4 +1,4 @@
-//! How many connections there may be: from one address, and beside the files of the logs.
+//! Connection limits: per address, and under the open file limit.
 
 use std::{net::SocketAddr, path::PathBuf, process::Stdio, sync::Arc};
 
@@ -17,7 +17,7 @@ use crate::{
     support::{PATIENCE, TestBroker, Wire, batch, config, values_of},
 };
 
-/// Whether the broker answers on a connection; else it has closed it.
+/// Returns true if the broker responds, or false if it closed the connection.
 async fn is_served(wire: &mut Wire) -> bool {
     let request = ApiVersionsRequest::default();
     wire.try_send(&request, 0).await && wire.try_frame().await
@@ -47,12 +47,12 @@ async fn one_address_has_its_limit_and_others_have_theirs() {
 
 /// Connections that are tried.
 const TRIED: usize = 5000;
-/// What the broker may open, and how many connections that leaves: see `descriptors` in the broker.
+/// The open file limit and the connections that it allows: see `descriptors` in the broker.
 const FILES: usize = 1024;
 const PLACES: usize = 672;
 /// Names the child's directory.
 const DIRECTORY: &str = "LOGFERRY_TEST_BROKER_DIRECTORY";
-/// Before the child's addresses.
+/// The prefix of the line with the child's addresses.
 const ADDRESSES: &str = "addresses ";
 
 /// A broker in a process of its own, under a limit of open files; it ends with its standard input.
@@ -127,7 +127,7 @@ fn broker_under_a_limit() {
         let (served, ()) = tokio::join!(serving, ending);
         served.unwrap();
     });
-    // The parent is gone or about to go: nobody waits for what still reads.
+    // The parent is exiting, so do not wait for pending reads.
     runtime.shutdown_background();
 }
 
@@ -171,7 +171,7 @@ async fn connections_beyond_what_the_descriptors_allow_are_turned_away() {
         sample(&metrics, "process_max_fds").to_string(),
         FILES.to_string()
     );
-    // A place that is given back can be had.
+    // A released slot can be reused.
     taken.truncate(PLACES / 2);
     let again =
         async { while !is_served(&mut TestBroker::connect_to(broker.address).await).await {} };

@@ -173,7 +173,7 @@ async fn a_file_system_that_fills_up_refuses_appends_until_topics_go() {
     assert_eq!(name(refused.error_code), "KAFKA_STORAGE_ERROR");
     let message = refused.error_message.unwrap();
     assert!(message.contains("min_free_bytes"), "{message}");
-    // Reads, settings, deletions go on, and so does a start.
+    // Reads, settings changes, deletions and restarts still work.
     wire.create_topic("made-meanwhile", 1).await;
     assert_eq!(wire.list_offset("doomed", 0, -1).await.offset, appended);
     assert_eq!(wire.delete_records("kept", 1).await, (1, "NONE"));
@@ -209,7 +209,7 @@ async fn a_file_system_without_a_byte_left_loses_nothing_that_was_acknowledged()
     wire.create_topic("orders", 1).await;
     let value = "x".repeat(300_000);
     let mut appended = 0_i64;
-    // The write stops in the middle of a batch: what there is of it must go.
+    // The write stops mid-batch, and the partial batch must be truncated.
     loop {
         let answer = wire.produce("orders", 0, batch(&[&value])).await;
         if answer.error_code != 0 {
@@ -234,7 +234,7 @@ async fn a_file_system_without_a_byte_left_loses_nothing_that_was_acknowledged()
     assert_eq!((orders.log_end_offset, &orders.cut), (appended, &None));
 }
 
-/// Files that were open may be so for a moment after a broker has stopped.
+/// Files may stay open briefly after a broker has stopped.
 async fn make_read_only(tmpfs: &Tmpfs) {
     let deadline = Instant::now() + PATIENCE;
     while let Err(error) = tmpfs.set_read_only(true) {

@@ -64,7 +64,7 @@ async fn a_partition_whose_disk_fails_goes_off_line_and_the_others_serve() {
     fail(&disk, "orders-0/00000000000000000000.log");
     let refused = wire.produce("orders", 0, batch(&["c"])).await;
     assert_eq!(name(refused.error_code), "KAFKA_STORAGE_ERROR");
-    // For good: the disk may be well again, what is on it is not known.
+    // The partition stays offline even if the disk recovers, because its contents are unknown.
     disk.heal();
     let refused = wire.produce("orders", 0, batch(&["d"])).await;
     assert_eq!(name(refused.error_code), "KAFKA_STORAGE_ERROR");

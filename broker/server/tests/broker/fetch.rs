@@ -123,7 +123,7 @@ async fn an_answer_is_made_of_so_many_files_and_the_next_brings_the_rest() {
         let wanted: Vec<_> = left.iter().map(|partition| (*partition, 0)).collect();
         let request = FetchRequest {
             topics: vec![fetch_topic("orders", &wanted)],
-            // What is held back must not be waited for.
+            // The fetch must not wait for partitions that are held back.
             min_bytes: if found == 64 { 1 << 20 } else { 1 },
             max_wait_ms: 60_000,
             ..fetch_request("orders", 0, 0)
@@ -346,7 +346,7 @@ async fn the_brokers_own_caps_hold_whatever_the_client_asks_for() {
     for _ in 0..5 {
         wire.append("orders", 0, large.clone()).await;
     }
-    // Two fit under the cap, but not into what may be in flight: one comes.
+    // Two batches fit under the cap but not in the in-flight budget, so one is returned.
     assert_eq!(batches_of(&wire.fetch("orders", 0, 0).await).len(), 1);
     let broker = TestBroker::start_on(broker.stop().await, |config| {
         config.fetch_max_bytes = ByteSize::b(11_000);

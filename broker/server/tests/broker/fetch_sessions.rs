@@ -38,7 +38,7 @@ fn by_id(topic_id: Uuid, from: &[(i32, i64)]) -> FetchTopic {
     }
 }
 
-/// Topic (name or nothing), partition, code and number of records of each partition of an answer.
+/// Topic (name or nothing), partition, code and number of records of each partition of a response.
 fn shape(response: &FetchResponse) -> Vec<(String, i32, &'static str, usize)> {
     let topics = response.responses.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
@@ -89,7 +89,7 @@ async fn a_session_tells_only_what_is_new_and_serves_in_turns() {
         max_bytes: 1,
         ..fetch(id, epoch, topics)
     };
-    // What gives nothing for want of room is told of all the same: its high watermark has moved.
+    // A partition whose records do not fit is still reported, because its high watermark moved.
     let first = wire.call(&small(2, vec![]), BY_NAME).await;
     assert_eq!(
         shape(&first),

@@ -1,4 +1,4 @@
-//! When records are on the disk, and what is seen before.
+//! Flush timing, and the visibility of unflushed records.
 
 use std::{
     fs::File,
@@ -143,7 +143,7 @@ async fn a_produce_request_that_owes_a_flush_is_answered_after_it() {
         }
     };
     timeout(PATIENCE, flushing).await.unwrap();
-    // It is being flushed, and seen by the default rule; the answer is not there.
+    // During the flush the record is visible by default, but not yet acknowledged.
     assert_eq!(values_of(&other.fetch("orders", 0, 0).await).len(), 2);
     let early = timeout(Duration::from_millis(20), wire.stream.peek(&mut [0])).await;
     assert!(early.is_err(), "answered before the flush");
@@ -197,7 +197,7 @@ async fn with_visibility_flushed_records_are_seen_once_they_are_on_the_disk() {
     let hidden = wire.fetch("orders", 0, 0).await;
     assert_eq!((hidden.high_watermark, values_of(&hidden).len()), (0, 0));
     assert_eq!(wire.list_offset("orders", 0, -1).await.offset, 0);
-    // Who has read it elsewhere waits there, and does not begin anew.
+    // A consumer that read the record elsewhere waits at that offset instead of resetting.
     let codes = [
         wire.fetch("orders", 0, 1).await.error_code,
         wire.fetch("orders", 0, 2).await.error_code,

@@ -225,7 +225,8 @@ async fn a_member_whose_connection_breaks_in_its_join_does_not_hold_up_the_group
         tokio::task::yield_now().await;
     }
     drop(two);
-    // It has joined and waits for nobody but the first: only its session ends, it is not in the generation.
+    // It has joined and waits only for the first member; it is not in the generation, so only its session
+    // ends.
     let again = one.call(&join_request(&first.member_id), 9).await;
     assert!(
         again.members.len() <= 2 && again.generation_id == 2,
@@ -586,7 +587,7 @@ async fn members_of_all_groups_together_have_a_bound() {
         request.protocols[0].metadata = Bytes::from(vec![0; 900]);
         request
     };
-    // Version 3 joins without being told an id first.
+    // Version 3 joins without first receiving an id.
     let joined = wire.call(&large("one"), 3).await;
     assert_eq!(joined.error_code, 0);
     let refused = wire.call(&large("two"), 3).await;

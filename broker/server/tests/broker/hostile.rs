@@ -1,4 +1,4 @@
-//! Bytes that are no request, clients that stall, and a handler that panics: each ends one connection.
+//! Malformed requests, stalled clients and panicking handlers: each closes only one connection.
 
 use std::{
     sync::{
@@ -51,7 +51,7 @@ async fn bytes_that_are_no_request_close_their_connection_only() {
     let mut bystander = broker.connect().await;
     bystander.create_topic("orders", 1).await;
     let length = |length: i32| length.to_be_bytes().to_vec();
-    // A Metadata request whose array says 2^31 - 1 entries: kafka-protocol asked for 19 GB here.
+    // A Metadata request whose array claims 2^31 - 1 entries; preallocating them would take 19 GB.
     let huge_array = request(3, 1, &i32::MAX.to_be_bytes());
     let huge_compact = request(3, 9, &[0, 0xff, 0xff, 0xff, 0xff, 0x0f]);
     for (what, bytes) in [
@@ -105,7 +105,7 @@ async fn random_bytes_never_disturb_other_connections() {
     let broker = TestBroker::start().await;
     let mut bystander = broker.connect().await;
     bystander.create_topic("orders", 1).await;
-    // A generator of our own: the same bytes in each run.
+    // A deterministic generator.
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = move || {
         state ^= state << 13;
@@ -227,7 +227,7 @@ async fn clients_that_stall_or_idle_are_closed() {
     );
 }
 
-/// More of 900 kB than the sockets of both sides hold.
+/// More 900 kB responses than both socket buffers can hold.
 const ANSWERS: usize = 40;
 
 #[tokio::test]
@@ -245,7 +245,7 @@ async fn a_client_that_reads_nothing_is_closed_and_gives_its_place_back() {
     for _ in 0..ANSWERS {
         slow.send(&fetch_request("orders", 0, 0), 12).await;
     }
-    // Its place is the only one to be had: it is free once the slow one has been closed.
+    // The only available slot frees up once the slow connection is closed.
     let closed = async {
         loop {
             let mut next = broker.connect().await;
@@ -292,7 +292,7 @@ async fn requests_wait_for_the_bytes_in_flight_and_all_are_served() {
     holder.raw(&1_024_000_i32.to_be_bytes()).await;
     holder.raw(&[0; 10]).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    // Small requests pass: nobody is kept from asking for metadata.
+    // Small requests, such as metadata, still pass.
     let mut small = broker.connect().await;
     small.call(&MetadataRequest::default(), 9).await;
     let mut wire = broker.connect().await;
@@ -416,7 +416,7 @@ async fn what_a_request_names_many_times_is_answered_once() {
     assert_eq!(wire.call(&configs, 4).await.results.len(), 1);
 }
 
-/// A clock that breaks when told to.
+/// A clock that panics on demand.
 #[derive(Debug, Default)]
 struct BrokenClock(AtomicBool);
 

@@ -1,4 +1,4 @@
-//! The append API: what a mirror that is a process of its own is answered, and what it cannot do.
+//! The append API: responses to a standalone mirror, and refusals.
 
 use std::{fs, time::Duration};
 
@@ -41,7 +41,7 @@ pub(crate) async fn begin(
     wire.call(&begin_request(topic, partition_count), 0).await
 }
 
-/// Begins, which must work; the mirror epoch.
+/// Sends a `MirrorBegin` that must succeed, and returns the mirror epoch.
 async fn begun(wire: &mut Wire, topic: &str, partition_count: i32) -> i32 {
     let response = begin(wire, topic, partition_count).await;
     assert_eq!((response.error_code, &response.error_message), (0, &None));
@@ -56,7 +56,7 @@ pub(crate) fn at(offset: i64, batch: &Bytes) -> Bytes {
     bytes.into()
 }
 
-/// Records for one partition, behind the log end that the mirror believes in.
+/// Records for one partition, with the log end that the mirror expects.
 pub(crate) fn piece(partition: i32, log_end_offset: i64, records: Bytes) -> MirrorAppendPartition {
     MirrorAppendPartition {
         partition,
@@ -138,7 +138,7 @@ async fn batches_of_many_partitions_come_in_one_request_and_keep_their_offsets()
     let pieces = vec![
         piece(0, 0, two.into()),
         piece(2, 0, at(0, &batch(&["d"]))),
-        // Only asks.
+        // Only queries the offsets.
         MirrorAppendPartition {
             partition: 1,
             ..MirrorAppendPartition::default()
@@ -157,7 +157,7 @@ async fn batches_of_many_partitions_come_in_one_request_and_keep_their_offsets()
         read_all(&mut wire, "orders", 2).await,
         [(0, "d".to_owned())]
     );
-    // Begun again it grows, and says where it stands.
+    // A second `MirrorBegin` adds partitions and returns their offsets.
     let response = begin(&mut wire, "orders", 4).await;
     let ends: Vec<_> = response
         .partitions
@@ -205,7 +205,7 @@ async fn a_batch_that_cannot_be_appended_is_named_and_what_is_good_beside_it_is_
         assert_eq!(results[0].error_kind, 0, "{what}");
         assert!(results[0].error_message.is_some(), "{what}");
         assert_eq!(results[0].log_end_offset, 2, "{what}");
-        // The first time; then it is there.
+        // Appended in the first iteration, and already present afterwards.
         assert_eq!(results[1].log_end_offset, 2, "{what}");
     }
     assert_eq!(
@@ -221,7 +221,7 @@ async fn a_mirror_that_is_mistaken_about_the_end_is_told_where_it_is() {
     let epoch = begun(&mut wire, "orders", 1).await;
     let first = at(0, &batch(&["a", "b"]));
     append_one(&mut wire, epoch, piece(0, 0, first.clone())).await;
-    // Its answer was lost, and it comes again; or the broker has lost records, and it goes on behind them.
+    // The mirror retries after a lost response, or continues after records that the broker has lost.
     for believed in [0, 5, -1] {
         let again = piece(0, believed, at(5, &batch(&["z"])));
         let told = append_one(&mut wire, epoch, again).await;
@@ -241,7 +241,7 @@ async fn more_small_batches_than_are_taken_apart_at_once_are_all_appended_in_ord
     let epoch = begun(&mut wire, "orders", 1).await;
     let one = batch(&["a"]);
     let mut many: Vec<u8> = (0..2500).flat_map(|offset| at(offset, &one)).collect();
-    // What lies before a bad one stays.
+    // Batches before a bad one are kept.
     many.extend_from_slice(&[7; 200]);
     let told = append_one(&mut wire, epoch, piece(0, 0, many.into())).await;
     assert_eq!((told.0, told.2), ("CORRUPT_MESSAGE", 2048));
@@ -267,7 +267,7 @@ async fn only_the_newest_mirror_writes_and_no_topic_that_is_no_copy() {
             "FENCED_LEADER_EPOCH"
         );
     }
-    // A newer one than is known here has to begin.
+    // An epoch newer than the broker's must begin first.
     assert_eq!(
         append_one(&mut wire, second + 1, records()).await,
         ("UNKNOWN_LEADER_EPOCH", "gone", -1)
@@ -282,7 +282,7 @@ async fn only_the_newest_mirror_writes_and_no_topic_that_is_no_copy() {
     );
     let unknown = append(&mut wire, Uuid::from_u128(1), second, vec![records()]).await;
     assert_eq!(name(unknown[0].error_code), "UNKNOWN_TOPIC_ID");
-    // A topic of the broker's own has no epoch that lets anybody in.
+    // No epoch grants access to a regular topic.
     wire.create_topic("own", 1).await;
     let own = topic_id(&mut wire, "own").await;
     for epoch in [-1, 0, 1, i32::MIN] {
@@ -477,7 +477,7 @@ async fn who_holds_the_newest_mirror_epoch_fences_nobody_and_who_holds_another_i
     }
     let asked = wire.call(&holding(later, 2), 0).await;
     assert_eq!((asked.mirror_epoch, asked.partitions.len()), (later, 2));
-    // Only a broker that was started again raises it.
+    // Only a broker restart raises it.
     let folder = broker.kill().await;
     let broker = TestBroker::start_on(folder, |_| {}).await;
     let mut wire = broker.connect().await;
@@ -531,7 +531,7 @@ async fn a_copy_that_was_deleted_is_unknown() {
         append_one(&mut wire, epoch, piece(0, 0, at(0, &batch(&["a"])))).await,
         ("UNKNOWN_TOPIC_ID", "gone", -1)
     );
-    // Begun again it is made again, with nothing in it, and not for who wrote the one before.
+    // `MirrorBegin` recreates the copy empty, and the previous writer stays fenced.
     let response = begin(&mut wire, "orders", 1).await;
     assert_eq!(
         (response.mirror_epoch, response.partitions[0].log_end_offset),
@@ -549,7 +549,7 @@ async fn a_copy_begins_where_its_source_does_and_forgets_with_it() {
         "INVALID_REQUEST"
     );
     assert_eq!(move_start(&mut wire, epoch, 100, true).await, "NONE");
-    // The answer was lost.
+    // The response was lost.
     assert_eq!(move_start(&mut wire, epoch, 100, true).await, "NONE");
     for offset in [100, 101] {
         let records = piece(0, offset, at(offset, &batch(&["a"])));
@@ -661,7 +661,7 @@ async fn lengths_that_lie_end_the_connection_and_nothing_else() {
     let mut out = BytesMut::new();
     frame::encode_request(&mut out, &request, 0, 1, None).unwrap();
     let whole = out.freeze();
-    // Every byte of what follows the header, as large as it can be; and every cut.
+    // Maximize each byte after the header in turn, and try every truncation.
     for place in 4 + 11..whole.len() {
         let mut lying = whole.to_vec();
         lying[place] = 0xff;

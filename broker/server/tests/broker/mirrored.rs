@@ -25,7 +25,7 @@ const TOPIC: &str = "orders";
 const COORDINATOR: i32 = 5;
 const LATEST: i64 = -1;
 
-/// What a source's log holds next.
+/// The next batch in a source's log.
 enum What<'a> {
     Plain(&'a str),
     Data(i64, &'a str),
@@ -96,13 +96,13 @@ async fn fetch(wire: &mut Wire, offset: i64, committed: bool) -> PartitionData {
     only_partition(wire.call(&request(offset, committed), 12).await)
 }
 
-/// First offsets of the batches of an answer.
+/// First offsets of the batches of a response.
 fn offsets_of(data: &PartitionData) -> Vec<i64> {
     let batches = batches_of(data).into_iter();
     batches.map(|batch| batch.header().base_offset).collect()
 }
 
-/// Producer and first offset of each aborted transaction that an answer names.
+/// Producer and first offset of each aborted transaction that a response names.
 fn aborted(data: &PartitionData) -> Vec<(i64, i64)> {
     let named = data.aborted_transactions.as_ref().expect("a list").iter();
     named
@@ -110,8 +110,8 @@ fn aborted(data: &PartitionData) -> Vec<(i64, i64)> {
         .collect()
 }
 
-/// All that who reads committed records is given from an offset on, over as many answers as it takes: an answer ends with
-/// its segment, and a restart has the next batch begin another. Batches, and the aborted transactions that are named.
+/// Returns all batches and aborted transactions that a `read_committed` client gets from an offset. This
+/// takes several fetches: a response ends with its segment, and a restart rolls a new segment.
 async fn committed(wire: &mut Wire, mut offset: i64) -> (Vec<RecordBatch>, Vec<(i64, i64)>) {
     let (mut batches, mut named) = (Vec::new(), Vec::new());
     loop {
@@ -258,7 +258,8 @@ async fn a_fetch_that_waits_hears_of_a_transaction_that_ends_however_short_its_m
         ..request(0, true)
     };
     wire.send(&waiting, 12).await;
-    // The answer of another connection shows that the wait may have begun; it must not matter whether it has.
+    // The response of another connection shows that the wait may have begun; it must not matter whether it
+    // has.
     fetch(&mut broker.connect().await, 0, true).await;
     copied.append(&broker, &[Commit(7)]).await;
     let (_, response) = timeout(PATIENCE, wire.receive::<FetchRequest>(12))
@@ -329,7 +330,7 @@ async fn check_promoted(broker: &TestBroker) {
         (*id, record.control_type, record.coordinator_epoch)
     });
     let expected = [
-        // Of 8 no coordinator is known.
+        // Producer 8 has no known coordinator.
         (8, ControlType::Abort, Some(0)),
         (7, ControlType::Abort, Some(COORDINATOR)),
     ];
@@ -350,7 +351,7 @@ async fn promotion_aborts_what_is_open_and_a_start_finishes_one_that_was_cut_sho
     promote(&mut broker.connect().await).await;
     check_promoted(&broker).await;
     let folder = broker.kill().await;
-    // As if it had got no further than the metadata.
+    // Simulate a crash right after the metadata write.
     fs::copy(data.join("topics.json"), before.join("topics.json")).unwrap();
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&before, &data).unwrap();

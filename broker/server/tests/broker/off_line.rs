@@ -1,4 +1,4 @@
-//! Partitions that could not be opened at the start: what is known of them is kept, and nothing is made up.
+//! Partitions that cannot be opened at startup: their state is preserved, never reinvented.
 
 use std::{fs, path::Path};
 
@@ -16,7 +16,7 @@ use crate::support::{TestBroker, Wire, batch, name, values_of};
 const METADATA: &str = "partition.metadata";
 const OFFSETS: &str = "__consumer_offsets";
 
-/// Makes a partition one that cannot be opened; what puts that right.
+/// Makes a partition impossible to open, and returns a function that repairs it.
 fn spoil(folder: &Path, partition: &str) -> impl FnOnce() + use<> {
     let path = folder.join("data").join(partition).join(METADATA);
     let sound = fs::read(&path).unwrap();
@@ -222,7 +222,7 @@ async fn the_directory_of_another_topic_takes_only_its_partition_off_line() {
         values_of(&wire.fetch("orders", 1, 0).await),
         [(0, "b".to_owned())]
     );
-    // It stops in order all the same.
+    // The broker still stops cleanly.
     let folder = broker.stop().await;
     fs::write(path, own).unwrap();
     let broker = TestBroker::start_on(folder, |_| {}).await;

@@ -1,4 +1,4 @@
-//! Metrics and health over HTTP, by a client that knows nothing but sockets.
+//! Metrics and health over HTTP, tested with raw sockets.
 
 use std::{
     net::SocketAddr,
@@ -183,7 +183,7 @@ async fn while_it_drains_the_broker_is_alive_and_not_ready() {
     wire.create_topic("orders", 1).await;
     let large = "x".repeat(1 << 20 >> 1);
     wire.append("orders", 0, batch(&[&large])).await;
-    // A client that does not read its answers keeps the broker from stopping.
+    // A client that does not read its responses keeps the broker from stopping.
     for _ in 0..64 {
         wire.send(&fetch_request("orders", 0, 0), 12).await;
     }
@@ -209,12 +209,12 @@ async fn who_opens_connections_and_asks_nothing_keeps_nobody_out() {
     }
     let begun = Instant::now();
     assert_eq!(get(admin, "/healthz").await.0, 200);
-    // Less than the least time after which a silent one is closed.
+    // Faster than the shortest timeout of an idle connection.
     assert!(begun.elapsed() < Duration::from_secs(2), "answered at once");
     let ended = async {
         for stream in &mut silent {
             let mut rest = Vec::new();
-            // Closed with or without a word.
+            // Closed, with or without a response.
             let _read = stream.read_to_end(&mut rest).await;
         }
     };

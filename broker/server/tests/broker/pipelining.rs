@@ -1,4 +1,4 @@
-//! Requests that are under way together: read, appended and answered together, yet each by itself.
+//! Pipelined requests: processed together, but with independent results.
 
 use broker_protocol::{
     frame,
@@ -22,7 +22,7 @@ async fn send_together<R: Request>(wire: &mut Wire, requests: &[R]) {
     wire.raw(&bytes).await;
 }
 
-/// The next answer: the error and base offset of its only partition.
+/// The next response: the error and base offset of its only partition.
 async fn produced(wire: &mut Wire, correlation_id: i32) -> (&'static str, i64) {
     let (id, response) = wire.receive::<ProduceRequest>(VERSION).await;
     assert_eq!(id, correlation_id);
@@ -143,7 +143,7 @@ async fn requests_of_all_sizes_are_read_whole_however_they_arrive() {
     assert_eq!(lengths, SIZES.repeat(3));
 }
 
-/// Partitions of which some give little and some much, so that an answer is in memory here and in a file there.
+/// Mixes small and large partitions, so that a response comes partly from memory and partly from files.
 #[tokio::test]
 async fn an_answer_from_memory_and_files_is_one_answer() {
     let broker = TestBroker::start().await;

@@ -1,4 +1,4 @@
-//! Power cuts: a disk that forgets what was not synced, below a broker under idempotent load.
+//! Power cuts under idempotent load, on a disk that loses unsynced writes.
 
 use std::{
     collections::BTreeSet,
@@ -17,7 +17,7 @@ use crate::support::{
 const PRODUCERS: i64 = 4;
 const PARTITIONS: i32 = 2;
 
-/// An idempotent producer that outlives the broker: what was not acknowledged is sent again.
+/// An idempotent producer that outlives the broker and resends unacknowledged batches.
 #[derive(Debug, Clone, Copy)]
 struct Producer {
     id: i64,
@@ -117,7 +117,7 @@ async fn with_a_flush_per_request_a_power_cut_takes_nothing_acknowledged() {
     verify(&mut broker.connect().await, &acked).await;
 }
 
-/// What was acknowledged is where it was told to be, and nothing is there twice or out of order.
+/// Checks that acknowledged records are at their offsets, without duplicates or reordering.
 async fn verify(wire: &mut Wire, acked: &Acked) {
     let mut missing = acked.lock().unwrap().clone();
     for partition in 0..PARTITIONS {

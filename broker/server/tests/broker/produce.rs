@@ -1,4 +1,4 @@
-//! Produce: what is appended as it came, and what is refused how.
+//! Produce: batches are stored as received, or refused with the right error.
 
 use std::sync::{Arc, atomic::AtomicI64};
 
@@ -40,7 +40,7 @@ async fn batches_of_every_codec_come_back_as_they_were_sent() {
     }
 }
 
-/// Sends one batch; the name of the code and the message of the answer.
+/// Sends one batch; the name of the code and the message of the response.
 async fn refused(broker: &TestBroker, topic: &str, records: Bytes) -> (&'static str, String) {
     let response = broker.connect().await.produce(topic, 0, records).await;
     assert_eq!(response.base_offset, -1);
@@ -352,7 +352,7 @@ async fn without_acknowledgement_there_is_no_answer() {
         ..produce_request("orders", 0, batch(&["x"]))
     };
     wire.send(&request, 9).await;
-    // The next answer is the fetch's, and the record is there.
+    // The next response is the fetch's, and the record is there.
     assert_eq!(
         values_of(&wire.fetch("orders", 0, 0).await),
         [(0, "x".to_owned())]

@@ -55,7 +55,7 @@ async fn wrong_endpoint_types_key_types_and_ids_get_kafkas_codes() {
     assert_eq!(codes, [114, 115, 35, 42, 42, 42]);
 }
 
-/// The errors in the answer to the newest version of a request.
+/// The errors in the response to the newest version of a request.
 async fn errors<R: Request>(wire: &mut Wire, edit: impl FnOnce(&mut R)) -> Vec<&'static str> {
     let (mut request, mut errors) = (R::default(), Vec::new());
     edit(&mut request);

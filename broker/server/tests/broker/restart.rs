@@ -1,4 +1,4 @@
-//! What outlives the process: stopped in order, killed, or damaged in between.
+//! Persistence across clean stops, kills and corruption.
 
 use std::{fs, io::Write};
 
@@ -112,7 +112,7 @@ async fn records_that_were_stored_for_good_and_are_gone_are_reported_and_the_log
     drop(opened);
     let broker = TestBroker::start_on(folder, |_| {}).await;
     let mut wire = broker.connect().await;
-    // What was lost is not taken for what comes next.
+    // Lost records are not confused with new ones.
     assert_eq!(wire.append("orders", 0, batch(&["c"])).await, 2);
     let left = [(0, "a".to_owned()), (2, "c".to_owned())];
     assert_eq!(read_all(&mut wire, "orders", 0).await, left);
@@ -127,7 +127,7 @@ async fn an_idempotent_producer_goes_on_over_a_kill() {
         .await;
     let broker = TestBroker::start_on(broker.kill().await, |_| {}).await;
     let mut wire = broker.connect().await;
-    // The answer to the first was lost with the broker: the repetition is not appended.
+    // The first response was lost with the broker; the retry is deduplicated.
     assert_eq!(
         wire.append("orders", 0, sequenced(4, 0, 0, &["a", "b"]))
             .await,
@@ -188,7 +188,7 @@ async fn an_empty_partition_of_a_creation_that_was_cut_short_is_removed() {
     let broker = TestBroker::start().await;
     broker.connect().await.create_topic("half", 2).await;
     let folder = broker.stop().await;
-    // As a crash between the directories and the metadata leaves it.
+    // Simulate a crash between creating the directories and writing the metadata.
     fs::remove_file(folder.path().join("data/topics.json")).unwrap();
     let broker = TestBroker::start_on(folder, |_| {}).await;
     let mut wire = broker.connect().await;

@@ -1,4 +1,4 @@
-//! Old segments go, by a clock that is not believed when it jumps.
+//! Retention, including wall clock jumps.
 
 use std::{
     sync::{
@@ -20,7 +20,7 @@ pub(crate) const START_MS: i64 = 1_700_000_000_000;
 pub(crate) const DAY_MS: i64 = 24 * 3_600_000;
 const EARLIEST: i64 = -2;
 
-/// A wall clock and a monotonic timer that stand still until told.
+/// A wall clock and a monotonic clock that advance only on demand.
 #[derive(Debug)]
 pub(crate) struct Clocks {
     wall_ms: AtomicI64,
@@ -51,7 +51,7 @@ impl Clocks {
         self.jump(ms);
     }
 
-    /// Somebody sets the wall clock.
+    /// Steps the wall clock only.
     fn jump(&self, ms: i64) {
         self.wall_ms.fetch_add(ms, Ordering::SeqCst);
     }
@@ -79,8 +79,7 @@ async fn begins_at(wire: &mut Wire, topic: &str, offset: i64) {
     timeout(PATIENCE, look).await.expect("retention in time");
 }
 
-/// Waits until retention has gone over all topics with names before `z` since this was called: over `z`, whose
-/// every record is too much, twice.
+/// Waits for a full retention round over all topics before `z`, by watching retention empty `z` twice.
 async fn rounds_pass(wire: &mut Wire) {
     for _ in 0..2 {
         let offset = wire.append("z", 0, stamped(START_MS, "too much")).await;
@@ -147,7 +146,7 @@ async fn a_clock_that_jumps_a_year_ahead_and_back_deletes_nothing() {
     clocks.pass(6 * DAY_MS);
     rounds_pass(&mut wire).await;
     assert_eq!(wire.list_offset("orders", 0, EARLIEST).await.offset, 0);
-    // What is old by the monotonic timer goes; what is stamped in the future goes by the time of its file.
+    // Old records expire by the monotonic clock; future timestamps expire by the file's time.
     clocks.pass(DAY_MS);
     begins_at(&mut wire, "orders", 1).await;
     let segment = "data/orders-0/00000000000000000001.log";
@@ -189,7 +188,7 @@ async fn timestamps_out_of_range_are_refused_record_by_record() {
     assert_eq!(faults, [0, 3]);
     wire.append("orders", 0, stamped(START_MS - 1000, "a"))
         .await;
-    // By default an hour ahead, and any time behind.
+    // By default, timestamps may be an hour in the future or arbitrarily old.
     wire.create_topic("free", 1).await;
     wire.append("free", 0, stamped(0, "a")).await;
     wire.append("free", 0, stamped(START_MS + 3_600_000, "b"))

@@ -1,4 +1,4 @@
-//! A broker on a free port in a temporary directory, and a client that sends what it is told.
+//! A broker on a free port in a temporary directory, and a raw protocol client.
 
 use std::{
     net::SocketAddr,
@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 /// Longer than anything here may take; a test that waits so long has failed.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A clock that stands still until told.
+/// A clock that advances only on demand.
 #[derive(Debug, Default)]
 pub(crate) struct StillClock(pub(crate) AtomicI64);
 
@@ -52,12 +52,12 @@ impl Clock for StillClock {
 /// A broker in a runtime of its own, so that it can be killed with all its tasks.
 pub(crate) struct TestBroker {
     pub(crate) address: SocketAddr,
-    /// Of each listener, by name.
+    /// The listeners' addresses, by name.
     pub(crate) addresses: Vec<(String, SocketAddr)>,
-    /// Of metrics and health.
+    /// The admin endpoint's address.
     pub(crate) admin: Option<SocketAddr>,
     pub(crate) cluster_id: String,
-    /// The door of mirrors.
+    /// The in-process mirror target.
     pub(crate) mirror: MirrorTarget,
     pub(crate) folder: Arc<TempDir>,
     stop: CancellationToken,
@@ -149,7 +149,7 @@ impl TestBroker {
         self.stop.cancel();
     }
 
-    /// Stops the broker in order; the directory, for the next one.
+    /// Stops the broker cleanly and returns its directory.
     pub(crate) async fn stop(mut self) -> Arc<TempDir> {
         self.stop.cancel();
         timeout(PATIENCE, self.served.take().unwrap())
@@ -160,7 +160,7 @@ impl TestBroker {
         Arc::clone(&self.folder)
     }
 
-    /// How the broker ends by itself.
+    /// Waits for the broker to stop by itself and returns its result.
     pub(crate) async fn ended(mut self) -> Result<(), Error> {
         self.served.take().unwrap().await.unwrap()
     }
@@ -207,7 +207,7 @@ impl Wire {
         }
     }
 
-    /// Sends a request without a client id; whether that was possible.
+    /// Sends a request without a client id. Returns false if the write fails.
     pub(crate) async fn try_send<R: Request>(&mut self, request: &R, version: i16) -> bool {
         self.correlation_id += 1;
         let mut out = BytesMut::new();
@@ -244,7 +244,7 @@ impl Wire {
             .into()
     }
 
-    /// Whether a frame comes before the connection ends.
+    /// Returns true if a frame comes before the connection ends.
     pub(crate) async fn try_frame(&mut self) -> bool {
         let length = timeout(PATIENCE, self.stream.read_i32()).await;
         length.expect("an answer or the end in time").is_ok()
@@ -337,7 +337,7 @@ impl Wire {
         only_partition(response)
     }
 
-    /// Moves the start of partition 0 up to an offset: where it is then, and the name of the code.
+    /// Advances the log start of partition 0, and returns the new start and the error name.
     pub(crate) async fn delete_records(&mut self, topic: &str, offset: i64) -> (i64, &'static str) {
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
@@ -458,7 +458,7 @@ pub(crate) fn edited(batch: &Bytes, edit: impl FnOnce(&mut [u8])) -> Bytes {
     bytes.into()
 }
 
-/// The batches of an answer, each with its CRC checked.
+/// The batches of a response, each with its CRC checked.
 pub(crate) fn batches_of(data: &PartitionData) -> Vec<RecordBatch> {
     let records = data.records.clone().expect("records, perhaps empty");
     let records = records.into_bytes();
@@ -470,7 +470,7 @@ pub(crate) fn batches_of(data: &PartitionData) -> Vec<RecordBatch> {
     all
 }
 
-/// Offsets and values of the records of an answer.
+/// Offsets and values of the records of a response.
 pub(crate) fn values_of(data: &PartitionData) -> Vec<(i64, String)> {
     let mut values = Vec::new();
     for batch in batches_of(data) {
@@ -483,7 +483,7 @@ pub(crate) fn values_of(data: &PartitionData) -> Vec<(i64, String)> {
     values
 }
 
-/// All records of a partition from its beginning, over as many answers as it takes.
+/// All records of a partition from its beginning, over as many responses as it takes.
 pub(crate) async fn read_all(wire: &mut Wire, topic: &str, partition: i32) -> Vec<(i64, String)> {
     let mut read: Vec<(i64, String)> = Vec::new();
     loop {

@@ -1,4 +1,4 @@
-//! The table of versions: what `ApiVersions` offers is what is answered, each version in its own form.
+//! Checks that every version that `ApiVersions` advertises is served in its own format.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ use uuid::Uuid;
 
 use crate::support::{TestBroker, Wire, batch, fetch_request, fetch_topic, produce_request};
 
-/// Sends a request in each version offered, and reads the answer in that version.
+/// Sends a request in each version offered, and reads the response in that version.
 async fn answers<R: Request>(
     wire: &mut Wire,
     offered: &mut BTreeMap<i16, (i16, i16)>,
@@ -64,7 +64,7 @@ async fn every_version_offered_is_answered_in_its_own_form() {
         .iter()
         .map(|row| (row.api_key, (row.min_version, row.max_version)));
     let mut offered: BTreeMap<_, _> = rows.collect();
-    // Produce starts below what the codec knows, and has no answer by default: it has tests of its own.
+    // Produce starts below what the codec knows, and has no response by default: it has tests of its own.
     assert_eq!(offered.remove(&ProduceRequest::API_KEY), Some((0, 13)));
     let (wire, offered) = (&mut wire, &mut offered);
     data_answers(wire, offered).await;
@@ -92,13 +92,13 @@ async fn every_version_offered_is_answered_in_its_own_form() {
         ..InitProducerIdRequest::default()
     };
     answers(wire, offered, unnamed).await;
-    // A listener without SASL says so; what one with it says is tested in `security`.
+    // A listener without SASL returns an error; `security` tests listeners with SASL.
     answers(wire, offered, |_| SaslHandshakeRequest::default()).await;
     answers(wire, offered, |_| SaslAuthenticateRequest::default()).await;
     assert!(offered.is_empty(), "offered and not tried: {offered:?}");
 }
 
-/// What the answers mean is tested in `groups`.
+/// Checks only the format; `groups` tests the semantics.
 async fn group_answers(wire: &mut Wire, offered: &mut BTreeMap<i16, (i16, i16)>) {
     answers(wire, offered, |_| OffsetCommitRequest::default()).await;
     answers(wire, offered, |_| OffsetFetchRequest::default()).await;

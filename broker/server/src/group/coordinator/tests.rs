@@ -1,4 +1,4 @@
-//! Topics that are deleted before the groups have been read.
+//! Tests topics that are deleted before the groups are loaded.
 
 use std::path::Path;
 
@@ -23,7 +23,7 @@ fn create(shared: &Shared, topic: &str) {
         .unwrap();
 }
 
-/// Offsets of `topics`, committed by a broker that has ended since.
+/// Commits offsets of `topics` with a broker that then stops.
 async fn committed(folder: &Path, topics: &[&str]) {
     let shared = open(folder);
     shared.groups.load().await;

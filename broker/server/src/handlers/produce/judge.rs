@@ -1,4 +1,4 @@
-//! What can be said about one partition's data before it is appended, without decompression where that is possible.
+//! Validates one partition's data before the append, avoiding decompression where possible.
 
 use std::sync::Arc;
 
@@ -23,12 +23,12 @@ use crate::{
 
 /// First version that may carry zstd.
 const ZSTD: i16 = 7;
-/// Where the record format's number lies in every format.
+/// The position of the magic byte in every record format.
 const MAGIC_OFFSET: usize = 16;
 /// Bound on the memory of one batch of a compacted topic while its keys are checked, in bytes.
 pub(super) const MAX_DECOMPRESSED: usize = 128 << 20;
 
-/// Everything that can be said about one partition's data before it is appended.
+/// Runs all checks on one partition's data.
 pub(super) async fn judge(
     context: &Context<'_>,
     version: i16,
@@ -95,7 +95,7 @@ fn check_acks(acks: i16, topic: &Topic) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Everything about a batch that needs no decompression. The log checks size and CRC when it appends.
+/// Runs the checks that need no decompression. The log checks size and CRC when it appends.
 fn check(records: Option<Bytes>, version: i16, topic: &Topic) -> Result<RecordBatch, Refusal> {
     let records = records.unwrap_or_default();
     if records.is_empty() {
@@ -113,7 +113,7 @@ fn check(records: Option<Bytes>, version: i16, topic: &Topic) -> Result<RecordBa
         );
         return refuse(ErrorCode::InvalidRecord, message);
     }
-    // Bytes that changed on the way are the client's to send again, a batch that never was right is not.
+    // Corruption in transit is retriable; an invalid batch is not.
     let sent = records.clone();
     parse(records, version, topic).map_err(|refusal| match crc_fits(&sent) {
         true => refusal,
@@ -124,7 +124,7 @@ fn check(records: Option<Bytes>, version: i16, topic: &Topic) -> Result<RecordBa
     })
 }
 
-/// Whether the CRC is that of the batch the bytes begin with.
+/// Returns true if the first batch's CRC is valid.
 fn crc_fits(records: &[u8]) -> bool {
     let length = records.get(8..12).and_then(|length| length.try_into().ok());
     let end = length.and_then(|length| usize::try_from(i32::from_be_bytes(length)).ok());
@@ -210,7 +210,7 @@ fn check_header(header: &BatchHeader, version: i16) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses times that the topic does not take; warns of those that retention will not keep.
+/// Refuses out-of-range timestamps, and warns about ones that are already past retention.
 async fn check_times(
     context: &Context<'_>,
     batch: &RecordBatch,

@@ -1,12 +1,13 @@
-//! Produce 3–13; offered from 0, and 0–2 answered with `UNSUPPORTED_VERSION` for each partition. Topics by id from 13,
-//! one that is not there is `UNKNOWN_TOPIC_ID`.
+//! Produce 3–13. Versions 0–2 are advertised, but return `UNSUPPORTED_VERSION` for each partition. Version 13
+//! identifies topics by id; an unknown id gives `UNKNOWN_TOPIC_ID`.
 //!
-//! Exactly one batch of record format 2 a partition, kept as the bytes it came as. Deviations from Apache Kafka:
-//! compressed records are not looked into unless the topic is compacted; a codec number that does not exist is
-//! `UNSUPPORTED_COMPRESSION_TYPE`, not an unknown server error; transactions are refused, a transactional id
-//! with `UNSUPPORTED_VERSION`, a transactional batch with `INVALID_TXN_STATE`. Of times see `timestamps`. Where
-//! `flush.messages` is reached, or acks=all meets a topic that shows only what is flushed, the answer comes after a
-//! flush, which all requests that wait for one share; the request's time-out does not end that wait.
+//! Each partition takes exactly one batch of record format 2, stored as received. Deviations from Apache
+//! Kafka: compressed records are not inspected unless the topic is compacted; an unknown codec gives
+//! `UNSUPPORTED_COMPRESSION_TYPE` instead of an unknown server error; a transactional id gives
+//! `UNSUPPORTED_VERSION`, and a transactional batch `INVALID_TXN_STATE`. See also `timestamps`.
+//!
+//! If `flush.messages` is reached, or acks=all is used with flushed visibility, the response waits for a
+//! flush that all waiting requests share. The request's timeout does not end that wait.
 
 //!
 //! ```text
@@ -50,7 +51,7 @@ pub(super) const MAX_VERSION: i16 = 13;
 /// First version that names topics by id.
 const BY_ID: i16 = 13;
 
-/// Why a batch is not appended.
+/// The reason that a batch was refused.
 #[derive(Debug, Clone, PartialEq)]
 struct Refusal {
     code: ErrorCode,
@@ -86,10 +87,10 @@ struct Piece {
     acks_all: bool,
 }
 
-/// What one partition's data has become.
+/// The outcome of validating one partition's data.
 enum Outcome {
     Refused(Refusal),
-    /// The piece with this number is still to be asked for.
+    /// The result depends on the append of the piece with this index.
     Piece(usize),
 }
 
@@ -106,8 +107,8 @@ struct WaitingTopic {
     outcomes: Vec<(i32, Outcome)>,
 }
 
-/// Appends each batch of each request, those of one partition in one write and in their order; the answers are in the
-/// order of the requests. `None` for acks=0, unless something failed: then the connection is to be closed.
+/// Appends all batches in order, with one write per partition, and returns the responses in request order.
+/// acks=0 yields `None`, or closes the connection on failure.
 pub(super) async fn handle(
     context: &Context<'_>,
     requests: Vec<(i16, ProduceRequest)>,
@@ -129,7 +130,7 @@ pub(super) async fn handle(
     answers.collect()
 }
 
-/// Judges each partition's data by itself; what may be appended goes to the pieces.
+/// Validates each partition's data separately and adds the valid batches to the pieces.
 async fn take_apart(
     context: &Context<'_>,
     version: i16,
@@ -202,22 +203,22 @@ fn find(
     }
 }
 
-/// A flush up to an offset, owed before the answers for some pieces.
+/// A flush that must complete before some pieces are acknowledged.
 struct Owing {
     partition: Arc<Partition>,
     end_offset: i64,
     pieces: Vec<usize>,
 }
 
-/// What became of each piece, by its number.
+/// The result of each piece, by index.
 type Appended = Vec<Option<Result<broker_log::Appended, Refusal>>>;
 
-/// Appends all pieces, those of one partition in one write.
+/// Appends all pieces, with one write per partition.
 fn append(context: &Context<'_>, pieces: &[Piece], now: Now) -> (Appended, Vec<Owing>) {
     let mut appended: Appended = Vec::new();
     appended.resize_with(pieces.len(), || None);
     let mut order: Vec<(usize, &Piece)> = pieces.iter().enumerate().collect();
-    // Stable: those of one partition stay in their order.
+    // The stable sort keeps each partition's pieces in order.
     order.sort_by_key(|(_, piece)| Arc::as_ptr(&piece.partition));
     let mut owing = Vec::new();
     for run in order.chunk_by(|(_, one), (_, next)| Arc::ptr_eq(&one.partition, &next.partition)) {
@@ -279,7 +280,7 @@ fn count(context: &Context<'_>, batch: &RecordBatch, placed: &Placed) {
     metrics.produce_bytes.inc_by(batch.bytes().len() as u64);
 }
 
-/// Pays all that is owed, at once; a piece whose flush failed is refused.
+/// Runs all required flushes concurrently. A piece whose flush fails is refused.
 async fn flush(context: &Context<'_>, appended: &mut Appended, owing: Vec<Owing>) {
     if owing.is_empty() {
         return;
@@ -308,7 +309,7 @@ async fn flush(context: &Context<'_>, appended: &mut Appended, owing: Vec<Owing>
     }
 }
 
-/// What one request is answered.
+/// Builds the response to one request.
 fn answer(request: Waiting, appended: &mut Appended) -> Result<Option<ProduceResponse>, Refused> {
     let mut failure = None;
     let mut respond = |(index, outcome): (i32, Outcome)| {

@@ -1,4 +1,4 @@
-//! Produce 0–2, which carry record formats that are not taken here: read as far as an answer needs, and refused.
+//! Produce 0–2, whose record formats are unsupported: parsed just far enough to return an error.
 
 use broker_protocol::{
     ByteString, DecodeError, ErrorCode,
@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::super::{Refused, Reply};
 
-/// Answers versions 0–2 in their own form; the codec does not know them.
+/// Encodes the error response for versions 0–2, which the codec does not support.
 pub(in super::super) fn refuse_old(
     body: Bytes,
     header: &RequestHeader,

@@ -1,7 +1,7 @@
 //! Corrects the header of a batch whose max timestamp is missing, or which claims to carry the broker's time.
 //!
-//! Apache Kafka computes the max timestamp of every batch. This broker does so only where the header is visibly wrong, so
-//! that the batches of other producers are neither copied nor decompressed.
+//! Apache Kafka computes the max timestamp of every batch. This broker does so only where the header is
+//! visibly wrong, so that the batches of other producers are neither copied nor decompressed.
 
 use broker_log::lacks_max_timestamp;
 use broker_protocol::{
@@ -50,7 +50,7 @@ fn checked(batch: &RecordBatch) -> Result<RecordBatch, Refusal> {
 }
 
 fn restated(batch: &RecordBatch) -> Result<RecordBatch, record::Error> {
-    // The mark hides the records' own times, so it goes first.
+    // `LogAppendTime` hides the records' own timestamps, so clear it first.
     let batch = match batch.header().timestamp_type() {
         TimestampType::LogAppendTime => &with_create_time(batch, -1)?,
         TimestampType::CreateTime => batch,

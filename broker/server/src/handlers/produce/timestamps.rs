@@ -1,9 +1,9 @@
 //! The times of produced records: `message.timestamp.before.max.ms`, `message.timestamp.after.max.ms` and, as
 //! a warning, `retention.ms`.
 //!
-//! Deviations from Apache Kafka: whether a record lies too far ahead is first asked of the batch's largest time, and
-//! its records are looked at only if that does; a plausible one is believed (see `restate`). What lies too far behind
-//! is asked of the records themselves, if the topic sets such a limit. Records without a time (−1) pass, as in Kafka.
+//! Deviations from Apache Kafka: the future limit is checked against the batch's max timestamp, and records
+//! are inspected only if that exceeds it; a plausible value is trusted (see `restate`). The past limit, if
+//! the topic sets one, is checked against each record. Records without a timestamp (−1) pass, as in Kafka.
 
 use broker_log::{LogConfig, TimestampType};
 use broker_protocol::{
@@ -13,16 +13,16 @@ use broker_protocol::{
 
 /// A record without a time.
 const NO_TIME: i64 = -1;
-/// The time around which seconds since 1970 lie today, as milliseconds: 1970 + 11 days to 1970 + 46 days.
+/// The range of current Unix times in seconds. Read as milliseconds, it is 11 to 46 days into 1970.
 const LIKELY_SECONDS: std::ops::Range<i64> = 1_000_000_000..4_000_000_000;
 
-/// What a topic takes at a moment; both ends inclusive, in milliseconds since 1970.
+/// The inclusive range of timestamps that a topic accepts, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Window {
     from_ms: i64,
     to_ms: i64,
     keeps_from_ms: i64,
-    /// The broker stamps them itself.
+    /// True if the broker assigns the timestamps.
     ignores: bool,
 }
 
@@ -38,16 +38,16 @@ impl Window {
         }
     }
 
-    /// Whether the records must be looked at.
+    /// Returns true if the individual records must be checked.
     pub(super) fn is_doubtful(&self, header: &BatchHeader) -> bool {
-        // Before 1970 nothing has a time but by mistake, and a limit that reaches there is none.
+        // Timestamps before 1970 occur only by mistake, so a limit that reaches that far counts as no limit.
         !self.ignores && (header.max_timestamp > self.to_ms || self.from_ms > 0)
     }
 
-    /// Looks at every record. Decompresses within `limit` bytes.
+    /// Checks every record, decompressing at most `limit` bytes.
     ///
     /// # Errors
-    /// The sentence for the client, and one for each record at fault.
+    /// The message for the client, and one for each invalid record.
     pub(super) fn check(
         &self,
         batch: &RecordBatch,
@@ -92,13 +92,13 @@ impl Window {
         )
     }
 
-    /// Whether retention would delete a record of this time at once.
+    /// Returns true if retention would delete a record of this time at once.
     pub(super) fn is_expired(&self, time_ms: i64) -> bool {
         !self.ignores && time_ms >= 0 && time_ms < self.keeps_from_ms
     }
 }
 
-/// What a time looks like, for a warning.
+/// Guesses the unit of a timestamp, for a warning.
 pub(super) fn likely_unit(time_ms: i64) -> &'static str {
     if LIKELY_SECONDS.contains(&time_ms) {
         "looks like seconds instead of milliseconds"

@@ -1,4 +1,4 @@
-//! Log-ins, places for connections, and the files that decide about them.
+//! Authentication, connection slots and the related files.
 
 use std::{fs, os::unix::fs::PermissionsExt, sync::Arc, time::Duration};
 
@@ -250,7 +250,7 @@ async fn tls_clients_that_do_not_read_hold_none_of_the_fetch_memory() {
             .await
             .unwrap();
         stream.write_all(&frame).await.unwrap();
-        // An answer that finds the memory taken is cut to one batch.
+        // When the fetch budget is exhausted, a response is reduced to one batch.
         assert_eq!(stream.read_u32().await.unwrap() as usize, expected.len());
         stalled.push(stream);
     }

@@ -1,4 +1,4 @@
-//! Our client: what lets it in, and what it says when it is not let in.
+//! Authentication of logferry's client, and its error messages.
 
 use std::{fs, time::Duration};
 
@@ -189,7 +189,7 @@ async fn clients_without_a_good_certificate_stay_out_where_one_is_required() {
                     "{wanted:?}: {error:?}"
                 );
             }
-            // SASL says who they are there.
+            // On this listener, SASL identifies the client.
             let mut config = client_of(&broker, "SASL_SSL");
             config.tls = pki.trusting();
             config.sasl = Some(login(Mechanism::ScramSha512, USER, PASSWORD));
@@ -260,7 +260,7 @@ async fn certificates_and_users_are_read_again_when_their_files_change() {
     let old = round_trip(with(&pki.authority, "first"), "before").await;
     let next = Authority::new(pki.path(), "next").unwrap();
     let host = next.host("broker", HOSTS).unwrap();
-    // Between the two copies certificate and key do not fit: the broker keeps what it has.
+    // Between the two copies, certificate and key do not match, so the broker keeps the old pair.
     fs::copy(&host.certificate_file, &pki.host.certificate_file).unwrap();
     fs::copy(&host.key_file, &pki.host.key_file).unwrap();
     fs::write(&users_file, "alice = second\n").unwrap();

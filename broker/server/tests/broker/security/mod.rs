@@ -1,4 +1,4 @@
-//! TLS and SASL: our client and others against the broker, and those who should not get in.
+//! TLS and SASL: logferry's client, other clients, and clients that must be refused.
 
 mod access;
 mod client;
@@ -19,7 +19,7 @@ use test_support::{Authority, Identity};
 
 use crate::support::TestBroker;
 
-/// What the broker of a test is called.
+/// The test broker's host names.
 const HOSTS: &[&str] = &["localhost", "127.0.0.1"];
 const USER: &str = "alice";
 const PASSWORD: &str = "a password, with = and ,";

@@ -1,4 +1,4 @@
-//! Those who are not let in, byte by byte.
+//! Authentication failures at the wire level.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(super) async fn token(wire: &mut Wire, token: &[u8], version: i16) -> &'stat
 #[tokio::test]
 async fn nothing_but_the_authentication_is_answered_before_it() {
     let pki = Pki::new();
-    // What is closed here is not closed by the deadline.
+    // Rule out the deadline as the cause of a close.
     let broker = broker_with(&pki, |config| {
         config.authentication_timeout = PATIENCE * 10;
     })
