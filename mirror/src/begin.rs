@@ -1,10 +1,10 @@
 //! Looks up a topic's partitions at the target and the source before copying starts.
 //!
 //! ```text
-//!  follow ─► what the target has of the topic, made if it is not there
-//!  place  ─► each partition of one leader: where it stands at the target
-//!              holds records? ─► does the source still have the log that they are of?   one OffsetForLeaderEpoch for all
-//!              holds none?    ─► where does the source's log begin, or where to start?  one ListOffsets for all
+//!  follow ─► the topic at the target, created if missing
+//!  place  ─► each partition of one leader: its position at the target
+//!              holds records? ─► check that the logs have not diverged   one OffsetForLeaderEpoch for all
+//!              holds none?    ─► find the start offset at the source     one ListOffsets for all
 //! ```
 //! Lookups run in separate tasks, with limited concurrency and the client's deadline, so an unresponsive
 //! topic does not delay others.
@@ -208,7 +208,8 @@ fn tell_lost<P>(copy: &Copy<P>, start: &Result<i64, Halt>) {
     let position = copy.position;
     if let Some(start) = start.as_ref().ok().filter(|start| **start > position) {
         let (topic, partition) = (&copy.topic, copy.partition);
-        warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; the copy is empty and starts after them");
+        warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; \
+            the copy is empty and starts after them");
     }
 }
 
@@ -267,7 +268,8 @@ async fn skip<T: Target>(
             keeps_offsets: T::KEEPS_OFFSETS,
         });
     }
-    warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; the copy accepts gaps and continues after them");
+    warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; \
+            the copy accepts gaps and continues after them");
     copy.place.note(|status| status.log_end_offset = start);
     (copy.position, copy.skips) = (start, true);
     Ok(())

@@ -2,10 +2,10 @@
 //! while the previous batches are appended.
 //!
 //! ```text
-//!   inbox ─► copies ─► ask the leader ──► take what is whole ─► deliver ─┐ while the leader is asked again
+//!   inbox ─► copies ─► ask the leader ──► take whole batches ─► deliver ─┐ while the leader is asked again
 //!               ▲                                                        ▼
 //!               └──────── failed: the position is the target's log end ◄─┘
-//!   leaving (stopped, gone, recalled) ─► returned, once nothing of it is on its way
+//!   leaving (stopped, gone, recalled) ─► returned, once none of its batches is in flight
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

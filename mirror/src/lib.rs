@@ -1,16 +1,16 @@
 //! Copies topics of a Kafka cluster to a target, batch by batch, preserving offsets if the target can.
 //!
 //! ```text
-//!          Mirror: one loop, which waits for news only
+//!          Mirror: one loop, which waits only for events
 //!            │ every refresh, and when a follower asks
 //!            ├─► look:   topics, leaders, settings of the source ─┐
-//!            ├─► follow: a topic at the target                    ├─ tasks beside each other, by deadlines
+//!            ├─► follow: a topic at the target                    ├─ concurrent tasks with deadlines
 //!            ├─► place:  partitions of one leader, at both sides ─┘
 //!            │ hands placed copies out, takes them back
 //!            ▼
-//!  source ─► Follower (one a leader): one fetch for all its partitions ─► whole batches ─► Target
+//!  source ─► Follower (per leader):   one fetch for all its partitions ─► whole batches ─► Target
 //!               ▲                                                                            │
-//!               └── the next fetch is under way meanwhile        position = the target's log end
+//!               └── the next fetch is in flight meanwhile        position = the target's log end
 //! ```
 //! - [`Mirror`]: tracks the source's topics, partitions and leaders (`topic`: their state; `begin`: lookups;
 //!   `crew`: the followers). An unresponsive topic or broker does not delay others, and refusals are retried.

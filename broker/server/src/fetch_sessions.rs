@@ -2,9 +2,9 @@
 //! changes.
 //!
 //! ```text
-//!  epoch 0            ─► Opening     ─► all partitions answered, session made, epoch 1
-//!  epoch 1, 2, 3 …    ─► Continuing  ─► partitions with records, an error or moved offsets answered
-//!  epoch −1, or full  ─► Sessionless ─► all partitions answered, session (if one was named) closed
+//!  epoch 0            ─► Opening     ─► all partitions returned, session created, epoch 1
+//!  epoch 1, 2, 3 …    ─► Continuing  ─► partitions with records, an error or moved offsets returned
+//!  epoch −1, or full  ─► Sessionless ─► all partitions returned, session (if one was named) closed
 //! ```
 //! A partition that returned records moves to the end of its session, so a busy partition cannot starve
 //! others.

@@ -1,13 +1,13 @@
 //! Background tasks, each on its own schedule, on the blocking pool.
 //!
-//! | what | how often |
+//! | task | interval |
 //! |---|---|
-//! | segments rolled by age, idle producers and committed offsets forgotten, checkpoints | every minute |
+//! | segments rolled by age, idle producers and committed offsets expired, checkpoints | every minute |
 //! | logs surveyed for batches without a max timestamp | every minute, each part of a log once |
 //! | old segments deleted | `retention_check_interval` |
 //! | partitions compacted, see `compaction` | `compaction_interval` |
-//! | whether any partition is left that can be used | every second |
-//! | logs written through to the disk | looked at every second or more often, done by `flush_interval` and `flush.ms` |
+//! | check that some partition is still online | every second |
+//! | logs flushed | checked at least every second, due by `flush_interval` and `flush.ms` |
 //!
 //! No task overlaps itself, and missed ticks are skipped. Failures are logged and retried in the next round.
 

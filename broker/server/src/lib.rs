@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  TCP ─► listener ─► connection ─► handlers ─► topics ─► partition ─► broker-log
-//!           limits      in order,     one file    name →     one lock a
-//!                       in batches    an API      partition  partition
+//!           limits      in order,     one file    name →     one lock per
+//!                       in batches    per API     partition  partition
 //! ```
 //!
 //! - [`Config`]: the settings. [`Broker`]: opens a data directory and serves it.

@@ -1,10 +1,10 @@
 //! Mirrored topics: the interface through which a mirror writes copies at their source offsets.
 //!
 //! ```text
-//!  follow ─► whose is it in this process? ─► made with the source's id, or grown, or set ─► mirror epoch + 1, once a mirror
-//!                                                                       └─► where each partition ends
+//!  follow ─► claim the topic ─► create with the source's id, grow, configure ─► mirror epoch + 1 (once)
+//!                                                                                └─► log end offsets
 //!  append ─► is this still the newest mirror? ─► log, at the batch's own offsets ─► high watermark ─► fetches wake
-//!  promote ─► no mirror writes any more ─► open transactions are aborted ─► producers do (`promotion`)
+//!  promote ─► fence the mirror ─► abort open transactions ─► admit producers (`promotion`)
 //! ```
 //! The log end is the mirror's position, so data and progress cannot disagree. Only one mirror can write a
 //! topic: each new mirror durably raises the mirror epoch, and every append carries its mirror's epoch.

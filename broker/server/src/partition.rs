@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  produce ─► with_log ─► PartitionLog::append ─► high watermark ─► wake ─┐
-//!     └─ owes a flush? ─► flush_to ─► one fsync for all that wait ──► wake ┤
+//!     └─ needs flush? ──► flush_to ─► one fsync for all that wait ──► wake ┤
 //!                                                                        ▼
 //!  fetch ───► reader ◄──────────────────────────────────────── Watch::changed
 //! ```

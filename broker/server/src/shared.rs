@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     pub(crate) request_memory: RequestMemory,
     /// Bytes of records that may still be put into responses.
     pub(crate) fetch_budget: Arc<Semaphore>,
-    /// Files that answers may still hold open.
+    /// Files that responses may still hold open.
     pub(crate) fetch_files: Arc<Semaphore>,
     /// The fetch session cache.
     pub(crate) fetch_sessions: FetchSessions,

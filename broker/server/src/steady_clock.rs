@@ -3,8 +3,8 @@
 //! ```text
 //!            wall clock jumps ahead          and back
 //!  wall  ────────────┐                   ┌────────────
-//!                    └───────────────────┘              (upwards is later)
-//!  here  ─────────────────────────────────────────────  goes on with the monotonic timer
+//!                    └───────────────────┘              (downwards is later)
+//!  here  ─────────────────────────────────────────────  follows the monotonic clock
 //! ```
 //! The wall clock is trusted while it tracks the monotonic clock. A forward jump is accepted only after a
 //! [day](DOUBT) of steady running; a backward jump is accepted immediately, since that deletes less. So a

@@ -118,7 +118,7 @@ async fn a_topic_that_does_not_begin_holds_up_no_other() {
     let connections = source.connections.load(Ordering::SeqCst);
     for end in [20, 30] {
         let seen = target.state().followed["refused"];
-        until("it is looked at again", || {
+        until("it is retried", || {
             target.state().followed["refused"] > seen
         })
         .await;
@@ -128,7 +128,7 @@ async fn a_topic_that_does_not_begin_holds_up_no_other() {
     assert_eq!(
         source.connections.load(Ordering::SeqCst),
         connections,
-        "no follower was begun anew"
+        "no follower was restarted"
     );
     assert_eq!(mirror.state("good", 0), Some(State::Following));
     // The lookups in flight would wait for a minute.
@@ -160,7 +160,7 @@ async fn a_conflict_that_is_gone_lets_the_topic_go_on() {
     source.append("t", 0, 10);
     target.state().refused.insert("t".to_owned());
     let mirror = Running::start(&source, &target, config()).await;
-    until("it is told", || {
+    until("the failure is reported", || {
         mirror
             .stopped("t", 0)
             .is_some_and(|why| why.contains("here already"))
@@ -170,7 +170,10 @@ async fn a_conflict_that_is_gone_lets_the_topic_go_on() {
     until_at(&target, "t", 0, 10).await;
     // And again, while it is followed.
     target.state().refused.insert("t".to_owned());
-    until("it is told again", || mirror.stopped("t", 0).is_some()).await;
+    until("the failure is reported again", || {
+        mirror.stopped("t", 0).is_some()
+    })
+    .await;
     source.append("t", 0, 10);
     target.state().refused.clear();
     until_at(&target, "t", 0, 20).await;
@@ -186,7 +189,10 @@ async fn a_partition_that_is_off_line_stands_still_alone() {
     target.state().offline.insert(("t".to_owned(), 0));
     let mirror = Running::start(&source, &target, config()).await;
     until_at(&target, "t", 1, 10).await;
-    until("it is told", || mirror.stopped("t", 0).is_some()).await;
+    until("the failure is reported", || {
+        mirror.stopped("t", 0).is_some()
+    })
+    .await;
     assert_eq!(target.end("t", 0), 0);
     target.state().offline.clear();
     until_at(&target, "t", 0, 10).await;
@@ -202,7 +208,7 @@ async fn a_log_that_begins_inside_a_batch_is_copied_with_that_batch() {
     source.change("t", |topic| topic.partitions[0].log_start = 4);
     let mirror = Running::start(&source, &target, config()).await;
     until_at(&target, "t", 0, 20).await;
-    until("its log start is that of the source", || {
+    until("its log start matches the source's", || {
         target.copied("t", 0).log_start == 4
     })
     .await;
@@ -238,7 +244,10 @@ async fn what_is_good_before_a_bad_batch_is_copied_and_the_bad_one_is_named() {
     }
     target.state().bad.insert(20);
     let mirror = Running::start(&source, &target, config()).await;
-    until("it is told", || mirror.stopped("t", 0).is_some()).await;
+    until("the failure is reported", || {
+        mirror.stopped("t", 0).is_some()
+    })
+    .await;
     assert_eq!(target.end("t", 0), 20);
     let told = mirror.stopped("t", 0).unwrap();
     assert!(told.contains("the batch at offset 20"), "{told}");
@@ -286,7 +295,7 @@ async fn a_source_that_has_lost_what_was_copied_or_is_to_be_stops_its_partition(
         topic.partitions[1].log_start = 50;
     });
     let mirror = Running::start(&source, &target, config()).await;
-    until("both are told", || {
+    until("both are reported", || {
         mirror.stopped("t", 0).is_some() && mirror.stopped("t", 1).is_some()
     })
     .await;
@@ -299,7 +308,7 @@ async fn a_source_that_has_lost_what_was_copied_or_is_to_be_stops_its_partition(
         topic.partitions[1].log_start = 0;
         topic.partitions[1].batches = vec![source::batch(0, 10)];
     });
-    until("both go on", || {
+    until("both resume", || {
         (0..2).all(|partition| mirror.state("t", partition) == Some(State::Following))
     })
     .await;
@@ -307,7 +316,10 @@ async fn a_source_that_has_lost_what_was_copied_or_is_to_be_stops_its_partition(
         topic.partitions[1].batches = vec![source::batch(50, 10)];
         topic.partitions[1].log_start = 50;
     });
-    until("it is told", || mirror.stopped("t", 1).is_some()).await;
+    until("the failure is reported", || {
+        mirror.stopped("t", 1).is_some()
+    })
+    .await;
     assert_eq!(target.end("t", 1), 10);
     mirror.stop().await;
 }
@@ -391,7 +403,7 @@ async fn a_copy_has_the_settings_of_its_source_from_the_first_and_is_kept_in_ste
     until("it is made", || has("4096").is_some()).await;
     assert_eq!(has("4096"), Some(true), "not before it is set");
     set("8192");
-    until("it is kept in step", || has("8192") == Some(true)).await;
+    until("it is kept in sync", || has("8192") == Some(true)).await;
     mirror.stop().await;
 }
 

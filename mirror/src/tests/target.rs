@@ -90,7 +90,7 @@ impl Copied {
     fn put(&mut self, batch: &RecordBatch) -> Result<(), TargetError> {
         let header = batch.header();
         if header.base_offset < self.log_end {
-            return Err(refused("behind the log end"));
+            return Err(refused("does not follow the log end"));
         }
         self.log_end = header.next_offset();
         self.epoch = Some(header.partition_leader_epoch);

@@ -1,7 +1,7 @@
 //! Verifies a copy by comparing it with its source, offset by offset.
 //!
 //! ```text
-//!  where each side begins and ends ─► what both have ─► compare: batch by batch by checksum, record by record where they differ
+//!  offset range of each side ─► common range ─► compare batch checksums, then records if they differ
 //! ```
 //! Identical batches are never decompressed. Checksums are recomputed on both sides, which also detects disk
 //! corruption. Records that are not copied yet, or are below one side's log start, do not count as

@@ -551,7 +551,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// Any error from `delete`, in which case the groups remain.
-    pub(crate) fn begin_anew<E>(&self, delete: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+    pub(crate) fn reset_all<E>(&self, delete: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         // Blocks `forget_topic` until this is done.
         let _gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
         self.loaded.store(false, Ordering::Release);

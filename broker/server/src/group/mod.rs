@@ -4,9 +4,9 @@
 //!  JoinGroup, SyncGroup, Heartbeat, LeaveGroup        OffsetCommit, OffsetFetch, …
 //!        │                                                   │
 //!        ▼                                                   ▼
-//!  coordinator ──► one lock a group ──► state machine (state, requests)    offsets
+//!  coordinator ──► per-group lock ────► state machine (state, requests)    offsets
 //!     │  ▲                                   │                               │
-//!     │  └── one timer a group with members  └─► journal: __consumer_offsets ◄┘
+//!     │  └── one timer per non-empty group   └─► journal: __consumer_offsets ◄┘
 //!     └── at the start: reads the journal; until then COORDINATOR_LOAD_IN_PROGRESS
 //! ```
 //! - `coordinator`: finds groups, runs their timers, loads and expires them. The only part that waits.

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! key:   version i16   0, 1: group, topic, partition          2: group
-//! value: version i16   0–3: offset, leader epoch (3),         0–3: protocol type, generation, protocol, leader, when (2),
-//!                           note, when committed, expiry (1)        members: id, static name (3), client, host,
+//! value: version i16   0–3: offset, leader epoch (3),         0–3: protocol type, generation, protocol, leader, time (2),
+//!                           metadata, commit time, expiry (1)       members: id, instance id (3), client, host,
 //!                                                                   timeouts, metadata, assignment
 //! ```
 //! The broker writes key versions 1 and 2 with value version 3, and reads every version listed above. A null

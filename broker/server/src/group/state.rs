@@ -5,7 +5,7 @@
 //!                                      or time is up                 assignment
 //!   Empty ─────────────► PreparingRebalance ───► CompletingRebalance ──────────► Stable
 //!     ▲                     │    ▲                    │                            │
-//!     └── nobody joined ────┘    └── a member joins, leaves or expires ────────────┘
+//!     └── none joined ──────┘    └── a member joins, leaves or expires ────────────┘
 //! ```
 //! Nothing here waits. Requests arrive with a response channel (`requests.rs`), time advances through
 //! [`Group::tick`], and state is written to the [`Journal`] before it is acknowledged.

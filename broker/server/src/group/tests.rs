@@ -430,7 +430,7 @@ fn a_generation_too_large_for_the_journal_is_refused_and_the_group_stays() {
     let mut refused = bench.join(large);
     let full = code(ErrorCode::GroupMaxSizeReached);
     assert_eq!(told(&mut refused).error_code, full);
-    assert_eq!(bench.state(), "Stable", "nobody else hears of it");
+    assert_eq!(bench.state(), "Stable", "other members are unaffected");
     let mut second = bench.join(new_member());
     assert!(waits(&mut second), "a small one has its place");
     let mut first = bench.join(again(&leader));
@@ -476,7 +476,7 @@ fn old_generations_and_strangers_are_told_so() {
         told(&mut joined).error_code,
         code(ErrorCode::GroupMaxSizeReached)
     );
-    assert_eq!(bench.heartbeat(&leader, 1), Ok(()), "nobody was disturbed");
+    assert_eq!(bench.heartbeat(&leader, 1), Ok(()), "no rebalance");
 }
 
 #[test]
@@ -601,7 +601,7 @@ fn a_restored_group_goes_on_where_it_was() {
     let mut synced = bench.sync(&leader, 1, &[]);
     assert_eq!(assignment(&mut synced), "all");
     bench.pass(SESSION);
-    assert_eq!(bench.state(), "Empty", "nobody came back");
+    assert_eq!(bench.state(), "Empty", "no member rejoined");
 }
 
 fn commit(bench: &mut Bench, topic: &str, offset: i64) {

@@ -114,7 +114,7 @@ async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal>
     change(context, move |broker| {
         broker
             .groups
-            .begin_anew(|| broker.topics.delete(name.as_str()))
+            .reset_all(|| broker.topics.delete(name.as_str()))
     })
     .await
 }

@@ -14,7 +14,7 @@
 //!                 ▲                    │ yes, or time is up           │
 //!                 └────────────────────┼───────────────────────────────┘
 //!                                      ▼
-//!                           permit for the bytes ─► read ─► session ─► answer
+//!                           permit for the bytes ─► read ─► session ─► response
 //! ```
 
 use std::{

@@ -1,9 +1,9 @@
 //! Promotion of a copy to a regular topic, and demotion back to a copy.
 //!
 //! ```text
-//!  copy ─ promote ─► takes producers' records, by leader epochs above those of its source
+//!  copy ─ promote ─► accepts producers, with leader epochs above the source's
 //!    ▲                                    │
-//!    └───────────── demote ◄──────────────┘ once the source has all of it, and goes on by epochs above these
+//!    └───────────── demote ◄──────────────┘ once the source has all records and continues with higher epochs
 //! ```
 
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Permissions for clients that act as mirrors, in the absence of ACLs.
 //!
-//! | | `mirror_users` or `mirror_listeners` set | neither set |
+//! | action | `mirror_users` or `mirror_listeners` set | neither set |
 //! |---|---|---|
-//! | make a copy, promote | the named clients | everybody |
+//! | create a copy, promote | the named clients | all clients |
 //! | write an existing copy | the named clients | the user who began it, and local clients |
 //! | demote | the named clients | local clients |
 //!
@@ -111,7 +111,8 @@ impl Applicant<'_> {
             .run(move || this.mirror_rights.store(&this.topics))
             .await;
         if let Ok(Err(error)) = stored {
-            warn!(%error, "cannot write {FILE_NAME}; after a restart, the first user to mirror the topic will own the copy");
+            warn!(%error, "cannot write {FILE_NAME}; after a restart, the first user \
+                to mirror the topic will own the copy");
         }
     }
 }

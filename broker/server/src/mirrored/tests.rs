@@ -94,8 +94,8 @@ async fn a_copy_that_was_deleted_is_gone_and_made_anew() {
     assert_eq!(gone.unwrap_err().kind(), MirrorErrorKind::Gone);
     let gone = target.look(&first.partition);
     assert_eq!(gone.unwrap_err().kind(), MirrorErrorKind::Gone);
-    let anew = only(target.follow(topic(1, &[])).await.unwrap());
-    assert!(anew.is_new && anew.partition != first.partition);
+    let recreated = only(target.follow(topic(1, &[])).await.unwrap());
+    assert!(recreated.is_new && recreated.partition != first.partition);
 }
 
 #[tokio::test]

@@ -293,14 +293,14 @@ mod tests {
         assert!(users.refresh(Why::Interval).is_err());
         assert!(
             users.has_password("alice", "another one"),
-            "those from before stay"
+            "the previous users remain"
         );
         assert!(
             !users.refresh(Why::Interval).unwrap(),
             "not tried again until it changes"
         );
         let asked = users.refresh(Why::Asked);
-        assert!(asked.is_err(), "tried again when somebody asks");
+        assert!(asked.is_err(), "retried on request");
     }
 
     #[test]

@@ -66,7 +66,7 @@ async fn bytes_that_are_no_request_close_their_connection_only() {
             "a TLS hello",
             vec![0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc],
         ),
-        ("an API nobody knows", request(9999, 0, &[])),
+        ("an unknown API", request(9999, 0, &[])),
         ("an API below zero", request(-1, 0, &[])),
         ("a join without a body", request(11, 0, &[])),
         ("a version too new", request(3, 14, &[0; 20])),

@@ -197,7 +197,7 @@ async fn a_batch_that_cannot_be_appended_is_named_and_what_is_good_beside_it_is_
         ("length below 0", negative.into(), "CORRUPT_MESSAGE"),
         ("length beyond", longer.into(), "CORRUPT_MESSAGE"),
         ("offset", overflowing.into(), "CORRUPT_MESSAGE"),
-        ("behind the end", good.clone(), "INVALID_REQUEST"),
+        ("below the log end", good.clone(), "INVALID_REQUEST"),
     ] {
         let pieces = vec![piece(0, 2, records), piece(1, 0, good.clone())];
         let results = append(&mut wire, ID, epoch, pieces).await;

@@ -264,7 +264,7 @@ async fn a_fetch_that_waits_hears_of_a_transaction_that_ends_however_short_its_m
     copied.append(&broker, &[Commit(7)]).await;
     let (_, response) = timeout(PATIENCE, wire.receive::<FetchRequest>(12))
         .await
-        .expect("an answer in time");
+        .expect("a response in time");
     assert_eq!(offsets_of(&only_partition(response)), [0, 1, 2]);
 }
 

@@ -29,7 +29,7 @@ async fn ask(address: SocketAddr, request: &str) -> (u16, String) {
         stream.read_to_string(&mut answer).await.unwrap();
         answer
     };
-    let answer = timeout(PATIENCE, asking).await.expect("an answer in time");
+    let answer = timeout(PATIENCE, asking).await.expect("a response in time");
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
     (status, body.to_owned())

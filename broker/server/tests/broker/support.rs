@@ -239,7 +239,7 @@ impl Wire {
         };
         timeout(PATIENCE, read)
             .await
-            .expect("an answer in time")
+            .expect("a response in time")
             .unwrap()
             .into()
     }
@@ -247,7 +247,7 @@ impl Wire {
     /// Returns true if a frame comes before the connection ends.
     pub(crate) async fn try_frame(&mut self) -> bool {
         let length = timeout(PATIENCE, self.stream.read_i32()).await;
-        length.expect("an answer or the end in time").is_ok()
+        length.expect("a response or the end in time").is_ok()
     }
 
     pub(crate) async fn receive<R: Request>(&mut self, version: i16) -> (i32, R::Response) {

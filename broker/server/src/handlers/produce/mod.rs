@@ -11,7 +11,7 @@
 
 //!
 //! ```text
-//!  requests ─► judge each partition's data ─► append, partition by partition ─► flush what is owed ─► answers
+//!  requests ─► validate each partition's data ─► append per partition ─► required flushes ─► responses
 //! ```
 
 use std::sync::Arc;

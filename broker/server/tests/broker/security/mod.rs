@@ -122,7 +122,7 @@ fn client_of(broker: &TestBroker, name: &str) -> ClientConfig {
 
 async fn refused(config: ClientConfig) -> Error {
     match Client::connect(config).await {
-        Ok(_) => panic!("let in"),
+        Ok(_) => panic!("the client was accepted"),
         Err(error) => error,
     }
 }

@@ -160,7 +160,7 @@ async fn a_failure_is_told_after_the_delay() {
     wire.send(&request, 1).await;
     let mut byte = [0];
     let early = tokio::time::timeout(Duration::from_millis(100), wire.stream.peek(&mut byte)).await;
-    assert!(early.is_err(), "told at once");
+    assert!(early.is_err(), "the failure was not delayed");
     let (_, answer) = wire.receive::<SaslAuthenticateRequest>(1).await;
     assert_eq!(name(answer.error_code), "SASL_AUTHENTICATION_FAILED");
 }
