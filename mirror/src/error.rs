@@ -1,23 +1,23 @@
-//! Why a mirror does not begin, and why a partition stands still.
+//! Errors that prevent a mirror from starting or halt a partition.
 
 use broker_client::ErrorKind;
 use broker_client::protocol::causes::in_full;
 
 use crate::target::TargetError;
 
-/// Why a mirror does not begin.
+/// A failure to start a mirror.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// No broker of the source tells about its cluster.
-    #[error("the source does not answer")]
+    /// No source broker returned cluster metadata.
+    #[error("the source does not respond")]
     Source(#[from] broker_client::Error),
     /// The source is older than cluster ids.
     #[error("the source has no cluster id; brokers of version 0.10.1 and later have one")]
     NoClusterId,
     /// It would copy into itself.
     #[error(
-        "source and target are the same cluster, {cluster_id}; name the brokers of another one"
+        "source and target are the same cluster, {cluster_id}; specify the brokers of a different cluster"
     )]
     SameCluster {
         /// The id that both have.
@@ -26,7 +26,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether trying again soon may help; otherwise somebody has to change something first.
+    /// Returns true if a retry may succeed without an operator.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -36,27 +36,27 @@ impl Error {
     }
 }
 
-/// Why a partition does not go on.
+/// The reason that a partition halted.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Halt {
     #[error(
-        "the source's log begins at offset {start} now: the records from {position} on are gone there before they were \
-         copied; to go on without them{}",
-        if *.keeps_offsets { ": logferry mirror resume --accept-gaps" } else { ", delete the copy and have it made anew" }
+        "the source's log now begins at offset {start}: records from offset {position} were deleted before they \
+         were copied; to continue without them{}",
+        if *.keeps_offsets { ": logferry mirror resume --accept-gaps" } else { ", delete the copy so that the mirror recreates it" }
     )]
     Overtaken {
         start: i64,
         position: i64,
-        /// Whether the copy can have a gap there.
+        /// True if the copy can have a gap there.
         keeps_offsets: bool,
     },
     #[error(
-        "the source's leader epoch {epoch} ends at offset {end}, and the copy has records of it up to {position}: the \
-         source has lost records that were copied (an unclean leader election); promote the copy to keep them, or delete it and have \
-         it made anew"
+        "the source's leader epoch {epoch} ends at offset {end}, but the copy has records of that epoch up to \
+         {position}: the source has lost records that were copied (an unclean leader election); promote the copy \
+         to keep them, or delete it so that the mirror recreates it"
     )]
     OtherLog { epoch: i32, end: i64, position: i64 },
-    #[error("the batch at offset {offset} has {size} bytes, and no more than {largest} are copied")]
+    #[error("the batch at offset {offset} has {size} bytes, above the mirror's limit of {largest}")]
     TooLarge {
         offset: i64,
         size: usize,
@@ -65,19 +65,19 @@ pub(crate) enum Halt {
     /// A batch that cannot be copied.
     #[error("{0}")]
     Batch(String),
-    #[error("the batch at offset {offset} is not taken: {error}")]
+    #[error("the target refused the batch at offset {offset}: {error}")]
     Refused { offset: i64, error: TargetError },
     #[error(transparent)]
     Target(#[from] TargetError),
     #[error("{}", in_full(.0))]
     Source(#[from] broker_client::Error),
-    /// The source does not say something now.
+    /// The source did not provide required information.
     #[error("{0}")]
     Unclear(String),
 }
 
 impl Halt {
-    /// Whether the partition is to be followed anew: its place at the target is not there any more.
+    /// Returns true if the target partition no longer exists, so the topic must be followed again.
     pub(crate) fn is_gone(&self) -> bool {
         matches!(
             self,
@@ -89,7 +89,7 @@ impl Halt {
         )
     }
 
-    /// Whether trying again soon may help.
+    /// Returns true if a retry may succeed.
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Target(error) | Self::Refused { error, .. } => error.is_retriable(),
@@ -103,7 +103,7 @@ impl Halt {
     }
 }
 
-/// Whether trying again soon may help; metadata that lags is no reason to give up.
+/// Returns true if a retry may succeed, which includes errors from stale metadata.
 fn may_pass(error: &broker_client::Error) -> bool {
     let lags = matches!(
         error,

@@ -1,5 +1,5 @@
-//! What can stop a broker from starting, serving or ending cleanly. Errors of single requests are Kafka's
-//! codes in the answers and never come here.
+//! Errors that prevent the broker from starting, serving or stopping cleanly. Failed requests get Kafka error
+//! codes in their responses instead.
 
 use std::{
     io,
@@ -10,14 +10,14 @@ use broker_log::TopicPartition;
 
 use crate::config::Problem;
 
-/// Why the broker does not run, or did not end cleanly.
+/// A failure to start, run or stop the broker.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The configuration has at least one mistake.
-    #[error("configuration of the broker is not valid: {}", join(problems))]
+    /// The configuration is invalid.
+    #[error("invalid broker configuration: {}", join(problems))]
     Config {
-        /// All mistakes.
+        /// All validation errors.
         problems: Vec<Problem>,
     },
     /// The listener could not be opened.
@@ -25,9 +25,9 @@ pub enum Error {
     Listen {
         /// The setting with the address.
         key: String,
-        /// As configured.
+        /// The configured address.
         address: String,
-        /// From the system.
+        /// The OS error.
         #[source]
         source: io::Error,
     },
@@ -36,7 +36,7 @@ pub enum Error {
     Security {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: crate::security::FileFault,
     },
@@ -45,44 +45,44 @@ pub enum Error {
     Logs {
         /// The data directory.
         path: PathBuf,
-        /// What the log says.
+        /// The log's error.
         #[source]
         source: Box<broker_log::Error>,
     },
     /// A metadata file could not be read or written.
     #[error("cannot {operation} {}", path.display())]
     File {
-        /// `read`, `write` or `look at`.
+        /// `read`, `write` or `inspect`.
         operation: &'static str,
         /// The file.
         path: PathBuf,
-        /// From the system.
+        /// The OS error.
         #[source]
         source: io::Error,
     },
-    /// A metadata file is not what this version writes, or is damaged.
+    /// A metadata file is corrupt or has an unsupported format.
     #[error(
-        "{} is not usable: {reason}; restore it from a copy, or start on an empty directory",
+        "{} is not usable: {reason}; restore it from a backup, or start with an empty directory",
         path.display()
     )]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong in it.
+        /// The problem with its content.
         reason: String,
     },
-    /// Something went wrong that should not be possible; the logs are as after a kill.
+    /// An internal error. The logs are in the same state as after a kill.
     #[error(
-        "{operation} failed inside the broker; start it again, which recovers the logs, and report it"
+        "{operation} failed with an internal error; restart the broker to recover the logs, and report this bug"
     )]
     Internal {
-        /// What it was doing.
+        /// The operation that failed.
         operation: &'static str,
     },
     /// The data directory belongs to a broker with another id.
     #[error("{} belongs to node {stored}, not to node {configured}; correct node_id", path.display())]
     OtherNode {
-        /// The file that says so.
+        /// The file that holds the id.
         path: PathBuf,
         /// The id in the file.
         stored: i32,
@@ -91,8 +91,8 @@ pub enum Error {
     },
     /// The directory has records of a partition that the metadata does not know.
     #[error(
-        "{} holds records of {partition}, which {} does not know; restore that file from a copy, or move \
-         the directory of the partition away", path.display(), crate::metadata_store::FILE_NAME
+        "{} holds records of {partition}, which {} does not list; restore that file from a backup, or move the \
+         partition's directory away", path.display(), crate::metadata_store::FILE_NAME
     )]
     UnknownPartition {
         /// The data directory.
@@ -100,35 +100,36 @@ pub enum Error {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The process may open too few files.
+    /// The open file limit is too low.
     #[error(
-        "the limit of {limit} open files is too low, {needed} are the least; raise it (LimitNOFILE, ulimit -n)"
+        "the limit of {limit} open files is too low: at least {needed} are required; raise it (LimitNOFILE, \
+         ulimit -n)"
     )]
     Descriptors {
-        /// What the system allows.
+        /// The current limit.
         limit: u64,
-        /// What is needed at least.
+        /// The minimum required.
         needed: u64,
     },
     /// All partitions have failed.
     #[error(
-        "every partition in {} is off line after failures of the disk ({partitions}); look at the disk, then start the \
-         broker again, which recovers the logs", path.display()
+        "every partition in {} is offline after disk failures ({partitions}); check the disk, then restart the \
+         broker to recover the logs", path.display()
     )]
     AllOffline {
         /// The data directory.
         path: PathBuf,
-        /// How many there are.
+        /// The number of partitions.
         partitions: usize,
     },
-    /// A topic that should be made is there already.
-    #[error("topic {topic} exists already")]
+    /// The topic to create already exists.
+    #[error("topic {topic} already exists")]
     TopicExists {
         /// Its name.
         topic: String,
     },
-    /// A topic that should be changed is not there.
-    #[error("there is no topic {topic}")]
+    /// The topic to change does not exist.
+    #[error("topic {topic} does not exist")]
     NoSuchTopic {
         /// Its name.
         topic: String,
@@ -143,13 +144,13 @@ impl Error {
         }
     }
 
-    /// Whether a metadata file could not be written for want of room.
+    /// Returns true if a metadata file could not be written because the disk is full.
     pub(crate) fn is_full_disk(&self) -> bool {
         let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
         matches!(self, Self::File { source, .. } if full.contains(&source.kind()))
     }
 
-    /// What an operator can do, where the text does not say it.
+    /// Returns advice for the operator, if the message does not include it.
     pub fn remedy(&self) -> Option<String> {
         match self {
             Self::Listen {
@@ -182,7 +183,8 @@ impl Error {
         }
     }
 
-    /// That the data directory is none, or not this user's: it was set or given wrongly, and no later start differs.
+    /// Returns the error kind if `data_dir` is not a directory that this user can use. That is a
+    /// configuration error, which a restart does not fix.
     fn unusable_place(&self) -> Option<io::ErrorKind> {
         let source = if let Self::Logs { source, .. } = self
             && let broker_log::Error::Io { source, .. } = &**source
@@ -204,7 +206,7 @@ impl Error {
         settled.then_some(kind)
     }
 
-    /// What an operator can expect of trying again.
+    /// Classifies the error, which shows whether a retry can help.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Config { .. } | Self::OtherNode { .. } | Self::Security { .. } => Kind::Caller,
@@ -233,7 +235,7 @@ impl Error {
 pub enum Kind {
     /// May succeed later without a change.
     Retriable,
-    /// Someone must look at the disk or the files.
+    /// An operator must check the disk or the files.
     Fatal,
     /// The configuration or the request is at fault.
     Caller,
@@ -243,17 +245,19 @@ fn remedy_of_place(path: &Path, kind: io::ErrorKind) -> String {
     let place = path.display();
     if kind == io::ErrorKind::PermissionDenied {
         return format!(
-            "let the user that the broker runs as read and write all of data_dir: `ls -ld {place}` shows whose it is, \
-             `chown -R` gives it away; or set another data_dir"
+            "give the broker's user read and write access to all of data_dir (`ls -ld {place}` shows the owner, \
+             `chown -R` changes it), or set another data_dir"
         );
     }
     if kind == io::ErrorKind::ReadOnlyFilesystem {
         return format!(
-            "mount the file system of {place} read-write, in the unit name it in ReadWritePaths, or set another data_dir"
+            "mount the file system of {place} read-write, add it to ReadWritePaths in the systemd unit, or set \
+             another data_dir"
         );
     }
     format!(
-        "data_dir must be a directory, and {place} or a part of its path is a file: move that away, or set another data_dir"
+        "data_dir must be a directory, but {place} or one of its parents is a file: move the file away, or set \
+         another data_dir"
     )
 }
 
@@ -262,13 +266,14 @@ fn remedy_of_listening(key: &str, address: &str, source: &io::Error) -> String {
     let kind = source.kind();
     if kind == io::ErrorKind::AddrInUse {
         return format!(
-            "`ss -ltnp 'sport = :{port}'` shows which process has it: stop that, or set another port in {key}"
+            "stop the process that uses the port (`ss -ltnp 'sport = :{port}'` shows it), or set another port in \
+             {key}"
         );
     }
     if kind == io::ErrorKind::PermissionDenied {
         return format!(
-            "a port below 1024 needs CAP_NET_BIND_SERVICE (in the unit: AmbientCapabilities and CapabilityBoundingSet), or \
-             set another port in {key}"
+            "grant CAP_NET_BIND_SERVICE for a port below 1024 (AmbientCapabilities and CapabilityBoundingSet in \
+             the systemd unit), or set another port in {key}"
         );
     }
     if kind == io::ErrorKind::AddrNotAvailable {

@@ -1,12 +1,12 @@
-//! What the broker counts, in Kafka's terms.
+//! The broker's metrics.
 //!
-//! Every metric is a [`Definition`]: name with its unit, kind, labels, help. `docs/broker-metrics.md` has the same as rows
-//! for operators, and tests compare both with what is exported. Values of labels are bounded: `api` is one of the served APIs, `error`
-//! one of Kafka's names of errors, `direction`, `reason` and `state` are listed below; `topic` and `partition` appear only
-//! with `metrics_per_partition`.
+//! Every metric is a [`Definition`]: name with its unit, kind, labels, help. `docs/broker-metrics.md` has the
+//! same as rows for operators, and tests compare both with what is exported. Values of labels are bounded:
+//! `api` is one of the served APIs, `error` one of Kafka's names of errors, `direction`, `reason` and `state`
+//! are listed below; `topic` and `partition` appear only with `metrics_per_partition`.
 //!
-//! What requests touch are atomics in an array, found by the API's place in the table; labels are looked up for errors
-//! only. What must be looked for (sizes, groups, free bytes) is looked for when somebody asks, see `admin`.
+//! The request path updates atomics in an array indexed by API, and looks up labels only for errors. Sizes,
+//! groups and free space are sampled on each scrape; see `admin`.
 
 use std::sync::OnceLock;
 
@@ -18,14 +18,14 @@ use prometheus::{
 
 use crate::handlers::SERVED;
 
-/// What a metric is to Prometheus.
+/// A Prometheus metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Only grows.
     Counter,
     /// Goes up and down.
     Gauge,
-    /// Counts by ranges.
+    /// Counts observations in buckets.
     Histogram,
 }
 
@@ -34,11 +34,11 @@ pub(crate) enum Kind {
 pub(crate) struct Definition {
     /// Ends in its unit, and in `_total` if it only grows.
     pub(crate) name: &'static str,
-    /// What it is.
+    /// The metric type.
     pub(crate) kind: Kind,
     /// Names of its labels.
     pub(crate) labels: &'static [&'static str],
-    /// What it says.
+    /// The help text.
     pub(crate) help: &'static str,
 }
 
@@ -60,74 +60,74 @@ const fn define(
 const DIRECTIONS: [&str; 2] = ["in", "out"];
 /// Limits that a new connection can meet.
 const TURNED_AWAY: [&str; 2] = ["max_connections", "max_connections_per_address"];
-/// Can be written and read, or not.
+/// The states of a partition.
 const STATES: [&str; 2] = ["online", "offline"];
 
 const REQUESTS: Definition = define(
     "broker_requests_total",
     Kind::Counter,
     &["api"],
-    "Requests answered",
+    "Requests completed",
 );
 const ERRORS: Definition = define(
     "broker_request_errors_total",
     Kind::Counter,
     &["api", "error"],
-    "Error codes in answers; one answer may have many",
+    "Error codes in responses; one response may have several",
 );
 const REQUEST_SECONDS: Definition = define(
     "broker_request_duration_seconds",
     Kind::Histogram,
     &["api"],
-    "Time from the last byte of a request to its answer, waiting for records included",
+    "Time from the last byte of a request to its response, including the wait for records",
 );
 const REFUSED: Definition = define(
     "broker_requests_refused_total",
     Kind::Counter,
     &[],
-    "Requests whose connection was closed instead of an answer",
+    "Requests that closed the connection instead of getting a response",
 );
 const NETWORK_BYTES: Definition = define(
     "broker_network_bytes_total",
     Kind::Counter,
     &["direction"],
-    "Bytes of requests and answers, before TLS",
+    "Bytes of requests and responses, excluding TLS overhead",
 );
 const PRODUCE_BYTES: Definition = define(
     "broker_produce_bytes_total",
     Kind::Counter,
     &[],
-    "Bytes of record batches appended, as they came",
+    "Bytes of record batches appended, as received",
 );
 const PRODUCE_RECORDS: Definition = define(
     "broker_produce_records_total",
     Kind::Counter,
     &[],
-    "Records appended, by the headers of their batches",
+    "Records appended, counted from batch headers",
 );
 const FETCH_BYTES: Definition = define(
     "broker_fetch_bytes_total",
     Kind::Counter,
     &[],
-    "Bytes of record batches in answers to Fetch",
+    "Bytes of record batches in Fetch responses",
 );
 const CONNECTIONS: Definition = define(
     "broker_connections",
     Kind::Gauge,
     &[],
-    "Open connections of clients",
+    "Open client connections",
 );
 const ACCEPTED: Definition = define(
     "broker_connections_accepted_total",
     Kind::Counter,
     &[],
-    "Connections taken",
+    "Connections accepted",
 );
 const REJECTED: Definition = define(
     "broker_connections_rejected_total",
     Kind::Counter,
     &["reason"],
-    "Connections closed at once, by the limit they met",
+    "Connections rejected, by the limit that was reached",
 );
 const UNAUTHENTICATED: Definition = define(
     "broker_authentication_failures_total",
@@ -139,13 +139,13 @@ const CERTIFICATE_END: Definition = define(
     "broker_tls_certificate_end_timestamp_seconds",
     Kind::Gauge,
     &[],
-    "When the first certificate of certificate_file ends, in seconds since 1970; not there without TLS",
+    "Earliest expiry of a certificate in certificate_file, in seconds since the Unix epoch; absent without TLS",
 );
 const FLUSH_SECONDS: Definition = define(
     "broker_log_flush_duration_seconds",
     Kind::Histogram,
     &[],
-    "Time to write a log through to the disk",
+    "Time to flush a log to disk",
 );
 const LOG_BYTES: Definition = define(
     "broker_log_size_bytes",
@@ -163,20 +163,20 @@ const UNFLUSHED_BYTES: Definition = define(
     "broker_log_unflushed_bytes",
     Kind::Gauge,
     &[],
-    "Bytes of the segments that are not wholly on the disk: an upper bound of what a crash of the machine may lose",
+    "Bytes of segments that are not fully flushed: an upper bound on the loss in a machine crash",
 );
 const FREE_BYTES: Definition = define(
     "broker_disk_free_bytes",
     Kind::Gauge,
     &[],
-    "Bytes free on the disk of the logs",
+    "Free bytes on the disk that holds the logs",
 );
 const TOPICS: Definition = define("broker_topics", Kind::Gauge, &[], "Topics");
 const PARTITIONS: Definition = define(
     "broker_partitions",
     Kind::Gauge,
     &["state"],
-    "Partitions that can be used, and those that a failure took off line",
+    "Partitions, by state: online, or offline after a failure",
 );
 const GROUPS: Definition = define("broker_groups", Kind::Gauge, &[], "Consumer groups");
 const MEMBERS: Definition = define(
@@ -189,7 +189,7 @@ const RECOVERY_SECONDS: Definition = define(
     "broker_recovery_duration_seconds",
     Kind::Gauge,
     &[],
-    "Time that opening the logs took at the start",
+    "Time taken to open the logs at startup",
 );
 const OPEN_FILES: Definition = define(
     "process_open_fds",
@@ -226,37 +226,37 @@ const MIRROR_PARTITIONS: Definition = define(
     "broker_mirror_partitions",
     Kind::Gauge,
     &["state"],
-    "Partitions that mirrors copy, by what they are doing",
+    "Mirrored partitions, by state",
 );
 const MIRROR_LAG_RECORDS: Definition = define(
     "broker_mirror_lag_records",
     Kind::Gauge,
     &[],
-    "Offsets that copies lack of their sources, over all partitions",
+    "Mirror lag in offsets, summed over all partitions",
 );
 const MIRROR_FAILING_SOURCES: Definition = define(
     "broker_mirror_failing_sources",
     Kind::Gauge,
     &[],
-    "Mirrors that know nothing of their source now: it does not answer, or does not let them in",
+    "Mirrors whose source does not respond or denies access",
 );
 const MIRROR_LAG_BYTES: Definition = define(
     "broker_mirror_lag_bytes",
     Kind::Gauge,
     &[],
-    "About how many bytes copies lack of their sources, by the size of what has been copied",
+    "Mirror lag in bytes, estimated from the size of the records copied so far",
 );
 const MIRROR_LAG_SECONDS: Definition = define(
     "broker_mirror_lag_seconds",
     Kind::Gauge,
     &[],
-    "The most that a partition is behind its source: the age of the last batch copied; 0 for one that has all there is",
+    "Largest time lag of any partition: the age of the last batch copied, or 0 if caught up",
 );
 const MIRROR_GROUP_SYNC_AGE: Definition = define(
     "broker_mirror_group_sync_age_seconds",
     Kind::Gauge,
     &[],
-    "Time since all consumer groups were last in step; 0 without sync_groups",
+    "Time since all consumer groups were last in sync; 0 without sync_groups",
 );
 const MIRROR_BYTES: Definition = define(
     "broker_mirror_copied_bytes_total",
@@ -268,25 +268,25 @@ const MIRROR_PARTITION_STATE: Definition = define(
     "broker_mirror_partition_state",
     Kind::Gauge,
     &["topic", "partition", "state"],
-    "1 for what the partition's mirror is doing; with metrics_per_partition",
+    "1 for the current state of the mirrored partition; with metrics_per_partition",
 );
 const MIRROR_PARTITION_LAG_RECORDS: Definition = define(
     "broker_mirror_partition_lag_records",
     Kind::Gauge,
     &["topic", "partition"],
-    "Offsets that the copy lacks of its source; with metrics_per_partition",
+    "Lag of the copy in offsets; with metrics_per_partition",
 );
 const MIRROR_PARTITION_LAG_SECONDS: Definition = define(
     "broker_mirror_partition_lag_seconds",
     Kind::Gauge,
     &["topic", "partition"],
-    "How far the copy is behind its source; with metrics_per_partition",
+    "Lag of the copy in seconds; with metrics_per_partition",
 );
 const MIRROR_PARTITION_SILENT_SECONDS: Definition = define(
     "broker_mirror_partition_silent_seconds",
     Kind::Gauge,
     &["topic", "partition"],
-    "Time since the source last answered for the partition; with metrics_per_partition",
+    "Time since the source last responded for the partition; with metrics_per_partition",
 );
 const MIRROR_PARTITION_BYTES: Definition = define(
     "broker_mirror_partition_copied_bytes_total",
@@ -345,12 +345,12 @@ const SECONDS: [f64; 14] = [
     0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0,
 ];
 
-/// What is counted of one API.
+/// The metrics of one API.
 #[derive(Debug)]
 pub(crate) struct ApiMetrics {
-    /// Requests answered.
+    /// Requests completed.
     pub(crate) requests: IntCounter,
-    /// How long they took.
+    /// Request duration.
     pub(crate) seconds: Histogram,
 }
 
@@ -358,12 +358,12 @@ pub(crate) struct ApiMetrics {
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
-    /// By place in [`SERVED`]; made when it is first asked for.
+    /// Indexed like [`SERVED`]; created on first use.
     apis: Vec<OnceLock<ApiMetrics>>,
     requests: IntCounterVec,
     request_seconds: HistogramVec,
     errors: IntCounterVec,
-    /// Requests not answered.
+    /// Requests refused without a response.
     pub(crate) refused: IntCounter,
     /// Bytes received.
     pub(crate) bytes_in: IntCounter,
@@ -377,23 +377,23 @@ pub(crate) struct Metrics {
     pub(crate) fetch_bytes: IntCounter,
     /// Open connections.
     pub(crate) connections: IntGauge,
-    /// Connections taken.
+    /// Connections accepted.
     pub(crate) accepted: IntCounter,
     /// Connections above `max_connections`.
     pub(crate) above_limit: IntCounter,
     /// Connections above `max_connections_per_address`.
     pub(crate) above_address_limit: IntCounter,
-    /// Clients not let in.
+    /// Authentication failures.
     pub(crate) unauthenticated: IntCounter,
-    /// How long flushes took.
+    /// Flush duration.
     pub(crate) flush_seconds: Histogram,
     /// Bytes that mirrors appended.
     pub(crate) mirror_bytes: IntCounter,
-    /// What is looked for when somebody asks.
+    /// The sampled metrics.
     pub(crate) state: State,
 }
 
-/// What is looked for when somebody asks.
+/// Metrics that are sampled on each scrape.
 #[derive(Debug)]
 pub(crate) struct State {
     /// Bytes of logs.
@@ -406,21 +406,21 @@ pub(crate) struct State {
     pub(crate) free_bytes: IntGauge,
     /// Topics.
     pub(crate) topics: IntGauge,
-    /// Partitions on line.
+    /// Partitions online.
     pub(crate) online: IntGauge,
-    /// Partitions off line.
+    /// Partitions offline.
     pub(crate) offline: IntGauge,
     /// Groups.
     pub(crate) groups: IntGauge,
     /// Members of groups.
     pub(crate) members: IntGauge,
-    /// How long opening the logs took.
+    /// Time taken to open the logs.
     pub(crate) recovery_seconds: Gauge,
     /// Open descriptors.
     pub(crate) open_files: IntGauge,
-    /// Limit of them.
+    /// The descriptor limit.
     pub(crate) max_files: IntGauge,
-    /// When the certificate ends; without labels.
+    /// Certificate expiry; has no labels.
     pub(crate) certificate_end: IntGaugeVec,
     /// By topic and partition.
     pub(crate) partition_start: IntGaugeVec,
@@ -428,24 +428,24 @@ pub(crate) struct State {
     pub(crate) partition_end: IntGaugeVec,
     /// By topic and partition.
     pub(crate) partition_bytes: IntGaugeVec,
-    /// Of mirrors.
+    /// Mirror metrics.
     pub(crate) mirrors: MirrorState,
 }
 
-/// What mirrors say when somebody asks.
+/// Mirror metrics that are sampled on each scrape.
 #[derive(Debug)]
 pub(crate) struct MirrorState {
     /// By state.
     pub(crate) partitions: IntGaugeVec,
-    /// Over all.
+    /// Total lag in offsets.
     pub(crate) lag_records: IntGauge,
-    /// Mirrors without a source.
+    /// Mirrors whose source is unavailable.
     pub(crate) failing_sources: IntGauge,
-    /// Over all.
+    /// Total lag in bytes.
     pub(crate) lag_bytes: IntGauge,
-    /// The most.
+    /// The largest time lag.
     pub(crate) lag_seconds: Gauge,
-    /// The oldest of all mirrors.
+    /// The largest sync age of any mirror.
     pub(crate) group_sync_age: Gauge,
     /// By topic, partition and state.
     pub(crate) partition_state: IntGaugeVec,
@@ -501,7 +501,7 @@ impl Metrics {
         Some(made)
     }
 
-    /// Counts the error codes of an answer.
+    /// Counts the error codes of a response.
     pub(crate) fn count_errors(&self, api: ApiKey, codes: &[i16]) {
         for &code in codes {
             let error = ErrorCode::from_i16(code).name();
@@ -512,7 +512,7 @@ impl Metrics {
     /// Everything in Prometheus' text format.
     ///
     /// # Errors
-    /// A metric with neither samples nor sense: a mistake here.
+    /// A metric is malformed, which is a bug.
     pub(crate) fn text(&self) -> prometheus::Result<String> {
         text(&self.registry)
     }
@@ -521,7 +521,7 @@ impl Metrics {
 /// All that is registered, in Prometheus' text format.
 ///
 /// # Errors
-/// A metric with neither samples nor sense: a mistake here.
+/// A metric is malformed, which is a bug.
 pub(crate) fn text(registry: &Registry) -> prometheus::Result<String> {
     prometheus::TextEncoder::new().encode_to_string(&registry.gather())
 }
@@ -578,7 +578,7 @@ impl MirrorState {
 
 #[expect(
     clippy::expect_used,
-    reason = "names and labels are constants, and a test makes them all"
+    reason = "names and labels are constants, and a test registers them all"
 )]
 fn registered<M: Collector + Clone + 'static>(
     registry: &Registry,
@@ -586,7 +586,7 @@ fn registered<M: Collector + Clone + 'static>(
 ) -> M {
     let metric = made.expect("a definition is well formed");
     let registered = registry.register(Box::new(metric.clone()));
-    registered.expect("a definition has a name of its own");
+    registered.expect("metric names are unique");
     metric
 }
 
@@ -636,7 +636,7 @@ mod tests {
 
     use super::*;
 
-    /// The rows of a table in the handbook: the cells of each line that begins with such a word in code.
+    /// Returns the cells of each table row in the documentation that begins with `start`.
     fn rows(start: &str) -> Vec<Vec<String>> {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/broker-metrics.md");
         let text = std::fs::read_to_string(path).unwrap();

@@ -1,4 +1,4 @@
-//! What the source has: topics, partitions, leaders and settings, taken in as a look has found them.
+//! Applies snapshots of the source's topics, partitions, leaders and settings.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::target::{Target, TargetError};
 use crate::topic::{Leader, Slot, Topic};
 
 impl<T: Target> Mirror<T> {
-    /// Looks at the source; at the regular times also at settings, and at what the target has.
+    /// Refreshes the source's metadata. A periodic refresh also covers settings and the target's state.
     pub(super) fn look(&mut self, is_regular: bool) {
         let ask = if self.config.sync_configs && is_regular {
             Ask::All
@@ -44,7 +44,7 @@ impl<T: Target> Mirror<T> {
             Err(error) => {
                 let reason = in_full(&error);
                 if self.failing.as_ref() != Some(&reason) {
-                    warn!(reason, "the source's topics are not known now, retrying");
+                    warn!(reason, "cannot list the source's topics, retrying");
                 }
                 self.common.board.set_source_error(Some(reason.clone()));
                 self.failing = Some(reason);
@@ -52,13 +52,13 @@ impl<T: Target> Mirror<T> {
             }
         };
         if self.failing.take().is_some() {
-            info!("the source's topics are known again");
+            info!("the source's topics can be listed again");
         }
         self.common.board.set_source_error(None);
         for pattern in self.common.board.note_unmet(look.unmet.clone()) {
             warn!(
                 topics = pattern,
-                "no topic of the source fits; copied as soon as there is one"
+                "no topic at the source matches; copying starts as soon as one does"
             );
         }
         self.forget_all_but(&look);
@@ -82,7 +82,7 @@ impl<T: Target> Mirror<T> {
         self.send_out_all();
     }
 
-    /// Takes in a topic of the source as it is now.
+    /// Applies a source topic's current metadata.
     fn meet(&mut self, topic: &TopicMetadata) {
         let name = &topic.name;
         for partition in &topic.partitions {
@@ -97,7 +97,7 @@ impl<T: Target> Mirror<T> {
         }
         let Some(topic_id) = topic.topic_id else {
             if self.without_id.insert(name.clone()) {
-                warn!(topic = %name, "the source gives its topics no ids (before Apache Kafka 2.8); it is not copied");
+                warn!(topic = %name, "the source has no topic ids (it predates Apache Kafka 2.8), so the topic cannot be copied");
             }
             return;
         };
@@ -108,10 +108,10 @@ impl<T: Target> Mirror<T> {
                 for slot in &known.slots {
                     self.crew.recall(slot);
                 }
-                // It may have fewer partitions than the one before.
+                // The recreated topic may have fewer partitions.
                 self.common.board.forget_from(name, count);
                 *known = Topic::new(topic_id, count);
-                // Its settings are asked for at the next look.
+                // The next refresh requests its settings.
                 self.common.refresh.notify_one();
             }
             None => {
@@ -121,7 +121,7 @@ impl<T: Target> Mirror<T> {
         }
     }
 
-    /// Takes in how a topic is set at the source.
+    /// Applies a source topic's settings.
     fn set(
         &mut self,
         name: &TopicName,
@@ -136,13 +136,13 @@ impl<T: Target> Mirror<T> {
                 let circle = Halt::Target(TargetError::Circle);
                 not_copied(&self.common.board, &self.crew, name, topic, &circle);
             }
-            // Whether it is a copy may be a secret, too.
+            // The source may also refuse to reveal whether the topic is a copy.
             _ if !self.config.sync_configs => topic.is_described = true,
             Ok(described) => {
                 topic.is_described = true;
                 let limit = settings::limit_above(&described, LARGEST_BATCH);
                 if let Some(limit) = limit.filter(|_| limit != topic.told_limit) {
-                    warn!(topic = %name, limit, largest = LARGEST_BATCH, "the source takes batches that are too large to copy");
+                    warn!(topic = %name, limit, largest = LARGEST_BATCH, "the source accepts batches that are too large to copy");
                 }
                 topic.told_limit = limit;
                 topic.told_unread = None;
@@ -154,8 +154,8 @@ impl<T: Target> Mirror<T> {
             }
             Err(error) => {
                 let reason = format!(
-                    "the topic's settings cannot be read at the source: {}; if the mirror's user may not describe them, let \
-                     it, or set sync_configs = false",
+                    "cannot read the topic's settings at the source: {}; allow the mirror's user to describe \
+                     them, or set sync_configs = false",
                     in_full(&error)
                 );
                 if topic.settings.is_none() {
@@ -167,7 +167,7 @@ impl<T: Target> Mirror<T> {
                         &Halt::Unclear(reason),
                     );
                 } else if topic.told_unread.as_ref() != Some(&reason) {
-                    warn!(topic = %name, reason, "settings are not kept in step");
+                    warn!(topic = %name, reason, "cannot sync topic settings");
                     topic.told_unread = Some(reason);
                 }
             }
@@ -181,7 +181,7 @@ impl<T: Target> Mirror<T> {
         self.topics.retain(|name, topic| {
             let stays = names.contains(name);
             if !stays {
-                info!(topic = %name, "the source has no such topic any more; its copy stays as it is");
+                info!(topic = %name, "the topic no longer exists at the source; keeping its copy");
                 for slot in &topic.slots {
                     crew.recall(slot);
                 }

@@ -1,4 +1,4 @@
-//! `AlterPartitionReassignments` 0–1: to the replicas that a partition has, which is this broker, and no others.
+//! `AlterPartitionReassignments` 0–1: accepts only the existing assignment, which is this broker.
 
 use broker_protocol::{
     ErrorCode,
@@ -12,7 +12,7 @@ use broker_protocol::{
 
 use super::Context;
 
-/// A code and its sentence.
+/// An error code and its message.
 type Refusal = (ErrorCode, String);
 
 pub(super) fn handle(
@@ -29,11 +29,11 @@ pub(super) fn handle(
                 .ok_or(ErrorCode::UnknownTopicOrPartition);
             let found = found.and_then(|topic| topic.partition(wanted.partition_index).map(|_| ()));
             let moved = match found {
-                // The assignment of a partition that is off line is the same.
+                // An offline partition has the same assignment.
                 Ok(()) | Err(ErrorCode::KafkaStorageError) => {
                     check(context.broker.config.node_id, wanted, may_change_factor)
                 }
-                Err(code) => Err((code, "no such partition here".to_owned())),
+                Err(code) => Err((code, "no such partition".to_owned())),
             };
             let (code, message) = match moved {
                 Ok(()) => (ErrorCode::None, None),
@@ -65,7 +65,7 @@ fn check(
 ) -> Result<(), Refusal> {
     match wanted.replicas.as_deref() {
         None => {
-            let message = "the partition is not moving, so there is nothing to cancel";
+            let message = "no reassignment is in progress, so there is nothing to cancel";
             Err((ErrorCode::NoReassignmentInProgress, message.to_owned()))
         }
         Some([replica]) if *replica == node_id => Ok(()),
@@ -74,7 +74,8 @@ fn check(
             Err((ErrorCode::InvalidReplicationFactor, message))
         }
         Some(_) => {
-            let message = format!("node {node_id} is the only broker: it is the only replica");
+            let message =
+                format!("node {node_id} is the only broker, so it must be the only replica");
             Err((ErrorCode::InvalidReplicaAssignment, message))
         }
     }

@@ -1,4 +1,4 @@
-//! `DeleteTopics` 1–6: by name, from 6 also by id. The records are gone for good when it is answered.
+//! `DeleteTopics` 1–6: by name, or by id from version 6. The deletion is durable before the response.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -80,7 +80,7 @@ pub(super) async fn handle(
     }
 }
 
-/// Looks a topic up and adds it to `doomed`, unless it is the broker's own.
+/// Looks a topic up and adds it to `doomed`, unless it is internal.
 fn find(
     context: &Context<'_>,
     wanted: &DeleteTopicState,
@@ -89,7 +89,7 @@ fn find(
     let topics = &context.broker.topics;
     let found = match (&wanted.name, wanted.topic_id) {
         (Some(_), id) if !id.is_nil() => {
-            let message = "a topic is deleted by its name or its id, not both".to_owned();
+            let message = "specify either the topic name or the topic id, not both".to_owned();
             return Err((ErrorCode::InvalidRequest, message));
         }
         (Some(name), _) => topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition),
@@ -99,7 +99,7 @@ fn find(
     if !topic.is_internal() && !doomed.insert(topic.topic_id) {
         return Err((
             ErrorCode::UnknownTopicOrPartition,
-            "the request has deleted this topic already".to_owned(),
+            "this request has already deleted the topic".to_owned(),
         ));
     }
     Ok(topic)
@@ -107,14 +107,14 @@ fn find(
 
 async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal> {
     if !context.broker.groups.are_damaged() {
-        let message = "the broker's own topics are not deleted while they are sound".to_owned();
+        let message = "an internal topic can be deleted only if it is damaged".to_owned();
         return Err((ErrorCode::InvalidRequest, message));
     }
     let name = topic.name.clone();
     change(context, move |broker| {
         broker
             .groups
-            .begin_anew(|| broker.topics.delete(name.as_str()))
+            .reset_all(|| broker.topics.delete(name.as_str()))
     })
     .await
 }
@@ -128,7 +128,7 @@ async fn change(
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err((error.error_code(), in_full(&error))),
         Err(Failed) => {
-            let message = "the change failed inside the broker".to_owned();
+            let message = "the change failed with an internal broker error".to_owned();
             Err((ErrorCode::KafkaStorageError, message))
         }
     }

@@ -1,6 +1,6 @@
-//! `DescribeProducers` 0: who wrote to a partition under a producer id and has not been forgotten yet.
+//! `DescribeProducers` 0: the unexpired producer ids that wrote to a partition.
 //!
-//! Transactions are those of a mirror's source: producers of our own have none.
+//! Any transactions come from a mirror's source: local producers cannot open them.
 
 use broker_log::ActiveProducer;
 use broker_protocol::{
@@ -62,7 +62,7 @@ fn producers(
         .broker
         .topics
         .partition(topic.as_str(), index)
-        .map_err(|code| (code, "no such partition here".to_owned()))?;
+        .map_err(|code| (code, "no such partition".to_owned()))?;
     let producers = partition.with_log(|log| Ok(log.active_producers()));
     producers.map_err(|error| (error.error_code(), error.message()))
 }

@@ -1,4 +1,4 @@
-//! `ElectLeaders` 0–2: one broker leads what it can lead, so no election is ever needed.
+//! `ElectLeaders` 0–2: the only broker leads every online partition, so no election is ever needed.
 //!
 //! A partition whose log could not be opened, or has failed since, has no leader and no other replica to become one.
 
@@ -14,11 +14,11 @@ use super::Context;
 
 /// Elects the first replica of the assignment.
 const PREFERRED: i8 = 0;
-/// Elects any replica that lives.
+/// Elects any live replica.
 const UNCLEAN: i8 = 1;
 
-const NOT_NEEDED: &str = "this broker leads the partition, its only replica";
-const OFF_LINE: &str = "the only replica is off line after a failure of the disk; see the broker's log, and start it again";
+const NOT_NEEDED: &str = "this broker is the only replica and already leads the partition";
+const OFF_LINE: &str = "the only replica is offline after a disk failure; check the broker's log and restart the broker";
 
 pub(super) fn handle(context: &Context<'_>, request: ElectLeadersRequest) -> ElectLeadersResponse {
     if !(PREFERRED..=UNCLEAN).contains(&request.election_type) {
@@ -37,7 +37,7 @@ pub(super) fn handle(context: &Context<'_>, request: ElectLeadersRequest) -> Ele
     let elect = |found: Result<(), ErrorCode>| match found {
         Ok(()) => (ErrorCode::ElectionNotNeeded, NOT_NEEDED),
         Err(ErrorCode::KafkaStorageError) => off_line,
-        Err(code) => (code, "no such partition here"),
+        Err(code) => (code, "no such partition"),
     };
     let results: Vec<_> = match request.topic_partitions {
         Some(named) => named
@@ -55,7 +55,7 @@ pub(super) fn handle(context: &Context<'_>, request: ElectLeadersRequest) -> Ele
                 }
             })
             .collect(),
-        // Of all, only those where an election would be needed are told.
+        // A request for all partitions reports only the ones that would need an election.
         None => {
             let all = topics.all();
             let results = all.iter().map(|topic| {

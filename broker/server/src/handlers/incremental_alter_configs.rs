@@ -1,8 +1,8 @@
 //! `IncrementalAlterConfigs` 0–1: sets and deletes settings of a topic, appends to lists and subtracts from them.
 //!
-//! As in Apache Kafka an append to a list that the topic does not set begins with the default, words that are
-//! there are not added twice, and deleting what is not set succeeds. Deviations: see `alter_configs`; deleting
-//! `logferry.mirror` makes a mirror's copy a topic of its own, and setting it makes a topic a copy.
+//! As in Apache Kafka, appending to an unset list starts from the default, duplicates are not added, and
+//! deleting an unset value succeeds. Deviations: see `alter_configs`; deleting `logferry.mirror` promotes a
+//! copy, and setting it demotes a topic.
 
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
@@ -23,7 +23,7 @@ use crate::{
     topic_config::{self, Kind, MIRROR, Overrides},
 };
 
-/// Kafka's numbers of what to do with a setting.
+/// Kafka's operation codes.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
@@ -85,14 +85,16 @@ impl Setting for AlterableConfig {
     }
 }
 
-/// What makes a mirror's copy a topic of its own, or such a topic a copy again: its setting is deleted, or set.
+/// Promotes a topic when its mirror setting is deleted, or demotes it when the setting is set.
 async fn change_mirror(
     context: &Context<'_>,
     target: &Target,
     changes: &[AlterableConfig],
 ) -> Result<(), Refusal> {
     let [change] = changes else {
-        let message = format!("{MIRROR} is changed alone: that promotes the topic, or demotes it");
+        let message = format!(
+            "{MIRROR} cannot be changed together with other settings: it promotes or demotes the topic"
+        );
         return Err((ErrorCode::InvalidConfig, message));
     };
     let refuse = |message: String| Err((ErrorCode::InvalidConfig, message));
@@ -102,7 +104,7 @@ async fn change_mirror(
         (DELETE, _) if topic.is_some_and(|topic| topic.mirror.is_none()) => return Ok(()),
         (DELETE, _) => None,
         (SET, Some(cluster_id)) => Some(cluster_id.to_string()),
-        _ => return refuse(format!("{MIRROR} is the id of a cluster, or deleted")),
+        _ => return refuse(format!("{MIRROR} must be set to a cluster id, or deleted")),
     };
     let name = TopicName::try_from(target.name.clone())
         .map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
@@ -159,7 +161,7 @@ fn apply(
             combine(&current, given, change.config_operation == APPEND)
         }
         other => {
-            let message = format!("operation {other} of {name} is none of 0 to 3");
+            let message = format!("unknown operation {other} for {name}: expected 0 to 3");
             return Err((ErrorCode::InvalidRequest, message));
         }
     };
@@ -168,7 +170,7 @@ fn apply(
         .map_err(|message| (ErrorCode::InvalidConfig, message))
 }
 
-/// A list with words added that it lacks, or taken away.
+/// Adds missing items to a list, or removes items from it.
 fn combine(current: &str, given: &str, append: bool) -> String {
     let words = |list| str::split(list, ',').map(str::trim);
     let mut combined: Vec<&str> = words(current).filter(|word| !word.is_empty()).collect();

@@ -1,9 +1,9 @@
-//! A copy becomes a topic of its own, and a topic the copy of what was copied from it.
+//! Promotion of a copy to a regular topic, and demotion back to a copy.
 //!
 //! ```text
-//!  copy ─ promote ─► takes producers' records, by leader epochs above those of its source
+//!  copy ─ promote ─► accepts producers, with leader epochs above the source's
 //!    ▲                                    │
-//!    └───────────── demote ◄──────────────┘ once the source has all of it, and goes on by epochs above these
+//!    └───────────── demote ◄──────────────┘ once the source has all records and continues with higher epochs
 //! ```
 
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::{
     topics::{Topic, Topics},
 };
 
-/// Makes a copy a topic of its own: no mirror writes it any more, and producers may. Transactions that are open are aborted.
+/// Promotes a copy: fences its mirror, aborts open transactions and admits producers.
 ///
 /// # Errors
 /// No such topic, or metadata that cannot be written.
@@ -29,11 +29,11 @@ pub(crate) async fn promote(shared: &Arc<Shared>, name: TopicName) -> Result<(),
     run(shared, move || release(&this, &name)).await
 }
 
-/// Makes a topic the copy of that in another cluster: producers are refused, and a mirror may write. That it fits there is looked at
-/// by the mirror.
+/// Demotes a topic to a copy of the topic in another cluster: producers are refused and a mirror may write.
+/// The mirror checks that the two logs match.
 ///
 /// # Errors
-/// No such topic, it is the copy of another cluster's or can be none, or metadata that cannot be written.
+/// The topic does not exist, mirrors a different cluster or cannot be a copy; or the metadata write failed.
 pub(crate) async fn demote(
     shared: &Arc<Shared>,
     name: TopicName,
@@ -55,11 +55,11 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), Mir
         }
         Some(mirror) if mirror.cluster_id == cluster_id => Ok(()),
         Some(mirror) => Err(MirrorError::Invalid(format!(
-            "{name} is a mirror of that in cluster {} already",
+            "{name} is already mirrored from cluster {}",
             mirror.cluster_id
         ))),
     };
-    // Requests to produce may be under way. A mirror that writes it already goes on.
+    // Produce requests may be in flight. A mirror that already writes the topic continues.
     let close = |topic: &Topic| {
         let mirror = topic.mirror.as_ref();
         let is_begun = mirror.is_some_and(|mirror| mirror.mirror_epoch != MirrorOf::NOT_BEGUN);
@@ -70,12 +70,12 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), Mir
         Ok(())
     };
     shared.topics.change_mirror(name, begin, close)?;
-    tracing::info!(topic = %name, "the topic is a mirror now: producers are refused");
+    tracing::info!(topic = %name, "topic demoted to a mirror: producers are refused");
     Ok(())
 }
 
-/// The promoted topic has leader epochs of its own, above those of its source, no open transactions, and knows no producers: ids
-/// that the source gave out are given out here, too.
+/// Raises the topic's leader epochs above the source's, aborts open transactions, and clears producer state,
+/// because the source's producer ids can collide with local ones.
 fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
     let end = |topic: &mut Topic| {
         topic.mirror = None;
@@ -102,11 +102,12 @@ fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
         Ok(())
     };
     shared.topics.change_mirror(name, end, release)?;
-    tracing::info!(topic = %name, "mirror promoted: it takes records of its own");
+    tracing::info!(topic = %name, "mirror promoted: the topic accepts producers");
     Ok(())
 }
 
-/// Ends what a promotion that was cut short has left open: nobody else would.
+/// Aborts the transactions left open by a promotion that a crash interrupted. The topic has no mirror any
+/// more, so nothing else would end them.
 pub(crate) fn finish_promotions(topics: &Topics, clock: &dyn Clock) {
     let now = Now {
         wall_ms: clock.now_ms(),
@@ -123,8 +124,8 @@ pub(crate) fn finish_promotions(topics: &Topics, clock: &dyn Clock) {
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(
                     partition = %partition.id(), error,
-                    "cannot abort the open transactions of a promoted mirror; the next start tries again, until then \
-                     consumers of committed records wait before them"
+                    "cannot abort the open transactions of a promoted mirror; they block read_committed consumers \
+                     until the next start retries"
                 );
             }
         }

@@ -52,7 +52,7 @@ async fn asked_again_by_the_same_mirror_it_is_the_same_copy() {
     let again = grown.partitions.remove(0).unwrap();
     assert!(again.partition == first.partition && !again.is_new);
     assert_eq!((again.log_end_offset, again.leader_epoch), (1, Some(3)));
-    // A mirror of the next process is another.
+    // After a process restart it counts as a different mirror.
     drop(target);
     let other = broker.mirror_targets()("mirror[0]".to_owned());
     let other = only(other.follow(topic(2, &[])).await.unwrap());
@@ -75,7 +75,7 @@ async fn a_topic_is_that_of_one_mirror_until_it_ends() {
     let refused = second.follow(topic(1, &[])).await.unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "topic t is copied by mirror[0] (a:1) already, and mirror[1] (b:2) wants it, too; leave it out of one of them"
+        "topic t is already copied by mirror[0] (a:1), but mirror[1] (b:2) also selects it; exclude it from one of them"
     );
     assert_eq!(refused.kind(), MirrorErrorKind::Refused);
     first.follow(topic(1, &[])).await.unwrap();
@@ -94,8 +94,8 @@ async fn a_copy_that_was_deleted_is_gone_and_made_anew() {
     assert_eq!(gone.unwrap_err().kind(), MirrorErrorKind::Gone);
     let gone = target.look(&first.partition);
     assert_eq!(gone.unwrap_err().kind(), MirrorErrorKind::Gone);
-    let anew = only(target.follow(topic(1, &[])).await.unwrap());
-    assert!(anew.is_new && anew.partition != first.partition);
+    let recreated = only(target.follow(topic(1, &[])).await.unwrap());
+    assert!(recreated.is_new && recreated.partition != first.partition);
 }
 
 #[tokio::test]

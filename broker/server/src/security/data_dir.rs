@@ -23,7 +23,7 @@ fn stored_seed(data_dir: &Path) -> Option<Seed> {
     bytes.as_slice().try_into().ok().map(Zeroizing::new)
 }
 
-/// The stored seed, or a new one. A lost seed locks nobody out.
+/// Returns the stored seed, or a new one. Losing the seed does not invalidate passwords.
 pub(super) fn seed(data_dir: &Path) -> Result<Seed, Error> {
     let seed = stored_seed(data_dir).or_else(|| random().ok().map(Zeroizing::new));
     seed.ok_or_else(|| unusable(&data_dir.join(SEED_FILE), FileFault::NoRandom))
@@ -53,7 +53,7 @@ pub(super) fn keep_seed(data_dir: &Path, seed: &Seed) -> Option<String> {
     ))
 }
 
-/// Closes a directory that the broker has just made to other users. Returns a warning if that fails.
+/// Denies other users access to a newly created directory. Returns a warning if that fails.
 pub(super) fn close_to_others(data_dir: &Path) -> Option<String> {
     let closed = fs::metadata(data_dir).and_then(|found| {
         fs::set_permissions(
@@ -63,7 +63,7 @@ pub(super) fn close_to_others(data_dir: &Path) -> Option<String> {
     });
     let error = closed.err()?;
     Some(format!(
-        "cannot close data_dir {} to other users: {error}; chmod 750 it",
+        "cannot restrict access to data_dir {}: {error}; chmod 750 it",
         data_dir.display()
     ))
 }
@@ -73,6 +73,6 @@ pub(super) fn open_to_others(data_dir: &Path) -> Option<String> {
     let mode = fs::metadata(data_dir).ok()?.permissions().mode() & 0o777;
     let path = data_dir.display();
     (mode & 0o001 != 0).then(|| {
-        format!("data_dir {path} has mode {mode:o}: users of this machine can read records without a log-in; chmod 750 it")
+        format!("data_dir {path} has mode {mode:o}: local users can read records without authenticating; chmod 750 it")
     })
 }

@@ -1,4 +1,4 @@
-//! Reads certificates and users again: when their files change, and when somebody asks.
+//! Reloads certificates and users when their files change, and on request.
 
 use std::{fmt, sync::Arc};
 
@@ -12,37 +12,37 @@ use tracing::{info, warn};
 
 use crate::{error::Error, pool::Failed, shared::Shared};
 
-/// Asks a broker to read its certificates and users again, whether or not their files look changed. The outcome
-/// is a line in its log.
+/// A handle that makes a broker reload its certificates and users, changed or not. The broker logs the
+/// outcome.
 #[derive(Debug, Clone, Default)]
 pub struct Reloader(Arc<Notify>);
 
 impl Reloader {
-    /// Asks. One who asks before the broker serves is heard when it does; asking often at once counts once.
+    /// Requests a reload. Requests are coalesced, and deferred until the broker is serving.
     pub fn reload(&self) {
         self.0.notify_one();
     }
 }
 
-/// Why files are looked at.
+/// The trigger of a reload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// Time has passed: those that look the same are left.
+    /// The periodic check, which skips unchanged files.
     Interval,
-    /// Somebody asked: all are read.
+    /// An explicit request, which reloads all files.
     Asked,
 }
 
-/// What came of reading one kind of files.
+/// The result of reloading one kind of file.
 #[derive(Debug)]
 pub(super) enum Outcome {
     /// Nothing of the kind is configured.
     None,
-    /// They look as before.
+    /// The files are unchanged.
     Unchanged,
-    /// They were read.
+    /// The files were reloaded.
     Read,
-    /// They cannot be used, and what was read before stays.
+    /// The files are unusable, so the previous content stays in effect.
     Failed(Error),
 }
 
@@ -62,32 +62,29 @@ impl fmt::Display for Outcome {
         match self {
             Self::None => f.write_str("none configured"),
             Self::Unchanged => f.write_str("unchanged"),
-            Self::Read => f.write_str("read again"),
+            Self::Read => f.write_str("reloaded"),
             Self::Failed(error) => {
                 let why = in_full(error);
-                write!(f, "not read again, those from before stay: {why}")
+                write!(f, "reload failed, keeping the previous ones: {why}")
             }
         }
     }
 }
 
-/// Says what came of looking at the files; nothing if nobody asked and nothing was read.
+/// Logs the outcome, unless a periodic check found no change.
 pub(super) fn tell(why: Why, certificates: &Outcome, users: &Outcome) {
     let both = [certificates, users];
     let failed = both.iter().any(|one| matches!(one, Outcome::Failed(_)));
     let read = both.iter().any(|one| matches!(one, Outcome::Read));
     let (certificates, users) = (certificates.to_string(), users.to_string());
     if failed {
-        warn!(certificates, users, "certificates or users not read again");
+        warn!(certificates, users, "cannot reload certificates or users");
     } else if read || why == Why::Asked {
-        info!(
-            certificates,
-            users, "looked at certificates and users again"
-        );
+        info!(certificates, users, "certificate and user reload finished");
     }
 }
 
-/// Looks at the files every `reload_interval`, and when asked, until `stop`.
+/// Checks the files every `reload_interval` and on request, until `stop`.
 pub(crate) async fn run(shared: Arc<Shared>, reloader: Reloader, stop: CancellationToken) {
     let has_files = shared.security.has_files();
     let mut ticks = interval(shared.config.reload_interval);
@@ -102,7 +99,7 @@ pub(crate) async fn run(shared: Arc<Shared>, reloader: Reloader, stop: Cancellat
         let this = Arc::clone(&shared);
         let look = move || this.security.refresh(why, this.clock.now_ms());
         if shared.pool.run(look).await == Err(Failed) {
-            warn!("reading certificates and users again failed inside the broker");
+            warn!("internal error while reloading certificates and users");
         }
     }
 }
@@ -120,7 +117,7 @@ mod tests {
         })));
         assert_eq!(
             failed.to_string(),
-            "not read again, those from before stay: cannot use /etc/users: it cannot be read: gone"
+            "reload failed, keeping the previous ones: cannot use /etc/users: it cannot be read: gone"
         );
         assert_eq!(Outcome::of(None).to_string(), "none configured");
     }

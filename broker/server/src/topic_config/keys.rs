@@ -1,4 +1,5 @@
-//! The table of settings: Kafka's names, types and defaults, what a value may be, and whether this broker acts on it.
+//! The table of topic settings: Kafka's names, types, defaults, valid values, and their effect in this
+//! broker.
 
 use std::time::Duration;
 
@@ -40,12 +41,12 @@ impl Kind {
     }
 }
 
-/// Whether this broker acts on a setting.
+/// The effect of a setting in this broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// Acted upon.
     Enforced,
-    /// Stored and answered; nothing acts on it in this version.
+    /// Stored and reported, but ignored in this version.
     Kept,
 }
 
@@ -75,7 +76,7 @@ pub(crate) struct Key {
     pub(crate) name: &'static str,
     /// Type on the wire.
     pub(crate) kind: Kind,
-    /// Whether it does anything.
+    /// The effect in this broker.
     pub(crate) effect: Effect,
     /// One sentence for `DescribeConfigs`.
     pub(crate) documentation: &'static str,
@@ -110,7 +111,7 @@ impl Key {
     /// Checks a normalised value.
     ///
     /// # Errors
-    /// The sentence to answer with `INVALID_CONFIG`.
+    /// The message to return with `INVALID_CONFIG`.
     pub(crate) fn check(&self, value: &str) -> Result<(), String> {
         let refuse = |wanted: String| {
             Err(format!(
@@ -221,7 +222,7 @@ pub(crate) const KEYS: &[Key] = &[
         Kind::List,
         Allowed::WordList(&["delete", "compact"]),
         Default::Fixed("delete"),
-        "How old records go; empty keeps them for ever; with compact, records without a key are refused.",
+        "Cleanup policy for old records. Empty keeps them forever; compact refuses records without a key.",
     ),
     kept(
         "compression.gzip.level",
@@ -259,7 +260,7 @@ pub(crate) const KEYS: &[Key] = &[
         Kind::Long,
         ANY_LONG,
         Default::Fixed("86400000"),
-        "Time that tombstones of a compacted topic stay.",
+        "Time that a compacted topic retains tombstones.",
     ),
     kept(
         "file.delete.delay.ms",
@@ -280,7 +281,7 @@ pub(crate) const KEYS: &[Key] = &[
         Kind::Long,
         ANY_LONG,
         Default::Fixed("9223372036854775807"),
-        "Time after which the log is written through to the disk; the broker's flush_interval if shorter.",
+        "Time after which the log is flushed to disk; the broker's flush_interval applies if it is shorter.",
     ),
     kept(
         "follower.replication.throttled.replicas",
@@ -331,28 +332,28 @@ pub(crate) const KEYS: &[Key] = &[
         Kind::Boolean,
         Allowed::Boolean,
         Default::Fixed("false"),
-        "Not Kafka's: whether a copy goes on behind records that its source has deleted before they were copied.",
+        "logferry only: lets a copy skip records that its source deleted before they were copied.",
     ),
     enforced(
         MIRROR_PAUSED,
         Kind::Boolean,
         Allowed::Boolean,
         Default::Fixed("false"),
-        "Not Kafka's: whether the mirror that writes this topic is to leave it as it is for now.",
+        "logferry only: pauses the mirror that writes this topic.",
     ),
     kept(
         MIRROR_RETENTION,
         Kind::Text,
         Allowed::Retention,
         "",
-        "Not Kafka's: by which retention the source of this copy deletes, or did until it was promoted.",
+        "logferry only: the retention settings of the source topic, as last seen before any promotion.",
     ),
     enforced(
         VISIBILITY,
         Kind::Text,
         Allowed::Words(&["committed", "flushed"]),
         Default::Fixed("committed"),
-        "Not Kafka's: when consumers see a record, and acks=all is answered: at once or once it is on the disk.",
+        "logferry only: makes records visible, and acknowledges acks=all, either immediately or after a flush.",
     ),
     enforced(
         "max.compaction.lag.ms",
@@ -369,42 +370,42 @@ pub(crate) const KEYS: &[Key] = &[
             most: i32::MAX as i64,
         },
         Default::Broker(|config| config.max_message_bytes.as_u64().to_string()),
-        "Largest record batch, compressed as it came.",
+        "Largest record batch, after compression.",
     ),
     enforced(
         "message.timestamp.after.max.ms",
         Kind::Long,
         ANY_LONG,
         Default::Fixed("3600000"),
-        "How far a record's time may lie in the future.",
+        "Maximum time by which a record's timestamp may be in the future.",
     ),
     enforced(
         "message.timestamp.before.max.ms",
         Kind::Long,
         ANY_LONG,
         Default::Fixed("9223372036854775807"),
-        "How far a record's time may lie in the past.",
+        "Maximum time by which a record's timestamp may be in the past.",
     ),
     enforced(
         "message.timestamp.type",
         Kind::Text,
         Allowed::Words(&["CreateTime", "LogAppendTime"]),
         Default::Fixed("CreateTime"),
-        "Whose time a record carries: the producer's or the broker's at append.",
+        "Source of a record's timestamp: the producer, or the broker at append.",
     ),
     enforced(
         "min.cleanable.dirty.ratio",
         Kind::Double,
         Allowed::Ratio,
         Default::Fixed("0.5"),
-        "Share of uncompacted log that makes compaction worth while.",
+        "Minimum share of uncompacted log that triggers compaction.",
     ),
     enforced(
         "min.compaction.lag.ms",
         Kind::Long,
         ANY_LONG,
         Default::Fixed("0"),
-        "Time that a record stays uncompacted at least.",
+        "Minimum time that a record stays uncompacted.",
     ),
     enforced(
         "min.insync.replicas",
@@ -414,35 +415,35 @@ pub(crate) const KEYS: &[Key] = &[
             most: i32::MAX as i64,
         },
         Default::Fixed("1"),
-        "Replicas that acks=all needs; this broker has one, so more refuses such produce requests.",
+        "Replicas required for acks=all. This broker has one, so a higher value refuses such requests.",
     ),
     kept(
         "preallocate",
         Kind::Boolean,
         Allowed::Boolean,
         "false",
-        "Whether a segment's file is made at its full size.",
+        "Creates segment files at their full size.",
     ),
     kept(
         "remote.log.copy.disable",
         Kind::Boolean,
         Allowed::Boolean,
         "false",
-        "Whether copying to tiered storage is stopped.",
+        "Stops copying to tiered storage.",
     ),
     kept(
         "remote.log.delete.on.disable",
         Kind::Boolean,
         Allowed::Boolean,
         "false",
-        "Whether tiered data goes when tiered storage is turned off.",
+        "Deletes tiered data when tiered storage is disabled.",
     ),
     kept(
         "remote.storage.enable",
         Kind::Boolean,
         Allowed::False("this broker has no tiered storage"),
         "false",
-        "Whether old segments move to tiered storage.",
+        "Moves old segments to tiered storage.",
     ),
     enforced(
         "retention.bytes",
@@ -452,14 +453,14 @@ pub(crate) const KEYS: &[Key] = &[
             most: i64::MAX,
         },
         Default::Broker(|config| unlimited(bytes_as_long(config.retention_bytes))),
-        "Size of a partition beyond which old segments go.",
+        "Partition size above which old segments are deleted.",
     ),
     enforced(
         "retention.ms",
         Kind::Long,
         LONG_OR_NONE,
         Default::Broker(|config| unlimited(millis(config.retention_age))),
-        "Age at which old segments go.",
+        "Age at which old segments are deleted.",
     ),
     enforced(
         "segment.bytes",
@@ -469,7 +470,7 @@ pub(crate) const KEYS: &[Key] = &[
             most: i32::MAX as i64,
         },
         Default::Broker(|config| config.segment_bytes.as_u64().to_string()),
-        "Bytes after which a segment is closed and a new one begun.",
+        "Size at which a new segment is rolled.",
     ),
     kept(
         "segment.index.bytes",
@@ -486,21 +487,21 @@ pub(crate) const KEYS: &[Key] = &[
         Kind::Long,
         ANY_LONG,
         "0",
-        "Random part taken off segment.ms.",
+        "Maximum random jitter subtracted from segment.ms.",
     ),
     enforced(
         "segment.ms",
         Kind::Long,
         SOME_LONG,
         Default::Broker(|config| millis(config.segment_age).to_string()),
-        "Age after which a segment is closed and a new one begun.",
+        "Age at which a new segment is rolled.",
     ),
     kept(
         "unclean.leader.election.enable",
         Kind::Boolean,
         Allowed::Boolean,
         "false",
-        "Whether a replica out of sync may lead.",
+        "Allows an out-of-sync replica to become leader.",
     ),
 ];
 

@@ -1,4 +1,4 @@
-//! What can be said about one partition's data before it is appended, without decompression where that is possible.
+//! Validates one partition's data before the append, avoiding decompression where possible.
 
 use std::sync::Arc;
 
@@ -23,12 +23,12 @@ use crate::{
 
 /// First version that may carry zstd.
 const ZSTD: i16 = 7;
-/// Where the record format's number lies in every format.
+/// The position of the magic byte in every record format.
 const MAGIC_OFFSET: usize = 16;
 /// Bound on the memory of one batch of a compacted topic while its keys are checked, in bytes.
 pub(super) const MAX_DECOMPRESSED: usize = 128 << 20;
 
-/// Everything that can be said about one partition's data before it is appended.
+/// Runs all checks on one partition's data.
 pub(super) async fn judge(
     context: &Context<'_>,
     version: i16,
@@ -46,10 +46,10 @@ pub(super) async fn judge(
         Err(code @ ErrorCode::KafkaStorageError) => {
             return refuse(
                 code,
-                "the partition is off line after a failure of the disk; see the broker's log, and start it again",
+                "the partition is offline after a disk failure; check the broker's log and restart the broker",
             );
         }
-        Err(code) => return refuse(code, "no such partition here"),
+        Err(code) => return refuse(code, "no such partition"),
     };
     let mut batch = check(data.records, version, topic)?;
     if restate::is_needed(batch.header()) {
@@ -63,10 +63,7 @@ pub(super) async fn judge(
             .run(move || check_keys(&keyed))
             .await;
         checked.unwrap_or_else(|Failed| {
-            refuse(
-                ErrorCode::InvalidRecord,
-                "the records could not be looked into",
-            )
+            refuse(ErrorCode::InvalidRecord, "cannot inspect the records")
         })?;
     }
     check_times(context, &batch, topic, partition, now).await?;
@@ -92,29 +89,31 @@ fn check_acks(acks: i16, topic: &Topic) -> Result<(), Refusal> {
     }
     let wanted = topic.config.min_insync_replicas;
     if acks == -1 && wanted > 1 {
-        let message = format!("min.insync.replicas is {wanted} and this broker has one replica");
+        let message = format!("min.insync.replicas is {wanted}, but this broker has one replica");
         return refuse(ErrorCode::NotEnoughReplicas, message);
     }
     Ok(())
 }
 
-/// Everything about a batch that needs no decompression. The log checks size and CRC when it appends.
+/// Runs the checks that need no decompression. The log checks size and CRC when it appends.
 fn check(records: Option<Bytes>, version: i16, topic: &Topic) -> Result<RecordBatch, Refusal> {
     let records = records.unwrap_or_default();
     if records.is_empty() {
         return refuse(
             ErrorCode::InvalidRecord,
-            "a produce request has one batch a partition, not none",
+            "a produce request needs one record batch per partition, but has none",
         );
     }
     let Some(&magic) = records.get(MAGIC_OFFSET) else {
-        return refuse(ErrorCode::CorruptMessage, "shorter than any record batch");
+        return refuse(ErrorCode::CorruptMessage, "too short to be a record batch");
     };
     if magic != 2 {
-        let message = format!("record format {magic} is not 2, the only one in this version");
+        let message = format!(
+            "record format {magic} is not supported: this request version requires format 2"
+        );
         return refuse(ErrorCode::InvalidRecord, message);
     }
-    // Bytes that changed on the way are the client's to send again, a batch that never was right is not.
+    // Corruption in transit is retriable; an invalid batch is not.
     let sent = records.clone();
     parse(records, version, topic).map_err(|refusal| match crc_fits(&sent) {
         true => refusal,
@@ -125,7 +124,7 @@ fn check(records: Option<Bytes>, version: i16, topic: &Topic) -> Result<RecordBa
     })
 }
 
-/// Whether the CRC is that of the batch the bytes begin with.
+/// Returns true if the first batch's CRC is valid.
 fn crc_fits(records: &[u8]) -> bool {
     let length = records.get(8..12).and_then(|length| length.try_into().ok());
     let end = length.and_then(|length| usize::try_from(i32::from_be_bytes(length)).ok());
@@ -145,7 +144,7 @@ fn parse(records: Bytes, version: i16, topic: &Topic) -> Result<RecordBatch, Ref
     if header.size_in_bytes() < records.len() {
         return refuse(
             ErrorCode::InvalidRecord,
-            "more than one record batch a partition",
+            "more than one record batch per partition",
         );
     }
     let batch = match RecordBatch::parse(records) {
@@ -187,7 +186,7 @@ fn check_header(header: &BatchHeader, version: i16) -> Result<(), Refusal> {
     }
     if header.base_offset != 0 {
         let message = format!(
-            "the base offset of a produced batch is 0, not {}",
+            "the base offset of a produced batch must be 0, not {}",
             header.base_offset
         );
         return refuse(ErrorCode::InvalidRecord, message);
@@ -196,14 +195,14 @@ fn check_header(header: &BatchHeader, version: i16) -> Result<(), Refusal> {
         || i64::from(header.last_offset_delta) + 1 != i64::from(header.records_count)
     {
         let message = format!(
-            "{} records do not fit a last offset delta of {}",
+            "a record count of {} does not match a last offset delta of {}",
             header.records_count, header.last_offset_delta
         );
         return refuse(ErrorCode::InvalidRecord, message);
     }
     if header.producer_id >= 0 && (header.base_sequence < 0 || header.producer_epoch < 0) {
         let message = format!(
-            "sequence {} and epoch {} do not go with producer id {}",
+            "sequence {} and epoch {} are not valid for producer id {}",
             header.base_sequence, header.producer_epoch, header.producer_id
         );
         return refuse(ErrorCode::InvalidRecord, message);
@@ -211,7 +210,7 @@ fn check_header(header: &BatchHeader, version: i16) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses times that the topic does not take; warns of those that retention will not keep.
+/// Refuses out-of-range timestamps, and warns about ones that are already past retention.
 async fn check_times(
     context: &Context<'_>,
     batch: &RecordBatch,
@@ -236,10 +235,7 @@ async fn check_times(
         };
         let looked = context.broker.unpacking.run(look).await;
         looked.unwrap_or_else(|Failed| {
-            refuse(
-                ErrorCode::InvalidTimestamp,
-                "the records could not be looked into",
-            )
+            refuse(ErrorCode::InvalidTimestamp, "cannot inspect the records")
         })?;
     }
     let stamp_ms = batch.header().max_timestamp;
@@ -247,7 +243,7 @@ async fn check_times(
         let unit = timestamps::likely_unit(stamp_ms);
         warn!(
             partition = %partition.id(), stamp_ms, unit,
-            "a producer's records are older than retention.ms already: retention will delete them soon"
+            "produced records are already older than retention.ms: retention will delete them soon"
         );
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! TLS and SASL: our client and others against the broker, and those who should not get in.
+//! TLS and SASL: logferry's client, other clients, and clients that must be refused.
 
 mod access;
 mod client;
@@ -19,7 +19,7 @@ use test_support::{Authority, Identity};
 
 use crate::support::TestBroker;
 
-/// What the broker of a test is called.
+/// The test broker's host names.
 const HOSTS: &[&str] = &["localhost", "127.0.0.1"];
 const USER: &str = "alice";
 const PASSWORD: &str = "a password, with = and ,";
@@ -122,7 +122,7 @@ fn client_of(broker: &TestBroker, name: &str) -> ClientConfig {
 
 async fn refused(config: ClientConfig) -> Error {
     match Client::connect(config).await {
-        Ok(_) => panic!("let in"),
+        Ok(_) => panic!("the client was accepted"),
         Err(error) => error,
     }
 }
