@@ -40,7 +40,7 @@ fn all_mistakes_are_told_at_once_with_file_and_key() {
         "broker.toml: broker.node_id: -1 is below 0",
         "broker.toml: broker.num_partitions: 0 is below 1",
         "broker.toml: broker.auto_create_topics: is the text \"yes\", must be true or false, without quotes",
-        "broker.toml: broker.protocol: `tls` is none of plaintext, ssl, sasl_plaintext, sasl_ssl",
+        "broker.toml: broker.protocol: `tls` is not one of plaintext, ssl, sasl_plaintext, sasl_ssl",
         "broker.toml: broker.groups.max_member: unknown key; did you mean `max_members`?",
         "broker.toml: broker.listeners[0]: `name` is missing",
     ] {
@@ -157,7 +157,7 @@ fn a_file_that_cannot_be_read_is_told_with_cause_and_remedy() {
     let told = read_job(&missing).unwrap_err().report();
     let expected = format!(
         "error: cannot read the configuration file {}\ncaused by: No such file or directory (os error 2)\n\
-         try: correct the path, or make the file\n",
+         try: correct the path, or create the file\n",
         missing.display()
     );
     assert_eq!(told, expected);
@@ -175,7 +175,7 @@ fn a_job_files_mistakes_are_told_together() {
         "error: configuration of the job is not valid\n",
         "job.toml: source.strat: unknown key; did you mean `start`?",
         "job.toml: source.retry_deadline: `60` is not a duration",
-        "job.toml: `source.brokers` names no broker",
+        "job.toml: `source.brokers` is empty",
         "job.toml: `output.dataset` is empty",
     ] {
         assert!(told.contains(line), "{line}\nin\n{told}");
@@ -234,7 +234,7 @@ fn mirrors_are_tables_of_their_own_and_their_mistakes_are_named() {
         ),
         (
             format!("{good}{}", table("'b:2', 'c:3'", "topics = ['a/b']")),
-            "mirror[1].topics: `a/b` fits no topic's name; a pattern is a name in which each `*` stands for any characters \
+            "mirror[1].topics: `a/b` is not a valid topic pattern; a pattern is a topic name in which `*` matches any characters \
              (in the table of b:2, c:3)",
         ),
         (

@@ -465,7 +465,7 @@ mod tests {
         let expected =
             expected.map(|(name, value)| (name.to_owned(), value.map(ToOwned::to_owned)));
         assert_eq!(changes_there, expected);
-        assert_eq!(left_out, ["logferry.visibility is not known there"]);
+        assert_eq!(left_out, ["the target does not know logferry.visibility"]);
         let (changes_there, _) = changes(&there, None);
         assert_eq!(changes_there, [expected[2].clone()]);
     }

@@ -154,7 +154,7 @@ fn a_huge_file_is_refused_by_its_size_and_mistakes_are_listed_up_to_a_limit() {
     let said = ends(
         &load(&broker, &keys(10_000), &[]),
         2,
-        &["more mistakes than these 50"],
+        &["only the first 50 mistakes are shown"],
     );
     assert_eq!(said.matches("unknown key").count(), 50);
     ends(

@@ -259,7 +259,8 @@ fn a_broker_without_its_address_says_which_key_and_who_has_it() {
     let said = told.split_once("error: ").unwrap().1;
     let first = format!("cannot listen on 127.0.0.1:{port} (broker.listen)\n");
     assert!(said.starts_with(&first), "{told}");
-    let remedy = format!("try: `ss -ltnp 'sport = :{port}'` shows which process has it");
+    let remedy =
+        format!("try: stop the process that uses the port (`ss -ltnp 'sport = :{port}'` shows it)");
     assert!(said.contains(&remedy), "{told}");
     assert_eq!(exit, Some(69));
     let (told, _) = refused(&["--listen", "192.0.2.1:9092"], dir.path());

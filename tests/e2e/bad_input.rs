@@ -83,7 +83,7 @@ fn each_kind_of_bad_record_fails_the_run_by_name_or_is_set_aside() {
         too_many
             .load()
             .expect(65)
-            .says(&["2 of 4 records were set aside", "max_rejected"]);
+            .says(&["2 of 4 records were rejected", "max_rejected"]);
         assert!(published(&too_many).is_empty(), "{kind}");
 
         let lenient = Job::new(&broker.address, "events", LENIENT);

@@ -207,7 +207,7 @@ fn one_bad_record_in_a_thousand_passes_and_six_hundred_do_not() {
         if code == 0 {
             assert_eq!(job.verify()["counts"]["rejected"], 1);
         } else {
-            loaded.says(&["600 of 1000 records were set aside"]);
+            loaded.says(&["600 of 1000 records were rejected"]);
             assert_eq!(job.runs(), 0);
         }
     }

@@ -268,7 +268,7 @@ fn the_newest_run_alone_and_without_reading() {
     assert_eq!(code, 65);
     let problem = report["problems"][0]["problem"].as_str().unwrap();
     assert!(
-        problem.contains("continues another run=000004"),
+        problem.contains("continues a run=000004 that has since been replaced"),
         "{problem}"
     );
     // Lengths are looked at without reading.

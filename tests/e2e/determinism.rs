@@ -58,7 +58,7 @@ fn threads_time_zone_fetch_sizes_and_memory_change_no_byte() {
         job.set("LOGFERRY_LOG", "info");
         let load = job.load().expect(0);
         assert_eq!(load.rows(), 90_000);
-        let spilled = load.stderr.contains("rows waited on local disk");
+        let spilled = load.stderr.contains("rows spilled to local disk");
         assert_eq!(spilled, spills, "{engine}: {}", load.stderr);
         let found = data_files(&job.dataset);
         assert_eq!(

@@ -101,7 +101,7 @@ impl Fault {
     /// What the error of a load that it ended must name: one of these.
     fn named(self) -> &'static [&'static str] {
         match self {
-            NameNodeGone => &["no usable namenode", "no answer from"],
+            NameNodeGone => &["no usable namenode", "no response from"],
             SafeModeStays => &["safe mode"],
             DataNodesGone => &["datanode"],
             SpaceQuota | NameQuota => &["quota"],
@@ -427,7 +427,7 @@ fn check(met: &Loaded, fault: Fault, step: &str) {
 }
 
 /// What a load says when it waits for the store.
-const WAITED: &str = "the store is in trouble, trying again";
+const WAITED: &str = "transient store error, retrying";
 
 /// All faults of one bench at these steps; goes on after a failure.
 fn meet_all(

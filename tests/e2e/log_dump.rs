@@ -62,7 +62,7 @@ fn kafkas_dump_finds_nothing_wrong_and_as_many_records_as_there_are() {
     test_support::wait_until(PATIENCE, recovered).unwrap();
     let log = broker.log();
     assert!(
-        log.contains(&format!(", {torn} bytes cut at offset")),
+        log.contains(&format!(", {torn} bytes truncated at offset")),
         "{log}"
     );
     let expected = runtime.block_on(async {

@@ -274,7 +274,7 @@ fn a_promoted_copy_takes_records_of_its_own_and_its_mirror_lets_it_be() {
     assert_success(&produce(&broker.address, &topic, &[], &["mine".to_owned()]));
     // Neither records nor deletions of the source reach it.
     kafka.delete_records(&topic, 0, 10).unwrap();
-    let told = || broker.log().contains("takes records of its own here");
+    let told = || broker.log().contains("is writable at the target");
     wait_until(PATIENCE, told).unwrap();
     fill(kafka, &topic, 0, 10);
     assert_eq!(
@@ -286,7 +286,7 @@ fn a_promoted_copy_takes_records_of_its_own_and_its_mirror_lets_it_be() {
     assert_eq!(end_of(&broker.address, &topic, 0), 11);
     broker.kill();
     broker.start_again();
-    let told = || broker.log().contains("takes records of its own here");
+    let told = || broker.log().contains("is writable at the target");
     wait_until(PATIENCE, told).unwrap();
     assert_eq!(end_of(&broker.address, &topic, 0), 11);
 }
@@ -327,7 +327,7 @@ fn a_topic_made_again_at_the_source_is_not_appended_to_its_copy() {
     kafka.create_topic(&topic, 1, 1, &[]).unwrap();
     fill(kafka, &topic, 0, 50);
     wait_until(PATIENCE, || {
-        broker.log().contains("made again at the source")
+        broker.log().contains("recreated at the source")
     })
     .unwrap();
     // The others go on.

@@ -109,7 +109,7 @@ fn a_topic_of_two_mirrors_is_copied_by_one_and_the_other_says_so() {
     );
     let broker = OurBroker::start_with(&[("LOGFERRY__MIRROR", &section)]);
     wait_for(&broker, &topic, 0, 10);
-    wait_for_log(&broker, "already, and mirror[");
+    wait_for_log(&broker, ", but mirror[");
     fill(kafka, &topic, 0, 10);
     wait_for(&broker, &topic, 0, 20);
     assert_same(kafka, &broker, &topic, 0);
@@ -131,7 +131,7 @@ fn a_partition_without_its_directory_stands_still_alone() {
     broker.start_again();
     fill(kafka, &topic, 1, 10);
     wait_for(&broker, &topic, 1, 20);
-    wait_for_log(&broker, "is off line here");
+    wait_for_log(&broker, "is offline at the target");
 }
 
 #[test]

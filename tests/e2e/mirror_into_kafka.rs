@@ -148,7 +148,7 @@ fn codecs_transactions_and_times_arrive_once_over_kills_of_the_process() {
     let (output, said) = run(&["check"], &text);
     assert_eq!(output.status.code(), Some(0), "{said}");
     let told = format!(
-        "would go on as {}, with 3 of its partitions begun",
+        "would continue as {}, with 3 of its partitions started",
         copies[0]
     );
     assert!(said.contains(&told), "{said}");
@@ -214,7 +214,7 @@ fn of_two_processes_into_kafka_the_later_one_goes_on() {
         source.produce(&topic, 0, &events(round * 500, (round + 1) * 500, 10));
         assert_copied(&later, there, here, 0);
     }
-    let told = || earlier.log().contains("another mirror writes");
+    let told = || earlier.log().contains("another mirror has taken over");
     wait_until(PATIENCE, told).unwrap_or_else(|_| panic!("{}", earlier.log()));
     assert!(
         !later.log().contains("copying has stopped"),
@@ -328,7 +328,7 @@ fn a_deleted_topic_does_not_come_back_from_its_copy_in_kafka() {
     let back = Process::start(target, source, &[&topic, &other], "");
     wait_until(PATIENCE, || committed(source, &other, 0).len() == 10)
         .unwrap_or_else(|_| panic!("{}", back.log()));
-    let told = || back.log().contains("records would go in circles");
+    let told = || back.log().contains("would create a cycle");
     wait_until(PATIENCE, told).unwrap_or_else(|_| panic!("{}", back.log()));
     assert_eq!(end_of(source, &topic, 0), -1, "{}", back.log());
 }
@@ -345,7 +345,7 @@ fn topics_that_would_go_in_circles_and_strangers_records_are_refused() {
     let back = file(second, first, &[&topic], "");
     let (output, said) = run(&["check"], &format!("{back}rename = 'back.{{topic}}'\n"));
     assert_eq!(output.status.code(), Some(2), "{said}\n{}", there.log());
-    assert!(said.contains("records would go in circles"), "{said}");
+    assert!(said.contains("would create a cycle"), "{said}");
     // A topic of the same name that no mirror has made.
     let stranger = random_topic("stranger");
     let settings = [("retention.ms", "987654321")];
@@ -358,7 +358,7 @@ fn topics_that_would_go_in_circles_and_strangers_records_are_refused() {
     let told = || {
         process
             .log()
-            .contains("nothing says how far a mirror had copied them")
+            .contains("has records but no stored mirror position")
     };
     wait_until(PATIENCE, told).unwrap_or_else(|_| panic!("{}", process.log()));
     // Nothing of it has been changed.

@@ -71,7 +71,7 @@ fn pause_and_resume(
     wait_for_status(file, "other-0 following, 0 records behind");
     assert_eq!(end_of(&brokers, "one", 0), 100, "as it was");
     let (code, said) = mirror(&["resume", "one", "--brokers", &brokers]);
-    assert_eq!((code, said.as_str()), (Some(0), "one is copied again\n"));
+    assert_eq!((code, said.as_str()), (Some(0), "one is resumed\n"));
     wait_for(target, "one", 200);
     let same = [
         "verify",
@@ -103,7 +103,7 @@ fn a_paused_copy_stays_as_it_is_until_it_is_resumed() {
     });
     let (code, said) = mirror(&["pause", "one", "--brokers", &source.address]);
     assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains("one is no copy of a mirror"), "{said}");
+    assert!(said.contains("one is not a mirrored topic"), "{said}");
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_copy_that_comes_too_late_goes_on_behind_the_gap_if_it_may() {
     wait_for_status(&path, &format!("{topic}-0 stopped, 20 records behind"));
     wait_for_status(
         &path,
-        "to go on without them: logferry mirror resume --accept-gaps",
+        "to continue without them: logferry mirror resume --accept-gaps",
     );
     let accepted = ["resume", &topic, "--accept-gaps", "--brokers", &brokers];
     assert_eq!(mirror(&accepted).0, Some(0));
@@ -218,7 +218,7 @@ fn a_dead_target_shows_in_status_and_readiness_while_the_source_is_idle() {
     wait_for_status(&process.file(), "one-0 retrying");
     let answer = get(&admin, "/readyz");
     assert!(
-        answer.starts_with("HTTP/1.1 503") && answer.contains("the target does not answer"),
+        answer.starts_with("HTTP/1.1 503") && answer.contains("the target does not respond"),
         "{answer}"
     );
     target.start_again();

@@ -223,7 +223,10 @@ fn a_deleted_copy_is_made_anew_and_an_off_line_partition_stands_still_alone() {
     target.start_again();
     source.produce("events", 1, &events(100, 200, 10));
     wait_for(&process, &target.address, "events", 1, 200);
-    wait_until(PATIENCE, || process.log().contains("is off line here")).unwrap();
+    wait_until(PATIENCE, || {
+        process.log().contains("is offline at the target")
+    })
+    .unwrap();
 }
 
 #[test]
@@ -273,7 +276,7 @@ fn a_topic_that_a_mirror_of_the_target_has_is_refused_by_name() {
     let text = file(&source.address, &target.address, &["events"], "");
     let (output, said) = run(&["check"], &text);
     assert_eq!(output.status.code(), Some(2), "{said}");
-    let told = "topic events is copied by mirror[0]";
+    let told = "topic events is already copied by mirror[0]";
     assert!(said.contains(told), "{said}");
     let process = Process::of(&text);
     wait_until(PATIENCE, || process.log().contains(told)).unwrap();
@@ -294,20 +297,23 @@ fn of_two_processes_the_later_one_goes_on_and_nothing_comes_twice() {
     source.produce("events", 0, &events(500, 1_000, 10));
     wait_for(&later, &target.address, "events", 0, 1_000);
     wait_until(PATIENCE, || {
-        earlier.log().contains("another mirror writes it now")
+        earlier
+            .log()
+            .contains("another mirror took over, or the topic was promoted")
     })
     .unwrap();
     source.produce("events", 0, &events(1_000, 1_100, 10));
     wait_for(&later, &target.address, "events", 0, 1_100);
     // Looked at again, the earlier one lets the later one be, and so after the target was started again.
-    wait_until(PATIENCE, || earlier.log().contains("a topic is not copied")).unwrap();
+    wait_until(PATIENCE, || earlier.log().contains("cannot copy a topic")).unwrap();
     target.kill();
     target.start_again();
     source.produce("events", 0, &events(1_100, 1_200, 10));
     wait_for(&later, &target.address, "events", 0, 1_200);
     assert_same(&source.address, &target.address, "events", 0);
-    let stopped = "a topic is not copied";
-    assert!(!later.log().contains(stopped), "{}", later.log());
+    for stopped in ["cannot copy a topic", "skipping a paused or promoted topic"] {
+        assert!(!later.log().contains(stopped), "{}", later.log());
+    }
 }
 
 #[test]
@@ -367,12 +373,12 @@ fn a_target_that_is_away_is_waited_for_and_a_stop_is_heard_meanwhile() {
     target.kill();
     source.produce("events", 0, &events(100, 200, 10));
     wait_until(PATIENCE, || {
-        process.log().contains("the target does not answer")
+        process.log().contains("the target does not respond")
     })
     .unwrap();
     target.start_again();
     wait_for(&process, &target.address, "events", 0, 200);
-    let told = || process.log().contains("the target answers again");
+    let told = || process.log().contains("the target is reachable again");
     wait_until(PATIENCE, told).unwrap();
     assert_same(&source.address, &target.address, "events", 0);
     target.kill();
@@ -381,7 +387,7 @@ fn a_target_that_is_away_is_waited_for_and_a_stop_is_heard_meanwhile() {
     // One that is not there yet.
     process.start_again();
     wait_until(PATIENCE, || {
-        process.log().contains("the target is not reached")
+        process.log().contains("cannot reach the target")
     })
     .unwrap();
     assert_eq!(process.stop(), Some(0), "{}", process.log());
@@ -427,7 +433,7 @@ fn a_topic_that_was_deleted_does_not_come_back_as_the_copy_of_its_copy() {
     let told = "it is itself a copy of a topic of the target";
     wait_until(PATIENCE, || back.log().contains(told)).unwrap();
     assert_success(&one.topics(&["delete", "events"]));
-    let gone = "the source has no such topic any more";
+    let gone = "the topic no longer exists at the source";
     wait_until(PATIENCE, || there.log().contains(gone)).unwrap();
     // Both have looked at it again by then.
     other.create_topic("later", 1, &[]);
@@ -452,7 +458,7 @@ fn copies_in_logferry_are_not_renamed() {
     for arguments in [&[][..], &["check"]] {
         let (output, said) = run(arguments, &text);
         assert_eq!(output.status.code(), Some(2), "{said}");
-        let told = "mirror.0.rename is for other Kafka clusters";
+        let told = "mirror.0.rename applies only to other Kafka clusters";
         assert!(said.contains(told), "{said}");
     }
 }
@@ -504,11 +510,11 @@ fn a_check_names_what_would_be_copied_and_what_not_and_writes_nothing() {
     let (output, said) = run(&["check"], &text(&["*", "on", "no*"]));
     assert_eq!(output.status.code(), Some(2), "{said}");
     for line in [
-        "  on: fits no topic there\n",
-        "  no*: fits no topic there\n",
-        "  one, 2 partitions: would be made\n",
-        "  two, 2 partitions: would be made\n",
-        "  taken, 2 partitions: not copied: topic taken is here already, and is not a mirror",
+        "  on: matches no topic\n",
+        "  no*: matches no topic\n",
+        "  one, 2 partitions: would be created\n",
+        "  two, 2 partitions: would be created\n",
+        "  taken, 2 partitions: not copied: topic taken already exists at the target and is not a mirror",
         "error: 2 of the topics cannot be copied",
     ] {
         assert!(said.contains(line), "{line} in\n{said}");
@@ -520,7 +526,7 @@ fn a_check_names_what_would_be_copied_and_what_not_and_writes_nothing() {
     let (output, said) = run(&["check"], &text(&["one"]));
     assert_eq!(output.status.code(), Some(0), "{said}");
     assert!(
-        said.contains("  one, 2 partitions: would go on, with 10 offsets there\n"),
+        said.contains("  one, 2 partitions: would continue, with 10 offsets at the target\n"),
         "{said}"
     );
     // The mirror that runs has not been fenced.
@@ -572,7 +578,10 @@ fn a_target_with_tls_and_sasl_is_written_by_who_is_let_in() {
     );
     let (output, said) = run(&["check"], &wrong);
     assert_eq!(output.status.code(), Some(69), "{said}");
-    assert!(said.contains("does not let mirror in"), "{said}");
+    assert!(
+        said.contains("rejected authentication of mirror with"),
+        "{said}"
+    );
     let mut process = Process::start(
         &source.address,
         &target.address,

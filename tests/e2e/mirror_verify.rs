@@ -215,7 +215,7 @@ fn a_topic_that_is_no_copy_is_not_compared() {
     kafka.create_topic(&topic, 1, 1, &[]).unwrap();
     let (code, text) = told(&verify(kafka, &broker, &[&topic]));
     assert!(
-        code == 65 && text.contains("has other ids"),
+        code == 65 && text.contains("has different ids"),
         "{code} {text}"
     );
     let (code, text) = told(&verify(kafka, &broker, &["nothing-here"]));

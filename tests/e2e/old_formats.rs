@@ -76,7 +76,7 @@ fn messages_of_old_formats_are_read_copied_and_loaded() {
             .unwrap_or_else(|error| panic!("not at {end}: {error}\n{}", copy.log()));
     };
     wait_for(&copy, 400);
-    let told = "messages of before Kafka 0.11 are converted";
+    let told = "converting pre-0.11 Kafka messages";
     wait_until(PATIENCE, || copy.log().contains(told)).unwrap();
     assert_eq!(records_of(&copy.address, "old", 0), expected);
     // The source knows no leader epoch of them, and the copy goes on all the same.

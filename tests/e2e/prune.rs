@@ -170,7 +170,10 @@ fn killed_at_every_step_and_finished_by_the_next() {
         let (code, report) = job.verify_report();
         for problem in report["problems"].as_array().unwrap() {
             let said = problem["problem"].as_str().unwrap();
-            assert!(said.contains("`logferry prune` finishes"), "{step}: {said}");
+            assert!(
+                said.contains("run `logferry prune` again"),
+                "{step}: {said}"
+            );
         }
         assert!([0, 65].contains(&code), "{step}");
         // Another one finishes it, even if it is to keep everything.

@@ -78,7 +78,7 @@ fn runs_are_taken_back_and_loaded_again_on_disk_and_hdfs() {
         assert_eq!(job.load().expect(0).rows(), 30);
         rewind(&job, "--to 2")
             .expect(2)
-            .says(&["run=000004 has taken it back", "--to 1"]);
+            .says(&["it was rewound by run=000004", "--to 1"]);
         rewind(&job, "--to 9").expect(2).says(&["no such run"]);
         assert_eq!(
             rewind(&job, "--to 4").expect(0).json["taken_back"],
@@ -195,7 +195,7 @@ fn a_marker_does_not_excuse_a_run_that_no_rewind_took_back() {
     fs::copy(marker(3), marker(1)).unwrap();
     assert_has(
         &job.verify_report().1.to_string(),
-        "no rewind has taken this run back",
+        "no rewind lists this run",
     );
 }
 
@@ -216,7 +216,9 @@ fn a_rewind_is_refused_after_retention_and_in_another_topic() {
     assert_success(&broker.topics(&["delete", "t"]));
     broker.create_topic("t", 1, &[]);
     broker.add(&events(0, 40, 4));
-    rewind(&job, "--to 1").expect(66).says(&["made again"]);
+    rewind(&job, "--to 1")
+        .expect(66)
+        .says(&["deleted and recreated"]);
     job.load_with(&["--accept-gap"]).expect(0);
     rewind(&job, "--to 1").expect(66).says(&["accepted a gap"]);
 }

@@ -201,13 +201,13 @@ fn a_load_that_is_not_let_in_says_why_and_what_to_do() {
     };
     let wrong = said(&secured.job("events", "password = 'guess'"), 69);
     assert!(
-        wrong.contains("does not let loader in by SCRAM-SHA-256"),
+        wrong.contains("rejected authentication of loader with SCRAM-SHA-256"),
         "{wrong}"
     );
     assert!(wrong.contains("try: check the username"), "{wrong}");
     let gone = said(&secured.job("events", "password_file = '/nonexistent'"), 2);
     assert!(
-        gone.contains("sasl.password_file names /nonexistent"),
+        gone.contains("sasl.password_file refers to /nonexistent"),
         "{gone}"
     );
     let mut number = secured.job("events", "");
@@ -218,7 +218,7 @@ fn a_load_that_is_not_let_in_says_why_and_what_to_do() {
         "{number}"
     );
     let plain = said(&Job::new(&secured.broker.address, "events", ""), 69);
-    assert!(plain.contains("answers in TLS"), "{plain}");
+    assert!(plain.contains("uses TLS, but this client"), "{plain}");
     assert!(plain.contains("try: set tls"), "{plain}");
     let tls_only = secured.job("events", "password = 'x'");
     let text = fs::read_to_string(&tls_only.file).unwrap();
@@ -226,10 +226,7 @@ fn a_load_that_is_not_let_in_says_why_and_what_to_do() {
     let rest = after.split_once("password = 'x'").unwrap().1;
     fs::write(&tls_only.file, [before, rest].concat()).unwrap();
     let tls_only = said(&tls_only, 69);
-    assert!(
-        tls_only.contains("instead of its first answer"),
-        "{tls_only}"
-    );
+    assert!(tls_only.contains("before its first response"), "{tls_only}");
 }
 
 #[test]
@@ -255,7 +252,7 @@ fn the_log_names_a_user_without_an_entry_for_the_mechanism() {
         .output()
         .unwrap();
     assert!(!output.status.success());
-    let log = log_with(&broker, "client not let in");
+    let log = log_with(&broker, "client authentication failed");
     assert!(
         log.contains("no entry for SCRAM-SHA-256, only for SCRAM-SHA-512")
             && log.contains("loader"),

@@ -32,8 +32,8 @@ fn a_hangup_is_survived_and_a_second_sigterm_ends_the_broker_at_once_with_a_line
         ("LOGFERRY__BROKER__DRAIN_TIMEOUT", "30m"),
     ]);
     broker.signal(Signal::HUP);
-    let line = wait_for_line(&broker, "looked at certificates and users again");
-    assert!(line.contains("users=\"read again\""), "{line}");
+    let line = wait_for_line(&broker, "certificate and user reload finished");
+    assert!(line.contains("users=\"reloaded\""), "{line}");
 
     // A client that waits to hear that it failed keeps the broker from stopping. Once it is answered the version
     // of its first request, both are with the broker.
@@ -54,6 +54,6 @@ fn a_hangup_is_survived_and_a_second_sigterm_ends_the_broker_at_once_with_a_line
     .unwrap();
     broker.signal(Signal::TERM);
     assert_eq!(broker.exit_code(), Some(143));
-    let line = wait_for_line(&broker, "second signal, ending at once");
+    let line = wait_for_line(&broker, "second signal, exiting immediately");
     assert!(line.contains("WARN"), "{line}");
 }

@@ -36,13 +36,15 @@ fn a_topic_made_again_stops_the_job_until_the_gap_is_accepted() {
     let job = Job::new(&broker.address, "events", "");
     job.load().expect(0);
     assert_success(&broker.topics(&["delete", "events"]));
-    job.load().expect(66).says(&["events-0", "exists no more"]);
+    job.load()
+        .expect(66)
+        .says(&["events-0", "the topic no longer exists"]);
     broker.create_topic("events", 1, &[]);
     broker.produce("events", 0, &events(0, 4, 100));
     job.load().expect(66).says(&[
         "events-0",
         "loaded to offset 10",
-        "made again",
+        "deleted and recreated",
         "--accept-gap",
     ]);
     assert_eq!(job.runs(), 1, "nothing was published");

@@ -160,7 +160,11 @@ async fn a_later_mirror_fences_this_one_for_good() {
     for _ in 0..2 {
         let error = remote.follow(orders(1)).await.unwrap_err();
         assert!(!error.is_retriable(), "{error}");
-        assert!(error.to_string().contains("another mirror writes it now"));
+        assert!(
+            error
+                .to_string()
+                .contains("another mirror took over, or the topic was promoted")
+        );
     }
     let end = later.append(&later_to, batches(0..1, 10)).await;
     assert_eq!(end.unwrap(), 1, "it must not fence the other");
@@ -274,7 +278,7 @@ async fn a_topic_that_a_mirror_of_the_broker_has_is_refused_by_name() {
     let remote = served.remote().await;
     let error = remote.follow(orders(1)).await.unwrap_err();
     assert!(!error.is_retriable());
-    let told = "topic orders is copied by mirror[0] (a:1) already";
+    let told = "topic orders is already copied by mirror[0] (a:1)";
     assert!(error.to_string().contains(told), "{error}");
     drop(embedded);
     follow(&remote, 1).await;

@@ -217,7 +217,7 @@ impl Run {
         let took = started.elapsed();
         let log = self.broker.log();
         ready.unwrap_or_else(|error| panic!("{error}; the broker says:\n{log}"));
-        for bad in ["is missing", "damaged places", "panicked"] {
+        for bad in ["is missing", "corrupt regions", "panicked"] {
             assert!(!log.contains(bad), "`{bad}` after a kill:\n{log}");
         }
         Recovered::from(took, &log)
@@ -278,7 +278,7 @@ impl Recovered {
             took,
             scanned: sum("), ", " bytes scanned"),
             walked: sum("headers of ", " bytes read"),
-            cut: sum(", ", " bytes cut"),
+            cut: sum(", ", " bytes truncated"),
         }
     }
 }
@@ -296,7 +296,7 @@ impl std::fmt::Display for Recovered {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "ready after {:.3} s, {} bytes scanned, headers of {} bytes read, {} bytes cut",
+            "ready after {:.3} s, {} bytes scanned, headers of {} bytes read, {} bytes truncated",
             self.took.as_secs_f64(),
             self.scanned,
             self.walked,

@@ -8,7 +8,7 @@ pub(super) const DATA_FILES: &[Damage] = &[
         plant: |copy| {
             let file = copy.data();
             copy.remove(&file);
-            sign(file, "is in the manifest and not there")
+            sign(file, "is in the manifest but missing")
         },
     },
     Damage {
@@ -16,7 +16,7 @@ pub(super) const DATA_FILES: &[Damage] = &[
         plant: |copy| {
             let file = copy.files(3, "rejected").remove(0);
             copy.remove(&file);
-            sign(file, "is in the manifest and not there")
+            sign(file, "is in the manifest but missing")
         },
     },
     Damage {
@@ -125,7 +125,7 @@ assert os.path.getsize(path) == length and pq.ParquetFile(path).read().num_rows 
                        t = t.set_column(at, t.schema.field(at), moved)";
             copy.rewrite(&file, set);
             vec![
-                (file, "lie outside the run's range"),
+                (file, "are outside the run's range"),
                 ("run=000003".to_owned(), "are in the files"),
             ]
         },

@@ -9,7 +9,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
         name: "a manifest was edited",
         plant: |copy| {
             copy.retype(&manifest_of(3), "\"start\": 30", "\"start\": 31");
-            sign(manifest_of(3), "its body gives")
+            sign(manifest_of(3), "checksum mismatch")
         },
     },
     Damage {
@@ -52,7 +52,10 @@ pub(super) const MANIFESTS: &[Damage] = &[
                 add(&mut body["ranges"][0]["start"], -1);
                 add(&mut body["ranges"][0]["counts"]["holes"], 1);
             });
-            sign(manifest_of(3), "starts at 29, run=000002 ended at 30 (I1)")
+            sign(
+                manifest_of(3),
+                "starts at 29, but run=000002 ended at 30 (I1)",
+            )
         },
     },
     Damage {
@@ -64,9 +67,12 @@ pub(super) const MANIFESTS: &[Damage] = &[
                 add(&mut body["ranges"][1]["counts"]["rows"], -1);
             });
             vec![
-                (manifest_of(4), "starts at 45, run=000003 ended at 44 (I1)"),
+                (
+                    manifest_of(4),
+                    "starts at 45, but run=000003 ended at 44 (I1)",
+                ),
                 (manifest_of(3), "the data files hold"),
-                ("run=000003/dt=".to_owned(), "lie outside"),
+                ("run=000003/dt=".to_owned(), "are outside"),
             ]
         },
     },
@@ -74,7 +80,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
         name: "a position moved and its range did not",
         plant: |copy| {
             copy.edit(5, |body| add(&mut body["partitions"][0]["end"], 1));
-            sign(manifest_of(5), "its ranges say otherwise (I1)")
+            sign(manifest_of(5), "does not match its ranges (I1)")
         },
     },
     Damage {
@@ -126,7 +132,10 @@ pub(super) const MANIFESTS: &[Damage] = &[
         plant: |copy| {
             let uuid = copy.manifest(1)["uuid"].clone();
             copy.edit(4, |body| body["previous"]["uuid"] = uuid);
-            sign(manifest_of(4), "continues another run=000003 than")
+            sign(
+                manifest_of(4),
+                "continues a run=000003 that has since been replaced",
+            )
         },
     },
     Damage {
@@ -135,7 +144,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
             copy.edit(4, |body| body["previous"]["number"] = 2.into());
             sign(
                 manifest_of(4),
-                "continues run=000002, which is not the run before it",
+                "continues run=000002, which is not the previous run",
             )
         },
     },
@@ -143,7 +152,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
         name: "no run before is named",
         plant: |copy| {
             copy.edit(4, |body| body["previous"] = Value::Null);
-            sign(manifest_of(4), "names no run before it")
+            sign(manifest_of(4), "has no previous run")
         },
     },
     Damage {
@@ -167,9 +176,9 @@ pub(super) const MANIFESTS: &[Damage] = &[
             vec![
                 (
                     manifest_of(5),
-                    "events-2: known to run=000004 and not listed (I1)",
+                    "events-2: listed in run=000004 but not in this run (I1)",
                 ),
-                ("run=000005/".to_owned(), "lie outside"),
+                ("run=000005/".to_owned(), "are outside"),
             ]
         },
     },
@@ -193,7 +202,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
             });
             sign(
                 manifest_of(3),
-                "accepts a gap from 25 to 30 that nothing made (I6)",
+                "accepts a gap from 25 to 30 that does not match its positions (I6)",
             )
         },
     },
@@ -203,7 +212,10 @@ pub(super) const MANIFESTS: &[Damage] = &[
             copy.edit(5, |body| {
                 body["partitions"][0]["topic_id"] = "AAAAAAAAAAAAAAAAAAAAAQ".into();
             });
-            sign(manifest_of(5), "goes on in another topic, by its id")
+            sign(
+                manifest_of(5),
+                "the topic id changed, but no gap was accepted",
+            )
         },
     },
     Damage {
@@ -229,7 +241,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
                 entry(body, &file)["path"] = format!("../{other}").into();
             });
             vec![
-                (manifest_of(3), "is no path inside the run"),
+                (manifest_of(3), "is not a path inside the run"),
                 (file, "is not in the manifest"),
             ]
         },
@@ -240,7 +252,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
             let file = copy.files(3, "rejected").remove(0);
             copy.edit(3, |body| entry(body, &file)["kind"] = "data".into());
             vec![
-                (manifest_of(3), "lies where its kind does not"),
+                (manifest_of(3), "is in the wrong directory for its kind"),
                 (file, "has the columns topic, partition, offset"),
             ]
         },
@@ -261,7 +273,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
             copy.edit(5, |body| {
                 body["schema"]["columns"][0]["type"] = "string".into();
             });
-            sign(manifest_of(5), "its columns cannot follow")
+            sign(manifest_of(5), "its columns are incompatible")
         },
     },
 ];

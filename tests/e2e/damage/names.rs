@@ -24,14 +24,14 @@ pub(super) const NAMES: &[Damage] = &[
         name: "a strange directory lies in the dataset",
         plant: |copy| {
             fs::create_dir(copy.path("dt=2026-11-30")).unwrap();
-            sign("dt=2026-11-30", "is none of logferry's")
+            sign("dt=2026-11-30", "does not belong to the dataset")
         },
     },
     Damage {
         name: "a loose file lies in the dataset",
         plant: |copy| {
             copy.write("more.parquet", copy.read(&copy.data()));
-            sign("more.parquet", "is none of logferry's")
+            sign("more.parquet", "does not belong to the dataset")
         },
     },
     Damage {
@@ -45,7 +45,7 @@ pub(super) const NAMES: &[Damage] = &[
         name: "_SUCCESS has content",
         plant: |copy| {
             copy.write("run=000003/_SUCCESS", "{}");
-            sign("run=000003/_SUCCESS", "it is to be empty")
+            sign("run=000003/_SUCCESS", "but must be empty")
         },
     },
     Damage {
@@ -63,14 +63,14 @@ pub(super) const NAMES: &[Damage] = &[
         plant: |copy| {
             fs::remove_dir_all(copy.path("run=000001")).unwrap();
             fs::remove_dir_all(copy.path("run=000002")).unwrap();
-            sign("run=000001", "up to run=000002, are missing")
+            sign("run=000001", "up to run=000002 are missing")
         },
     },
     Damage {
         name: "the newest run is gone",
         plant: |copy| {
             fs::remove_dir_all(copy.path("run=000005")).unwrap();
-            sign("run=000005", "this run was published and is gone")
+            sign("run=000005", "this run was published but is missing")
         },
     },
     Damage {
@@ -88,8 +88,8 @@ pub(super) const NAMES: &[Damage] = &[
         plant: |copy| {
             copy.rename("run=000005", "run=5");
             vec![
-                ("run=5".to_owned(), "is not that of a published run"),
-                ("run=000005".to_owned(), "is gone"),
+                ("run=5".to_owned(), "is not a valid run name"),
+                ("run=000005".to_owned(), "was published but is missing"),
             ]
         },
     },
@@ -97,21 +97,21 @@ pub(super) const NAMES: &[Damage] = &[
         name: "a file has the name of a run",
         plant: |copy| {
             copy.write("run=000006", "");
-            sign("run=000006", "is not that of a published run")
+            sign("run=000006", "is not a valid run name")
         },
     },
     Damage {
         name: "`last` is beyond the newest run",
         plant: |copy| {
             copy.write(".logferry/last", "99\n");
-            sign("run=000099", "this run was published and is gone")
+            sign("run=000099", "this run was published but is missing")
         },
     },
     Damage {
         name: "`last` holds something else",
         plant: |copy| {
             copy.write(".logferry/last", "five\n");
-            sign(".logferry/last", "holds no run number")
+            sign(".logferry/last", "does not contain a run number")
         },
     },
     Damage {
@@ -122,7 +122,7 @@ pub(super) const NAMES: &[Damage] = &[
                 "\"made_at_ms\": 1",
                 "\"made_at_ms\": 2",
             );
-            sign(".logferry/dataset.json", "its body gives")
+            sign(".logferry/dataset.json", "checksum mismatch")
         },
     },
     Damage {
@@ -137,7 +137,7 @@ pub(super) const NAMES: &[Damage] = &[
         plant: |copy| {
             fs::create_dir(copy.path("run=000001/dt=2026-11-30")).unwrap();
             copy.write("run=000001/dt=2026-11-30/part.parquet", "rows");
-            let left = "is left in a run that was pruned";
+            let left = "is left over in a pruned run";
             vec![
                 ("run=000001/dt=2026-11-30".to_owned(), left),
                 ("run=000001/dt=2026-11-30/part.parquet".to_owned(), left),
@@ -149,7 +149,7 @@ pub(super) const NAMES: &[Damage] = &[
         plant: |copy| {
             copy.remove("run=000001/_pruned.json");
             let file = copy.files(1, "data").remove(0);
-            sign(file, "is in the manifest and not there")
+            sign(file, "is in the manifest but missing")
         },
     },
     Damage {
@@ -159,14 +159,17 @@ pub(super) const NAMES: &[Damage] = &[
                 "run=000003/_pruned.json",
                 copy.read("run=000001/_pruned.json"),
             );
-            sign("run=000003/_pruned.json", "this is another run")
+            sign(
+                "run=000003/_pruned.json",
+                "as pruned, but is in another run",
+            )
         },
     },
     Damage {
         name: "a marker is damaged",
         plant: |copy| {
             copy.retype("run=000001/_pruned.json", "\"number\": 1", "\"number\": 2");
-            sign("run=000001/_pruned.json", "its body gives")
+            sign("run=000001/_pruned.json", "checksum mismatch")
         },
     },
 ];

@@ -98,7 +98,7 @@ fn includes_variables_final_and_old_keys_reach_the_files() {
     write_site(&mut job, "hdfs-site.xml", &later, "");
     job.load()
         .expect(2)
-        .says(&["${env.OUR_NAMENODE}", "has no value"]);
+        .says(&["${env.OUR_NAMENODE}", "a variable that is unset"]);
     job.set("OUR_NAMENODE", &hdfs().address());
     job.load().expect(0);
     let file = format!("{}/run=*/*/*/*.parquet", path_of(&job));
@@ -161,7 +161,9 @@ fn an_unsupported_erasure_coding_policy_is_named_without_a_retry() {
             .ec(&["-setPolicy", "-policy", XOR, "-path", &path_of(job)])
             .unwrap();
         let load = job.load().expect(69);
-        assert!(!load.stderr.contains("again"), "{}", load.stderr);
+        for retry in ["retry", "again"] {
+            assert!(!load.stderr.contains(retry), "{}", load.stderr);
+        }
         load.says(&["erasure coding", "xor", "hdfs ec"]);
     }
     assert_eq!((new.runs(), old.runs()), (0, 1));
