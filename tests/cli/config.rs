@@ -11,7 +11,7 @@ use test_support::Authority;
 
 use crate::{Broker, ends, logferry, write};
 
-/// Runs a broker on a port that is taken: it ends with 69 if it accepts its configuration.
+/// Runs a broker on an occupied port, so that it exits with 69 if it accepts its configuration.
 fn try_broker(text: &str, variables: &[(&str, &str)]) -> Output {
     let dir = TempDir::new().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -26,7 +26,7 @@ fn try_broker(text: &str, variables: &[(&str, &str)]) -> Output {
     command.envs(variables.iter().copied()).output().unwrap()
 }
 
-/// Loads `t` by the smallest job file with more lines at the end of `[source]`.
+/// Loads `t` with a minimal job file, with `more` appended to `[source]`.
 fn load(broker: &Broker, more: &str, variables: &[(&str, &str)]) -> Output {
     let (dir, address) = (broker.dir.path(), &broker.address);
     let dataset = dir.join("dataset");

@@ -1,4 +1,4 @@
-//! What the commands say to an operator: one broker on a disk of its own, the binary as people call it.
+//! Tests of command output. They run the binary as an operator would, against a single broker.
 
 #![expect(
     clippy::unwrap_used,
@@ -52,7 +52,7 @@ impl Broker {
         Self::start_with("")
     }
 
-    /// With these lines in its `[broker]` table.
+    /// Starts a broker with these lines in its `[broker]` table.
     fn start_with(settings: &str) -> Self {
         let port = test_support::free_ports(1).unwrap().pop().unwrap();
         let address = format!("127.0.0.1:{port}");
@@ -79,7 +79,7 @@ impl Broker {
         command.output().unwrap()
     }
 
-    /// What a command prints that must succeed and say nothing else.
+    /// Runs a command that must succeed with nothing on standard error, and returns its standard output.
     fn ok(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         let error = String::from_utf8(output.stderr).unwrap();
@@ -278,7 +278,7 @@ fn a_data_directory_that_is_none_ends_with_2_and_one_in_use_says_by_whom() {
         assert!(told.contains("try: data_dir must be a directory"), "{told}");
     }
     let broker = Broker::start();
-    // It listens before it has its directory, and answers after.
+    // The broker listens before it locks its directory, but responds only afterwards.
     assert!(broker.run(&["topics"]).status.success());
     let data = broker.dir.path().join("data");
     let (told, exit) = refused(&["--listen", "127.0.0.1:0"], &data);

@@ -1,4 +1,4 @@
-//! Output for scripts, for terminals, and of the built-in manual.
+//! Output for scripts and terminals, and the built-in manual.
 
 use std::process::{Command, Stdio};
 

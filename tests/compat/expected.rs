@@ -1,11 +1,11 @@
-//! The table of clients and capabilities: what every test of `smoke` and the document hold to.
+//! The table of clients and capabilities. Both the `smoke` tests and `docs/clients.md` must match it.
 //!
-//! A cell is *ok* unless [`LACKS`] or [`KNOWN_GAPS`] has it. A cell of [`KNOWN_GAPS`] that works fails its test: the
-//! row goes away in the change that mends it, and the document with it.
+//! A cell is *ok* unless [`LACKS`] or [`KNOWN_GAPS`] lists it. A known gap that works fails its test, so the
+//! change that closes a gap must also remove its row and update the document.
 
 use crate::programs::{CLIENTS, Client};
 
-/// A capability, and what its check does.
+/// Each capability with a description of its check.
 pub(crate) const CAPABILITIES: [(&str, &str); 17] = [
     (
         "none",
@@ -53,7 +53,7 @@ pub(crate) const CAPABILITIES: [(&str, &str); 17] = [
     ),
 ];
 
-/// What a client cannot do with any broker.
+/// Capabilities that a client lacks with any broker.
 pub(crate) const LACKS: &[(Client, &[&str], &str)] = &[
     (
         Client::Kcat,
@@ -85,10 +85,10 @@ pub(crate) const LACKS: &[(Client, &[&str], &str)] = &[
     ),
 ];
 
-/// What our broker cannot do yet. Empty, but for what later issues bring.
+/// Capabilities that our broker does not support yet.
 pub(crate) const KNOWN_GAPS: &[(&[Client], &[&str], &str)] = &[];
 
-/// What a cell must come to.
+/// The expected result of a cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cell {
     Works,
@@ -112,7 +112,7 @@ pub(crate) fn cell(client: Client, capability: &str, ours: bool) -> Cell {
     }
 }
 
-/// The part of `docs/clients.md` between its marks.
+/// The part of `docs/clients.md` between its markers.
 fn document() -> String {
     let mut text = String::from("| |");
     for client in CLIENTS {

@@ -1,4 +1,4 @@
-//! franz-go's own suite, `pkg/kgo`, as its authors wrote it.
+//! franz-go's own test suite, `pkg/kgo`, unmodified.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use test_support::{Process, Scratch};
 use crate::programs;
 use crate::target::Target;
 
-/// Those of the suite's tests that talk to a broker.
+/// The tests of the suite that talk to a broker.
 const PATTERN: &str = "^(TestIssue|TestConsume|TestPause|TestAddRemove|TestGroup|TestDirect|TestTxnEtl|TestPing\
      |TestPooling|TestHookPollStart$)";
 
-/// Its consumers wait for ever where there are no transactions, so it is not run against our broker.
+/// This test's consumers hang without transactions, so it does not run against our broker.
 const TRANSACTIONS: &str = "^TestTxnEtl$";
 
-/// 80 s on Apache Kafka.
+/// The suite takes 80 s on Apache Kafka.
 const PATIENCE: Duration = Duration::from_secs(280);
 
 /// A topic of the suite has up to three partitions, and 5,000 records rather than half a million.
@@ -34,7 +34,7 @@ fn allowed() -> BTreeMap<&'static str, &'static str> {
         .collect()
 }
 
-/// What became of each test; of its parts, too (`TestGroupETL/range`).
+/// Returns the outcome of each test, including subtests (`TestGroupETL/range`).
 fn outcomes(printed: &str) -> BTreeMap<String, String> {
     let mut outcomes = BTreeMap::new();
     for line in printed.lines() {
@@ -92,7 +92,7 @@ fn run(target: &Target) -> (BTreeMap<String, String>, String) {
     (outcomes, printed)
 }
 
-/// One sentence for each test that is not as the list says.
+/// Returns one message per test whose outcome contradicts the allow list.
 fn problems(outcomes: &BTreeMap<String, String>, allowed: &BTreeMap<&str, &str>) -> Vec<String> {
     let mut problems = Vec::new();
     for (name, outcome) in outcomes {

@@ -1,4 +1,4 @@
-//! The same scenarios against our broker and against Apache Kafka, by clients and tools that are not ours.
+//! Runs third-party clients and tools through the same scenarios against our broker and Apache Kafka.
 //!
 //! | module | what it shows |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The clients' programs: fetched and built once into the cache, then a command to run.
+//! The client programs, which are fetched and built once and then cached.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -30,11 +30,11 @@ pub(crate) const CLIENTS: [Client; 8] = [
     Client::Aiokafka,
 ];
 
-/// The package of franz-go whose own suite we run.
+/// The franz-go package whose test suite we run.
 pub(crate) const KGO: &str = "github.com/twmb/franz-go/pkg/kgo";
 
 impl Client {
-    /// As its lines begin.
+    /// The prefix of the client's output lines.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Kcat => "kcat",
@@ -48,7 +48,7 @@ impl Client {
         }
     }
 
-    /// What the document says of its version, and what a lock file must therefore hold.
+    /// The version as documented, and the text that a lock file must contain for it.
     pub(crate) const fn version(self) -> (&'static str, &'static str) {
         match self {
             Self::Kcat => ("Debian's, librdkafka 2.0 or newer", ""),
@@ -62,7 +62,7 @@ impl Client {
         }
     }
 
-    /// Its program, to be given BROKERS and NAME; fetches and builds what is missing.
+    /// Returns the client's command, which takes BROKERS and NAME. Fetches and builds it if necessary.
     pub(crate) fn command(self) -> Command {
         match self {
             Self::Kcat => Command::new(folder().join("kcat.sh")),
@@ -86,7 +86,7 @@ impl Client {
                 let sources = [("JavaSmoke.java", source)];
                 let classes = test_support::compile_java("smoke", &sources, &jars).unwrap();
                 let class_path = format!("{}:{}/*", classes.display(), jars.display());
-                // Not as the helpers: the native codecs are wanted, and they unpack themselves.
+                // Unlike the helpers, this JVM needs the native codecs, which unpack themselves.
                 let mut command = test_support::java(256, &class_path);
                 command.arg("JavaSmoke");
                 command
@@ -95,7 +95,7 @@ impl Client {
     }
 }
 
-/// The suite's program and the folder it wants to run in.
+/// The suite's executable and its working directory.
 pub(crate) fn kgo() -> (PathBuf, PathBuf) {
     let program = go_programs().join("kgo.test");
     let sources = test_support::go_package_folder(&folder().join("go"), KGO).unwrap();
@@ -111,7 +111,7 @@ fn python(program: &str) -> Command {
     let requirements = include_str!("clients/python/requirements.txt");
     let python = Python::with_requirements("python-clients", requirements).unwrap();
     let mut command = python.command();
-    // Nothing is written beside the sources.
+    // Keep bytecode out of the source tree.
     command.arg("-B").arg(folder().join("python").join(program));
     command
 }

@@ -1,4 +1,4 @@
-//! Each client's program against each broker, its lines compared with the table, and its codecs with the log.
+//! Runs each client against each broker. Checks its output against the table, and its codecs against the log.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::expected::{CAPABILITIES, Cell, cell};
 use crate::programs::Client;
 use crate::target::Target;
 
-/// The slowest takes 15 s; one that meets errors everywhere waits for each.
+/// The slowest client takes 15 s, but a failing one may time out in every check.
 const PATIENCE: Duration = Duration::from_secs(240);
 
 /// Codec of partition 0, 1, …
@@ -24,7 +24,7 @@ const CODECS: [(&str, Compression); 5] = [
     ("zstd", Compression::Zstd),
 ];
 
-/// What a client said of one capability.
+/// A client's result for one capability.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Line {
     status: String,
@@ -92,7 +92,7 @@ fn check(client: Client, target: &Target) {
     );
 }
 
-/// All that the client's program printed; it is killed if it takes too long.
+/// Runs a client and returns its output. Kills it on timeout.
 fn run(client: Client, address: &str, topic: &str) -> String {
     let mut command = client.command();
     command.args([address, topic]);
@@ -127,7 +127,7 @@ fn lines(client: Client, printed: &str) -> Vec<Line> {
     lines
 }
 
-/// One sentence for each cell that is not as expected.
+/// Returns one message per unexpected result.
 fn problems(client: Client, ours: bool, lines: &[Line]) -> Vec<String> {
     let mut problems = Vec::new();
     for (capability, _) in CAPABILITIES {

@@ -1,4 +1,4 @@
-//! What a scenario runs against.
+//! The brokers that scenarios run against.
 
 use std::net::TcpStream;
 use std::process::Command;
@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use test_support::{Kafka, KafkaOptions, Process, Scratch};
 
-/// A debug build on a busy machine.
+/// Long enough for a debug build on a busy machine.
 const START_PATIENCE: Duration = Duration::from_secs(30);
 
 /// A broker to talk to.
 pub(crate) enum Target {
-    /// A `logferry broker` of this test's own.
+    /// A dedicated `logferry broker`.
     Ours(OurBroker),
     /// The Apache Kafka that all tests share.
     ApacheKafka,
-    /// An Apache Kafka of this test's own, for one that kills it.
+    /// A dedicated Apache Kafka, for a test that kills it.
     OwnApacheKafka(Box<Kafka>),
 }
 
@@ -41,7 +41,7 @@ impl Target {
         }
     }
 
-    /// By our own command line, which knows both.
+    /// Creates a topic with our CLI, which works with both brokers.
     pub(crate) fn create_topic(&self, topic: &str, partitions: i32) {
         let output = logferry()
             .args(["topics", "--brokers", self.address(), "create", topic])
@@ -52,7 +52,7 @@ impl Target {
         assert!(output.status.success(), "{topic}: {printed}");
     }
 
-    /// SIGKILL, then the same broker on the same files again.
+    /// Sends SIGKILL, then restarts the broker on the same files.
     pub(crate) fn kill_and_restart(&mut self) {
         match self {
             Self::Ours(broker) => broker.kill_and_restart(),
@@ -64,7 +64,7 @@ impl Target {
         }
     }
 
-    /// The end of our broker's log, for a message; Kafka's is not of interest.
+    /// The tail of our broker's log, for failure messages. Kafka's log is omitted.
     pub(crate) fn log(&self) -> String {
         match self {
             Self::Ours(broker) => {
@@ -76,11 +76,11 @@ impl Target {
     }
 }
 
-/// Below a guard, so that it ends with the test process, and its data with it.
+/// A broker under a guard, which stops it and removes its data when the test process exits.
 pub(crate) struct OurBroker {
     process: Process,
     address: String,
-    // After the process, because it is dropped after it.
+    // Declared after the process so that it is dropped last.
     folder: Scratch,
 }
 

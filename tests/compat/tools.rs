@@ -1,4 +1,4 @@
-//! Kafka's command lines and load generators, by their Java classes, and what they print.
+//! Runs Kafka's command-line tools and load generators by their Java classes, and checks their output.
 
 use test_support::kafka;
 
@@ -29,7 +29,7 @@ fn long_tools_apache_kafka() {
     assert!(problems.is_empty(), "{}", problems.join("\n\n"));
 }
 
-/// The tools in an order in which each finds what the one before left. One sentence for each that failed.
+/// Runs the tools in order, each building on the previous one. Returns one message per failure.
 fn run_all(target: &Target) -> Vec<String> {
     let topic = test_support::random_topic("tools");
     let mut tools = Tools {
@@ -116,7 +116,7 @@ fn configs(tools: &mut Tools<'_>) {
     );
 }
 
-/// On the group that `ConsumerPerformance` left, whose offsets are at the ends.
+/// Uses the group left by `ConsumerPerformance`, whose offsets are at the log ends.
 fn consumer_groups(tools: &mut Tools<'_>) {
     let group = ["--group", "perf"];
     tools.connected(CONSUMER_GROUPS, &["--list"], &["perf"]);
@@ -177,7 +177,7 @@ fn offsets_and_records(tools: &mut Tools<'_>) {
     let text = format!(r#"{{"partitions":[{row}],"version":1}}"#);
     std::io::Write::write_all(&mut file, text.as_bytes()).unwrap();
     let path = file.path().to_str().unwrap();
-    // More records may lie in the other partitions than in this one.
+    // The other partitions may hold more records than this one.
     let end_of_0 = ends
         .lines()
         .find_map(|line| line.strip_prefix(&format!("{}:0:", tools.topic)));
@@ -203,7 +203,7 @@ struct Tools<'a> {
 }
 
 impl Tools<'_> {
-    /// Runs a tool that must end well and print these texts. Returns what it printed.
+    /// Runs a tool that must succeed and print these texts. Returns its output.
     fn run(&mut self, class: &str, arguments: &[&str], texts: &[&str]) -> String {
         let (ended_well, printed) = output(class, arguments);
         self.judge(class, arguments, ended_well, texts, &printed);
@@ -266,7 +266,7 @@ impl Tools<'_> {
     }
 }
 
-/// Whether a tool ended with 0, and all that it printed. Each has time-outs of its own, a minute at most.
+/// Runs a tool and returns its success and output. Each tool has its own timeouts, of a minute at most.
 fn output(class: &str, arguments: &[&str]) -> (bool, String) {
     let mut command = kafka().tool_command(class);
     let output = command

@@ -1,4 +1,5 @@
-//! Kafka's verifiable producer and consumer while the broker is killed: what was acknowledged is there, once, in order.
+//! Runs Kafka's verifiable producer and consumer while the broker is killed. Every acknowledged record must
+//! appear exactly once and in order.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -12,12 +13,12 @@ use test_support::{Process, Scratch, kafka, random_topic, wait_until};
 use crate::target::Target;
 
 const RECORDS: usize = 20_000;
-/// A second: the run takes ten seconds, more by the times that the broker is away.
+/// Records per second. The run takes ten seconds plus the broker's downtime.
 const THROUGHPUT: &str = "2000";
 const KILLS: usize = 5;
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// It would send each record once only; as most producers, it shall go on where the broker comes back.
+/// The tool does not retry by default. Like most producers, it should continue when the broker returns.
 const PRODUCER: &str = "enable.idempotence=true\nretries=2147483647\ndelivery.timeout.ms=120000\n\
      request.timeout.ms=5000\nmax.in.flight.requests.per.connection=5\nreconnect.backoff.max.ms=200\n";
 
@@ -46,7 +47,7 @@ fn check(mut target: Target) {
     println!("{count} records acknowledged while the broker was killed {KILLS} times");
     assert_eq!(count, RECORDS, "each was to be acknowledged in the end");
 
-    // What the producer wrote in which order: its values are the numbers from 0 on.
+    // The values count up from 0, so they show the order in which the producer wrote.
     let logged = read_log(target.address(), &topic);
     for (partition, records) in &acknowledged {
         let values: Vec<u64> = logged[partition].values().copied().collect();
@@ -201,7 +202,7 @@ fn read_log(address: &str, topic: &str) -> Records {
     })
 }
 
-/// What a tool printed under this name.
+/// Returns the events with this name that a tool printed.
 fn named(tool: &Process, name: &str) -> Vec<Value> {
     let printed = tool.output().unwrap();
     // The last line may be half written.

@@ -1,4 +1,5 @@
-//! Wrong input of every kind: the exit code, an error with thing, cause and remedy, and nothing half published.
+//! Bad input of every kind. Checks the exit code, that the error gives subject, cause and remedy, and that
+//! nothing is partially published.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -100,7 +101,7 @@ fn each_kind_of_bad_record_fails_the_run_by_name_or_is_set_aside() {
 
 #[test]
 fn a_record_without_a_usable_time_is_kept_in_the_default_partition() {
-    // -1 is Kafka's "no timestamp", 0 what unset fields hold: neither may open 1970's directories.
+    // -1 is Kafka's "no timestamp", and unset fields hold 0. Neither may create directories for 1970.
     let lines: Vec<String> = [-1, 0]
         .iter()
         .map(|ts| format!(r#"{{"n":1,"ts":{ts}}}"#))
@@ -424,7 +425,7 @@ fn links_inside_a_run_are_named_and_not_followed() {
     );
     fs::remove_file(run.join("loop")).unwrap();
     job.verify();
-    // Lost working directories are made again.
+    // Missing working directories are recreated.
     fs::remove_dir_all(Path::new(&job.dataset).join(".logferry/staging")).unwrap();
     assert_eq!(job.load().expect(0).json["outcome"], "nothing");
 }

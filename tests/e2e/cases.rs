@@ -49,7 +49,7 @@ fn a_task_that_fails_among_others_publishes_nothing_and_moves_no_offset() {
     job.load().expect(65).says(&["offset 599"]);
     assert_eq!((job.runs(), job.rows()), (1, 300));
     job.edit("[limits]", "[records]\nbad_records = 'reject'\n[limits]");
-    // From where the first run ended, the failed one notwithstanding.
+    // The load continues where the first run ended, despite the failed one.
     let next = job.load().expect(0);
     assert_eq!(next.manifest()["ranges"][0]["start"], 300);
     assert_eq!(job.rows(), 599);
@@ -74,7 +74,7 @@ fn the_lost_answer_to_the_publishing_rename_on_hdfs_is_looked_up() {
     let load = asleep_at(job.load_command(&[]), "publish.before");
     proxy.set(Fault::DropAnswers);
     test_support::process::send(load.id(), Signal::CONT).unwrap();
-    // It has happened, and nobody was told.
+    // The rename has happened, but its response was lost.
     let run = format!("/{name}/run=000001");
     test_support::wait_until(PATIENCE, || {
         hdfs.web().list(&run).is_ok_and(|found| found.is_some())
@@ -100,7 +100,7 @@ fn a_task_that_runs_twice_at_once_counts_once() {
         command
     };
     for line in text.lines() {
-        // Both have written everything when one of them goes on.
+        // Both attempts have written everything before either continues.
         let mut slow = task(line);
         slow.env("FAILPOINTS", "task.reported=1*return(stop)");
         let slow = spawn(slow);
@@ -123,7 +123,7 @@ fn consumer_groups_and_data_files_do_not_decide_where_a_run_starts() {
     send(&events(0, 50, 100));
     let job = Job::new(kafka.bootstrap(), &topic, "");
     job.edit("topics", &format!("lag_group = '{topic}'\ntopics"));
-    // Another member of the group takes part in it all the time.
+    // The group has another active member throughout.
     let mut member = std::process::Command::new("kcat")
         .args(["-b", kafka.bootstrap(), "-G", &topic, &topic])
         .stdout(std::process::Stdio::null())
@@ -135,7 +135,7 @@ fn consumer_groups_and_data_files_do_not_decide_where_a_run_starts() {
     assert_eq!(job.load().expect(0).rows(), 10);
     member.kill().unwrap();
     member.wait().unwrap();
-    // A group offset that nobody reached, and data files that somebody moved away.
+    // Commit a group offset that no load reached, and move data files away.
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let config = ClientConfig {

@@ -1,4 +1,4 @@
-//! Inferred columns, the rest column, and the account of everything that a load did not take.
+//! Inferred columns, the rest column, and the reporting of data that a load dropped.
 
 use std::fs;
 
@@ -259,7 +259,7 @@ fn inferred_and_declared_columns_have_a_limit() {
         .says(&["20001 columns", "the limit is 20000"]);
 }
 
-/// An event in the manner of GitHub's. Pushes and issues differ at every level.
+/// A GitHub-style event. Pushes and issues differ at every level.
 fn github_event(n: u32, is_push: bool) -> Value {
     let mut event = json!({"id": n, "actor": {"id": n % 97, "login": format!("üser \"{n}\"")}, "public": n.is_multiple_of(2)});
     if is_push {

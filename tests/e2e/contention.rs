@@ -1,4 +1,4 @@
-//! Loads at once, and loads that sleep through each other (A4: I4).
+//! Concurrent loads, and loads that are paused while others run (A4: I4).
 
 use std::time::Duration;
 
@@ -38,8 +38,8 @@ fn three_loads_started_together_twenty_times() {
     assert!(codes.contains(&0));
 }
 
-/// How a load ends that slept at a step while others took its place: before it owned anything it is a load like
-/// any other, and what it had published stays published.
+/// Returns the exit code of a load that was paused at `step` while others took over. A load that owned
+/// nothing yet runs normally, and a published run stays published.
 fn exit_after_sleep_at(step: &str) -> i32 {
     let place = |step| STEPS.iter().position(|known| *known == step);
     let owned = place("staging.made")..place("publish.after");
@@ -58,7 +58,7 @@ fn a_load_that_sleeps_at_any_step_publishes_nothing_twice() {
         let reader = Reader::start(&job.dataset);
         let sleeper = asleep_at(job.load_command(&[]), step);
         pause(Duration::from_millis(150));
-        // Others take over, publish two runs, clear away, and delete what the first of them brought.
+        // Other loads take over, publish two runs and clean up, and the first run is pruned.
         for _ in 0..3 {
             let other = job.load();
             assert_eq!(other.code, 0, "{step}: {}", other.stderr);

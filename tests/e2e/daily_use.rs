@@ -1,4 +1,4 @@
-//! The words and reports of `load` and `status`, a wrong cluster, and a principal with few rights.
+//! The output of `load` and `status`, a wrong cluster, and a principal with few permissions.
 
 use std::process::Command;
 use std::sync::Arc;

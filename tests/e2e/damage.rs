@@ -1,5 +1,5 @@
-//! `logferry verify` as an auditor: a healthy dataset of several runs, partitions, groups and rejected records, on
-//! which it finds nothing, and every kind of damage planted by hand, each on a fresh copy and found by name.
+//! `logferry verify` must pass a healthy dataset with several runs, partitions, groups and rejected records,
+//! and must identify every kind of damage, each applied to a fresh copy.
 
 mod data_files;
 mod manifests;
@@ -85,7 +85,7 @@ impl Copy {
         fs::rename(self.path(from), self.path(to)).unwrap();
     }
 
-    /// Flips a bit of the byte that stands so far from the start, or from the end if negative.
+    /// Flips a bit of the byte at `at`, counted from the end if negative.
     fn flip(&self, name: &str, at: i64) {
         let mut bytes = self.read(name);
         let length = i64::try_from(bytes.len()).unwrap();
@@ -94,7 +94,7 @@ impl Copy {
         self.write(name, bytes);
     }
 
-    /// Replaces text in a document, and leaves its checksum.
+    /// Replaces text in a document without updating its checksum.
     fn retype(&self, name: &str, from: &str, to: &str) {
         let text = String::from_utf8(self.read(name)).unwrap();
         assert!(text.contains(from), "{from} is not in {text}");
@@ -106,7 +106,7 @@ impl Copy {
         serde_json::from_slice::<Value>(&text).unwrap()["body"].take()
     }
 
-    /// Edits a manifest and seals it again, as someone would who wants it to look sound.
+    /// Edits a manifest and reseals it so that it looks valid.
     fn edit(&self, run: u64, edit: impl FnOnce(&mut Value)) {
         let mut body = self.manifest(run);
         edit(&mut body);
@@ -133,8 +133,8 @@ impl Copy {
         self.files(3, "data").remove(0)
     }
 
-    /// Rewrites a file of run 3 by a statement of Python on the table `t`, and fixes its length, checksum and rows
-    /// in the manifest.
+    /// Rewrites a file of run 3 with a Python statement on the table `t`, and updates its length, checksum
+    /// and row count in the manifest.
     fn rewrite(&self, name: &str, statement: &str) {
         let program = format!(
             "import sys, pyarrow as pa, pyarrow.parquet as pq, pyarrow.compute as pc\n\
@@ -180,10 +180,10 @@ fn add(value: &mut Value, number: i64) {
     *value = (value.as_i64().unwrap() + number).into();
 }
 
-/// Where a damage shows, and how.
+/// The expected problems, as path and message fragment.
 type Signs = Vec<(String, &'static str)>;
 
-/// What to plant, and what must be found.
+/// The damage to apply, and the problems that it must cause.
 struct Damage {
     name: &'static str,
     plant: fn(&Copy) -> Signs,
@@ -197,7 +197,7 @@ fn manifest_of(run: u64) -> String {
     format!("run={run:06}/_manifest.json")
 }
 
-/// Plants each and looks for its signs: found where they are, and nothing that is sound is accused.
+/// Applies each damage, and asserts that `verify` reports the expected problems and blames no intact run.
 fn each_is_found(damages: &[Damage]) {
     let healthy = healthy();
     for Damage { name, plant } in damages {
@@ -258,7 +258,7 @@ fn the_newest_run_alone_and_without_reading() {
         (&report["runs"], &report["counts"]["rows"]),
         (&json!(5), &json!(39))
     );
-    // What lies before the newest is not its business, but for what the newest continues.
+    // `--newest` ignores earlier runs, except for the link to the previous one.
     copy.flip(&copy.data(), 60);
     assert_eq!(copy.verify(&["--newest"]).0, 0);
     assert_eq!(copy.verify(&["--without-data"]).0, 0, "nothing is read");
@@ -271,7 +271,7 @@ fn the_newest_run_alone_and_without_reading() {
         problem.contains("continues a run=000004 that has since been replaced"),
         "{problem}"
     );
-    // Lengths are looked at without reading.
+    // Lengths are checked without reading the data.
     let file = copy.data();
     copy.write(&file, "short");
     let (code, report) = copy.verify(&["--without-data"]);

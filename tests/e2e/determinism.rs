@@ -45,7 +45,7 @@ fn threads_time_zone_fetch_sizes_and_memory_change_no_byte() {
     let variants = [
         ("threads = 1\nprefetch_bytes = '10KiB'", false),
         ("threads = 4\nprefetch_bytes = '3MiB'", false),
-        // The smallest share, so that the long rows wait on disk.
+        // The smallest memory share per thread, so that the long rows spill to disk.
         ("threads = 64\nmemory = '64MiB'", true),
     ];
     for (engine, spills) in variants {

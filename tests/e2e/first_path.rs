@@ -1,10 +1,10 @@
-//! The thinnest path, then through every pair of broker and store.
+//! The basic load path, with every combination of broker and store.
 
 use std::process::Stdio;
 
 use crate::harness::{Job, OurBroker, assert_success, events, list, logferry, produce};
 
-/// What foreign readers see: count, sum of `n`, types, hours; from pyarrow and `DuckDB`.
+/// Reads the count, the sum of `n`, the types and the hours with pyarrow and `DuckDB`.
 const READ_BACK: &str = "
 import sys, glob, json, pyarrow.parquet as pq, duckdb
 files = sorted(glob.glob(sys.argv[1] + '/run=*/**/part-*.parquet', recursive=True))

@@ -15,7 +15,7 @@ with open(sys.argv[1]) as f, open(sys.argv[2], 'w') as out:
         out.write(json.dumps({k: None if v in ('NA', '') else int(float(v)) if k in numbers else v for k, v in row.items()}) + '\\n')
 ";
 
-/// Compares what was loaded with the CSV, as multisets of whole rows.
+/// Compares the loaded rows with the CSV, as multisets.
 const COMPARE: &str = "
 import sys, csv, glob, collections, pyarrow.parquet as pq
 names = ['year','month','day','dep_time','sched_dep_time','dep_delay','arr_time','sched_arr_time','arr_delay','carrier','flight','tailnum','origin','dest','air_time','distance','dep_hour','minute']
@@ -71,7 +71,7 @@ fn schema(hour: &str) -> String {
     format!("[schema]\ncolumns = [{}]\n", columns.join(", "))
 }
 
-/// The flights lie years back: the window must reach them.
+/// The flights are years old, so the window must be wide.
 const BY_DAY: &str = "[grouping]\nevent_time = ['time_hour']\nmax_past = '36500d'\n";
 
 fn load_and_compare(brokers: &str, topic: &str, create: impl Fn(&str)) {
@@ -92,7 +92,7 @@ fn load_and_compare(brokers: &str, topic: &str, create: impl Fn(&str)) {
     let refused = Job::on_hdfs(brokers, topic, &collides);
     refused.load().expect(2).says(&["hour"]);
 
-    // … and solved by the job file: another name for the column, and days alone as directories.
+    // … and the job file resolves it by renaming the column and grouping by day only.
     let solved = format!(
         "{}{BY_DAY}keys = [{{name='dt', time='%Y-%m-%d'}}]\n",
         schema("{name='dep_hour', field='hour', type='int64'}")

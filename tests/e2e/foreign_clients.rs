@@ -1,4 +1,4 @@
-//! Foreign clients and tools against our broker, unmodified: kcat, the Java 4 producer, Kafka's log dump.
+//! Unmodified third-party clients and tools against our broker: kcat, the Java 4 producer, Kafka's log dump.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -123,7 +123,7 @@ fn the_java_producer_works_and_kafkas_own_tool_reads_our_log() {
     assert!(checked > 8, "only {checked} files");
 }
 
-/// The directory of a partition below a broker's data.
+/// Finds a partition's directory under a broker's data directory.
 fn find(below: &Path, partition: &str) -> std::path::PathBuf {
     let mut open = vec![below.to_path_buf()];
     while let Some(dir) = open.pop() {

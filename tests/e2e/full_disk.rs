@@ -1,4 +1,4 @@
-//! A broker whose disk somebody else has filled.
+//! A broker whose disk another process has filled.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -18,7 +18,7 @@ fn fill(path: &Path) {
 
 #[test]
 fn a_broker_killed_on_a_full_disk_starts_and_topics_can_be_read_and_deleted() {
-    // Beyond the room that producers leave free.
+    // Larger than the free space that the broker reserves.
     let disk = Tmpfs::mount(128 << 20).unwrap();
     let mut broker = OurBroker::start_in(disk.path());
     let lines = events(0, 100, 10);

@@ -1,4 +1,4 @@
-//! What the tests stand on: a broker of ours as a process, a job in a folder of its own, loads and their results.
+//! The test harness: a broker process, a job in its own directory, and loads with their results.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -37,7 +37,7 @@ impl OurBroker {
         Self::start_with(&[])
     }
 
-    /// One with the topic `t`, and these records in its only partition.
+    /// Starts a broker with these records in the only partition of the topic `t`.
     pub(crate) fn holding(records: &[impl ToString]) -> Self {
         let broker = Self::start();
         broker.create_topic("t", 1, &[]);
@@ -54,7 +54,7 @@ impl OurBroker {
         );
     }
 
-    /// With `LOGFERRY__BROKER__…` settings.
+    /// Starts a broker with `LOGFERRY__BROKER__…` settings.
     pub(crate) fn start_with(settings: &[(&str, &str)]) -> Self {
         let port = test_support::free_ports(1).unwrap()[0];
         Self::run(
@@ -64,19 +64,19 @@ impl OurBroker {
         )
     }
 
-    /// With its files below another folder, such as that of a small disk.
+    /// Starts a broker with its files under `folder`, for example on a small disk.
     pub(crate) fn start_in(folder: &Path) -> Self {
         let port = test_support::free_ports(1).unwrap()[0];
         let dir = TempDir::new_in(folder).unwrap();
         Self::run(format!("127.0.0.1:{port}"), dir, &[])
     }
 
-    /// Starts a broker again on what [`Self::stop_cleanly`] left.
+    /// Restarts a broker that [`Self::stop_cleanly`] stopped.
     pub(crate) fn restart(address: &str, dir: TempDir) -> Self {
         Self::run(address.to_owned(), dir, &[])
     }
 
-    /// One whose log goes into a pipe, and the end of that which nobody reads.
+    /// Starts a broker that logs to a pipe, and returns the pipe's unread end.
     pub(crate) fn start_unread(settings: &[(&str, &str)]) -> (Self, ChildStderr) {
         let mut broker = Self::start_with(settings);
         broker.kill();
@@ -107,18 +107,18 @@ impl OurBroker {
         broker
     }
 
-    /// SIGKILL; waits for the end of the process.
+    /// Sends SIGKILL and waits for the process to exit.
     pub(crate) fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// Starts it where it was after [`Self::kill`], without waiting for anything.
+    /// Restarts the broker after [`Self::kill`], without waiting for it.
     pub(crate) fn start_again(&mut self) {
         self.child = spawn_broker(&self.address, self.folder(), &self.settings);
     }
 
-    /// The same, with other settings.
+    /// Restarts the broker with different settings.
     pub(crate) fn start_again_with(&mut self, settings: &[(&str, &str)]) {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         self.settings = settings.iter().map(owned).collect();
@@ -126,19 +126,19 @@ impl OurBroker {
         self.wait();
     }
 
-    /// The same, as one that is not configured.
+    /// Restarts the broker with the default settings.
     pub(crate) fn start_without_settings(&mut self) {
         self.settings.clear();
         self.start_again();
         self.wait();
     }
 
-    /// Where its data are, in `data`.
+    /// The directory that contains `data`.
     pub(crate) fn folder(&self) -> &Path {
         self.dir.as_ref().unwrap().path()
     }
 
-    /// What this process of it has logged so far.
+    /// The log output of the current process.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.folder().join("log")).unwrap()
     }
@@ -148,7 +148,7 @@ impl OurBroker {
         test_support::process::send(self.child.id(), signal).unwrap();
     }
 
-    /// Waits for it to end by itself.
+    /// Waits for the broker to exit.
     pub(crate) fn exit_code(&mut self) -> Option<i32> {
         test_support::wait_until(Duration::from_secs(20), || {
             self.child.try_wait().unwrap().is_some()
@@ -157,7 +157,7 @@ impl OurBroker {
         self.child.wait().unwrap().code()
     }
 
-    /// SIGTERM; it must end with 0. Returns where it listened and its folder.
+    /// Sends SIGTERM and asserts exit code 0. Returns the broker's address and directory.
     pub(crate) fn stop_cleanly(mut self) -> (String, TempDir) {
         test_support::process::send(self.child.id(), Signal::TERM).unwrap();
         test_support::wait_until(Duration::from_secs(20), || {
@@ -238,13 +238,13 @@ pub(crate) fn produce(brokers: &str, topic: &str, extra: &[&str], lines: &[Strin
     child.wait_with_output().unwrap()
 }
 
-/// Two days before the hour in which the tests began: the same at each call.
+/// Two days before the hour in which the tests started.
 static FIRST_EVENT_MS: LazyLock<i64> = LazyLock::new(|| {
     let hour = 3_600_000;
     now_ms() / hour * hour - 48 * hour
 });
 
-/// Events `from..to`, in time order from a fixed hour on, `per_hour` an hour.
+/// Events `from..to` in time order, starting at a fixed hour, with `per_hour` in each hour.
 pub(crate) fn events(from: u64, to: u64, per_hour: u64) -> Vec<String> {
     let start = *FIRST_EVENT_MS;
     (from..to)
@@ -259,7 +259,7 @@ pub(crate) fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
 
-/// A job file and where its dataset lies.
+/// A job file and the location of its dataset.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) dir: TempDir,
@@ -280,7 +280,7 @@ impl Job {
         Self::at(dir, brokers, &[topic], dataset, more)
     }
 
-    /// A job with brokers, topic and dataset alone.
+    /// A job with only brokers, topic and dataset.
     pub(crate) fn smallest(brokers: &str, topic: &str) -> Self {
         let job = Self::new(brokers, topic, "# inferred\n[grouping]\n");
         job.edit("[grouping]\n", "");
@@ -396,7 +396,7 @@ print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from {files} order by _partit
             .unwrap()
     }
 
-    /// `verify` in a process of its own: the report, which must say healthy.
+    /// Runs `verify`, asserts that the dataset is healthy, and returns the report.
     pub(crate) fn verify(&self) -> Value {
         let (code, report) = self.verify_report();
         assert_eq!(code, 0, "{report:#}");
@@ -421,7 +421,7 @@ print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from {files} order by _partit
         self.verify()["counts"]["rows"].as_u64().unwrap()
     }
 
-    /// Asserts that so many rows are there, each once.
+    /// Asserts that the dataset holds `records` rows and no duplicates.
     #[track_caller]
     pub(crate) fn prove(&self, records: u64, what: &str) {
         assert_eq!(self.rows(), records, "{what}");
@@ -430,7 +430,7 @@ print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from {files} order by _partit
         assert_eq!(rows, usize::try_from(records).unwrap(), "{what}");
     }
 
-    /// Published runs; none where no dataset was made yet (`verify` says so with 2).
+    /// The number of published runs; 0 if no dataset exists yet (`verify` exits with 2).
     pub(crate) fn runs(&self) -> u64 {
         let output = self.command("verify").arg("--json").output().unwrap();
         if output.status.code() == Some(2) {
@@ -444,8 +444,8 @@ print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from {files} order by _partit
         list(&Path::new(&self.dataset).join(".logferry/staging"))
     }
 
-    /// All `(partition, offset)` in a local dataset's data files, read by pyarrow, with their count: rows that
-    /// are there twice show as a difference.
+    /// Reads a local dataset with pyarrow. Returns the row count and the distinct `(partition, offset)`
+    /// pairs, which differ in number if there are duplicates.
     pub(crate) fn coordinates(&self) -> (usize, BTreeSet<(i64, i64)>) {
         let program = "
 import sys, glob, json, pyarrow.parquet as pq
@@ -464,7 +464,7 @@ print(json.dumps(rows))
     }
 }
 
-/// What a load came to.
+/// The outcome of a load.
 #[derive(Debug)]
 pub(crate) struct Loaded {
     pub(crate) code: i32,
@@ -483,14 +483,14 @@ impl From<Output> for Loaded {
 }
 
 impl Loaded {
-    /// Asserts the exit code, showing everything if it is another.
+    /// Asserts the exit code, and prints all output on a mismatch.
     #[track_caller]
     pub(crate) fn expect(self, code: i32) -> Self {
         assert_eq!(self.code, code, "{}\n{:#}", self.stderr, self.json);
         self
     }
 
-    /// Asserts that the message to the operator has a cause and a remedy and names these things.
+    /// Asserts that the error message has a cause and a remedy, and contains all of `things`.
     #[track_caller]
     pub(crate) fn says(&self, things: &[&str]) {
         for thing in ["error: ", "try: "].iter().chain(things) {
@@ -529,7 +529,7 @@ pub(crate) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "`{part}` is missing in:\n{text}");
 }
 
-/// Names of a directory's entries, sorted; none if it is not there.
+/// The sorted names of a directory's entries; empty if it does not exist.
 pub(crate) fn list(dir: &Path) -> Vec<String> {
     let Ok(entries) = fs::read_dir(dir) else {
         return Vec::new();
@@ -558,7 +558,7 @@ pub(crate) fn files_below(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Waits for a child, killing it at the time-out. Takes in what it prints meanwhile: a full pipe would stop it.
+/// Waits for a child, killing it on timeout. Drains its output meanwhile, because a full pipe would block it.
 pub(crate) fn wait(child: Child, patience: Duration) -> Output {
     let pid = child.id();
     let (sender, ended) = mpsc::channel();
@@ -574,7 +574,7 @@ pub(crate) fn wait(child: Child, patience: Duration) -> Output {
     output
 }
 
-/// A moment between two looks.
+/// Sleeps briefly between two polls.
 #[expect(
     clippy::disallowed_methods,
     reason = "a test's thread may sleep between two looks"
@@ -592,7 +592,7 @@ pub(crate) fn spawn(mut command: Command) -> Child {
         .unwrap()
 }
 
-/// Until a sleeper sleeps, and until one that was woken has ended.
+/// The timeout for a process to stop itself, or to exit once resumed.
 const SLEEPERS_PATIENCE: Duration = Duration::from_secs(120);
 
 /// Starts a program that stops itself at a step, and waits until it does.
@@ -613,13 +613,13 @@ pub(crate) fn wait_asleep(sleeper: &Child) {
     .unwrap();
 }
 
-/// Lets it go on to its end.
+/// Resumes a stopped program and waits for it to exit.
 pub(crate) fn wake(sleeper: Child) -> Loaded {
     test_support::process::send(sleeper.id(), Signal::CONT).unwrap();
     Loaded::from(wait(sleeper, SLEEPERS_PATIENCE))
 }
 
-/// What a closure came to, panics included.
+/// Runs a closure and converts a panic to an error.
 pub(crate) fn catching<T>(act: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(act)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
@@ -628,7 +628,7 @@ pub(crate) fn catching<T>(act: impl FnOnce() -> T) -> Result<T, String> {
     })
 }
 
-/// Reads a dataset over and over while others work on it, and checks that only whole runs are ever seen (I3).
+/// Polls a dataset while other processes change it, and checks that only complete runs are visible (I3).
 pub(crate) struct Reader {
     stop: std::sync::Arc<std::sync::atomic::AtomicBool>,
     thread: thread::JoinHandle<u64>,
@@ -652,7 +652,7 @@ impl Reader {
         Self { stop, thread }
     }
 
-    /// Ends it; panics if it ever saw a run that was not whole, or never looked.
+    /// Stops the reader. Panics if it saw an incomplete run or never polled.
     pub(crate) fn finish(self) {
         self.stop.store(true, std::sync::atomic::Ordering::Relaxed);
         let looks = self.thread.join().unwrap();
@@ -660,8 +660,8 @@ impl Reader {
     }
 }
 
-/// A published run has its manifest, and every file in it with its length, and no other file; unless it says that
-/// it was pruned or taken back, which it must say before the first of its data goes.
+/// Asserts that a published run has its manifest and exactly the listed files, with the listed lengths. A
+/// pruned or rewound run is exempt, but must be marked before any of its data is deleted.
 fn check_whole(run: &Path) {
     if let Err(problem) = look_at(run) {
         let has = |marker| run.join(marker).try_exists().unwrap();
@@ -692,7 +692,7 @@ fn look_at(run: &Path) -> Result<(), String> {
     }
 }
 
-/// Seeds of a campaign: those that `tests/long NAME --seeds A..B` names, or the usual ones.
+/// The seeds given to `tests/long NAME --seeds A..B`, or else `usual`.
 pub(crate) fn seeds(usual: std::ops::Range<u64>) -> std::ops::Range<u64> {
     let Ok(named) = std::env::var("LOGFERRY_TEST_SEEDS") else {
         return usual;
@@ -701,7 +701,7 @@ pub(crate) fn seeds(usual: std::ops::Range<u64>) -> std::ops::Range<u64> {
     from.parse().expect("a number")..to.parse().expect("a number")
 }
 
-/// All batches of a partition, transactions or not.
+/// Reads all batches of a partition, transactional or not.
 pub(crate) async fn read_partition(
     client: &Client,
     topic: &TopicName,

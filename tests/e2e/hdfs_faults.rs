@@ -1,5 +1,6 @@
-//! Each fault of `NameNode` and `DataNode`s at each step of the commit protocol: the load goes on by itself or ends
-//! with 69, never with anything half published, and the next load and `verify` have every record once.
+//! Injects each `NameNode` and `DataNode` fault at each step of the commit protocol. The load must recover or
+//! exit with 69, and never publish a partial run. After the next load, `verify` must find every record
+//! exactly once.
 //!
 //! ```text
 //! load ──step──► stops itself │ the fault strikes │ load goes on ──► 0, or 69
@@ -21,9 +22,9 @@ use crate::harness::{Job, Loaded, OurBroker, catching, events, pause, wait, wait
 use crate::kills::STEPS;
 
 const RECORDS: u64 = 200;
-/// Until a load that waits for nothing any more must have ended.
+/// The timeout for a load that is no longer blocked.
 const PATIENCE: Duration = Duration::from_secs(150);
-/// Loads that meet a fault together, each at a step of its own: starting nodes takes most of the time.
+/// The number of loads that share one fault, each at a different step. Starting nodes dominates the run time.
 const AT_ONCE: usize = 9;
 const LEASE: Duration = Duration::from_millis(1_000);
 
@@ -53,7 +54,7 @@ use Fault::{
     SpaceQuota,
 };
 
-/// By what must have an HDFS of its own.
+/// The faults are grouped by the HDFS cluster that they need.
 const OF_THE_NAMENODE: &[Fault] = &[
     NameNodeSleeps,
     NameNodeRestarts,
@@ -71,7 +72,7 @@ const OF_ONE_CLIENT: &[Fault] = &[
 ];
 
 impl Fault {
-    /// Whether it lasts until the load has ended.
+    /// Returns true if the fault lasts until the load exits.
     fn stays(self) -> bool {
         matches!(
             self,
@@ -79,7 +80,7 @@ impl Fault {
         )
     }
 
-    /// Where a fault that stays ends the load: up to this step; later ones need nothing more of what is missing.
+    /// The last step at which a lasting fault fails the load. Later steps do not need the failed resource.
     fn last_ended_at(self) -> &'static str {
         match self {
             DataNodesGone | SpaceQuota => "assemble.moved",
@@ -91,14 +92,14 @@ impl Fault {
         }
     }
 
-    /// How a load that meets it at a step must end.
+    /// The expected exit code of a load that hits the fault at `step`.
     fn exit_at(self, step: &str) -> i32 {
         let place = |step| STEPS.iter().position(|known| *known == step);
         let is_needed = TAKING_OVER.contains(&step) || place(step) <= place(self.last_ended_at());
         if self.stays() && is_needed { 69 } else { 0 }
     }
 
-    /// What the error of a load that it ended must name: one of these.
+    /// The error of a failed load must contain one of these strings.
     fn named(self) -> &'static [&'static str] {
         match self {
             NameNodeGone => &["no usable namenode", "no response from"],
@@ -111,14 +112,14 @@ impl Fault {
         }
     }
 
-    /// Whether a load is sure to wait for its end. Of the others not each makes a call wait: another thread's may meet it, or none
-    /// in time.
+    /// Returns true if a load is certain to wait for the fault to pass. Otherwise another thread's call may
+    /// hit the fault, or no call may hit it in time.
     fn is_felt_at(self, step: &str) -> bool {
         let stops_calls = matches!(self, NameNodeSleeps | NameNodeRestarts | SafeModePasses);
         stops_calls && step == "assemble.file_moved"
     }
 
-    /// How long the load meets it before it passes.
+    /// The duration of a transient fault.
     fn lasts(self) -> Duration {
         if matches!(self, NameNodeSleeps | AnswersLost) {
             // Beyond `store_timeout`.
@@ -128,10 +129,10 @@ impl Fault {
     }
 }
 
-/// What came of one fault at one step.
+/// The outcome of one fault at one step.
 type Outcome = Result<i32, String>;
 
-/// A load that stands still at a step.
+/// A load that is paused at a step.
 struct Meeting {
     step: String,
     job: Job,
@@ -170,7 +171,7 @@ impl Cluster {
 }
 
 impl<'a> Bench<'a> {
-    /// An HDFS of its own, or the shared one.
+    /// Starts a dedicated HDFS, or uses the shared one.
     fn new(broker: &'a OurBroker, datanodes: Option<usize>) -> Self {
         let hdfs = match datanodes {
             None => Cluster::Shared(test_support::hdfs()),
@@ -178,9 +179,9 @@ impl<'a> Bench<'a> {
                 let options = HdfsOptions {
                     proxied: false,
                     datanodes,
-                    // Notices a dead DataNode after 3 s instead of 12. A block that was asked for and never
-                    // written is charged to its DataNodes at full size for ten minutes: with large ones, the
-                    // tries of these loads would use up the disk.
+                    // Detect a dead DataNode after 3 s instead of 12. An allocated but unwritten block counts
+                    // against its DataNodes at full size for ten minutes, so with large blocks the retries
+                    // would exhaust the disk.
                     properties: [
                         ("dfs.blocksize", "1048576"),
                         ("dfs.namenode.avoid.write.stale.datanode", "true"),
@@ -216,7 +217,7 @@ impl<'a> Bench<'a> {
              store_timeout = '2s'\nstore_patience = '{patience}'\n",
             LEASE.as_millis()
         );
-        // A proxy before a NameNode that is gone would still take connections.
+        // A proxy in front of a dead NameNode would still accept connections.
         let address = match &self.hdfs {
             Cluster::Own(hdfs) => hdfs.address(),
             Cluster::Shared(_) => self.network.address().to_string(),
@@ -303,7 +304,7 @@ impl<'a> Bench<'a> {
         }
     }
 
-    /// A load that stands still at a step.
+    /// Starts a load and pauses it at a step.
     fn bring_to(&self, step: &str, fault: Fault) -> Meeting {
         let (job, parent) = self.job(fault);
         if TAKING_OVER.contains(&step) {
@@ -313,7 +314,7 @@ impl<'a> Bench<'a> {
         }
         let mut load = job.load_command(&[]);
         load.env("FAILPOINTS", format!("{step}=1*return(stop)->off"));
-        // Not a pipe: nobody reads while many loads are waited for, and a load in trouble says much.
+        // Use a file: a failing load logs a lot, and nothing would drain a pipe while the test waits.
         let said = std::fs::File::create(job.dir.path().join("said")).unwrap();
         load.stdout(Stdio::null()).stderr(said);
         let load = load.spawn().unwrap();
@@ -327,8 +328,8 @@ impl<'a> Bench<'a> {
         }
     }
 
-    /// One fault at each of these steps, which as many loads have come to; and what it takes to have everything
-    /// afterwards. The exit codes of the loads that met it.
+    /// Pauses one load at each step, injects the fault, and then checks recovery. Returns the loads' exit
+    /// codes.
     fn meet(&mut self, steps: &[&str], fault: Fault) -> Vec<Outcome> {
         let met: Vec<_> = steps
             .iter()
@@ -339,12 +340,12 @@ impl<'a> Bench<'a> {
         for meeting in &met {
             test_support::process::send(meeting.load.id(), Signal::CONT).unwrap();
         }
-        // A dead DataNode stays dead: the NameNode notices after a while, and that is what the load waits for.
+        // A dead DataNode stays dead. The load waits until the NameNode notices.
         let passes = !fault.stays() && fault != DataNodeDies;
         if passes {
             pause(fault.lasts());
             if let Some(meeting) = met.iter().find(|met| fault.is_felt_at(&met.step)) {
-                // Whether it was is judged below.
+                // The result is checked below.
                 let _felt = wait_until(LEASE * 4, || said_in(&meeting.job).contains(WAITED));
             }
             self.lift(fault, &parents);
@@ -376,13 +377,13 @@ impl<'a> Bench<'a> {
         judged.collect()
     }
 
-    /// The next load has everything, once, and leaves nothing behind.
+    /// Asserts that the next load completes the dataset without duplicates or leftovers.
     fn put_right(&self, job: &Job, parent: &str, met: &Loaded) {
-        // Those of the load that met the fault are short, so that it notices.
+        // The faulted load used short timeouts so that it would notice the fault.
         job.edit("store_timeout = '2s'", "store_timeout = '30s'");
         job.load().expect(0);
         assert_eq!(job.rows(), RECORDS, "after\n{}", met.stderr);
-        // What could not be thrown away while the fault lasted is, once its lease is old.
+        // Leftovers that could not be deleted during the fault are removed once their lease expires.
         if !self.litter(parent).is_empty() {
             pause(LEASE + Duration::from_millis(200));
             job.load().expect(0);
@@ -395,7 +396,7 @@ impl<'a> Bench<'a> {
             .unwrap();
     }
 
-    /// What lies where only a load at work may have something.
+    /// Lists the files that should exist only while a load is running.
     fn litter(&self, parent: &str) -> String {
         let hidden = format!("{parent}/dataset/.logferry");
         let list = |path: &str| self.hdfs.get().dfs(&["-ls", "-C", path]).unwrap();
@@ -407,7 +408,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-/// What the load that met the fault has printed so far.
+/// Returns the output of the faulted load so far.
 fn said_in(job: &Job) -> String {
     std::fs::read_to_string(job.dir.path().join("said")).unwrap()
 }
@@ -426,10 +427,10 @@ fn check(met: &Loaded, fault: Fault, step: &str) {
     }
 }
 
-/// What a load says when it waits for the store.
+/// The message that a load logs while it waits for the store.
 const WAITED: &str = "transient store error, retrying";
 
-/// All faults of one bench at these steps; goes on after a failure.
+/// Runs all faults of one bench at these steps, continuing after a failure.
 fn meet_all(
     mut bench: Bench<'_>,
     faults: &[Fault],
@@ -442,7 +443,7 @@ fn meet_all(
             let outcomes = match catching(|| bench.meet(some, *fault)) {
                 Ok(outcomes) => outcomes,
                 Err(error) => {
-                    // Whatever state the fault was left in.
+                    // The cluster may be in any state, so replace it.
                     bench = bench.again();
                     vec![Err(error); some.len()]
                 }

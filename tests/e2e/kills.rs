@@ -45,7 +45,7 @@ fn broker_with(records: u64) -> OurBroker {
     broker
 }
 
-/// After a kill: the next runs bring everything, once.
+/// Asserts that the runs after a kill load every record exactly once.
 fn recover_and_prove(job: &Job, records: u64, what: &str) {
     pause(Duration::from_millis(150));
     let next = job.load();

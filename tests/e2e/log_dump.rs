@@ -1,5 +1,6 @@
-//! Apache Kafka's own `DumpLogSegments`, deep and with the indexes, over a log directory of ours that has seen everything:
-//! all codecs, idempotent producers, compaction with tombstones, a group's commits, a kill and a torn tail.
+//! Runs Apache Kafka's `DumpLogSegments`, with deep iteration and index checks, over one of our log
+//! directories. The logs cover all codecs, idempotent producers, compaction with tombstones, group commits, a
+//! kill and a torn tail.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -31,14 +32,14 @@ const COMMITS: i64 = 6;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What the dump says of a record, a line each.
+/// The prefix of each record line in the dump.
 const RECORD: &str = "| offset: ";
 
 #[test]
 fn kafkas_dump_finds_nothing_wrong_and_as_many_records_as_there_are() {
     let runtime = Runtime::new().unwrap();
     let mut broker = OurBroker::start_with(&[
-        // Only what has been flushed is compacted.
+        // Only flushed records are compacted.
         ("LOGFERRY__BROKER__FLUSH_INTERVAL", "100ms"),
         ("LOGFERRY__BROKER__COMPACTION_INTERVAL", "100ms"),
     ]);
@@ -56,7 +57,7 @@ fn kafkas_dump_finds_nothing_wrong_and_as_many_records_as_there_are() {
     });
     broker.kill();
     let torn = tear(&broker.folder().join("data/codecs-0"));
-    // What is compacted from here on would be missing from what is counted below.
+    // Further compaction would change the counts below.
     broker.start_again_with(&[("LOGFERRY__BROKER__COMPACTION_INTERVAL", "1h")]);
     let recovered = || broker.log().contains("broker is ready");
     test_support::wait_until(PATIENCE, recovered).unwrap();
@@ -66,7 +67,7 @@ fn kafkas_dump_finds_nothing_wrong_and_as_many_records_as_there_are() {
         "{log}"
     );
     let expected = runtime.block_on(async {
-        // A client of the old process would have to find out first.
+        // Reconnect, since the old client would first have to detect the restart.
         let client = connect(&broker).await;
         produce(&client, "codecs", Compression::Zstd, 50).await;
         commit(&client, COMMITS - 1).await;
@@ -114,7 +115,7 @@ async fn commit(client: &Client, offset: i64) {
         .unwrap();
 }
 
-/// Records of a producer of its own to both partitions, in batches of some kilobytes.
+/// Produces to both partitions with a new producer, in batches of a few kilobytes.
 async fn produce(client: &Client, name: &str, compression: Compression, records: usize) {
     let config = ProducerConfig {
         compression,
@@ -132,7 +133,7 @@ async fn produce(client: &Client, name: &str, compression: Compression, records:
     producer.flush().await.unwrap();
 }
 
-/// Values and tombstones, until a compacted batch says when its tombstones may go.
+/// Produces values and tombstones until a compacted batch has a delete horizon.
 async fn compacted(client: &Client) {
     let producer = client.producer(ProducerConfig {
         batch_bytes: 2_000,
@@ -161,7 +162,7 @@ async fn read(client: &Client, name: &str, partition: i32) -> Vec<FetchedBatch> 
     read_partition(client, &topic(name), partition).await
 }
 
-/// Appends the beginning of a batch to a partition's last segment, as a kill in mid-write may leave it. Its length.
+/// Appends a partial batch to a partition's last segment, like a torn write. Returns its length.
 pub(crate) fn tear(folder: &Path) -> usize {
     let last = files(folder, &["log"]).pop().unwrap();
     let begin = fs::read(&last).unwrap().into_iter().take(100);
@@ -183,7 +184,7 @@ pub(crate) fn files(folder: &Path, suffixes: &[&str]) -> Vec<PathBuf> {
     wanted.collect()
 }
 
-/// Runs the tool over files; what it printed, by file. Its complaints are in its log, and it exits with 0 even so.
+/// Runs the tool and returns its output by file. The tool logs problems but still exits with 0.
 pub(crate) fn dump(files: &[PathBuf], more: &[&str]) -> BTreeMap<PathBuf, String> {
     let paths: Vec<&str> = files.iter().map(|path| path.to_str().unwrap()).collect();
     let mut command = test_support::kafka().tool_command("org.apache.kafka.tools.DumpLogSegments");
@@ -200,7 +201,7 @@ pub(crate) fn dump(files: &[PathBuf], more: &[&str]) -> BTreeMap<PathBuf, String
     parts
 }
 
-/// What the tool printed of logs in which it found nothing wrong, on either stream.
+/// Asserts that the tool reported no problem on either stream, and returns its output.
 pub(crate) fn sound_dump(output: Output) -> String {
     assert_success(&output);
     assert_no_complaint(&String::from_utf8(output.stderr).unwrap());
@@ -217,7 +218,7 @@ pub(crate) fn sound_dump(output: Output) -> String {
     printed
 }
 
-/// Nothing is said but that offsets do not follow each other: at the start of each file that does not begin with
+/// Allows only warnings about non-consecutive offsets: at the start of each file that does not begin at
 /// offset 0, and where compaction has removed records.
 fn assert_no_complaint(said: &str) {
     let mut compacted = false;
@@ -232,7 +233,7 @@ fn assert_no_complaint(said: &str) {
     }
 }
 
-/// Every batch and record of the logs and the snapshots, each index entry against its log.
+/// Checks every batch, record and snapshot, and each index entry against its log.
 fn check_records(data: &Path, expected: &BTreeMap<String, i32>) {
     let mut all = Vec::new();
     for partition in expected.keys() {
@@ -277,7 +278,7 @@ fn check_records(data: &Path, expected: &BTreeMap<String, i32>) {
     }
 }
 
-/// The check that a broker of Kafka makes when it opens an index.
+/// Runs the sanity check that a Kafka broker applies when it opens an index.
 fn check_indexes(data: &Path) {
     let mut all = Vec::new();
     for partition in ["codecs-0", "codecs-1", "compacted-0"] {
@@ -290,7 +291,7 @@ fn check_indexes(data: &Path) {
     }
 }
 
-/// The group's commits, decoded.
+/// Checks the group's decoded commits.
 fn check_offsets(data: &Path) {
     let partitions = list(data)
         .into_iter()

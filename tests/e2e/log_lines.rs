@@ -1,11 +1,11 @@
-//! The broker's log lines where nobody reads them, and where nobody can.
+//! The broker keeps working when its log output is not read or cannot be written.
 
 use crate::harness::OurBroker;
 
 /// Fills a pipe of 64 KiB many times.
 const EVERYTHING: (&str, &str) = ("LOGFERRY_LOG", "trace");
 
-/// Every creation of a topic logs, under a lock.
+/// Creates topics, each of which logs while holding a lock.
 fn work(broker: &OurBroker) {
     for number in 0..40 {
         let topic = format!("orders-{number}");

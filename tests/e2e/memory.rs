@@ -13,13 +13,13 @@ use crate::harness::{Job, Loaded, OurBroker, pause, seeds};
 mod kinds;
 
 const MIB: u64 = 1 << 20;
-/// What a load may take under `memory = "256MiB"`.
+/// The memory limit of a load with `memory = "256MiB"`.
 const BOUND: u64 = 356 * MIB;
 
-/// Runs a load; its result and the most memory it had. Measured every few milliseconds, so that at most
-/// what the last moment added is missed.
+/// Runs a load and returns its result and peak memory. Samples every few milliseconds, so only growth just
+/// before the exit can be missed.
 fn load_measured(job: &Job, mut load: Command) -> (Loaded, u64) {
-    // Into files: nobody would empty a pipe meanwhile.
+    // Use files, because nothing would drain a pipe.
     let [out, err] = ["out", "err"].map(|name| job.dir.path().join(name));
     let mut child = load
         .stdout(File::create(&out).unwrap())
@@ -138,7 +138,7 @@ fn a_full_spill_disk_is_named_and_the_next_run_goes_on() {
     broker.produce("events", 0, &scattered(0, 50_000, 24, 100));
     let small = Tmpfs::mount(1 << 20).unwrap();
     let spill_dir = small.path().display();
-    // The smallest share, so that rows wait on disk.
+    // The smallest memory share per thread, so that rows spill to disk.
     let engine = format!("[engine]\nmemory = '64MiB'\nthreads = 64\nspill_dir = '{spill_dir}'\n");
     let job = Job::new(&broker.address, "events", &engine);
     job.load()

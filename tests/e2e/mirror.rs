@@ -1,4 +1,4 @@
-//! Topics of Apache Kafka in a broker of ours: the same batches at the same offsets, whatever happens in between.
+//! Mirroring from Apache Kafka into our broker keeps batches and offsets identical, despite faults.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::rng::Rng;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// Produces so many records.
+/// Produces `count` records.
 pub(crate) fn fill(kafka: &Kafka, topic: &str, partition: i32, count: usize) {
     let records = TestRecords {
         count,
@@ -40,7 +40,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Runtime::new().unwrap().block_on(future)
 }
 
-/// First and end of a partition's log; `None` where there is no such partition.
+/// The log start and end offsets of a partition, or `None` if it does not exist.
 pub(crate) async fn range_of(
     client: &Client,
     topic: &TopicName,
@@ -67,7 +67,7 @@ pub(crate) async fn connect(brokers: &str) -> Client {
     Client::connect(config).await.unwrap()
 }
 
-/// Where a partition's log ends; -1 where there is none.
+/// The log end offset of a partition, or -1 if it does not exist.
 pub(crate) fn end_of(brokers: &str, topic: &str, partition: i32) -> i64 {
     block_on(async {
         let topic = TopicName::new(topic.to_owned()).unwrap();
@@ -76,7 +76,7 @@ pub(crate) fn end_of(brokers: &str, topic: &str, partition: i32) -> i64 {
     })
 }
 
-/// Waits until a partition's log begins at `start`: by its offsets, as a reader may be overtaken by the deletion.
+/// Waits until the log start offset is `start`. Polls offsets, because the deletion could overtake a reader.
 pub(crate) fn wait_for_start(brokers: &str, topic: &str, partition: i32, start: i64) {
     let begins_there = || {
         block_on(async {
@@ -107,7 +107,7 @@ pub(crate) fn batches_of(brokers: &str, topic: &str, partition: i32) -> Vec<Reco
     })
 }
 
-/// Offset and value of each record of data in a partition; none where there is no such partition.
+/// The offset and value of each data record in a partition; empty if it does not exist.
 pub(crate) fn records_of(brokers: &str, topic: &str, partition: i32) -> Vec<(i64, Vec<u8>)> {
     let batches = block_on(async {
         let client = connect(brokers).await;
@@ -138,7 +138,7 @@ pub(crate) fn wait_for(broker: &OurBroker, topic: &str, partition: i32, end: i64
     });
 }
 
-/// Every batch of a partition but for base offset, length and leader epoch: the part that its checksum covers.
+/// Compares the checksummed part of every batch, which excludes base offset, length and leader epoch.
 pub(crate) fn assert_same(kafka: &Kafka, broker: &OurBroker, topic: &str, partition: i32) {
     let there = batches_of(kafka.bootstrap(), topic, partition);
     let here = batches_of(&broker.address, topic, partition);
@@ -188,7 +188,7 @@ fn batches_of_every_codec_are_copied_byte_for_byte_at_their_offsets() {
         topic_id(kafka.bootstrap(), &topic),
         topic_id(&broker.address, &topic)
     );
-    // While it runs, and while it does not.
+    // Produce both while the mirror runs and while it is down.
     produce_round(1);
     wait_for(&broker, &topic, 2, 600);
     broker.kill();
@@ -256,7 +256,7 @@ fn a_promoted_copy_takes_records_of_its_own_and_its_mirror_lets_it_be() {
     let topic = topic_of_ten(kafka);
     let mut broker = mirror_of(kafka, &[&topic]);
     wait_for(&broker, &topic, 0, 10);
-    // By Kafka's own tool, at our broker.
+    // Use Kafka's own tool against our broker.
     let delete = [
         "--alter",
         "--delete-config",
@@ -330,7 +330,7 @@ fn a_topic_made_again_at_the_source_is_not_appended_to_its_copy() {
         broker.log().contains("recreated at the source")
     })
     .unwrap();
-    // The others go on.
+    // Other topics are still copied.
     fill(kafka, &other, 0, 10);
     wait_for(&broker, &other, 0, 20);
     assert_eq!(end_of(&broker.address, &topic, 0), 10);

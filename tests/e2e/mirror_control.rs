@@ -1,4 +1,4 @@
-//! The control loop of a mirror with real brokers: what begins, what stands still and goes on again, how copies are set.
+//! The mirror's control loop with real brokers: starting, halting and resuming copies, and their settings.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -29,13 +29,13 @@ fn wait_for_log(broker: &OurBroker, words: &str) {
         .unwrap_or_else(|error| panic!("no `{words}`: {error}\n{}", broker.log()));
 }
 
-/// First and end of a partition.
+/// The log start and end offsets of a partition.
 fn range(brokers: &str, topic: &str) -> Option<(i64, i64)> {
     let topic = TopicName::new(topic.to_owned()).unwrap();
     block_on(async { range_of(&connect(brokers).await, &topic, 0).await })
 }
 
-/// What a topic sets itself.
+/// A topic's configuration overrides.
 fn own_settings(brokers: &str, topic: &str) -> Vec<(String, String)> {
     let topic = TopicName::new(topic.to_owned()).unwrap();
     let settings = block_on(async { connect(brokers).await.topic_settings(&topic).await });
@@ -207,7 +207,7 @@ fn limits_of_the_copy_refuse_nothing_that_the_source_has_accepted() {
         ("message.timestamp.after.max.ms", "864000000"),
     ];
     kafka.create_topic(&topic, 1, 1, &limits).unwrap();
-    // Larger than this broker takes of a producer, older and younger than it takes.
+    // These records are larger, older and newer than this broker accepts from a producer.
     let prefix = "x".repeat(900_000);
     let records = TestRecords {
         prefix: &prefix,
@@ -252,7 +252,7 @@ fn a_new_copy_begins_at_a_time() {
     assert_eq!(range(&broker.address, &topic), Some((20, 30)));
 }
 
-/// What the broker says at a path over HTTP.
+/// Returns the broker's HTTP response for a path.
 fn told(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nhost: here\r\n\r\n").unwrap();
@@ -287,7 +287,7 @@ fn operators_see_how_far_each_partition_is() {
         format!("broker_mirror_partition_lag_seconds{{partition=\"0\",{labels}}} 0"),
         format!("broker_mirror_copied_bytes_total {bytes}"),
     ];
-    // A source that is slow for two seconds is told as lag.
+    // A source that stalls for two seconds is reported as lag.
     let shows_all = || {
         let metrics = told(&admin, "/metrics");
         expected.iter().all(|line| metrics.contains(line))

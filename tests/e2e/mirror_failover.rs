@@ -1,4 +1,4 @@
-//! What docs/mirror.md says to do when a datacentre is lost, done.
+//! Follows the documented procedure for the loss of a datacentre.
 
 use std::fs;
 
@@ -36,7 +36,7 @@ fn refused(arguments: &[&str], why: &str) {
     );
 }
 
-/// The datacentre is back: its topic is copied there from here, promoted, and copied here again.
+/// Fails back: mirrors the topic to the restored datacentre, promotes it there, and mirrors it here again.
 fn go_back(lost: &mut OurBroker, copy: &OurBroker, lines: &[String]) {
     let brokers = copy.address.as_str();
     lost.start_again();
@@ -114,7 +114,7 @@ fn consumers_and_producers_go_on_at_the_copy_when_the_source_is_lost_and_back_ag
     let promoted = said(&["mirror", "promote", "orders", "--brokers", brokers]);
     let retention = "topics config orders --brokers ";
     assert!(promoted.contains(retention), "{promoted}");
-    // What it says is to be done as it stands there.
+    // Run the printed command verbatim.
     let set = promoted.lines().last().unwrap().split_whitespace().skip(1);
     said(&set.collect::<Vec<_>>());
     let settings = said(&["topics", "config", "orders", "--brokers", brokers]);
@@ -154,10 +154,10 @@ fn a_topic_with_records_that_the_source_has_not_does_not_become_its_copy() {
     copy.produce("orders", 0, &events(101, 150, 10));
     let only_here = "orders-0 has records up to offset 149 that the source does not have";
     refused(&demote, only_here);
-    // More of them, and others.
+    // The source gets more records than the copy, and different ones.
     source.produce("orders", 0, &events(500, 600, 10));
     refused(&demote, only_here);
-    // It takes records as before.
+    // The topic still accepts producers.
     copy.produce("orders", 0, &events(150, 160, 10));
     drop(process);
 }

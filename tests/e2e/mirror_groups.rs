@@ -1,4 +1,4 @@
-//! Consumer groups are as far at a copy as at its source, for consumers that move there.
+//! Group offsets are synced from source to copy, so that consumers can move there.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -10,7 +10,7 @@ use crate::harness::{OurBroker, spawn};
 use crate::mirror::{PATIENCE, block_on, connect, fill, records_of};
 use crate::mirror_process::{Process, file};
 
-/// How far a group is in both partitions; −1 where it has committed nothing.
+/// A group's committed offsets in both partitions; −1 if there is none.
 fn offsets(brokers: &str, group: &str, topic: &str) -> [i64; 2] {
     let topic = TopicName::new(topic.to_owned()).unwrap();
     let committed = block_on(async {
@@ -39,7 +39,7 @@ fn groups_without_members_follow_their_source_and_never_go_back() {
     for partition in 0..2 {
         fill(kafka(), &topic, partition, 100);
     }
-    // One copy begins behind where the group is.
+    // One copy starts after the group's offset.
     kafka().delete_records(&topic, 1, 20).unwrap();
     let [group, busy] = ["followed", "busy"].map(random_topic);
     commit(source, &group, &topic, &[(0, 60), (1, 7)]);
@@ -57,7 +57,7 @@ fn groups_without_members_follow_their_source_and_never_go_back() {
             panic!("{found:?}\n{}\n{}", embedded.log(), process.log())
         });
     }
-    // Somebody reads on there, and a group has a member there.
+    // At the target, one group reads ahead and another has an active member.
     let members = targets.map(|target| {
         commit(target, &group, &topic, &[(1, 90)]);
         let mut member = Command::new("kcat");
@@ -110,7 +110,7 @@ fn in_kafka_clusters_groups_miss_nothing_though_offsets_are_others() {
         let there = || copied(0).len() == usize::try_from(round + 1).unwrap() * 100;
         wait_until(PATIENCE, there).unwrap_or_else(|error| panic!("{error}\n{}", process.log()));
     }
-    // In the middle of what was copied together, and at the end of all.
+    // Positions inside a set of records copied together, and at the log end.
     for position in [50, 850, 1_000] {
         commit(&source.address, &group, "events", &[(0, position)]);
         let rest = || {
@@ -137,7 +137,7 @@ fn in_kafka_clusters_groups_miss_nothing_though_offsets_are_others() {
     );
 }
 
-/// Records that a group reads a second time: as many as it was behind, and a transaction.
+/// The most records that a group may read twice: its lag plus one transaction.
 const READ_AGAIN_AT_MOST: usize = 300;
 
 fn numbers(range: std::ops::Range<i64>) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! Topics of one cluster in Apache Kafka: each committed record once and in order, whatever happens in between.
+//! Mirroring into Apache Kafka copies each committed record exactly once and in order, despite faults.
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{BatchKind, FetchOptions, IsolationLevel, OffsetSpec};
@@ -12,7 +12,7 @@ use crate::mirror::{CODECS, PATIENCE, block_on, connect, end_of, topic_of_ten};
 use crate::mirror_process::{Process, file, run};
 use crate::rng::Rng;
 
-/// A record as its readers see it, but for its offset.
+/// A record as consumers see it, without its offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Seen {
     key: Option<Vec<u8>>,
@@ -63,7 +63,7 @@ fn committed(brokers: &str, topic: &str, partition: i32) -> Vec<Seen> {
     })
 }
 
-/// Waits until the copy has what its source has, and compares each record.
+/// Waits until the copy has caught up, and compares each record.
 fn assert_copied(process: &Process, source: (&str, &str), target: (&str, &str), partition: i32) {
     let expected = committed(source.0, source.1, partition);
     assert!(!expected.is_empty());
@@ -88,7 +88,7 @@ fn assert_copied(process: &Process, source: (&str, &str), target: (&str, &str), 
     }
 }
 
-/// Batches of every codec and, in between, transactions of each end.
+/// Produces batches of every codec, interleaved with committed and aborted transactions.
 fn fill(source: &Kafka, topic: &str, partition: i32) {
     for (round, codec) in CODECS.into_iter().enumerate() {
         let records = TestRecords {
@@ -134,7 +134,7 @@ fn codecs_transactions_and_times_arrive_once_over_kills_of_the_process() {
         assert_copied(&process, (there, &plain), (target, &copies[0]), partition);
     }
     assert_copied(&process, (there, &stamped), (target, &copies[1]), 0);
-    // What is undecided is not there yet.
+    // An open transaction is not copied yet.
     let open = TransactionEnd::Open;
     source.transaction(&plain, 0, 5, "open ", open).unwrap();
     fill(&source, &plain, 2);
@@ -157,7 +157,7 @@ fn codecs_transactions_and_times_arrive_once_over_kills_of_the_process() {
 #[test]
 fn what_compaction_has_left_is_copied_without_its_gaps() {
     let mut source = OurBroker::start_with(&[
-        // Only what has been flushed is compacted.
+        // Only flushed records are compacted.
         ("LOGFERRY__BROKER__FLUSH_INTERVAL", "100ms"),
         ("LOGFERRY__BROKER__COMPACTION_INTERVAL", "100ms"),
     ]);
@@ -171,9 +171,9 @@ fn what_compaction_has_left_is_copied_without_its_gaps() {
     let mut noise = Rng(5);
     for (round, codec) in CODECS.into_iter().enumerate() {
         let lines = (0..400).map(|number| {
-            // So that each round fills segments, compressed as well.
+            // Add noise so that each round fills segments even when compressed.
             let noise = [(); 6].map(|()| format!("{:x}", noise.next())).concat();
-            // Half of the keys come once.
+            // Half of the keys appear only once.
             let key = if number % 2 == 0 {
                 number % 20
             } else {
@@ -187,11 +187,11 @@ fn what_compaction_has_left_is_copied_without_its_gaps() {
     }
     let compacted = || committed(&source.address, &topic, 0).len() < 1_500;
     wait_until(PATIENCE, compacted).unwrap();
-    // Neither must go on while they are compared.
+    // Neither side may change during the comparison.
     source.kill();
     source.start_again_with(&[("LOGFERRY__BROKER__COMPACTION_INTERVAL", "1h")]);
     let there = (source.address.as_str(), topic.as_str());
-    // Kafka's own compaction must not go on in the copy while it is compared.
+    // Kafka must not compact the copy during the comparison.
     let target = kafka().bootstrap();
     let text = file(&source.address, target, &[&topic], "");
     let process = Process::of(&format!("{text}sync_configs = false\n"));
@@ -346,7 +346,7 @@ fn topics_that_would_go_in_circles_and_strangers_records_are_refused() {
     let (output, said) = run(&["check"], &format!("{back}rename = 'back.{{topic}}'\n"));
     assert_eq!(output.status.code(), Some(2), "{said}\n{}", there.log());
     assert!(said.contains("would create a cycle"), "{said}");
-    // A topic of the same name that no mirror has made.
+    // A topic with the same name that no mirror created.
     let stranger = random_topic("stranger");
     let settings = [("retention.ms", "987654321")];
     kafka().create_topic(&stranger, 2, 1, &settings).unwrap();
@@ -361,7 +361,7 @@ fn topics_that_would_go_in_circles_and_strangers_records_are_refused() {
             .contains("has records but no stored mirror position")
     };
     wait_until(PATIENCE, told).unwrap_or_else(|_| panic!("{}", process.log()));
-    // Nothing of it has been changed.
+    // The topic is unchanged.
     assert_eq!(committed(first, &stranger, 0), []);
     assert_eq!(committed(first, &stranger, 1).len(), 1);
     let name = TopicName::new(stranger).unwrap();

@@ -1,11 +1,12 @@
-//! Kills, stops and cuts of a mirror, its source and the network between them, under idempotent load.
+//! Kills and stops a mirror and its source, and cuts the network between them, under idempotent load.
 //!
 //! ```text
 //!  seed ─► writers ─► source ─► proxy ─► broker with a mirror of it
 //!            ten times: some load ─► one of them is killed, stopped, paused or cut off ─► on again
 //!            at last: the load ends ─► the mirror catches up ─► proof on the copy, and `mirror verify`
 //! ```
-//! What the source has acknowledged is in the copy once, at the offset that the source told, in its producer's order.
+//! Every record that the source acknowledged must be in the copy exactly once, at the same offset and in its
+//! producer's order.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use crate::harness::{OurBroker, catching, logferry, pause, seeds};
 use crate::mirror::end_of;
 use crate::rng::Rng;
 
-/// Of one seed.
+/// Faults per seed.
 const TROUBLES: u32 = 10;
 const PATIENCE: Duration = Duration::from_secs(90);
 
@@ -60,7 +61,7 @@ fn campaign(seeds: std::ops::Range<u64>) {
     assert!(failed.is_empty(), "seeds that failed: {failed:?}");
 }
 
-/// What happens.
+/// A kind of fault.
 #[derive(Debug, Clone, Copy)]
 enum Trouble {
     KillMirror,
@@ -69,11 +70,11 @@ enum Trouble {
     StopMirror,
     PauseMirror,
     PauseSource,
-    /// Connections are closed, and none are made.
+    /// Connections are closed, and new ones are refused.
     Cut,
-    /// Connections stay, and nothing comes.
+    /// Connections stay open but carry no data.
     Stall,
-    /// An answer ends in its middle.
+    /// A response is truncated.
     CutAnswers,
 }
 
@@ -177,7 +178,7 @@ impl Run {
         pause(Duration::from_millis(self.rng.below(200)));
     }
 
-    /// Lets it happen, and ends it.
+    /// Injects the fault, then lifts it.
     fn make(&mut self, trouble: Trouble) {
         let moment = Duration::from_millis(self.rng.below(700));
         match trouble {
@@ -210,7 +211,7 @@ impl Run {
         self.proxy.set(Fault::None);
     }
 
-    /// Until the copy ends where the source does.
+    /// Waits until the copy has caught up.
     fn catch_up(&self) {
         for topic in [
             &self.topics.flushed,

@@ -33,7 +33,7 @@ fn cluster_id(brokers: &str) -> String {
     })
 }
 
-/// The job reads from the mirror from now on.
+/// Points the job at the mirror.
 fn move_to(job: &Job, kafka: &Kafka, mirror: &OurBroker) {
     job.edit(kafka.bootstrap(), &mirror.address);
     job.load().expect(2).says(&["continues_cluster"]);
@@ -55,10 +55,10 @@ fn a_job_that_moves_to_the_mirror_goes_on_where_it_was() {
         wait_for(&mirror, &topic, partition, 600);
     }
     move_to(&job, kafka, &mirror);
-    // The first run there is killed once it is whole, but not published; readers still see the old one.
+    // Kill the first run from the mirror when it is complete but unpublished. Readers still see the old run.
     job.load_killed_at("assemble.out_made=return(kill)");
     assert_eq!(job.rows(), 800);
-    // Two at once: one of them sleeps in the middle of its commit.
+    // Run two loads concurrently, one of them paused during its commit.
     let sleeper = asleep_at(job.load_command(&[]), "publish.before");
     let other = job.load();
     let woken = wake(sleeper);

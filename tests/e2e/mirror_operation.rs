@@ -1,4 +1,4 @@
-//! What operators do with mirrors that run: look how far they are, pause them, keep them from taking the whole line.
+//! Operating a running mirror: status, pausing and bandwidth limits.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -46,7 +46,7 @@ fn wait_for_status(file: &Path, line: &str) {
         .unwrap_or_else(|error| panic!("{error}: {}", said()));
 }
 
-/// Pauses one topic and resumes it; `again` starts its mirror again meanwhile.
+/// Pauses and resumes one topic. `again` restarts the mirror in between.
 fn pause_and_resume(
     source: &OurBroker,
     target: &mut OurBroker,
@@ -193,7 +193,7 @@ fn a_mirror_reads_no_more_than_it_may() {
     assert!(took >= Duration::from_secs(2), "4 MB in {took:?}");
 }
 
-/// The whole HTTP answer at a path of an admin address.
+/// Returns the full HTTP response for a path at an admin address.
 fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n").unwrap();
@@ -224,7 +224,7 @@ fn a_dead_target_shows_in_status_and_readiness_while_the_source_is_idle() {
     target.start_again();
     wait_for_status(&process.file(), "one-0 following");
     assert!(get(&admin, "/readyz").starts_with("HTTP/1.1 200"));
-    // The age of the group sync falls at each round that succeeds.
+    // The group sync age drops after each successful round.
     let mut before = 0.0;
     let falls = || {
         let metrics = get(&admin, "/metrics");

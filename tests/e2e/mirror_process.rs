@@ -1,4 +1,5 @@
-//! `logferry mirror`: topics of Apache Kafka and of our broker copied into another broker of ours by a process of its own.
+//! `logferry mirror`: a standalone process copies topics from Apache Kafka or our broker into another
+//! logferry broker.
 
 use std::fs;
 use std::path::PathBuf;
@@ -25,12 +26,12 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// From one cluster to another, these topics; `more` is text for the target's tables.
+    /// Starts mirroring `topics`. `more` is appended to the target's tables.
     pub(crate) fn start(source: &str, target: &str, topics: &[&str], more: &str) -> Self {
         Self::of(&file(source, target, topics, more))
     }
 
-    /// With this file.
+    /// Starts a mirror with this configuration.
     pub(crate) fn of(text: &str) -> Self {
         let folder = TempDir::new().unwrap();
         fs::write(folder.path().join("mirror.toml"), text).unwrap();
@@ -42,13 +43,13 @@ impl Process {
         self.child = spawn(&self.folder);
     }
 
-    /// SIGKILL; waits for the end of the process.
+    /// Sends SIGKILL and waits for the process to exit.
     pub(crate) fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// SIGTERM; its exit code.
+    /// Sends SIGTERM and returns the exit code.
     pub(crate) fn stop(&mut self) -> Option<i32> {
         test_support::process::send(self.child.id(), Signal::TERM).unwrap();
         self.exit_code()
@@ -59,7 +60,7 @@ impl Process {
         self.child.wait().unwrap().code()
     }
 
-    /// Its configuration.
+    /// The configuration file.
     pub(crate) fn file(&self) -> PathBuf {
         self.folder.path().join("mirror.toml")
     }
@@ -94,7 +95,7 @@ fn spawn(folder: &TempDir) -> Child {
     command.stdout(Stdio::null()).stderr(log).spawn().unwrap()
 }
 
-/// What a run of the command that ends by itself says.
+/// Runs the command to completion and returns its output.
 pub(crate) fn run(arguments: &[&str], text: &str) -> (Output, String) {
     let folder = TempDir::new().unwrap();
     let path = folder.path().join("mirror.toml");
@@ -121,7 +122,7 @@ fn wait_for(process: &Process, target: &str, topic: &str, partition: i32, end: i
     });
 }
 
-/// Every batch of a partition but for length and leader epoch, and every offset.
+/// Compares every batch and offset of a partition, except for length and leader epoch.
 fn assert_same(source: &str, target: &str, topic: &str, partition: i32) {
     let what = |batch: &RecordBatch| (batch.header().base_offset, batch.bytes().slice(16..));
     let there: Vec<_> = batches_of(source, topic, partition)
@@ -172,14 +173,14 @@ fn topics_of_apache_kafka_are_copied_batch_for_batch_at_their_offsets() {
     }
     wait_for(&process, &target.address, &topic, 5, 20);
     assert_eq!(topic_id(source, &topic), topic_id(&target.address, &topic));
-    // While it runs, and while it does not.
+    // Produce both while the mirror runs and while it is down.
     produce_to(kafka, &topic, 0, 7);
     wait_for(&process, &target.address, &topic, 0, 200);
     assert_eq!(process.stop(), Some(0), "{}", process.log());
     produce_to(kafka, &topic, 0, 8);
     process.start_again();
     wait_for(&process, &target.address, &topic, 0, 300);
-    // Forgotten there, forgotten here.
+    // Records deleted at the source are deleted from the copy.
     kafka.delete_records(&topic, 0, 200).unwrap();
     wait_for_start(&target.address, &topic, 0, 200);
     for partition in 0..6 {
@@ -211,7 +212,7 @@ fn a_deleted_copy_is_made_anew_and_an_off_line_partition_stands_still_alone() {
     wait_for(&process, &target.address, "events", 0, 100);
     wait_for(&process, &target.address, "events", 1, 100);
     assert_success(&target.topics(&["delete", "events"]));
-    // The quiet one, too.
+    // This applies to the idle partition too.
     source.produce("events", 0, &events(100, 200, 10));
     wait_for(&process, &target.address, "events", 0, 200);
     wait_for(&process, &target.address, "events", 1, 100);
@@ -304,7 +305,7 @@ fn of_two_processes_the_later_one_goes_on_and_nothing_comes_twice() {
     .unwrap();
     source.produce("events", 0, &events(1_000, 1_100, 10));
     wait_for(&later, &target.address, "events", 0, 1_100);
-    // Looked at again, the earlier one lets the later one be, and so after the target was started again.
+    // The earlier mirror does not fence the later one when it retries, even after the target restarts.
     wait_until(PATIENCE, || earlier.log().contains("cannot copy a topic")).unwrap();
     target.kill();
     target.start_again();
@@ -332,7 +333,7 @@ fn process_target_and_source_killed_in_turn_under_load_lose_and_double_nothing()
                     let lines = events(from, from + 300, 10);
                     let extra = ["--partition".to_owned(), partition.to_string()];
                     let extra = extra.each_ref().map(String::as_str);
-                    // The source may be killed under it; what counts is what it has.
+                    // The source may be killed during the produce. Only the records that it stored count.
                     drop(crate::harness::produce(address, "events", &extra, &lines));
                 }
             });
@@ -384,7 +385,7 @@ fn a_target_that_is_away_is_waited_for_and_a_stop_is_heard_meanwhile() {
     target.kill();
     source.produce("events", 0, &events(200, 300, 10));
     assert_eq!(process.stop(), Some(0), "{}", process.log());
-    // One that is not there yet.
+    // Start the mirror before the target is up.
     process.start_again();
     wait_until(PATIENCE, || {
         process.log().contains("cannot reach the target")
@@ -407,7 +408,7 @@ fn what_the_target_does_not_read_in_one_request_is_sent_in_several() {
     for topic in ["events", "quiet"] {
         wait_for(&process, &target.address, topic, 0, 100);
     }
-    // The next request is on its way, as large as it was to be, when the target becomes another.
+    // The next request, sized for the old limit, is in flight when the target restarts.
     target.signal(Signal::STOP);
     for _ in 0..8 {
         let lines: Vec<String> = (0..1_000).map(|n| format!("{n:01000}")).collect();
@@ -435,7 +436,7 @@ fn a_topic_that_was_deleted_does_not_come_back_as_the_copy_of_its_copy() {
     assert_success(&one.topics(&["delete", "events"]));
     let gone = "the topic no longer exists at the source";
     wait_until(PATIENCE, || there.log().contains(gone)).unwrap();
-    // Both have looked at it again by then.
+    // Once this topic is copied, both mirrors have refreshed their topic lists.
     other.create_topic("later", 1, &[]);
     wait_until(PATIENCE, || end_of(&one.address, "later", 0) == 0).unwrap();
     assert_eq!(end_of(&one.address, "events", 0), -1, "it stays deleted");

@@ -1,4 +1,4 @@
-//! `logferry mirror verify`: what somebody did to a copy by hand is found.
+//! `logferry mirror verify` detects manual changes to a copy.
 
 use std::process::Output;
 
@@ -33,14 +33,14 @@ fn verify(kafka: &Kafka, broker: &OurBroker, more: &[&str]) -> Output {
     command.output().unwrap()
 }
 
-/// Exit code and what was printed.
+/// The exit code and output.
 fn told(output: &Output) -> (i32, String) {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
     let text = String::from_utf8(text).unwrap();
     (output.status.code().unwrap(), text)
 }
 
-/// A batch at another place of the log.
+/// A batch with a different base offset.
 fn moved(batch: &RecordBatch, base_offset: i64) -> Vec<u8> {
     let mut bytes = batch.bytes().to_vec();
     stamp(
@@ -52,10 +52,10 @@ fn moved(batch: &RecordBatch, base_offset: i64) -> Vec<u8> {
     bytes
 }
 
-/// A batch with another last byte, and the checksum of that.
+/// A batch with the last byte of its last value changed, and a matching checksum.
 fn altered(batch: &RecordBatch) -> Vec<u8> {
     let mut bytes = batch.bytes().to_vec();
-    // Before it stands the number of headers.
+    // The final byte is the header count.
     let value = bytes.len() - 2;
     bytes[value] ^= 1;
     let crc = crc32c::crc32c(&bytes[21..]);
@@ -63,7 +63,7 @@ fn altered(batch: &RecordBatch) -> Vec<u8> {
     bytes
 }
 
-/// Rewrites the one segment of a copy while its broker is dead, and starts the broker again.
+/// Kills the broker, rewrites the copy's only segment, and restarts the broker.
 fn edit(broker: &mut OurBroker, topic: &str, edit: impl Fn(&[RecordBatch]) -> Vec<Vec<u8>>) {
     broker.kill();
     let partition = broker.folder().join("data").join(format!("{topic}-0"));

@@ -1,4 +1,5 @@
-//! Transactions of Apache Kafka in a mirror: who reads committed records, or all, reads the same on both sides.
+//! Mirrored transactions from Apache Kafka: consumers see the same records on both sides at either isolation
+//! level.
 
 use std::process::{Command, Stdio};
 
@@ -10,7 +11,7 @@ use crate::mirror::{CODECS, PATIENCE, assert_same, end_of, mirror_of, wait_for};
 
 use TransactionEnd::{Abort, Commit, Open};
 
-/// Offset and value of each record that librdkafka hands out, a line each, up to the end that it is told.
+/// Reads to the end with librdkafka. Returns one line per record, with offset and value.
 fn kcat(brokers: &str, topic: &str, isolation: &str) -> Vec<String> {
     let isolation = format!("isolation.level={isolation}");
     let output = Command::new("kcat")
@@ -24,7 +25,7 @@ fn kcat(brokers: &str, topic: &str, isolation: &str) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// What our own client reads, which is what is committed.
+/// Reads the committed records with our own client.
 fn cat(brokers: &str, topic: &str) -> String {
     let output = logferry()
         .args(["cat", "--brokers", brokers, topic, "--output", "json"])
@@ -34,7 +35,8 @@ fn cat(brokers: &str, topic: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A topic whose batches all have this codec, those of transactions too, with so many records of no transaction.
+/// A topic whose batches, transactional or not, all use one codec, with its count of non-transactional
+/// records.
 struct Source<'a> {
     kafka: &'a Kafka,
     topic: String,
@@ -86,7 +88,7 @@ impl<'a> Source<'a> {
         end_of(self.kafka.bootstrap(), &self.topic, 0)
     }
 
-    /// Both sides read the same, and so many committed records.
+    /// Asserts that both sides return the same records, `committed` of them committed.
     fn check(&self, broker: &OurBroker, committed: usize) {
         let (topic, there, here) = (&self.topic, self.kafka.bootstrap(), &broker.address);
         wait_for(broker, topic, 0, self.end());
@@ -108,7 +110,7 @@ impl<'a> Source<'a> {
 
 #[test]
 fn transactions_read_the_same_in_the_copy_committed_aborted_and_open_over_a_kill_too() {
-    // Its own, since its transaction indexes are read.
+    // Use a dedicated Kafka, because the test reads its transaction indexes.
     let kafka = Kafka::start(&KafkaOptions::default()).unwrap();
     let sources = CODECS.map(|codec| Source::new(&kafka, codec));
     let topics: Vec<&str> = sources.iter().map(|source| source.topic.as_str()).collect();
@@ -162,7 +164,7 @@ fn a_promoted_copy_aborts_what_its_source_had_left_open() {
     ];
     let tool = kafka.run_tool("kafka.admin.ConfigCommand", &promote);
     assert_success(&tool.unwrap());
-    // All that was not in the open transaction.
+    // Everything except the open transaction is visible.
     let read = || kcat(&broker.address, &source.topic, "read_committed");
     wait_until(PATIENCE, || read().len() == 36).unwrap();
     assert!(!read().iter().any(|line| line.contains("Open")));

@@ -5,7 +5,7 @@
 //!  producer ─► logferry ─────┼─► mirrors in a broker ┤
 //!  producer ─► logferry ─────┘                       └─► load ─► HDFS: every record once, per source
 //! ```
-//! How late records come is printed and not judged: it says something on a machine only that has nothing else to do.
+//! Latency is printed but not asserted, because it is meaningful only on an idle machine.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ use crate::harness::{Job, OurBroker, now_ms, pause};
 use crate::mirror::{PATIENCE, connect, end_of};
 
 const PARTITIONS: i32 = 2;
-/// Of each source: so many records every beat, 2,000 a second.
+/// Records per source and tick, for 2,000 per second.
 const BURST: u64 = 20;
 const BEAT: Duration = Duration::from_millis(10);
 
@@ -122,7 +122,7 @@ fn sources(ours: &[OurBroker; 2]) -> [Source; 3] {
     sources
 }
 
-/// A broker that mirrors all of them, and has begun to.
+/// Starts a broker that mirrors all sources, and waits until copying has begun.
 fn offline_cluster(sources: &[Source]) -> OurBroker {
     let mirror = |Source { brokers, topic, .. }: &Source| {
         format!("{{brokers=[{brokers:?}], topics=[\"{topic}\"]}}")
@@ -136,7 +136,7 @@ fn offline_cluster(sources: &[Source]) -> OurBroker {
     offline
 }
 
-/// Waits until a copy holds so many records.
+/// Waits until a copy holds `records` records.
 fn wait_for(offline: &OurBroker, source: &Source, records: i64) {
     let end = |partition| end_of(&offline.address, source.topic.as_str(), partition);
     let there = || {
@@ -147,7 +147,7 @@ fn wait_for(offline: &OurBroker, source: &Source, records: i64) {
         .unwrap_or_else(|error| panic!("{source:?}: {error}\n{}", offline.log()));
 }
 
-/// Sends numbered records of 1 KB until `end`; how many, once all are acknowledged.
+/// Sends numbered 1 KB records until `end`. Returns their count once all are acknowledged.
 async fn produce(source: Source, end: Instant) -> u64 {
     let config = ProducerConfig {
         compression: source.codec,
@@ -169,15 +169,15 @@ async fn produce(source: Source, end: Instant) -> u64 {
             sent += 1;
         }
     }
-    // Fails if one of them has.
+    // Fails if any record has failed.
     producer.flush().await.unwrap();
     sent
 }
 
-/// So many records came so many milliseconds after they had been sent, or sooner.
+/// An upper bound on latency in milliseconds, and the number of records that it applies to.
 type Late = (i64, u64);
 
-/// Reads a partition until nothing has come for a while.
+/// Reads a partition until it has been idle for a while.
 async fn consume(brokers: String, topic: TopicName, partition: i32) -> Vec<Late> {
     let client = connect(&brokers).await;
     let options = FetchOptions::default();
@@ -226,7 +226,7 @@ fn job(offline: &OurBroker, sources: &[Source]) -> Job {
     job
 }
 
-/// By topic: records there, and different numbers among them.
+/// The number of rows and of distinct record numbers per topic.
 fn in_hdfs(job: &Job) -> BTreeMap<String, (u64, u64)> {
     let program = "
 import sys, glob, json, collections, pyarrow.parquet as pq

@@ -1,4 +1,4 @@
-//! Logs that still have messages of before Kafka 0.11: written by an old client's code, served by today's Apache Kafka.
+//! Logs with pre-0.11 Kafka messages, written by legacy client code and served by a current Apache Kafka.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,7 @@ use test_support::{Kafka, KafkaOptions, Python, TestRecords, wait_until};
 use crate::harness::{Job, OurBroker, assert_success, events, logferry};
 use crate::mirror::{PATIENCE, end_of, records_of};
 
-/// One event in each line of a file becomes a message: a quarter of them in each format, plain and compressed.
+/// Converts each line of a file to a message: a quarter each in formats 0 and 1, plain and compressed.
 const OLD_SEGMENT: &str = "
 import struct, sys
 from kafka.record.legacy_records import LegacyRecordBatchBuilder as Builder
@@ -29,7 +29,7 @@ for number, (magic, codec) in enumerate([(0, 0), (0, 1), (1, 0), (1, 1)]):
 open(sys.argv[2], 'wb').write(segment)
 ";
 
-/// Lets a topic's only partition begin with a segment of old messages.
+/// Puts a segment of legacy messages at the start of a topic's only partition.
 fn begin_with_old(kafka: &mut Kafka, topic: &str, lines: &[String]) {
     kafka.create_topic(topic, 1, 1, &[]).unwrap();
     kafka.stop().unwrap();
@@ -79,7 +79,7 @@ fn messages_of_old_formats_are_read_copied_and_loaded() {
     let told = "converting pre-0.11 Kafka messages";
     wait_until(PATIENCE, || copy.log().contains(told)).unwrap();
     assert_eq!(records_of(&copy.address, "old", 0), expected);
-    // The source knows no leader epoch of them, and the copy goes on all the same.
+    // The source has no leader epoch for these messages, but copying still resumes.
     copy.kill();
     kafka.produce("old", 0, &new).unwrap();
     copy.start_again();

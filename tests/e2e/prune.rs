@@ -1,4 +1,4 @@
-//! `logferry prune`: old data goes, everything else stays, beside whatever else is at work.
+//! `logferry prune` deletes old data and nothing else, even while other commands run.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,13 +30,14 @@ fn prune_command(job: &Job, more: &[&str]) -> Command {
     command
 }
 
-/// Runs `prune`, which must end well.
+/// Runs `prune`, which must succeed.
 pub(crate) fn prune(job: &Job, more: &[&str]) -> Value {
     let pruned = Loaded::from(prune_command(job, more).output().unwrap());
     pruned.expect(0).json
 }
 
-/// A job whose dataset has so many runs of 20 records, over two days: so many directories to delete.
+/// A job whose dataset has `runs` runs of 20 records. They span two days, so there are several directories to
+/// delete.
 fn with_runs(broker: &OurBroker, runs: u64) -> Job {
     with_runs_in(Job::new(&broker.address, "events", QUICK), runs)
 }
@@ -52,13 +53,13 @@ fn with_runs_in(job: Job, runs: u64) -> Job {
 fn broker() -> OurBroker {
     let broker = OurBroker::start();
     broker.create_topic("events", 2, &[]);
-    // One record an hour: a run of ten spans at least one midnight in one of its partitions.
+    // One record per hour: a run of ten spans at least one midnight in one of its partitions.
     broker.produce("events", 0, &events(0, 40, 1));
     broker.produce("events", 1, &events(12, 52, 1));
     broker
 }
 
-/// All files of a run with their content, but the marker.
+/// All files of a run with their content, except the marker.
 fn content(run: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files_below(run)
         .into_iter()
@@ -110,7 +111,7 @@ fn old_data_goes_and_everything_else_stays() {
         ),
         (&json!(3), &json!(1), &json!(60))
     );
-    // Loads go on from the newest manifest, and a number that was used stays used.
+    // Loads continue from the newest manifest, and run numbers are never reused.
     assert_eq!(job.load().expect(0).manifest()["number"], 4);
     assert_eq!(job.rows(), 80);
     assert_eq!(job.coordinates().0, 60);
@@ -166,7 +167,7 @@ fn killed_at_every_step_and_finished_by_the_next() {
         killed.env("FAILPOINTS", format!("{step}=return(kill)"));
         let killed = killed.output().unwrap();
         assert_eq!(killed.status.code(), None, "{step} was not passed");
-        // Half a prune is told from damage: by name, and with what to do.
+        // `verify` distinguishes an interrupted prune from damage, and gives the remedy.
         let (code, report) = job.verify_report();
         for problem in report["problems"].as_array().unwrap() {
             let said = problem["problem"].as_str().unwrap();
@@ -176,7 +177,7 @@ fn killed_at_every_step_and_finished_by_the_next() {
             );
         }
         assert!([0, 65].contains(&code), "{step}");
-        // Another one finishes it, even if it is to keep everything.
+        // The next prune finishes the work, even if it would keep every run.
         prune(&job, &["--keep-runs", "100"]);
         job.verify();
         prune(&job, &["--keep-runs", "1"]);
@@ -267,7 +268,7 @@ fn what_is_no_dataset_and_what_is_no_rule_is_said() {
         assert_eq!(prune(wrong).code, 2, "{wrong:?}");
     }
     job.load().expect(0);
-    // A dataset whose newest run is not sound keeps everything.
+    // Nothing is pruned if the newest run is damaged.
     fs::write(run(&job, 1).join("_manifest.json"), "{}").unwrap();
     fs::create_dir_all(Path::new(&job.dataset).join(".logferry/trash")).unwrap();
     prune(&["--keep-runs", "1"])

@@ -1,4 +1,4 @@
-//! Undo: runs are taken back, and damaged offsets are passed.
+//! Rewinding runs and skipping corrupt offsets.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;

@@ -1,4 +1,4 @@
-//! Numbers of a seeded campaign.
+//! Random numbers for seeded campaigns.
 
 /// The generator `SplitMix64`: the same numbers on every machine.
 #[derive(Debug)]
@@ -13,7 +13,7 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// Below `end`, which is above 0.
+    /// Returns a number below `end`, which must be positive.
     pub(crate) const fn below(&mut self, end: u64) -> u64 {
         self.next() % end
     }

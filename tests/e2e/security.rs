@@ -1,4 +1,5 @@
-//! TLS and SASL through the binary: each command that talks to brokers is let in, and no secret leaves it.
+//! TLS and SASL through the binary: every command that talks to brokers can authenticate, and none leaks a
+//! secret.
 
 use std::fs;
 use std::io::Write;
@@ -16,7 +17,7 @@ use crate::harness::{Job, OurBroker, assert_success, events, list, logferry};
 
 const PASSWORD: &str = "a-password-that-must-not-show";
 
-/// A broker that speaks `SASL_SSL` only, and a client configuration that it lets in.
+/// A broker that accepts only `SASL_SSL`, and a matching client configuration.
 struct Secured {
     broker: OurBroker,
     ca_file: PathBuf,
@@ -78,7 +79,7 @@ impl Secured {
         assert_success(&self.run(&["produce", topic, "--file", text(&file)]));
     }
 
-    /// A job that reads the password from where `password` says.
+    /// A job with `password` as its password setting.
     fn job(&self, topic: &str, password: &str) -> Job {
         let more = format!(
             "[source.tls]\nca_file = '{}'\n[source.sasl]\nmechanism = 'SCRAM-SHA-256'\nusername = 'loader'\n\
@@ -99,7 +100,7 @@ fn assert_hidden(output: &Output) {
     assert!(!printed.contains(PASSWORD), "{printed}");
 }
 
-/// No file below holds the password.
+/// Asserts that no file under `folder` contains the password.
 fn assert_hidden_below(folder: &Path) {
     for name in list(folder) {
         let path = folder.join(&name);

@@ -1,4 +1,4 @@
-//! What the broker does at a signal.
+//! The broker's signal handling.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ use test_support::wait_until;
 
 use crate::harness::OurBroker;
 
-/// `SaslHandshake` version 1 for a mechanism of one letter, which is none.
+/// A `SaslHandshake` version 1 request for an invalid one-letter mechanism.
 const HANDSHAKE: &[u8] = b"\0\0\0\x0d\0\x11\0\x01\0\0\0\0\xff\xff\0\x01X";
 
 fn wait_for_line(broker: &OurBroker, about: &str) -> String {
@@ -35,8 +35,8 @@ fn a_hangup_is_survived_and_a_second_sigterm_ends_the_broker_at_once_with_a_line
     let line = wait_for_line(&broker, "certificate and user reload finished");
     assert!(line.contains("users=\"reloaded\""), "{line}");
 
-    // A client that waits to hear that it failed keeps the broker from stopping. Once it is answered the version
-    // of its first request, both are with the broker.
+    // A client that waits for its failure response delays the shutdown. Once the first request gets a
+    // response, the broker has received both.
     let mut client = TcpStream::connect(&broker.address).unwrap();
     let versions = b"\0\0\0\x0a\0\x12\0\0\0\0\0\x07\xff\xff";
     client.write_all(&[versions, HANDSHAKE].concat()).unwrap();
@@ -46,7 +46,7 @@ fn a_hangup_is_survived_and_a_second_sigterm_ends_the_broker_at_once_with_a_line
         TcpStream::connect(&broker.address).is_err()
     })
     .unwrap();
-    // One that comes with the first is the same.
+    // A signal right after the first counts as the same one.
     let since = Instant::now();
     wait_until(Duration::from_secs(20), || {
         since.elapsed().as_millis() > 300

@@ -1,4 +1,4 @@
-//! What happens at the source between two runs (A5: I6, I7), and what transactions leave behind.
+//! Changes at the source between two runs (A5: I6, I7), and the effects of transactions.
 
 use std::fs;
 use std::path::Path;
@@ -77,7 +77,7 @@ fn a_broker_put_back_from_a_backup_is_noticed_though_its_log_has_grown_again() {
     let (address, dir) = broker.stop_cleanly();
     fs::remove_dir_all(dir.path().join("data")).unwrap();
     copy(&backup.path().join("data"), dir.path());
-    // Starts are told apart by the second.
+    // Broker starts are distinguished with a resolution of one second.
     let since = Instant::now();
     wait_until(Duration::from_secs(20), || since.elapsed().as_secs() > 0).unwrap();
     let broker = OurBroker::restart(&address, dir);
@@ -198,7 +198,7 @@ fn compaction_holes_are_counted() {
 
 #[test]
 fn a_move_to_another_cluster_with_another_id_is_a_new_sequence() {
-    // Another topic id: not the same topic, so both are loaded and neither is doubled.
+    // A different topic id means a different topic, so both are loaded, without duplicates.
     let (one, two) = (OurBroker::start(), OurBroker::start());
     for broker in [&one, &two] {
         broker.create_topic("events", 1, &[]);

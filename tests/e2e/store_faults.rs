@@ -1,5 +1,5 @@
-//! Stores that refuse: full disk, read-only, quota, safe mode, permissions. Each is exit 69 with its name and a
-//! remedy, publishes nothing, and once the store is well again the next run has everything.
+//! Store failures: full disk, read-only mount, quota, safe mode, permissions. The load exits with 69, names
+//! the cause and a remedy, and publishes nothing. Once the store recovers, the next run loads everything.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -59,9 +59,9 @@ fn an_unprivileged_user_is_told_what_may_not_be_written() {
     for path in [job.dir.path(), job.file.as_path()] {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
     }
-    // Anybody may run a copy of the binary: the build folder may be closed to others.
+    // Copy the binary, because other users may not have access to the build directory.
     let binary = job.dir.path().join("logferry");
-    // By a process of its own: a child of another test that inherits a file being written keeps it from being run.
+    // Copy in a subprocess: if another test's child inherited the open file, it could not be executed.
     let copied = std::process::Command::new("cp")
         .args([env!("CARGO_BIN_EXE_logferry").as_ref(), binary.as_os_str()])
         .status();

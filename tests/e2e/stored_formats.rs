@@ -1,4 +1,4 @@
-//! The sample of each version of a dataset opens, whole, and loads go on in it. See `tests/samples`.
+//! The sample of each dataset version can be read in full and extended by a load. See `tests/samples`.
 
 use std::fs;
 use std::process::Command;

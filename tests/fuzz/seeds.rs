@@ -1,4 +1,4 @@
-//! Writes the inputs that fuzzing starts from: `cargo run --bin seeds` in `tests/fuzz`, into `corpus`.
+//! Writes the seed inputs to `corpus`. Run `cargo run --bin seeds` in `tests/fuzz`.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -45,7 +45,7 @@ fn batch(codec: Compression, producer: i64) -> Bytes {
     builder.build().expect("a batch")
 }
 
-/// A frame behind its length, as the target `requests` takes it.
+/// A length-prefixed frame for the `requests` target.
 fn framed<R: Request>(request: &R, version: i16) -> Vec<u8> {
     let mut out = BytesMut::new();
     encode_request(&mut out, request, version, 7, Some(&"c".into())).expect("a request");
@@ -54,7 +54,7 @@ fn framed<R: Request>(request: &R, version: i16) -> Vec<u8> {
     [&length.to_be_bytes()[..], frame].concat()
 }
 
-/// A message as the target `messages` takes it.
+/// A message for the `messages` target.
 fn message<M: Message>(message: &M, version: i16) -> Option<(String, Vec<u8>)> {
     let mut out = BytesMut::new();
     message.encode(&mut out, version).ok()?;
@@ -76,7 +76,7 @@ fn save(target: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
     fs::write(folder.join(name), bytes)
 }
 
-/// Messages of before Kafka 0.11 from behind their checksums: plain ones, and ones that hold three others.
+/// The bytes after the checksum of pre-0.11 messages: plain ones, and wrappers of three others.
 fn legacy_bodies() -> io::Result<Vec<(String, Vec<u8>)>> {
     let mut bodies = Vec::new();
     for magic in [0_u8, 1] {
@@ -166,7 +166,7 @@ fn main() -> io::Result<()> {
             save("logs", &name, &[file % 2, file, kind, 0, 70, 2, 1, 255])?;
         }
     }
-    // Two members join, share and leave; see `Bench::step` of broker/server/src/group/fuzzing.rs.
+    // Two members join, sync and leave; see `Bench::step` in broker/server/src/group/fuzzing.rs.
     let join = [0, 0, 1, 0, 0, 0, 4, 9, 2, 0, 3, 1, 2, 0, 0];
     let again = [0, 2, 1, 0, 0, 0, 4, 9, 2, 0, 3, 1, 2, 0, 0];
     let sync = [3, 1, 2, 2, 0, 0, 2, 2, 7, 7];
@@ -184,7 +184,7 @@ fn main() -> io::Result<()> {
     save("groups", "life", &life)
 }
 
-/// A topic is made, filled in every codec, read and asked for.
+/// Creates a topic, produces with every codec, fetches and queries it.
 fn records_frames() -> Vec<u8> {
     let topic = CreatableTopic {
         name: "orders".into(),
@@ -244,7 +244,7 @@ fn records_frames() -> Vec<u8> {
     frames
 }
 
-/// A mirror begins at an offset, appends, goes on where it is told that the copy ends, and forgets.
+/// A mirror begins at an offset, appends, continues from the reported log end, and moves the log start.
 fn mirror_frames() -> Vec<u8> {
     let TopicId(topic_id) = "AAAAAAAAAAAAAAAAAAAABw".parse().expect("an id");
     let begin = MirrorBeginRequest {
@@ -301,7 +301,7 @@ fn mirror_frames() -> Vec<u8> {
     .concat()
 }
 
-/// A member joins, shares, commits and leaves.
+/// A member joins, syncs, commits and leaves.
 fn group_frames() -> Vec<u8> {
     let group: ByteString = "g".into();
     let join = JoinGroupRequest {

@@ -1,4 +1,5 @@
-//! The least that any broker does with what is produced: receive, check the CRC, write to the page cache, answer.
+//! The floor: the minimum work of any broker for a produce request. It receives, checks the CRC, writes to
+//! the page cache and responds.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -20,13 +21,13 @@ use crate::load::PRODUCE_VERSION;
 /// More than any load here has.
 const PARTITIONS: usize = 16;
 
-/// Where in a batch that begins which its CRC covers.
+/// The position of the first byte that a batch's CRC covers.
 const CHECKED_FROM: usize = 21;
 
-/// One file a partition, whichever topic.
+/// One file per partition, shared by all topics.
 type Logs = [Mutex<File>];
 
-/// Serves until it is killed. Takes the requests of [`crate::load`] and no others.
+/// Serves until killed. Supports only the requests of [`crate::load`].
 pub(crate) fn serve(address: &str, folder: &Path) -> Result<()> {
     let logs = (0..PARTITIONS)
         .map(|partition| {
@@ -39,7 +40,7 @@ pub(crate) fn serve(address: &str, folder: &Path) -> Result<()> {
     thread::scope(|scope| {
         for connection in listener.incoming() {
             let (connection, logs) = (connection?, &logs);
-            // A client that leaves ends its connection with an error; that is all it means.
+            // An error only means that the client disconnected.
             scope.spawn(move || drop(answer_all(connection, logs)));
         }
         Ok(())
@@ -65,7 +66,7 @@ fn answer_all(mut connection: TcpStream, logs: &Logs) -> Result<()> {
     }
 }
 
-/// Walks over a request of the one version that is sent here; writes each batch and one answer for all.
+/// Parses a request of the only supported version, writes its batches, and encodes the response.
 fn append(mut request: &[u8], logs: &Logs, answer: &mut BytesMut) -> Result<()> {
     request.advance(4); // key and version
     let correlation_id = request.get_i32();
@@ -104,7 +105,7 @@ fn append(mut request: &[u8], logs: &Logs, answer: &mut BytesMut) -> Result<()> 
     Ok(())
 }
 
-/// Passes over a string or null.
+/// Skips a nullable string.
 fn skip_string(request: &mut &[u8]) {
     let length = usize::try_from(request.get_i16()).unwrap_or(0);
     request.advance(length);

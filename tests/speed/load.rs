@@ -1,5 +1,5 @@
-//! Loads that cost the client next to nothing, so that the server is what is measured: requests are encoded once and
-//! sent again and again; of answers only errors and counts are looked at.
+//! Workloads with minimal client cost, so that they measure the server. Requests are encoded once and sent
+//! repeatedly, and responses are checked only for errors and counts.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -17,23 +17,23 @@ use broker_client::protocol::record::{BatchBuilder, Compression, batches};
 use broker_client::protocol::{ByteString, ErrorCode};
 use bytes::{Bytes, BytesMut};
 
-/// The newest versions without tagged fields that name topics.
+/// The newest versions that identify topics by name and have no tagged fields.
 pub(crate) const PRODUCE_VERSION: i16 = 7;
 const FETCH_VERSION: i16 = 11;
 
-/// Requests that a producer has under way, as Kafka's clients do by default.
+/// Requests in flight per producer, the default of Kafka's clients.
 const IN_FLIGHT: u64 = 5;
 
-/// What is produced, and how.
+/// A produce workload.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Load {
-    /// What the table calls it.
+    /// The label in the results table.
     pub name: &'static str,
     pub topic: &'static str,
     pub records: u64,
     pub value_bytes: usize,
     pub batch_records: u64,
-    /// Each request has a batch for each.
+    /// Each request has one batch per partition.
     pub partitions: i32,
     pub connections: u64,
 }
@@ -47,12 +47,12 @@ impl Load {
             / self.connections
     }
 
-    /// Records that come to each partition.
+    /// Records per partition.
     fn in_each_partition(&self) -> u64 {
         self.requests() * self.connections * self.batch_records
     }
 
-    /// Records in all: as many as asked for, less what makes no whole request.
+    /// The total number of records, rounded down to whole requests.
     pub(crate) fn total(&self) -> u64 {
         self.in_each_partition() * u64::from(self.partitions.unsigned_abs())
     }
@@ -106,7 +106,7 @@ impl Load {
     }
 }
 
-/// Waits until the partitions of a topic that was just made are served: Apache Kafka takes a moment.
+/// Waits until the partitions of a new topic are served, which takes Apache Kafka a moment.
 pub(crate) fn wait_until_served(address: &str, topic: &'static str, partitions: i32) -> Result<()> {
     let mut connection = Connection::open(address)?;
     let positions = vec![0; usize::try_from(partitions)?];
@@ -124,7 +124,7 @@ pub(crate) fn wait_until_served(address: &str, topic: &'static str, partitions: 
     test_support::wait_until(Duration::from_secs(120), is_served)
 }
 
-/// Sends one request so many times.
+/// Sends one request repeatedly.
 fn send(address: &str, request: &[u8], times: u64) -> Result<()> {
     let mut connection = Connection::open(address)?;
     let (mut sent, mut answered) = (0, 0);
@@ -139,7 +139,7 @@ fn send(address: &str, request: &[u8], times: u64) -> Result<()> {
     Ok(())
 }
 
-/// Reads a topic over one connection, its partitions side by side, so many times.
+/// Reads all partitions of a topic over one connection, `times` times.
 pub(crate) fn fetch(address: &str, load: &Load, max_bytes: i32, times: usize) -> Result<()> {
     let mut connection = Connection::open(address)?;
     let each = i64::try_from(load.in_each_partition())?;
@@ -153,7 +153,7 @@ pub(crate) fn fetch(address: &str, load: &Load, max_bytes: i32, times: usize) ->
     Ok(())
 }
 
-/// From sending a record to having received it, over and over; the time that 99 of 100 keep to.
+/// Measures the 99th percentile of the time from sending a record to receiving it.
 pub(crate) fn latency_p99(address: &str, load: &Load) -> Result<Duration> {
     const WARM: usize = 200;
     let request = load.request()?;
@@ -202,7 +202,7 @@ impl Connection {
         Ok(decode_response(frame.freeze(), version)?.1)
     }
 
-    /// Awaits what became of a request to produce; the offset of its last batch.
+    /// Waits for a produce response, and returns the offset of its last batch.
     fn produced(&mut self) -> Result<i64> {
         let response: ProduceResponse = self.answer(PRODUCE_VERSION)?;
         let topics = response.responses.iter();
@@ -214,7 +214,7 @@ impl Connection {
         offset.context("an answer without a partition")
     }
 
-    /// Asks for what follows in each partition, and waits for it if there is `max_bytes` room for anything.
+    /// Sends a fetch from `positions`, which waits for records if `max_bytes` allows any.
     fn ask(&mut self, topic: &'static str, positions: &[i64], max_bytes: i32) -> Result<()> {
         let partitions = (0..)
             .zip(positions)
@@ -239,7 +239,7 @@ impl Connection {
         Ok(self.stream.write_all(&frame)?)
     }
 
-    /// Awaits an answer and moves behind what it brings.
+    /// Waits for a fetch response, and advances `positions` past its records.
     fn advance(&mut self, positions: &mut [i64]) -> Result<()> {
         let response: FetchResponse = self.answer(FETCH_VERSION)?;
         succeeded(response.error_code)?;

@@ -1,4 +1,4 @@
-//! The broker beside Apache Kafka and beside the floor, in one run and in turns.
+//! Benchmarks the broker against Apache Kafka and the floor, taking turns within one run.
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents] [--rounds N]
@@ -8,7 +8,8 @@
 //!  requests        └─► the floor        ┘    the median of the ratios
 //! ```
 //!
-//! The floor receives, checks the CRC, writes to the page cache and answers: what no broker can do without.
+//! The floor does only the work that every broker must: receive, check the CRC, write to the page cache,
+//! respond.
 //!
 //! Needs `tests/packages` (for the JVM), 40 GB of free disk, and a machine that does nothing else.
 
@@ -29,39 +30,39 @@ use load::Load;
 use peers::Peer;
 use rounds::{Rounds, short};
 
-/// Measures the broker beside Apache Kafka and beside the least that a broker does.
+/// Benchmarks the broker against Apache Kafka and a minimal baseline server.
 #[derive(Debug, Parser)]
 #[command(name = "speed")]
 struct Arguments {
-    /// Rounds to take the median of; one more goes before them, for a JVM is slow at first.
+    /// Rounds to take the median of, after one round that warms up the JVM.
     #[arg(long, global = true, default_value_t = 7, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// `cargo bench` says so to every bench.
+    /// Passed by `cargo bench` to every benchmark.
     #[arg(long, global = true, hide = true)]
     bench: bool,
-    /// One part; without it, all.
+    /// The part to run; all by default.
     #[command(subcommand)]
     part: Option<Part>,
 }
 
 #[derive(Debug, Clone, Subcommand)]
 enum Part {
-    /// Batches of 8, 66 and 550 KB, and one record a request.
+    /// Batches of 8, 66 and 550 KB, and one record per request.
     Produce,
-    /// A topic read again and again over one connection.
+    /// A topic read repeatedly over one connection.
     Fetch,
-    /// From sending a record to receiving it: the time that 99 of 100 keep to.
+    /// The 99th percentile of end-to-end latency.
     Latency,
     /// Resident memory: idle, after a load, with 5,000 partitions.
     Memory,
     /// The loads of the Kafka paper of 2011 and of the article on two million writes a second, once each.
     Documents,
-    /// What the others are measured against; they start it by themselves.
+    /// The baseline server. The other parts start it automatically.
     #[command(hide = true)]
     Floor { address: String, folder: PathBuf },
 }
 
-/// 100 bytes a record, three producers, six partitions.
+/// 100 bytes per record, three producers, six partitions.
 const fn batches(name: &'static str, topic: &'static str, batch_records: u64) -> Load {
     Load {
         name,
@@ -74,7 +75,7 @@ const fn batches(name: &'static str, topic: &'static str, batch_records: u64) ->
     }
 }
 
-/// 200 bytes a record, one producer, one partition.
+/// 200 bytes per record, one producer, one partition.
 const fn paper(name: &'static str, topic: &'static str, records: u64, batch_records: u64) -> Load {
     Load {
         name,
@@ -215,8 +216,8 @@ fn say_document(name: &str, peer: &Peer, records: u64, spent: peers::Spent) -> R
     ))
 }
 
-/// Fills the free memory with pages of a file without contents, and with them what the host of a virtual machine may
-/// have taken back: otherwise whoever writes first pays for fetching it again. Lasts as long as the file.
+/// Fills free memory with the pages of a sparse file. This faults in memory that a VM's host may have
+/// reclaimed, which would otherwise slow down the first writer. The effect lasts as long as the file.
 fn fill_page_cache() -> Result<Scratch> {
     let scratch = Scratch::new("logferry-pages-")?;
     let path = scratch.path().join("holes");
@@ -233,7 +234,7 @@ fn fill_page_cache() -> Result<Scratch> {
     Ok(scratch)
 }
 
-/// Prints a line as soon as it is known.
+/// Prints a line immediately.
 fn say(line: &str) -> Result<()> {
     writeln!(std::io::stdout(), "{line}")?;
     Ok(())

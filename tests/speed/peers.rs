@@ -17,7 +17,7 @@ pub(crate) struct Peer {
     pub address: String,
     pid: u32,
     has_topics: bool,
-    /// Ends with this value, and its data with it.
+    /// Dropping this stops the server and removes its data.
     _server: Server,
 }
 
@@ -27,11 +27,11 @@ enum Server {
     Own(Process, Scratch),
 }
 
-/// What a piece of work took.
+/// The cost of a piece of work.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Spent {
     pub wall: Duration,
-    /// Of the server, user and system.
+    /// The server's CPU time, user and system.
     pub cpu: Duration,
 }
 
@@ -73,7 +73,7 @@ impl Peer {
         })
     }
 
-    /// `command` for an address; its last argument is the folder for its data.
+    /// Starts the command that `command` builds for an address. Its last argument is the data directory.
     fn start(
         name: &'static str,
         has_topics: bool,
@@ -95,7 +95,7 @@ impl Peer {
         })
     }
 
-    /// Makes a topic, where there are any.
+    /// Creates a topic, if the server has topics.
     pub(crate) fn create_topic(&self, topic: &'static str, partitions: i32) -> Result<()> {
         if !self.has_topics {
             return Ok(());
@@ -109,7 +109,7 @@ impl Peer {
         wait_until_served(&self.address, topic, partitions)
     }
 
-    /// Does something and says what it took.
+    /// Runs `work` and returns its cost.
     pub(crate) fn measure(&self, work: impl FnOnce() -> Result<()>) -> Result<Spent> {
         let cpu = probe::cpu(self.pid)?;
         let began = Instant::now();
@@ -127,7 +127,7 @@ impl Peer {
 }
 
 impl Spent {
-    /// Of so many records.
+    /// Returns records per CPU second.
     pub(crate) fn per_cpu_second(&self, records: u64) -> f64 {
         rate(records, self.cpu)
     }

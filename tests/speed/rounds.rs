@@ -1,19 +1,19 @@
-//! Everybody does the same, one after the other, several times: what disturbs one disturbs its neighbour, too.
+//! Runs the same work on each peer in turn, for several rounds, so that noise affects all peers alike.
 
 use anyhow::Result;
 
 use crate::peers::Peer;
 use crate::say;
 
-/// What was measured of several peers in turns, the first of them ours.
+/// The measurements of several peers. The first peer is our broker.
 pub(crate) struct Rounds<'a> {
     peers: &'a [Peer],
-    /// A row a round, a column a peer.
+    /// One row per round, one column per peer.
     figures: Vec<Vec<f64>>,
 }
 
 impl<'a> Rounds<'a> {
-    /// One round that does not count, for a JVM is slow at first; then `rounds` that do.
+    /// Runs one round to warm up the JVM, then `rounds` measured ones.
     pub(crate) fn run(
         peers: &'a [Peer],
         rounds: usize,
@@ -27,7 +27,7 @@ impl<'a> Rounds<'a> {
         Ok(Self { peers, figures })
     }
 
-    /// Prints each median and how often ours stands in each other's, round by round.
+    /// Prints each peer's median, and our broker's ratio to it, computed per round.
     pub(crate) fn print(&self, name: &str, unit: &str) -> Result<()> {
         for (column, peer) in self.peers.iter().enumerate() {
             let of = |round: &Vec<f64>| round.get(column).copied().unwrap_or(f64::NAN);

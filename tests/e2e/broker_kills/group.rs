@@ -13,19 +13,19 @@ use super::proof::Read;
 
 const GROUP: &str = "readers";
 
-/// Batches of one partition between two commits, at most.
+/// The maximum number of batches per partition between two commits.
 const BATCHES: usize = 40;
 
-/// How long a partition may have nothing before the others get their turn.
+/// The time to wait on an idle partition before moving to the next.
 const TURN: Duration = Duration::from_millis(10);
 
-/// What the consumer did.
+/// The consumer's progress.
 #[derive(Debug, Default)]
 struct State {
-    /// Next offsets by partition: those it last asked to commit, and those it was told are committed.
+    /// Next offsets by partition: the last commit requested, and the last commit acknowledged.
     asked: BTreeMap<i32, i64>,
     committed: BTreeMap<i32, i64>,
-    /// By partition and offset: the producer's number and the record's.
+    /// The producer number and record number at each partition and offset.
     seen: BTreeMap<(i32, i64), (u64, u64)>,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Begins to read from the start, in the runtime it is called in.
+    /// Starts consuming from the beginning, on the current runtime.
     pub(super) fn start(client: &Client, topic: &TopicName, partitions: i32) -> Self {
         let (state, stop) = (Arc::default(), CancellationToken::new());
         let ranges = (0..partitions).map(|partition| {
@@ -62,12 +62,13 @@ impl Group {
         }
     }
 
-    /// What it was told is committed.
+    /// Returns the acknowledged commits.
     pub(super) fn committed(&self) -> BTreeMap<i32, i64> {
         self.state.lock().unwrap().committed.clone()
     }
 
-    /// Asserts that no offset committed `before` is lost or has gone back, and that none is there that was never asked for.
+    /// Asserts that no offset committed `before` is lost or has moved backwards, and that every stored offset
+    /// was requested.
     pub(super) async fn check(&self, client: &Client, before: &BTreeMap<i32, i64>) {
         let partitions: Vec<i32> = before.keys().copied().collect();
         let found = client.committed_offsets(GROUP, &self.topic, &partitions);
@@ -83,14 +84,14 @@ impl Group {
         }
     }
 
-    /// Panics if the consumer has.
+    /// Panics if the consumer has panicked.
     pub(super) fn check_alive(&self) {
         let task = self.task.lock().unwrap();
         let ended = task.as_ref().is_some_and(JoinHandle::is_finished);
         assert!(!ended, "the consumer has failed");
     }
 
-    /// Ends it after a last commit.
+    /// Stops the consumer after a final commit.
     pub(super) async fn stop(&self) {
         self.stop.cancel();
         let task = self.task.lock().unwrap().take().unwrap();
@@ -100,7 +101,7 @@ impl Group {
             .unwrap();
     }
 
-    /// Asserts that it read nothing that is not there at last.
+    /// Asserts that every consumed record is in the final log.
     pub(super) fn prove(&self, partition: i32, read: &[Read]) {
         let there: BTreeMap<i64, (u64, u64)> = read
             .iter()
@@ -144,7 +145,7 @@ async fn consume(
     }
 }
 
-/// Takes what a partition has.
+/// Consumes the available records of a partition.
 async fn take(partition: i32, range: &mut RangeFetch, state: &Mutex<State>) {
     for _ in 0..BATCHES {
         let Ok(fetched) = tokio::time::timeout(TURN, range.next()).await else {

@@ -1,4 +1,4 @@
-//! Idempotent producers that write all the time, and what they were told.
+//! Idempotent producers that write continuously, and their acknowledgements.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use tokio_util::sync::CancellationToken;
 use super::Topics;
 use crate::rng::Rng;
 
-/// Producers at a time; the last writes the compacted topic.
+/// The number of concurrent producers. The last one writes the compacted topic.
 pub(crate) const WRITERS: usize = 5;
 
-/// Keys of one partition of the compacted topic.
+/// The number of keys per partition of the compacted topic.
 const KEYS: u64 = 20;
 
 const CODECS: [Compression; 5] = [
@@ -27,11 +27,11 @@ const CODECS: [Compression; 5] = [
     Compression::Snappy,
 ];
 
-/// By topic, partition and producer: the offset told for each of its records, by their numbers. Only the record that is
-/// next in its number may be added, so a gap in what was acknowledged shows at once.
+/// The acknowledged offsets per topic, partition and producer, indexed by record number. Records must be
+/// added in sequence, so a gap in the acknowledgements shows immediately.
 pub(crate) type Acked = BTreeMap<(TopicName, i32, u64), Vec<i64>>;
 
-/// What was acknowledged, of all producers.
+/// The acknowledgements of all producers.
 #[derive(Debug, Default)]
 struct Ledger {
     acked: Mutex<Acked>,
@@ -47,7 +47,7 @@ pub(crate) struct Load {
     next_number: u64,
 }
 
-/// One idempotent producer. Dropped, it gives up on what is not acknowledged.
+/// An idempotent producer. Dropping it abandons its unacknowledged records.
 #[derive(Debug, Clone)]
 struct Writer {
     number: u64,
@@ -57,12 +57,12 @@ struct Writer {
     keyed: bool,
     compression: Compression,
     batch_bytes: usize,
-    /// Records not acknowledged at a time.
+    /// The maximum number of records in flight.
     window: usize,
 }
 
 impl Load {
-    /// Begins to write, with a client each, in the runtime it is called in.
+    /// Starts one producer per client, on the current runtime.
     pub(crate) fn start(rng: &mut Rng, clients: &[Client], topics: &Topics) -> Self {
         let mut load = Self {
             ledger: Arc::default(),
@@ -92,7 +92,7 @@ impl Load {
         load
     }
 
-    /// A new producer in the place of `old`.
+    /// Replaces `old` with a new producer.
     fn spawn(&mut self, rng: &mut Rng, old: Writer) {
         let number = self.next_number;
         self.next_number += 1;
@@ -101,7 +101,7 @@ impl Load {
             number,
             compression: CODECS[codec],
             batch_bytes: rng.pick(&[1, 2_000, 20_000]),
-            // Compaction is to have something to do.
+            // Give compaction some work.
             window: if old.keyed {
                 50
             } else {
@@ -117,7 +117,7 @@ impl Load {
         self.writers.get_mut().unwrap().push((writer, task));
     }
 
-    /// Gives up on one producer of the topics that keep everything, in mid-flight, and begins another.
+    /// Abandons a producer of the uncompacted topics with records in flight, and starts another.
     pub(crate) fn replace_one(&mut self, rng: &mut Rng) {
         let writers = self.writers.get_mut().unwrap();
         let plain: Vec<usize> = (0..writers.len())
@@ -137,14 +137,14 @@ impl Load {
         look(&self.ledger.acked.lock().unwrap());
     }
 
-    /// Panics if a writer has: producers of this load must never fail.
+    /// Panics if a writer has panicked: these producers must never fail.
     pub(crate) fn check(&self) {
         let writers = self.writers.lock().unwrap();
         let ended = writers.iter().find(|(_, task)| task.is_finished());
         assert!(ended.is_none(), "a producer has failed: {ended:?}");
     }
 
-    /// Ends it once all is acknowledged.
+    /// Stops the producers once all records are acknowledged.
     pub(crate) async fn stop(&self) {
         self.stop.cancel();
         let writers = std::mem::take(&mut *self.writers.lock().unwrap());
@@ -183,7 +183,7 @@ impl Writer {
         }
     }
 
-    /// Partition and number there of the `sent`th record.
+    /// Returns the partition of the `sent`th record and its number within that partition.
     fn place(&self, sent: u64) -> (i32, u64) {
         let partitions = u64::try_from(self.partitions).unwrap();
         let partition = i32::try_from(sent % partitions).unwrap();

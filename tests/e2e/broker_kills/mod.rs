@@ -5,13 +5,13 @@
 //!   ten times: some load ─► SIGKILL ─► (SIGKILL while it recovers) ─► start ─► the group's offsets
 //!   at last: the load ends ─► everything is read back ─► proof
 //! ```
-//! - A record that was acknowledged is there once, at the offset that was told, and in its producer's order; one that
-//!   was not is there at most once. Some writers are given up in mid-flight and replaced by new producers, which are the
-//!   only ones whose records may stay unacknowledged.
+//! - An acknowledged record appears exactly once, at the acknowledged offset and in its producer's order. An
+//!   unacknowledged one appears at most once. Some writers are abandoned and replaced with records in flight;
+//!   only their records may stay unacknowledged.
 //! - A compacted topic keeps the last acknowledged value of each key.
-//! - What a consumer has seen stays; the offset its group has committed never goes back.
+//! - A record that a consumer has seen is never lost, and its group's committed offset never moves backwards.
 //!
-//! SIGKILL leaves the page cache alone: what a power failure may take is the matter of the broker's own tests.
+//! SIGKILL leaves the page cache intact. The broker's own tests cover power failures.
 
 mod group;
 pub(crate) mod load;
@@ -31,7 +31,7 @@ use crate::harness::{OurBroker, catching, pause, seeds};
 use crate::log_dump::tear;
 use crate::rng::Rng;
 
-/// Of one seed, which is one broker's life.
+/// Kills per seed. Each seed has its own broker.
 const KILLS: u32 = 10;
 
 /// Longer than anything here may take.
@@ -48,7 +48,7 @@ fn long_broker_kills() {
     campaign(seeds(0..10));
 }
 
-/// Runs seeds; one that fails does not keep the others from running.
+/// Runs the seeds, continuing after a failure.
 fn campaign(seeds: std::ops::Range<u64>) {
     let mut failed = Vec::new();
     let (mut kills, mut total) = (0, Proof::default());
@@ -82,7 +82,7 @@ pub(crate) fn spawn<T: Send + 'static>(
     tokio::spawn(task)
 }
 
-/// The topics, by how they are written through to the disk.
+/// The topics, by flush policy.
 #[derive(Debug, Clone)]
 pub(crate) struct Topics {
     pub(crate) flushed: TopicName,
@@ -105,7 +105,7 @@ struct Run {
 impl Run {
     fn start(seed: u64) -> Self {
         let mut rng = Rng(seed);
-        // Short, the recovery point is never far; long, the tail is all that was written.
+        // A short interval keeps the recovery point close; a long one leaves the whole log unflushed.
         let flush_interval = rng.pick(&["50ms", "300ms", "60s"]);
         let broker = OurBroker::start_with(&[
             ("LOGFERRY__BROKER__FLUSH_INTERVAL", flush_interval),
@@ -149,7 +149,7 @@ impl Run {
         }
     }
 
-    /// The kills and the proof.
+    /// Runs the kills and verifies the result.
     fn finish(mut self) -> Proof {
         let mut kills = 0;
         while kills < KILLS {
@@ -188,7 +188,7 @@ impl Run {
         proof
     }
 
-    /// A kill hardly ever hits a write; this is what it leaves then.
+    /// Simulates a torn write, since a kill rarely interrupts one.
     fn tear_a_tail(&mut self) {
         let topic = self.rng.pick(&["flushed", "default", "compacted"]);
         let partition = self
@@ -198,7 +198,7 @@ impl Run {
         tear(&self.broker.folder().join(folder));
     }
 
-    /// Until some records more have been acknowledged, and a moment longer.
+    /// Waits until more records have been acknowledged, and a moment longer.
     fn let_it_write(&mut self) {
         let enough = self.load.acked() + self.rng.below(3000);
         let written = test_support::wait_until(PATIENCE, || {
@@ -210,7 +210,7 @@ impl Run {
         pause(Duration::from_millis(self.rng.below(150)));
     }
 
-    /// Waits until the broker serves; what its log says about the recovery.
+    /// Waits until the broker is ready, and returns the recovery statistics from its log.
     fn recovered(&self, started: Instant) -> Recovered {
         let ready =
             test_support::wait_until(PATIENCE, || self.broker.log().contains("broker is ready"));
@@ -262,7 +262,7 @@ pub(crate) async fn connect(address: &str) -> Client {
     Client::connect(config).await.unwrap()
 }
 
-/// What a start after a kill took.
+/// The cost of a restart after a kill.
 struct Recovered {
     took: Duration,
     scanned: u64,
@@ -283,7 +283,7 @@ impl Recovered {
     }
 }
 
-/// The number that stands between two texts; 0 without.
+/// Parses the number between two strings, or returns 0 if there is none.
 fn number(line: &str, before: &str, after: &str) -> u64 {
     let Some((head, _)) = line.split_once(after) else {
         return 0;

@@ -1,4 +1,4 @@
-//! Reading everything back and comparing it with what was acknowledged.
+//! Reads all records back and compares them with the acknowledgements.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,26 +16,26 @@ pub(crate) struct Read {
     pub(crate) offset: i64,
     producer_id: i64,
     key: Option<String>,
-    /// The producer's number, and the record's with it.
+    /// The producer's number, and the record's number within that producer.
     writer: u64,
     number: u64,
 }
 
 impl Read {
-    /// What tells one record from all others of its partition.
+    /// Identifies a record within its partition.
     pub(crate) const fn identity(&self) -> (u64, u64) {
         (self.writer, self.number)
     }
 }
 
-/// What was found; a failure panics.
+/// Counts of verified records. A failed check panics.
 #[derive(Debug, Default)]
 pub(crate) struct Proof {
-    /// Acknowledged, of the topics that keep everything, and found once.
+    /// Acknowledged records of the uncompacted topics, each found once.
     acked: u64,
-    /// Not acknowledged and found, once.
+    /// Unacknowledged records that were found, each once.
     unacked: u64,
-    /// Acknowledged of the compacted topic, and how many of these are still there.
+    /// Acknowledged records of the compacted topic, and the number that remain.
     keyed: u64,
     kept: u64,
 }
@@ -88,7 +88,7 @@ pub(crate) fn records_of(fetched: &FetchedBatch) -> Vec<Read> {
 }
 
 impl Proof {
-    /// A partition that keeps everything.
+    /// Verifies an uncompacted partition.
     pub(crate) fn appended(
         &mut self,
         acked: &Acked,
@@ -106,7 +106,7 @@ impl Proof {
         for record in read {
             let of_writer = found.entry(record.writer).or_default();
             let (expected, got) = (of_writer.len() as u64, record.number);
-            // Less is a record that is there twice, more a lost or a late one.
+            // A lower number is a duplicate; a higher one means a lost or reordered record.
             assert_eq!(
                 got,
                 expected,
@@ -133,7 +133,7 @@ impl Proof {
                 told.len()
             );
             for (number, (told, offset)) in told.iter().zip(&offsets).enumerate() {
-                // -1: the broker said that it had the record already.
+                // -1 means that the broker reported a duplicate.
                 assert!(
                     told == offset || *told == -1,
                     "{place}: record {number} is at {offset}, not at {told}"
@@ -142,14 +142,14 @@ impl Proof {
             self.acked += told.len() as u64;
             self.unacked += (offsets.len() - told.len()) as u64;
         }
-        // Producers of which nothing was acknowledged.
+        // Producers without any acknowledgement.
         self.unacked += found
             .values()
             .map(|offsets| offsets.len() as u64)
             .sum::<u64>();
     }
 
-    /// A partition that keeps the last value of each key.
+    /// Verifies a compacted partition.
     pub(crate) fn compacted(
         &mut self,
         acked: &Acked,
@@ -175,7 +175,7 @@ impl Proof {
             for number in 0..told.len() as u64 {
                 expected.insert(key_of(number), number);
             }
-            // All was acknowledged at the end.
+            // Every record was eventually acknowledged.
             let found = last
                 .iter()
                 .map(|(key, number)| ((*key).to_owned(), *number));
@@ -190,7 +190,7 @@ impl Proof {
     }
 }
 
-/// Reads one producer's records, given by number in the order of their offsets, of which the first three were acknowledged.
+/// Verifies one producer's records, given by number in offset order. The first three were acknowledged.
 fn proof_of(numbers: &[u64], producer_ids: [i64; 2]) -> Result<(), String> {
     let topic = TopicName::new("topic").unwrap();
     let acked = Acked::from([((topic.clone(), 0, 7), vec![0, -1, 2])]);

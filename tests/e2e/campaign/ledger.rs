@@ -1,4 +1,4 @@
-//! What was produced and acknowledged, and the proof that a dataset holds exactly that.
+//! Tracks acknowledged records, and verifies that a dataset holds exactly those.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,10 +14,10 @@ use crate::harness::list;
 /// The first of January 2026.
 const FIRST_TIME_MS: u64 = 1_767_225_600_000;
 
-/// Records share an hour in such numbers.
+/// The number of records per hour of event time.
 const RECORDS_PER_HOUR: u64 = 400;
 
-/// Rows and records set aside, as pyarrow reads them.
+/// Reads rows and rejected records with pyarrow.
 const READ: &str = "
 import sys, glob, json, pyarrow as pa, pyarrow.parquet as pq
 rows, rejected = [], []
@@ -35,7 +35,7 @@ print(json.dumps({'rows': rows, 'rejected': rejected}))
 
 type Coordinates = (i32, i64);
 
-/// One topic's truth.
+/// The expected contents of one topic.
 #[derive(Debug)]
 pub(super) struct Ledger {
     pub(super) topic: String,
@@ -43,13 +43,13 @@ pub(super) struct Ledger {
     next: u64,
     /// Every acknowledged and committed record, by partition and offset.
     acknowledged: BTreeMap<Coordinates, String>,
-    /// Of transactions that are still open.
+    /// The records of open transactions.
     open: Vec<(Coordinates, Vec<String>)>,
     aborted: u64,
     control: u64,
-    /// Offsets that were deleted at the source before they were loaded, as far as that is known.
+    /// Offsets known to have been deleted at the source before they were loaded.
     lost: BTreeMap<i32, Vec<Range<i64>>>,
-    /// Log starts that were ordered.
+    /// The requested log start offsets.
     deleted_to: BTreeMap<i32, i64>,
 }
 
@@ -148,7 +148,7 @@ impl Ledger {
         self.deleted_to.insert(partition, to);
     }
 
-    /// Notes the gaps that a run accepted; each must end at a log start that was ordered.
+    /// Records the gaps that a run accepted. Each must end at a requested log start offset.
     pub(super) fn lose(&mut self, accepted_gaps: &Value) {
         for gap in accepted_gaps.as_array().unwrap() {
             let (partition, offsets) = retention(gap);
@@ -162,7 +162,7 @@ impl Ledger {
         ranges.is_some_and(|ranges| ranges.iter().any(|range| range.contains(&offset)))
     }
 
-    /// Every record that a dataset with everything loaded must hold.
+    /// Every record that a fully loaded dataset must hold.
     fn expected(&self) -> BTreeMap<Coordinates, &str> {
         let all = self.acknowledged.iter();
         all.filter(|(place, _)| !self.is_lost(**place))
@@ -170,7 +170,7 @@ impl Ledger {
             .collect()
     }
 
-    /// What `verify` counted is what was produced, given that everything is loaded.
+    /// Asserts that the counts from `verify` match the produced records. Everything must have been loaded.
     pub(super) fn check_counts(&self, counts: &Value) {
         let count = |name: &str| counts[name].as_u64().unwrap();
         let expected = self.expected().len() as u64;
@@ -182,8 +182,9 @@ impl Ledger {
         assert_eq!(count("tombstones_skipped") + count("holes"), 0, "{counts}");
     }
 
-    /// The proof: a copy of the dataset holds every acknowledged record that was not given up, once, as it was
-    /// produced, and nothing else; what was given up is in the manifests. Returns the number of records.
+    /// Asserts that a copy of the dataset holds every acknowledged record outside the accepted gaps exactly
+    /// once and unchanged, and nothing else, and that the manifests list the gaps. Returns the number of
+    /// records.
     pub(super) fn prove(&self, dataset: &Path) -> u64 {
         let mut given_up: BTreeMap<i32, Vec<Range<i64>>> = BTreeMap::new();
         for run in list(dataset).iter().filter(|name| name.starts_with("run=")) {
@@ -235,7 +236,7 @@ fn insert(found: &mut BTreeMap<Coordinates, String>, row: &Value, value: String)
     assert!(before.is_none(), "{place:?} is there twice");
 }
 
-/// The offsets that an accepted gap gave up.
+/// The offsets that an accepted gap skipped.
 fn retention(gap: &Value) -> (i32, Range<i64>) {
     assert_eq!(gap["reason"], "retention", "{gap}");
     let offset = |name: &str| gap[name].as_i64().unwrap();

@@ -1,5 +1,5 @@
-//! A fault campaign: from a seed follow some steps; in each, records are produced, loads run, and faults strike
-//! (I1 to I7, all at once).
+//! A fault injection campaign that checks I1 to I7 together. A seed determines a series of steps, each of
+//! which produces records, runs loads and injects faults.
 //!
 //! ```text
 //! seed ─► plan (what is produced, what strikes, when, how the job differs)
@@ -8,8 +8,8 @@
 //!         at last: every acknowledged record is there once, as it was produced, but for accepted gaps
 //! ```
 //!
-//! Loads reach a Kafka of three nodes and an HDFS through proxies ([`world`]); the truth is known from the
-//! producer's acknowledgements ([`ledger`]), which go past the proxies, as does the reader ([`watch`]).
+//! Loads reach a three-node Kafka and an HDFS through proxies ([`world`]). The producer's acknowledgements
+//! define the expected data ([`ledger`]). The producer and the reader ([`watch`]) bypass the proxies.
 
 mod ledger;
 mod plan;
@@ -26,13 +26,13 @@ use world::World;
 
 use crate::harness::{Job, Loaded, OurBroker, catching, now_ms};
 
-/// The seeds of every CI run: together they strike with every kind, also without their last step, which is left
-/// out for the sake of time.
+/// The seeds of every CI run. They cover every kind of fault even without their last step, which is skipped
+/// to save time.
 const USUAL: std::ops::Range<u64> = 0..20;
 
 const USUAL_STEPS: usize = STEPS_PER_SEED - 1;
 
-/// Seeds that found something once; always run.
+/// Seeds that have found a bug. They always run.
 const REGRESSIONS: &[u64] = &[];
 
 #[test]
@@ -62,7 +62,7 @@ fn the_usual_seeds_strike_with_every_kind() {
     assert_eq!(kinds, all);
 }
 
-/// Otherwise [`Kind::ClockStepped`] would show nothing.
+/// [`Kind::ClockStepped`] would test nothing unless this holds.
 #[test]
 fn a_load_with_a_wrong_clock_plans_by_it() {
     let broker = OurBroker::start();
@@ -83,7 +83,7 @@ fn long_campaign() {
     campaign(crate::harness::seeds(0..50).map(Plan::of));
 }
 
-/// Runs seeds; one that fails does not keep the others from running.
+/// Runs the seeds, continuing after a failure.
 fn campaign(plans: impl Iterator<Item = Plan>) {
     let begin = Instant::now();
     let mut world = World::start();
@@ -140,7 +140,7 @@ fn line(plan: &Plan, number: usize, step: &Step, outcome: &Outcome) -> String {
     )
 }
 
-/// What all steps together came to.
+/// Totals over all steps.
 #[derive(Debug, Default)]
 struct Table {
     kinds: BTreeMap<Kind, Row>,

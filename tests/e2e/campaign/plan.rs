@@ -1,4 +1,4 @@
-//! From a seed to what will be done: a pure function, so that a seed can be repeated.
+//! Derives a plan from a seed. This is a pure function, so every seed is reproducible.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use test_support::{Fault, TransactionEnd};
 use crate::kills::STEPS;
 use crate::rng::Rng;
 
-/// What strikes in a step.
+/// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     /// `kill -9` of a load at a step of the commit protocol.
@@ -18,7 +18,7 @@ pub(super) enum Kind {
     SleepsAtStep,
     /// A load sleeps at any time while others run, then wakes.
     SleepsAnyTime,
-    /// Two or three loads at once.
+    /// Two or three concurrent loads.
     LoadsAtOnce,
     /// The wall clock of a load jumps.
     ClockStepped,
@@ -28,21 +28,21 @@ pub(super) enum Kind {
     DatanodeLink,
     /// The connections to one broker or all of them fail.
     BrokerLink,
-    /// The NameNode is killed and started again.
+    /// The NameNode is killed and restarted.
     NamenodeKilled,
     /// The NameNode refuses changes for a while.
     SafeMode,
-    /// A DataNode is killed and started again.
+    /// A DataNode is killed and restarted.
     DatanodeKilled,
-    /// No more space by quota, for a while.
+    /// The space quota is exhausted for a while.
     SpaceQuota,
-    /// The broker that leads a partition is killed and started again.
+    /// A partition leader is killed and restarted.
     LeaderKilled,
     /// Records are deleted at the source before they were loaded.
     Retention,
     /// A topic gets more partitions.
     PartitionAdded,
-    /// Transactions that are committed, aborted, and open while a load looks.
+    /// Transactions that are committed, aborted, or still open during a load.
     Transactions,
 }
 
@@ -67,7 +67,7 @@ pub(super) const KINDS: [Kind; 17] = [
 ];
 
 impl Kind {
-    /// Whether only a dataset on HDFS feels it.
+    /// Returns true if the fault affects only datasets on HDFS.
     pub(super) const fn needs_hdfs(self) -> bool {
         matches!(
             self,
@@ -84,7 +84,7 @@ impl Kind {
         matches!(self, Self::BrokerLink | Self::LeaderKilled)
     }
 
-    /// Whether a load ends by it.
+    /// Returns true if the fault kills a load.
     pub(super) const fn kills_loads(self) -> bool {
         matches!(self, Self::KilledAtStep | Self::KilledAnyTime)
     }
@@ -93,7 +93,7 @@ impl Kind {
         matches!(self, Self::SleepsAtStep | Self::SleepsAnyTime)
     }
 
-    /// Two of one group would be in each other's way.
+    /// Faults in the same group would interfere with each other.
     const fn group(self) -> u8 {
         match self {
             Self::KilledAtStep
@@ -114,7 +114,7 @@ impl Kind {
         }
     }
 
-    /// Whether a server process has to start again, which takes seconds.
+    /// Returns true if a server must restart, which takes seconds.
     const fn is_slow(self) -> bool {
         matches!(
             self,
@@ -123,12 +123,12 @@ impl Kind {
     }
 }
 
-/// When a fault strikes the first load.
+/// The moment at which a fault hits the first load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Moment {
-    /// So long after its start.
+    /// This long after the load starts.
     After(Duration),
-    /// When it passes this fail-point, after passing it so often before.
+    /// At this fail-point, after the load has passed it this many times.
     Step(&'static str, u64),
 }
 
@@ -138,34 +138,34 @@ pub(super) struct Batch {
     /// Modulo the number of partitions.
     pub(super) partition: u64,
     pub(super) count: u64,
-    /// Every so manieth record cannot be decoded; none for 0.
+    /// Every nth record is undecodable; 0 for none.
     pub(super) bad_every: u64,
     pub(super) compression: &'static str,
-    /// In a transaction that ends like this.
+    /// The outcome of the enclosing transaction, if any.
     pub(super) transaction: Option<TransactionEnd>,
 }
 
-/// One step: records are produced, loads run, a fault strikes, and what is published is proved.
+/// One step: produce records, run loads, inject a fault, and verify the published runs.
 #[derive(Debug, Clone)]
 pub(super) struct Step {
     pub(super) kinds: Vec<Kind>,
     pub(super) before: Vec<Batch>,
     /// Produced while the fault lasts.
     pub(super) meanwhile: Vec<Batch>,
-    /// Bytes that fill up each record.
+    /// Bytes of padding per record.
     pub(super) padding: usize,
     pub(super) loads: u64,
     pub(super) moment: Moment,
     pub(super) lasting: Duration,
-    /// What happens to a connection.
+    /// The connection fault.
     pub(super) link: Fault,
-    /// Which of several servers; all for 3.
+    /// The index of the affected server; 3 means all.
     pub(super) node: usize,
-    /// The clock's two errors in seconds, before and after it jumps.
+    /// The clock error in seconds, before and after the jump.
     pub(super) clock: [i64; 2],
-    /// How open transactions end.
+    /// The outcome of open transactions.
     pub(super) open_ends: TransactionEnd,
-    /// Whether everything is loaded before the next step.
+    /// True if everything is loaded before the next step.
     pub(super) settle: bool,
     pub(super) tuning: Tuning,
 }
@@ -180,18 +180,18 @@ impl Step {
     }
 }
 
-/// What the job file says differently.
+/// Variations of the job file.
 #[derive(Debug, Clone)]
 pub(super) struct Tuning {
     pub(super) source: String,
-    /// Of `source`, too: short time-outs, for a source that fails.
+    /// More `source` keys: short timeouts for a failing source.
     pub(super) source_patience: String,
     pub(super) parquet: String,
     pub(super) limits: String,
-    /// Of `limits`, too: the time after which no task starts.
+    /// Another `limits` key: the time after which no task starts.
     pub(super) budget: String,
     pub(super) engine: String,
-    /// Of `engine`, too: a short time-out, for a store that fails.
+    /// More `engine` keys: a short timeout for a failing store.
     pub(super) store_timeout: String,
 }
 
@@ -201,13 +201,13 @@ pub(super) struct Plan {
     pub(super) seed: u64,
     pub(super) on_hdfs: bool,
     pub(super) partitions: u64,
-    /// 1: a killed leader leaves a partition without any.
+    /// The replication factor. With 1, killing the leader leaves a partition leaderless.
     pub(super) replication: i16,
     pub(super) grouping: &'static str,
     pub(super) steps: Vec<Step>,
 }
 
-/// How rows may be grouped; the window is wide, because clocks jump by months.
+/// The groupings to choose from. The window is wide because clocks jump by months.
 const GROUPINGS: &[&str] = &[
     "keys = []\n",
     "event_time = ['ts']\nmax_past = '4000d'\nmax_future = '4000d'\n",
@@ -233,7 +233,7 @@ impl Plan {
                 any_kind(&mut rng, fits)
             };
             let mut step = step(&mut rng, kind, number, on_hdfs);
-            // Mostly the same job, which takes over what a dead run left; `engine` may differ.
+            // Usually keep the job, so that it takes over a dead run; `engine` may differ.
             if let Some(last) = steps.last().filter(|last| last.padding == step.padding)
                 && rng.chance(65)
             {
@@ -258,7 +258,7 @@ impl Plan {
 
 fn step(rng: &mut Rng, kind: Kind, number: usize, on_hdfs: bool) -> Step {
     let mut kinds = vec![kind];
-    // What retention does must be known exactly, so it comes alone or with loads at once.
+    // The effect of retention must be known exactly, so it combines only with concurrent loads.
     if rng.chance(40) && kind != Kind::Retention {
         let fits = |other: Kind| {
             other.group() != kind.group()
@@ -358,7 +358,7 @@ fn link(rng: &mut Rng) -> Fault {
     }
 }
 
-/// Seconds, from a moment to most of a year, before or behind.
+/// Returns an error in seconds, from a moment to most of a year, in either direction.
 fn clock_error(rng: &mut Rng) -> i64 {
     let size = [1, 61, 3_700, 90_000, 25_000_000][usize::try_from(rng.below(5)).unwrap()];
     if rng.chance(50) { size } else { -size }

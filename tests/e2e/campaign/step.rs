@@ -1,4 +1,4 @@
-//! One seed: a topic and a dataset of its own, and the steps of its plan, one after the other.
+//! Runs the steps of one seed's plan, with a dedicated topic and dataset.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,21 +15,21 @@ use super::watch::{HdfsReader, Watch};
 use super::world::{Target, World, fake_clock};
 use crate::harness::{Job, Loaded, Reader, pause, spawn, wait};
 
-/// For a load among faults; it has time-outs of its own that are shorter.
+/// The timeout for a load under faults. The load's own timeouts are shorter.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Loads until everything is there: limits and leaders that move take some.
+/// The maximum number of loads to catch up. Limits and leader changes can require several.
 const MOST_LOADS: usize = 60;
 
 const COLUMNS: &str = "[schema]\ncolumns = [{name='n', type='int64', nullable=false}, {name='name', type='string'}, \
      {name='ts', type='timestamp_ms'}, {name='g', type='string'}]\n";
 
-/// What a step came to.
+/// The outcome of a step.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
-    /// Of the loads under the fault, -1 for a kill; later ones are not counted.
+    /// Exit codes of the loads under the fault, -1 if killed. Later loads are not counted.
     pub(super) exits: Vec<i32>,
-    /// Whether the fault found the load still running.
+    /// True if the load was still running when the fault hit.
     pub(super) struck: bool,
     pub(super) took: Duration,
 }
@@ -75,7 +75,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// All steps and the proof; `done` is told of each step. Returns the number of records proved.
+    /// Runs all steps, calling `done` after each, then verifies the dataset. Returns the number of records.
     pub(super) fn all(&mut self, mut done: impl FnMut(usize, &Step, &Outcome)) -> u64 {
         let plan = self.plan;
         let watch = if plan.on_hdfs {
@@ -106,7 +106,7 @@ impl<'a> Run<'a> {
         self.prove()
     }
 
-    /// The job file for loads under faults, or for those without any: these may take their time.
+    /// Writes the job file. Loads without faults get longer timeouts.
     fn write_job(&self, step: &Step, is_calm: bool) {
         let tuning = &step.tuning;
 
@@ -171,7 +171,7 @@ impl<'a> Run<'a> {
         command
     }
 
-    /// Waits for the moment, and does what is to be done. Whether the victim still ran then.
+    /// Injects the faults at the planned moment. Returns true if the victim was still running.
     fn strike(&mut self, step: &Step, loads: &mut [Child]) -> bool {
         let victim = &mut loads[0];
         let kills_itself = step.has(Kind::KilledAtStep);
@@ -211,12 +211,12 @@ impl<'a> Run<'a> {
         struck
     }
 
-    /// Whether each partition has a leader or gets one, whatever strikes.
+    /// Returns true if every partition keeps or regains a leader despite the faults.
     fn has_leaders(&self, step: &Step) -> bool {
         self.plan.replication > 1 || !step.has(Kind::LeaderKilled)
     }
 
-    /// While the fault lasts.
+    /// Produces and loads while the fault lasts.
     fn last(&mut self, step: &Step, loads: &mut Vec<Child>) {
         let begin = Instant::now();
         // Without a leader, a producer would wait for its return.
@@ -225,7 +225,7 @@ impl<'a> Run<'a> {
             self.ledger.produce(&self.world.kafka, batch, step.padding);
         }
         if step.any(Kind::puts_loads_to_sleep) {
-            // Others run past the sleeper.
+            // Other loads overtake the paused one.
             loads.push(spawn(self.job.load_command(&[])));
         }
         while begin.elapsed() < step.lasting && !loads.iter_mut().all(has_ended) {
@@ -241,7 +241,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Wakes the sleeper, waits for all loads and checks how they ended.
+    /// Resumes the paused load, waits for all loads and checks their exit codes.
     fn end(&mut self, step: &Step, mut loads: Vec<Child>) -> Vec<i32> {
         if step.any(Kind::puts_loads_to_sleep) && is_stopped(&loads[0]) {
             test_support::process::send(loads[0].id(), Signal::CONT).unwrap();
@@ -264,17 +264,17 @@ impl<'a> Run<'a> {
                 load.json
             );
         }
-        // The time-outs were for the loads; the proof may take its time.
+        // The short timeouts were for the loads; verification may take longer.
         self.write_job(step, true);
         self.check_runs(&ended);
         ended.iter().map(|load| load.code).collect()
     }
 
-    /// What the loads say of themselves is what became of the dataset.
+    /// Asserts that the loads' reports match the dataset.
     fn check_runs(&mut self, ended: &[Loaded]) {
         let said = ended.iter().filter(|l| l.json["outcome"] == "published");
         let certain = said.count() as u64;
-        // Killed after the rename, or the rename's answer was lost and nobody could be asked.
+        // The load was killed after the rename, or the response was lost and the store was unreachable.
         let unknown = ended.iter().filter(|load| [-1, 69].contains(&load.code));
         let most = certain + unknown.count() as u64;
         let before = self.runs;
@@ -286,7 +286,7 @@ impl<'a> Run<'a> {
         );
     }
 
-    /// `verify` in a process of its own says healthy; nothing, if no dataset was made yet.
+    /// Asserts that `verify` reports a healthy dataset. Returns null if no dataset exists yet.
     fn verify(&mut self) -> Value {
         let output = self.job.command("verify").arg("--json").output().unwrap();
         if output.status.code() == Some(2) && self.runs == 0 {
@@ -304,7 +304,7 @@ impl<'a> Run<'a> {
         report
     }
 
-    /// With nothing in the way any more, the next loads bring everything.
+    /// Loads all remaining records once the faults are lifted.
     fn settle(&mut self) {
         for _ in 0..MOST_LOADS {
             let loaded = self.job.load().expect(0);
@@ -317,7 +317,7 @@ impl<'a> Run<'a> {
         panic!("not everything is loaded after {MOST_LOADS} loads");
     }
 
-    /// Retention overtakes the load: 66, and the gap is accepted.
+    /// Retention overtakes the load, which exits with 66. The gap is then accepted.
     fn overtaken(&mut self, step: &Step) -> Outcome {
         let Some(first) = step.before.first() else {
             panic!("a step without records");
@@ -335,7 +335,7 @@ impl<'a> Run<'a> {
         let log_end = kafka.offsets(&self.ledger.topic, partition).unwrap().end;
         let span = log_end - loaded_to;
         let to = loaded_to + 1 + i64::try_from(step.lasting.as_millis()).unwrap() % span;
-        // A moment at a step: while the load runs. Otherwise before it starts.
+        // Delete during the load if the moment is a fail-point, otherwise before it starts.
         let before = !matches!(step.moment, Moment::Step(..));
         if before {
             self.ledger.delete(&self.world.kafka, partition, to);
@@ -364,7 +364,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Goes on over the gap, if a load asks for that.
+    /// Accepts the gap if a load reports one.
     fn accept(&mut self, must: bool) {
         let next = self.job.load();
         if !must && next.code == 0 {
@@ -390,7 +390,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// How a load may end.
+/// Returns the allowed exit codes of a load.
 fn allowed(step: &Step, is_victim: bool, loads: usize) -> Vec<i32> {
     let mut allowed = vec![0];
     if is_victim && step.any(Kind::kills_loads) {
@@ -412,7 +412,7 @@ fn allowed(step: &Step, is_victim: bool, loads: usize) -> Vec<i32> {
     allowed
 }
 
-/// Whether the victim must go on whatever befalls HDFS: it had changed something there before, which passes.
+/// Returns true if the victim must outlast a transient HDFS fault, because it has already written there.
 fn waits_for_hdfs(step: &Step) -> bool {
     let is_well_known = matches!(step.moment, Moment::Step(..));
     is_well_known && !step.has(Kind::SpaceQuota) && !step.any(Kind::puts_loads_to_sleep)

@@ -1,4 +1,4 @@
-//! A reader that looks at a dataset on HDFS over and over, past all proxies, and sees whole runs only (I3).
+//! A reader that polls a dataset on HDFS, bypassing the proxies, and must see only complete runs (I3).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(super) enum Watch {
 }
 
 impl Watch {
-    /// Ends it; panics if it ever saw a run that was not whole, or never looked.
+    /// Stops the reader. Panics if it saw an incomplete run or never polled.
     pub(super) fn finish(self) {
         match self {
             Self::Local(reader) => reader.finish(),
@@ -45,7 +45,7 @@ impl HdfsReader {
                 looks: 0,
             };
             while !flag.load(Ordering::Relaxed) {
-                // A server that does not answer shows nothing that could be wrong.
+                // A server that does not respond cannot expose an incomplete run.
                 eye.look().ok();
                 pause(Duration::from_millis(100));
             }
@@ -61,10 +61,10 @@ impl HdfsReader {
     }
 }
 
-/// One in so many looks is a close one at a run that was seen before: each costs the NameNode some CPU time.
+/// Only one poll in this many rechecks a known run, because that costs NameNode CPU time.
 const AGAIN: u64 = 8;
 
-/// Files of a run by their paths within it, with the lengths where the manifest says them.
+/// The files of a run by relative path, with their lengths if the manifest lists them.
 type Files = BTreeMap<String, Option<u64>>;
 
 struct Eye {
@@ -75,8 +75,7 @@ struct Eye {
 }
 
 impl Eye {
-    /// One look at all runs: at new ones closely, at times at one of the others again; panics at a run that is
-    /// not whole.
+    /// Checks all new runs, and occasionally a known one. Panics if a run is incomplete.
     fn look(&mut self) -> Result<()> {
         let entries = self.web.list(&self.dataset)?.unwrap_or_default();
         let names = entries.into_iter().map(|entry| entry.name);

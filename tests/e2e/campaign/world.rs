@@ -1,4 +1,4 @@
-//! The services of a campaign, each behind a proxy, and what can be done to them.
+//! The services of a campaign, each behind a proxy, and the faults that can be injected into them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,28 +13,28 @@ use super::plan::{Kind, Step};
 const BROKERS: usize = 3;
 const DATANODES: usize = 3;
 
-/// A Kafka of three nodes and an HDFS; loads reach every server through a proxy of its own.
+/// A three-node Kafka and an HDFS. Loads reach each server through its own proxy.
 pub(super) struct World {
     pub(super) kafka: Kafka,
     hdfs: Hdfs,
     brokers: Vec<TcpProxy>,
     namenode: TcpProxy,
     datanodes: Vec<TcpProxy>,
-    /// For clients that reach HDFS through the proxy.
+    /// The configuration for clients that reach HDFS through the proxy.
     pub(super) conf: PathBuf,
     killed_broker: Option<usize>,
     killed_hdfs_node: bool,
-    /// Runs the proxies; after them, because it is dropped after them.
+    /// Runs the proxies. Declared after them so that it is dropped last.
     _runtime: Runtime,
 }
 
-/// What a fault of one dataset is aimed at.
+/// The target of a fault that affects one dataset.
 #[derive(Debug)]
 pub(super) struct Target<'a> {
     pub(super) topic: &'a str,
     /// Directory on HDFS that holds the dataset.
     pub(super) folder: &'a str,
-    /// File that says by how much the first load's clock is wrong.
+    /// The file that holds the first load's clock error.
     pub(super) clock: &'a Path,
 }
 
@@ -42,7 +42,7 @@ impl World {
     pub(super) fn start() -> Self {
         let kafka = std::thread::spawn(|| {
             let quickly = [
-                // A killed broker is given up sooner than by default.
+                // Detect a killed broker sooner than by default.
                 ("broker.session.timeout.ms", "5000"),
                 ("broker.heartbeat.interval.ms", "500"),
             ];
@@ -58,7 +58,7 @@ impl World {
         let options = HdfsOptions {
             datanodes: DATANODES,
             proxied: true,
-            // Out of safe mode only when every block was reported; by default one in a thousand may lack.
+            // Leave safe mode only when every block is reported; by default one in a thousand may be missing.
             properties: vec![(
                 "dfs.namenode.safemode.threshold-pct".to_owned(),
                 "1.0".to_owned(),
@@ -131,7 +131,7 @@ impl World {
             .unwrap();
     }
 
-    /// What is done to servers, connections and clocks; kinds that loads do to themselves do nothing here.
+    /// Injects a server, connection or clock fault. Does nothing for faults of the loads themselves.
     pub(super) fn strike(&mut self, kind: Kind, step: &Step, target: &Target<'_>) {
         match kind {
             Kind::NamenodeLink => self.namenode.set(step.link),
@@ -171,7 +171,7 @@ impl World {
         }
     }
 
-    /// Ends what [`Self::strike`] did; servers may not be ready yet.
+    /// Undoes [`Self::strike`]. Servers may not be ready yet.
     pub(super) fn lift(&mut self, kind: Kind, step: &Step, target: &Target<'_>) {
         match kind {
             Kind::NamenodeLink => self.namenode.set(Fault::None),
@@ -207,7 +207,7 @@ impl World {
         }
     }
 
-    /// Waits until every server that was killed serves again, and a topic's partitions.
+    /// Waits until all killed servers and the topic's partitions are available again.
     pub(super) fn wait_ready(&mut self, topic: &str, partitions: u64) {
         if std::mem::take(&mut self.killed_hdfs_node) {
             self.hdfs.wait_ready(DATANODES).unwrap();
@@ -221,7 +221,7 @@ impl World {
         }
     }
 
-    /// After a step that failed anywhere: everything runs again and nothing is in the way.
+    /// Restarts all servers and lifts all faults after a failed step.
     pub(super) fn heal(&mut self) {
         for proxy in self.brokers.iter().chain(&self.datanodes) {
             proxy.set(Fault::None);
@@ -248,7 +248,7 @@ impl World {
     }
 }
 
-/// One of several proxies, or all.
+/// Sets the fault on one proxy, or on all.
 fn set(proxies: &[TcpProxy], node: usize, fault: Fault) {
     match proxies.get(node) {
         Some(proxy) => proxy.set(fault),
@@ -267,7 +267,7 @@ pub(super) fn fake_clock(command: &mut Command, file: &Path, error: i64) {
         .env("NO_FAKE_STAT", "1");
 }
 
-/// Renamed into place: a reader never sees half a number.
+/// Sets the clock error with a rename, so that a reader never sees a partial number.
 fn set_clock(file: &Path, error: i64) {
     let beside = file.with_extension("new");
     fs::write(&beside, format!("{error:+}\n")).unwrap();

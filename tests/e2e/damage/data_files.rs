@@ -1,4 +1,4 @@
-//! Damage to data files: their bytes, their rows, their places.
+//! Damage to the bytes, rows and locations of data files.
 
 use super::{Damage, manifest_of, sign};
 
@@ -49,7 +49,7 @@ pub(super) const DATA_FILES: &[Damage] = &[
         plant: |copy| {
             let file = copy.data();
             let path = copy.path(&file);
-            // The footer of an empty file tells of no pages: what lies before it is nobody's.
+            // The footer of an empty file references no pages, so readers ignore the bytes before it.
             let program = "
 import os, sys, pyarrow.parquet as pq
 path = sys.argv[1]; length = os.path.getsize(path)

@@ -1,4 +1,4 @@
-//! Manifests that lie, some of them sealed again so that they look sound.
+//! Incorrect manifests, some of them resealed so that they look valid.
 
 use serde_json::{Value, json};
 

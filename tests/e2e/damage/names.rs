@@ -1,4 +1,4 @@
-//! Damage that names show: what is missing, strange, or under another name.
+//! Missing, unexpected and misnamed files and directories.
 
 use std::fs;
 

@@ -27,9 +27,9 @@ struct Kind {
     input_mib: u64,
     threads: u64,
     hours: u64,
-    /// The columns beside `ts`; without any, they are inferred.
+    /// The columns other than `ts`. If empty, they are inferred.
     columns: fn() -> String,
-    /// The fields of a record beside `ts`.
+    /// The fields of a record other than `ts`.
     fields: fn(&mut Rng) -> String,
     /// More tables for the job file.
     settings: &'static str,

@@ -46,7 +46,7 @@ fn locations_mean_what_they_mean_to_hadoop_and_the_shell() {
         .expect(2)
         .says(&["`${USER}`"]);
 
-    // Directories that earlier versions made under these names stay usable.
+    // Directories that earlier versions created under these names stay usable.
     load("./~/wh").expect(0);
     load("~/wh").expect(2).says(&["./~/wh"]);
     fs::create_dir(here.join("$HOME")).unwrap();

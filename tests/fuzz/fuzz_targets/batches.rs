@@ -1,6 +1,6 @@
-//! Record batches: as they are, and as the payload of a header that is right in all else. First byte: bit 7 for a header
-//! around it, bits 0–2 the codec, bits 3–6 how many records it announces. 0x7f: what a message of before Kafka 0.11 has behind its
-//! checksum.
+//! Fuzzes record batches, either raw or as the payload of an otherwise valid header. In the first byte, bit 7
+//! adds the header, bits 0–2 are the codec and bits 3–6 the record count. With 0x7f, the input is the part of
+//! a pre-0.11 message after its checksum.
 #![no_main]
 
 use broker_protocol::record::{
@@ -11,12 +11,12 @@ use bytes::Bytes;
 use flate2::Crc;
 use libfuzzer_sys::fuzz_target;
 
-/// The first byte of a message of before Kafka 0.11.
+/// The first byte that selects a pre-0.11 message.
 const LEGACY: u8 = 0x7f;
-/// Bytes that a payload may have when it is unpacked.
+/// The maximum decompressed size of a payload.
 const LIMIT: usize = 1 << 20;
 
-/// `payload` behind a header with the codec and number of records of `shape`, its length and checksum right.
+/// Prepends a header with the codec and record count from `shape`, and a valid length and checksum.
 fn wrapped(shape: u8, payload: &[u8]) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(1_000, None, None, &[]).expect("a record");
@@ -34,7 +34,7 @@ fn wrapped(shape: u8, payload: &[u8]) -> Bytes {
     bytes.into()
 }
 
-/// A message with the offset 1,000, its size and checksum right, and what follows it.
+/// Builds a message at offset 1,000 with a valid size and checksum, plus the bytes that follow it.
 fn legacy(body: &[u8]) -> Bytes {
     let mut body = body.to_vec();
     if let Some(magic) = body.first_mut() {
@@ -51,7 +51,7 @@ fn legacy(body: &[u8]) -> Bytes {
     [&head.concat(), &body[..], &body].concat().into()
 }
 
-/// What is made of old messages is right in all.
+/// Asserts that batches converted from legacy messages are valid.
 fn look_at_legacy(bytes: Bytes) {
     for batch in batches_of_any_format(bytes, LIMIT) {
         let Ok(batch) = batch else { return };
@@ -93,7 +93,7 @@ fn look_at(batch: &RecordBatch) {
     }
 }
 
-/// What is kept of a batch's `offsets` is there, and can be read.
+/// Asserts that the retained subset of a batch's `offsets` is present and readable.
 fn retain(header: &BatchHeader, records: &Records, offsets: &[i64], keep: &[bool]) {
     let Ok(kept) = retain_records(header, records, keep, Some(5)) else {
         return;

@@ -1,5 +1,5 @@
-//! A log directory with damage: the input says what to change in which file of a sound one. It is opened, read, appended
-//! to, and opened again as after a kill: the same records at the same offsets.
+//! Fuzzes recovery. The input describes changes to the files of a valid log directory. The log is opened,
+//! read, appended to, and reopened as after a kill, and must return the same records at the same offsets.
 //!
 //! ```text
 //! first byte: bit 0 stopped cleanly; then changes: file (u8), kind (u8), position (u16), number of bytes (u8), the bytes
@@ -24,10 +24,10 @@ const LIMITS: ReadLimits = ReadLimits {
     min_one_batch: true,
     up_to_offset: i64::MAX,
 };
-/// Answers to look at until a log must have come to its end.
+/// The maximum number of reads to reach the end of a log.
 const READS: usize = 1_000;
 
-/// A path below the directory, and what is in the file.
+/// The relative path and content of each file.
 type Files = Vec<(PathBuf, Vec<u8>)>;
 
 /// The files of a log, after a kill and after a clean stop.
@@ -104,7 +104,7 @@ fn collect(root: &Path, dir: &Path, files: &mut Files) {
     }
 }
 
-/// One change; `None` at the end of the input.
+/// Applies one change. Returns `None` at the end of the input.
 fn change(files: &mut Files, input: &mut &[u8]) -> Option<()> {
     let ([file, kind, high, low, count], rest) = input.split_first_chunk::<5>()?;
     let (bytes, rest) = rest.split_at(usize::from(*count).min(rest.len()));
@@ -162,7 +162,7 @@ fn mend(path: &Path, content: &mut [u8], at: usize) {
     }
 }
 
-/// Base offset and bytes of the batches from the log start on, up to what cannot be read.
+/// The base offset and bytes of each batch, from the log start to the first unreadable one.
 fn read(log: &PartitionLog) -> Vec<(i64, Vec<u8>)> {
     let reader = log.reader();
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
@@ -180,7 +180,7 @@ fn read(log: &PartitionLog) -> Vec<(i64, Vec<u8>)> {
         for batch in batches(bytes) {
             let Ok(batch) = batch else { return all };
             let header = batch.header();
-            // A batch's checksum does not cover its offset: a client that looks at it finds damage here.
+            // A batch's checksum does not cover its offset, so a client detects such corruption here.
             if header.base_offset < next || header.last_offset() >= end {
                 return all;
             }

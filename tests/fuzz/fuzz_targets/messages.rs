@@ -1,5 +1,5 @@
-//! Every request and response in every version: first byte the API, second the version, then the message. What is read
-//! can be written, and read again as the same.
+//! Fuzzes every request and response in every version. The input is an API byte, a version byte and the
+//! message. A decoded message must survive a round trip.
 #![no_main]
 
 use broker_protocol::frame::RequestHeader;
@@ -14,7 +14,7 @@ fn round<M: Message>(bytes: &Bytes, version: i16) {
     };
     assert!(rest.len() <= bytes.len());
     let mut out = BytesMut::new();
-    // A number that is not a number is not equal to itself; everything else must come back.
+    // NaN is not equal to itself; everything else must round-trip.
     let text = format!("{message:?}");
     message
         .encode(&mut out, version)
@@ -32,7 +32,7 @@ macro_rules! both {
                 round::<$request>($bytes, $version);
                 round::<$response>($bytes, $version);
             })+
-            // New here: a row below is missing.
+            // A new API needs a row below.
             api => panic!("{api:?} is not fuzzed"),
         }
     };

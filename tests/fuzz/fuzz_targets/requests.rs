@@ -1,6 +1,6 @@
-//! Requests to a broker on a real directory, as its connections hand them on: the input is frames, each behind its
-//! length in two bytes. Time is tokio's paused one, so long polls and joins end at once; one that does not end in
-//! months of it hangs.
+//! Fuzzes the request handlers of a broker on a real directory. The input is a series of frames, each with a
+//! two-byte length prefix. Tokio's clock is paused, so long polls and joins complete immediately; a request
+//! that takes months of that time has hung.
 #![no_main]
 
 use std::cell::RefCell;
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-/// Inputs for one broker; then a new one, so that what piles up in it does not slow the next.
+/// Inputs per broker. It is then replaced, so that accumulated state does not slow down fuzzing.
 const INPUTS: usize = 2_000;
 /// Longer than any wait that the protocol can ask for, which is 2^31 ms.
 const MONTHS: Duration = Duration::from_secs(60 * 24 * 3600);
@@ -79,7 +79,7 @@ impl Bench {
         self.requests(vec![out.freeze().slice(frame::PREFIX_LEN..)]);
     }
 
-    /// Sends requests one behind the other. Each answer is whole, and to one of them, in their order.
+    /// Pipelines the requests. Each response must be complete and match a request, in order.
     fn requests(&self, frames: Vec<Bytes>) {
         let ids = frames.iter().filter_map(|frame| frame.get(4..8));
         let mut asked = ids.map(<[u8]>::to_vec).collect::<Vec<_>>().into_iter();

@@ -1,7 +1,7 @@
-//! The folder of things fetched once for all test runs: jars, compiled helpers, a Python.
+//! The cache shared by all test runs: jars, compiled helpers and Python environments.
 //!
-//! Every entry is built aside and renamed into place, under a file lock, so that test processes that
-//! start at the same moment, or one that is killed halfway, never leave half an entry behind.
+//! Each entry is built in a temporary directory and renamed into place under a file lock, so concurrent or
+//! killed test processes never leave a partial entry.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -14,24 +14,23 @@ const MARKER: &str = ".ok";
 /// The cache folder: `LOGFERRY_TEST_CACHE`, or `~/.cache/logferry-tests`.
 ///
 /// # Errors
-/// If neither `LOGFERRY_TEST_CACHE` nor `HOME` is set, or the folder cannot be made.
+/// If neither `LOGFERRY_TEST_CACHE` nor `HOME` is set, or the folder cannot be created.
 pub fn root() -> Result<PathBuf> {
     let root = match std::env::var_os("LOGFERRY_TEST_CACHE") {
         Some(folder) => PathBuf::from(folder),
         None => PathBuf::from(std::env::var_os("HOME").context("set HOME or LOGFERRY_TEST_CACHE")?)
             .join(".cache/logferry-tests"),
     };
-    fs::create_dir_all(&root).with_context(|| format!("cannot make {}", root.display()))?;
+    fs::create_dir_all(&root).with_context(|| format!("cannot create {}", root.display()))?;
     Ok(root)
 }
 
-/// The folder `name` of the cache, made by `build` unless it is there and was made for the same `key`.
+/// Returns the cache folder `name`, calling `build` unless it already exists for the same `key`.
 ///
-/// `build` fills the empty folder it is given, which is then renamed to its place; what it writes must
-/// therefore not depend on the folder's own path.
+/// `build` fills an empty folder that is then renamed, so its output must not depend on the folder's path.
 ///
 /// # Errors
-/// Those of `build`, or of the file system.
+/// If `build` or the file system fails.
 pub fn once(name: &str, key: &str, build: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     let root = root()?;
     let entry = root.join(name);
@@ -45,7 +44,7 @@ pub fn once(name: &str, key: &str, build: impl FnOnce(&Path) -> Result<()>) -> R
     let staging = tempfile::Builder::new()
         .prefix(&format!(".{name}-"))
         .tempdir_in(&root)?;
-    build(staging.path()).with_context(|| format!("cannot make {}", entry.display()))?;
+    build(staging.path()).with_context(|| format!("cannot create {}", entry.display()))?;
     fs::write(staging.path().join(MARKER), key)?;
     if entry.try_exists()? {
         fs::remove_dir_all(&entry)?;
@@ -57,12 +56,12 @@ pub fn once(name: &str, key: &str, build: impl FnOnce(&Path) -> Result<()>) -> R
 /// An exclusive lock between processes, held until the file is dropped.
 ///
 /// # Errors
-/// If the lock file cannot be made.
+/// If the lock file cannot be created.
 pub fn lock(name: &str) -> Result<File> {
-    ensure!(!name.contains('/'), "{name:?} is no name of a lock");
+    ensure!(!name.contains('/'), "{name:?} is not a valid lock name");
     let path = root()?.join(format!(".{name}.lock"));
-    let file =
-        File::create(&path).with_context(|| format!("cannot make the lock {}", path.display()))?;
+    let file = File::create(&path)
+        .with_context(|| format!("cannot create the lock {}", path.display()))?;
     file.lock()?;
     Ok(file)
 }

@@ -1,4 +1,4 @@
-//! Certificates for tests of TLS, made anew for each test.
+//! TLS certificates, generated for each test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use rcgen::{
     date_time_ymd,
 };
 
-/// Somebody who signs certificates, with a folder for the files.
+/// A certificate authority, with a folder for its files.
 #[derive(Debug)]
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -21,12 +21,12 @@ pub struct Authority {
 pub struct Identity {
     /// The certificate.
     pub certificate_file: PathBuf,
-    /// Its key, PKCS#8; for its owner only.
+    /// The PKCS#8 key, readable only by its owner.
     pub key_file: PathBuf,
 }
 
 impl Authority {
-    /// A new one, which nobody knows yet; its own certificate goes into the folder of this name as `ca.pem`.
+    /// Creates a CA and writes its certificate to `ca.pem` in the subfolder `name`.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -43,12 +43,12 @@ impl Authority {
         Ok(authority)
     }
 
-    /// Where its own certificate is.
+    /// The path of the CA certificate.
     pub fn ca_file(&self) -> PathBuf {
         self.folder.join("ca.pem")
     }
 
-    /// A certificate for hosts, names or addresses.
+    /// Issues a certificate for host names or addresses.
     ///
     /// # Errors
     /// If the files cannot be written.
@@ -56,7 +56,7 @@ impl Authority {
         self.sign(name, hosts, false)
     }
 
-    /// A certificate for hosts that was good until 2020.
+    /// Issues a host certificate that expired in 2020.
     ///
     /// # Errors
     /// If the files cannot be written.

@@ -1,4 +1,5 @@
-//! Go programs, built with a Go that is new enough: the one of `PATH`, or the toolchain that Go's module proxy serves.
+//! Builds Go programs with the `go` on `PATH` if it is new enough, or else a toolchain from Go's module
+//! proxy.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -12,19 +13,19 @@ use serde_json::Value;
 use crate::cache;
 use crate::process::tail;
 
-/// What the clients' own `go.mod` files ask for.
+/// The version that the clients' `go.mod` files require.
 const MINIMUM: (u32, u32) = (1, 26);
 
-/// The toolchain of [`MINIMUM`] as a module; Go's checksum database vouches for it. Debian's Go may be older than the
-/// automatic choice of toolchains (Go 1.21), so it is fetched as any module is.
+/// The [`MINIMUM`] toolchain as a module, verified by Go's checksum database. Debian's Go may predate
+/// automatic toolchain selection (Go 1.21), so it is fetched like any other module.
 const TOOLCHAIN: &str = "golang.org/toolchain@v0.0.1-go1.26.0";
 
 /// Builds packages of the module in `module` into one folder of the cache, `name`: each package's program under its
-/// last path element, each test binary under `NAME.test`. Modules go to Go's own cache; versions are those of
+/// last path element, each test binary under `NAME.test`. Modules go to Go's own cache; versions come from
 /// `go.sum`. Takes 20 to 90 s the first time.
 ///
 /// # Errors
-/// If there is no `go`, or a download or the build fails; with the end of what was printed.
+/// If `go` is missing, or a download or the build fails. The error includes the tail of the output.
 pub fn go_build(name: &str, module: &Path, programs: &[&str], tests: &[&str]) -> Result<PathBuf> {
     let mut hasher = DefaultHasher::new();
     (MINIMUM, programs, tests).hash(&mut hasher);
@@ -70,7 +71,7 @@ pub fn go_package_folder(module: &Path, package: &str) -> Result<PathBuf> {
     Ok(PathBuf::from(run(&mut list, "go list")?.trim()))
 }
 
-/// A Go to run: the program, and its root unless it finds that by itself.
+/// A Go installation to run.
 #[derive(Debug)]
 struct Go(PathBuf);
 
@@ -121,7 +122,7 @@ fn toolchain() -> Result<Go> {
     Ok(Go(Path::new(root).join("bin/go")))
 }
 
-/// Of `go version go1.26.8 linux/amd64`: (1, 26).
+/// Parses `go version go1.26.8 linux/amd64` as (1, 26).
 fn number(version: &str) -> Option<(u32, u32)> {
     let word = version
         .split(' ')

@@ -14,8 +14,8 @@ use crate::service::{LazyHelper, read_note, write_note};
 use crate::webhdfs::WebHdfs;
 use crate::{jars, net};
 
-/// From the start of the JVMs to all `DataNodes` live and out of safe mode; 4 to 8 s on an idle machine of two
-/// cores.
+/// The timeout for all `DataNodes` to be live and safe mode to end. It takes 4 to 8 s on an idle two-core
+/// machine.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 const STOP_PATIENCE: Duration = Duration::from_secs(15);
@@ -34,21 +34,22 @@ log4j.logger.org.apache.hadoop.util.NativeCodeLoader=ERROR
 /// The web interface looks for these on the class path, and no jar has them.
 const WEB_APPS: &[&str] = &["static", "hdfs", "datanode"];
 
-/// Where `DataNodes` are looked for.
+/// The address at which clients reach `DataNodes`.
 const KNOWN_HOST: &str = "127.0.0.1";
 
-/// Where `DataNodes` behind proxies listen.
+/// The address on which proxied `DataNodes` listen.
 const HIDDEN_HOST: &str = "127.0.0.2";
 
-/// What kind of cluster to start.
+/// Options for starting a cluster.
 #[derive(Debug, Clone)]
 pub struct HdfsOptions {
     /// Number of `DataNodes`.
     pub datanodes: usize,
-    /// Properties for `hdfs-site.xml` (servers and clients) beside the usual ones.
+    /// Additional properties for `hdfs-site.xml`, for servers and clients.
     pub properties: Vec<(String, String)>,
-    /// Lets the `DataNodes` listen on another loopback address than the one they are known under, for a
-    /// [`crate::TcpProxy`] before each: see [`Hdfs::datanode_endpoints`]. Until they are there, nothing can be written.
+    /// Makes the `DataNodes` listen on a different loopback address from the one they register, so that a
+    /// [`crate::TcpProxy`] can sit in front of each: see [`Hdfs::datanode_endpoints`]. Writes fail until the
+    /// proxies run.
     pub proxied: bool,
 }
 
@@ -67,7 +68,7 @@ impl Default for HdfsOptions {
 pub enum HdfsNode {
     /// The NameNode.
     NameNode,
-    /// A DataNode; they count from 0.
+    /// A DataNode, numbered from 0.
     DataNode(usize),
 }
 
@@ -84,20 +85,21 @@ pub struct Hdfs {
     datanode_host: &'static str,
     jars: PathBuf,
     folder: PathBuf,
-    /// After the processes, because it is dropped after them.
+    /// Declared after the processes so that it is dropped last.
     _scratch: Option<Scratch>,
 }
 
 impl Hdfs {
-    /// Starts a cluster of its own and waits until all `DataNodes` are live and safe mode is off.
+    /// Starts a dedicated cluster and waits until all `DataNodes` are live and safe mode is off.
     ///
     /// # Errors
-    /// If the jars cannot be had, or the cluster does not come up within two minutes (with the end of a log).
+    /// If the jars cannot be fetched, or the cluster does not start within two minutes. The error includes a
+    /// log tail.
     pub fn start(options: &HdfsOptions) -> Result<Self> {
         let jars = jars::HADOOP.fetch()?;
         for _ in 0..2 {
             match Self::start_on_free_ports(options, &jars) {
-                // Somebody else was quicker to take a port that was free a moment ago.
+                // Another process took a port that was free a moment ago.
                 Err(error) if format!("{error:#}").contains("Address already in use") => {}
                 outcome => return outcome,
             }
@@ -105,7 +107,7 @@ impl Hdfs {
         Self::start_on_free_ports(options, &jars)
     }
 
-    /// A cluster that another process started and whose folder this is.
+    /// Attaches to a cluster that another process started in `folder`.
     pub(crate) fn attach(folder: &Path) -> Result<Self> {
         Ok(Self {
             helper: LazyHelper::default(),
@@ -253,7 +255,7 @@ impl Hdfs {
     /// Waits until `datanodes` `DataNodes` are live and safe mode is off.
     ///
     /// # Errors
-    /// After two minutes, or if one of the processes has ended; with the end of its log.
+    /// After two minutes, or if a process has exited. The error includes the tail of its log.
     pub fn wait_ready(&self, datanodes: usize) -> Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
@@ -288,8 +290,8 @@ impl Hdfs {
         }
     }
 
-    /// Whether every DataNode that runs has registered since it was started: for some seconds, the NameNode
-    /// takes one that was killed for live.
+    /// Returns true if every running DataNode has registered since it started. The NameNode considers a
+    /// killed one live for a few seconds.
     fn have_registered(&self) -> Result<bool> {
         for process in self.datanodes.iter().flatten().filter(|p| p.is_running()) {
             if !process.output()?.contains(REGISTERED_LINE) {
@@ -299,10 +301,10 @@ impl Hdfs {
         Ok(true)
     }
 
-    /// What the NameNode says of itself (`/jmx`); answers within milliseconds.
+    /// Returns the NameNode's status from `/jmx`, within milliseconds.
     ///
     /// # Errors
-    /// If it does not answer within 5 s.
+    /// If it does not respond within 5 s.
     pub fn status(&self) -> Result<HdfsStatus> {
         let bean = |name: &str| -> Result<Value> {
             let path = format!("/jmx?qry=Hadoop:service=NameNode,name={name}");
@@ -357,13 +359,13 @@ impl Hdfs {
         Ok(folder)
     }
 
-    /// How many `DataNodes` it was started with; 0 on a shared cluster that another process started.
+    /// The number of `DataNodes` at startup; 0 for a shared cluster that another process started.
     pub fn datanodes(&self) -> usize {
         self.datanodes.len()
     }
 
-    /// Per DataNode: the port where its proxy should listen (on 127.0.0.1), and the address to pass on to. The
-    /// NameNode knows a DataNode by the address it registers from and the port it listens on.
+    /// Returns the proxy port (on 127.0.0.1) and upstream address for each DataNode. The NameNode identifies
+    /// a DataNode by the address it registers from and the port it listens on.
     pub fn datanode_endpoints(&self) -> Vec<(u16, String)> {
         let ports = self.datanode_ports.iter();
         ports
@@ -371,7 +373,7 @@ impl Hdfs {
             .collect()
     }
 
-    /// Its files by HTTP, beside all proxies; may be used from another thread.
+    /// Returns an HTTP client that bypasses all proxies. It may be used from another thread.
     pub fn web(&self) -> WebHdfs {
         WebHdfs::new(self.http_port)
     }
@@ -392,30 +394,30 @@ impl Hdfs {
     }
 
     /// Runs `hdfs dfs` with these arguments (`["-ls", "/"]`) as the superuser, in a JVM that stays up: the first
-    /// call takes 1 to 3 s, each further one milliseconds. Returns what it printed.
+    /// call takes 1 to 3 s, each further one milliseconds. Returns its output.
     ///
     /// # Errors
-    /// If it fails; with what it printed.
+    /// If the command fails. The error includes its output.
     pub fn dfs(&self, arguments: &[&str]) -> Result<String> {
         self.call("dfs", arguments)?
             .success()
             .with_context(|| format!("hdfs dfs {}", arguments.join(" ")))
     }
 
-    /// As [`Self::dfs`] for `hdfs dfsadmin`, such as `["-safemode", "enter"]` or `["-setQuota", "5", "/a"]`.
+    /// Like [`Self::dfs`] for `hdfs dfsadmin`, such as `["-safemode", "enter"]` or `["-setQuota", "5", "/a"]`.
     ///
     /// # Errors
-    /// If it fails; with what it printed.
+    /// If the command fails. The error includes its output.
     pub fn dfsadmin(&self, arguments: &[&str]) -> Result<String> {
         self.call("dfsadmin", arguments)?
             .success()
             .with_context(|| format!("hdfs dfsadmin {}", arguments.join(" ")))
     }
 
-    /// As [`Self::dfs`] for `hdfs ec`, such as `["-unsetPolicy", "-path", "/a"]`.
+    /// Like [`Self::dfs`] for `hdfs ec`, such as `["-unsetPolicy", "-path", "/a"]`.
     ///
     /// # Errors
-    /// If it fails; with what it printed.
+    /// If the command fails. The error includes its output.
     pub fn ec(&self, arguments: &[&str]) -> Result<String> {
         self.call("ec", arguments)?
             .success()
@@ -426,7 +428,8 @@ impl Hdfs {
         let mut command = vec![tool];
         command.extend(arguments);
         let answer = self.call_once(&command)?;
-        // The helper's connection was to a NameNode that has been killed since; the one there now has not been asked.
+        // The helper was connected to a NameNode that has since been killed, so the new one never got the
+        // request.
         if answer.code != 0 && answer.stderr.contains("End of File Exception") {
             return self.call_once(&command);
         }
@@ -450,7 +453,7 @@ impl Hdfs {
     /// The pid of a process of the cluster.
     ///
     /// # Errors
-    /// If there is none of ours (for instance, on a shared cluster that another process started).
+    /// If this process did not start the node, as with a shared cluster.
     pub fn pid(&self, node: HdfsNode) -> Result<u32> {
         let process = match node {
             HdfsNode::NameNode => self.namenode.as_ref(),
@@ -464,32 +467,32 @@ impl Hdfs {
     /// Kills a process (SIGKILL).
     ///
     /// # Errors
-    /// If there is none of ours.
+    /// If this process did not start the node.
     pub fn kill(&mut self, node: HdfsNode) -> Result<()> {
         self.process(node)?.kill()
     }
 
-    /// Stops a process where it stands (SIGSTOP).
+    /// Pauses a process (SIGSTOP).
     ///
     /// # Errors
-    /// If there is none of ours or it does not run.
+    /// If this process did not start the node, or it is not running.
     pub fn pause(&mut self, node: HdfsNode) -> Result<()> {
         self.process(node)?.pause()
     }
 
-    /// Lets a paused process go on.
+    /// Resumes a paused process.
     ///
     /// # Errors
-    /// If there is none of ours or it does not run.
+    /// If this process did not start the node, or it is not running.
     pub fn resume(&mut self, node: HdfsNode) -> Result<()> {
         self.process(node)?.resume()
     }
 
-    /// Starts a process again, after ending it (SIGTERM) if it still runs, on the same ports and data. Does not
-    /// wait until it serves: see [`Self::wait_ready`].
+    /// Restarts a process with the same ports and data, sending SIGTERM first if it is running. Does not wait
+    /// until it is ready: see [`Self::wait_ready`].
     ///
     /// # Errors
-    /// If there is none of ours.
+    /// If this process did not start the node.
     pub fn restart(&mut self, node: HdfsNode) -> Result<()> {
         self.process(node)?.terminate(STOP_PATIENCE)?;
         self.launch(node)
@@ -514,13 +517,14 @@ impl Hdfs {
 /// The NameNode's view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HdfsStatus {
-    /// `DataNodes` whose heartbeat is recent and told of room: one that has only registered gets no blocks yet.
+    /// `DataNodes` with a recent heartbeat that reported free space. A node that has only registered gets no
+    /// blocks.
     pub live_datanodes: usize,
-    /// `DataNodes` given up: about 12 s after their last heartbeat.
+    /// `DataNodes` declared dead, about 12 s after their last heartbeat.
     pub dead_datanodes: usize,
     /// Blocks with fewer replicas than wanted.
     pub under_replicated_blocks: usize,
-    /// Why the cluster is read-only; none when it is not.
+    /// The reason that the cluster is read-only, if it is.
     pub safe_mode: Option<String>,
 }
 

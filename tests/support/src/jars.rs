@@ -12,7 +12,7 @@ use crate::process::tail;
 const COPY_DEPENDENCIES: &str =
     "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
 
-/// How often a fetch is tried: registries drop connections now and then.
+/// The number of fetch attempts. Registries occasionally drop connections.
 const ATTEMPTS: u32 = 3;
 
 /// One distribution: a version and the artifacts that together run it.

@@ -1,4 +1,4 @@
-//! Java programs: how to start one, and helpers of our own that stay up and take commands.
+//! Starts Java programs, including long-lived helpers that take commands.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Write};
@@ -22,7 +22,7 @@ const QUICK_START: &[&str] = &[
     "-Djava.library.path=/nonexistent",
 ];
 
-/// How long one command of a helper may take.
+/// The timeout for one helper command.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// `java` with the options all our JVMs share, at most `heap_mb` of heap, and these folders of jars (or of
@@ -36,7 +36,7 @@ pub fn java(heap_mb: u32, class_path: &str) -> Command {
     command
 }
 
-/// `JAVA_HOME`'s program if it is set, the one of `PATH` otherwise.
+/// Returns the program under `JAVA_HOME` if that is set, or else from `PATH`.
 fn program(name: &str) -> PathBuf {
     match std::env::var_os("JAVA_HOME") {
         Some(home) => Path::new(&home).join("bin").join(name),
@@ -47,7 +47,7 @@ fn program(name: &str) -> PathBuf {
 /// Compiles sources (file name, text) against the jars of a folder; the classes stay in the cache.
 ///
 /// # Errors
-/// If there is no JDK, or the sources do not compile; with the end of what `javac` printed.
+/// If there is no JDK, or the sources do not compile. The error includes the tail of the `javac` output.
 pub fn compile(name: &str, sources: &[(&str, &str)], jars: &Path) -> Result<PathBuf> {
     let mut hasher = DefaultHasher::new();
     (sources, jars).hash(&mut hasher);
@@ -77,10 +77,10 @@ pub fn compile(name: &str, sources: &[(&str, &str)], jars: &Path) -> Result<Path
     })
 }
 
-/// A JVM of ours that reads commands from its input, one a line, and answers each with one line.
+/// A JVM that reads one command per line and responds to each with one line.
 ///
-/// It spares the start of a JVM (1 to 2 s) for each command. It ends when its input does, that is, at the
-/// latest with the test process.
+/// This saves a JVM start (1 to 2 s) per command. It exits when its input closes, at the latest with the test
+/// process.
 #[derive(Debug)]
 pub(crate) struct Helper {
     jvm: Child,
@@ -89,14 +89,14 @@ pub(crate) struct Helper {
     log: PathBuf,
 }
 
-/// What a helper's command came to.
+/// The result of a helper command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// 0 for success, as exit codes are.
+    /// The exit code; 0 for success.
     pub code: i32,
-    /// What it printed to its output.
+    /// Standard output.
     pub stdout: String,
-    /// What it printed to its error output.
+    /// Standard error.
     pub stderr: String,
 }
 
@@ -104,7 +104,7 @@ impl Answer {
     /// The output of a command that succeeded.
     ///
     /// # Errors
-    /// If it did not, with what it printed.
+    /// If the command failed. The error includes its output.
     pub fn success(self) -> Result<String> {
         ensure!(
             self.code == 0,
@@ -145,14 +145,14 @@ impl Helper {
         })
     }
 
-    /// Sends one command and waits for its answer, up to 90 s. After an error the helper is of no more use.
+    /// Sends a command and waits up to 90 s for the response. The helper is unusable after an error.
     pub(crate) fn call(&mut self, arguments: &[&str]) -> Result<Answer> {
         let escaped: Vec<String> = arguments.iter().map(|argument| escape(argument)).collect();
         writeln!(self.commands, "{}", escaped.join("\t")).with_context(|| self.trouble())?;
         self.commands.flush().with_context(|| self.trouble())?;
         let Ok(line) = self.answers.recv_timeout(ANSWER_TIMEOUT) else {
             bail!(
-                "no answer to {arguments:?} after {ANSWER_TIMEOUT:?}: {}",
+                "no response to {arguments:?} after {ANSWER_TIMEOUT:?}: {}",
                 self.trouble()
             );
         };

@@ -14,7 +14,7 @@ use crate::process::{Process, Scratch, tail};
 use crate::service::{LazyHelper, read_note, write_note};
 use crate::{jars, net};
 
-/// From the start of a JVM to "Kafka Server started"; 4.5 to 8 s on an idle machine of two cores.
+/// The timeout for "Kafka Server started". It takes 4.5 to 8 s on an idle two-core machine.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A controlled shutdown hands over leadership first.
@@ -34,29 +34,30 @@ rootLogger.level = ${sys:logferry.level:-info}
 rootLogger.appenderRef.console.ref = console
 ";
 
-/// What kind of cluster to start.
+/// Options for starting a cluster.
 #[derive(Debug, Clone)]
 pub struct KafkaOptions {
     /// Number of nodes: 1, or 3 for replication and leader changes.
     pub brokers: usize,
-    /// Broker properties beside the usual ones; the later of two with one name wins.
+    /// Additional broker properties. The last value for a name wins.
     pub properties: Vec<(String, String)>,
     /// Gives each broker a second listener whose advertised address is [`Endpoint::proxy`], for a
     /// [`crate::TcpProxy`] there: clients that bootstrap through the proxy then stay behind it.
     pub proxied: bool,
-    /// More listeners on the loopback address, each named by its security protocol, such as `SASL_SSL`, with its
-    /// port; for one broker. What they need beside is in `properties`.
+    /// Additional loopback listeners for a single broker, as security protocol (such as `SASL_SSL`) and port.
+    /// Their other settings go in `properties`.
     pub listeners: Vec<(&'static str, u16)>,
     /// Arguments for the tool that formats the storage, such as `--add-scram` and its value.
     pub format: Vec<String>,
     /// Heap of each broker in MiB.
     pub heap_mb: u32,
-    /// More options of each broker's JVM; the later of two wins. By default it starts fast and then works slowly.
+    /// Additional JVM options for each broker; the last one wins. The defaults favour startup time over
+    /// throughput.
     pub jvm: &'static [&'static str],
 }
 
 impl KafkaOptions {
-    /// For [`KafkaOptions::jvm`]: what Kafka's own scripts start brokers with.
+    /// The [`KafkaOptions::jvm`] options that Kafka's own scripts use.
     pub const MEASURED: &'static [&'static str] = &[
         "-XX:TieredStopAtLevel=4",
         "-XX:-UseSerialGC",
@@ -82,7 +83,7 @@ impl Default for KafkaOptions {
     }
 }
 
-/// The two ends a proxy before a broker connects.
+/// The two ports of a proxy in front of a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Endpoint {
     /// The port on the loopback address that the broker advertises, where the proxy should listen.
@@ -101,7 +102,7 @@ pub struct Kafka {
     folder: PathBuf,
     heap_mb: u32,
     jvm: &'static [&'static str],
-    /// After the processes, because it is dropped after them.
+    /// Declared after the processes so that it is dropped last.
     _scratch: Option<Scratch>,
 }
 
@@ -114,16 +115,17 @@ struct Node {
 }
 
 impl Kafka {
-    /// Starts a cluster of its own and waits until every broker serves.
+    /// Starts a dedicated cluster and waits until every broker is ready.
     ///
     /// # Errors
-    /// If the jars cannot be had, or a broker does not come up within two minutes (with the end of its log).
+    /// If the jars cannot be fetched, or a broker does not start within two minutes. The error includes its
+    /// log tail.
     pub fn start(options: &KafkaOptions) -> Result<Self> {
         ensure!(options.brokers > 0, "a cluster has at least one broker");
         let jars = jars::KAFKA.fetch()?;
         for _ in 0..2 {
             match Self::start_on_free_ports(options, &jars) {
-                // Somebody else was quicker to take a port that was free a moment ago.
+                // Another process took a port that was free a moment ago.
                 Err(error) if format!("{error:#}").contains("Address already in use") => {}
                 outcome => return outcome,
             }
@@ -131,7 +133,7 @@ impl Kafka {
         Self::start_on_free_ports(options, &jars)
     }
 
-    /// A cluster that another process started and whose folder this is.
+    /// Attaches to a cluster that another process started in `folder`.
     pub(crate) fn attach(folder: &Path) -> Result<Self> {
         Ok(Self {
             helper: LazyHelper::default(),
@@ -248,7 +250,7 @@ impl Kafka {
         &self.folder
     }
 
-    /// Where proxies belong, in the order of the nodes; empty unless the cluster was started `proxied`.
+    /// The proxy endpoints in node order; empty unless the cluster was started `proxied`.
     pub fn endpoints(&self) -> Vec<Endpoint> {
         self.nodes.iter().filter_map(|node| node.endpoint).collect()
     }
@@ -270,7 +272,7 @@ impl Kafka {
     /// an empty input.
     ///
     /// # Errors
-    /// If it fails; with what it printed.
+    /// If the tool fails. The error includes its output.
     pub fn run_tool(&self, class: &str, arguments: &[&str]) -> Result<Output> {
         let output = self
             .tool_command(class)
@@ -281,10 +283,10 @@ impl Kafka {
         succeeded(class, output)
     }
 
-    /// Makes a topic and waits until all its partitions have leaders that serve it.
+    /// Creates a topic and waits until the leaders serve all its partitions.
     ///
     /// # Errors
-    /// Kafka's, in its words.
+    /// If Kafka returns an error.
     pub fn create_topic(
         &self,
         topic: &str,
@@ -306,16 +308,16 @@ impl Kafka {
     /// Raises a topic's number of partitions and waits until the new ones are served.
     ///
     /// # Errors
-    /// Kafka's, in its words.
+    /// If Kafka returns an error.
     pub fn create_partitions(&self, topic: &str, total: i32) -> Result<()> {
         self.call(&["create-partitions", topic, &total.to_string()])
             .map(drop)
     }
 
-    /// Deletes a topic and waits until it is listed no more.
+    /// Deletes a topic and waits until it is no longer listed.
     ///
     /// # Errors
-    /// Kafka's, in its words.
+    /// If Kafka returns an error.
     pub fn delete_topic(&self, topic: &str) -> Result<()> {
         self.call(&["delete-topic", topic]).map(drop)
     }
@@ -323,7 +325,7 @@ impl Kafka {
     /// Moves a partition's log start up to `before_offset`.
     ///
     /// # Errors
-    /// Kafka's, in its words.
+    /// If Kafka returns an error.
     pub fn delete_records(&self, topic: &str, partition: i32, before_offset: i64) -> Result<()> {
         let (partition, offset) = (partition.to_string(), before_offset.to_string());
         self.call(&["delete-records", topic, &partition, &offset])
@@ -333,7 +335,7 @@ impl Kafka {
     /// A partition's log start and high watermark, as the Java client sees them.
     ///
     /// # Errors
-    /// Kafka's, in its words.
+    /// If Kafka returns an error.
     pub fn offsets(&self, topic: &str, partition: i32) -> Result<std::ops::Range<i64>> {
         let printed = self.call(&["offsets", topic, &partition.to_string()])?;
         let (start, end) = two_numbers(&printed)?;
@@ -343,7 +345,7 @@ impl Kafka {
     /// Produces records with the Java client, without keys. Returns the first and the last offset.
     ///
     /// # Errors
-    /// Kafka's, in its words; also if there are no records.
+    /// If Kafka returns an error, or if there are no records.
     pub fn produce(
         &self,
         topic: &str,
@@ -359,11 +361,11 @@ impl Kafka {
         self.send("produce", topic, partition, &values, &how)
     }
 
-    /// Produces these values with the Java client (idempotent, all replicas acknowledge), without keys. Returns
-    /// the first and the last offset; those between are theirs, too, if nobody else writes to the partition.
+    /// Produces these values without keys, using the idempotent Java producer with acks=all. Returns the
+    /// first and last offset. The records are contiguous unless another producer writes to the partition.
     ///
     /// # Errors
-    /// Kafka's, in its words; also if there are no values, or one holds a line end.
+    /// If Kafka returns an error, or if there are no values, or one holds a line end.
     pub fn produce_values(
         &self,
         topic: &str,
@@ -374,12 +376,12 @@ impl Kafka {
         self.send("produce", topic, partition, values, &[compression])
     }
 
-    /// Produces `count` records, record `i` with the value `prefix` + `i`, in a transaction that ends as told. Both
+    /// Produces `count` records, record `i` with the value `prefix` + `i`, in a transaction that ends with `end`. Both
     /// ends append a control record, too. An open transaction holds the last stable offset back until
     /// [`Self::finish_transactions`] or [`Self::abandon_transactions`].
     ///
     /// # Errors
-    /// Kafka's, in its words; also if `count` is 0.
+    /// If Kafka returns an error, or if `count` is 0.
     pub fn transaction(
         &self,
         topic: &str,
@@ -391,10 +393,10 @@ impl Kafka {
         self.transaction_of(topic, partition, &numbered(prefix, count), end)
     }
 
-    /// As [`Self::transaction`], with these values.
+    /// Like [`Self::transaction`], with these values.
     ///
     /// # Errors
-    /// Kafka's, in its words; also if there are no values, or one holds a line end.
+    /// If Kafka returns an error, or if there are no values, or one holds a line end.
     pub fn transaction_of(
         &self,
         topic: &str,
@@ -408,13 +410,13 @@ impl Kafka {
     /// Ends all open transactions of a topic, by [`TransactionEnd::Commit`] or [`TransactionEnd::Abort`].
     ///
     /// # Errors
-    /// Kafka's, in its words.
+    /// If Kafka returns an error.
     pub fn finish_transactions(&self, topic: &str, end: TransactionEnd) -> Result<()> {
         self.call(&["finish-transactions", topic, end.word()])
             .map(drop)
     }
 
-    /// The values go by way of a file, a line each.
+    /// Passes the values to the helper in a file, one per line.
     fn send(
         &self,
         command: &str,
@@ -440,7 +442,7 @@ impl Kafka {
     /// The node that leads a partition; nodes count from 0.
     ///
     /// # Errors
-    /// Kafka's, in its words; also if none does now.
+    /// If Kafka returns an error, or the partition has no leader.
     pub fn leader(&self, topic: &str, partition: i32) -> Result<usize> {
         let id: usize = self
             .call(&["leader", topic, &partition.to_string()])?
@@ -453,7 +455,7 @@ impl Kafka {
         self.helper.stop();
     }
 
-    /// One command of the Java helper: its output.
+    /// Runs a command in the Java helper and returns its output.
     fn call(&self, arguments: &[&str]) -> Result<String> {
         let answer: Result<Answer> = self.helper.call(arguments, || self.start_helper());
         answer?
@@ -498,7 +500,7 @@ impl Kafka {
         self.process(node)?.kill()
     }
 
-    /// Stops a node where it stands (SIGSTOP).
+    /// Pauses a node (SIGSTOP).
     ///
     /// # Errors
     /// If there is no such node or it does not run.
@@ -506,7 +508,7 @@ impl Kafka {
         self.process(node)?.pause()
     }
 
-    /// Lets a paused node go on.
+    /// Resumes a paused node.
     ///
     /// # Errors
     /// If there is no such node or it does not run.
@@ -514,7 +516,7 @@ impl Kafka {
         self.process(node)?.resume()
     }
 
-    /// Starts a node again, after shutting it down in order if it still runs, and waits until it serves.
+    /// Restarts a node, shutting it down cleanly if it is running, and waits until it is ready.
     ///
     /// # Errors
     /// If there is no such node or it does not come up.
@@ -523,7 +525,7 @@ impl Kafka {
         self.wait_ready(node)
     }
 
-    /// As [`Self::restart`], without waiting: see [`Self::wait_ready`].
+    /// Like [`Self::restart`], without waiting: see [`Self::wait_ready`].
     ///
     /// # Errors
     /// If there is no such node.
@@ -540,10 +542,10 @@ impl Kafka {
         self.nodes.get(node).context("no such node")?.wait_ready()
     }
 
-    /// Shuts all nodes down in order (SIGTERM); their data stays until the drop.
+    /// Shuts all nodes down cleanly (SIGTERM). Their data remains until the cluster is dropped.
     ///
     /// # Errors
-    /// If one does not end.
+    /// If a node does not exit.
     pub fn stop(&mut self) -> Result<()> {
         self.helper.stop();
         for node in &mut self.nodes {
@@ -563,13 +565,13 @@ impl Kafka {
 /// Records for [`Kafka::produce`].
 #[derive(Debug, Clone, Copy)]
 pub struct TestRecords<'a> {
-    /// How many.
+    /// The number of records.
     pub count: usize,
     /// Record `i` has the value `prefix` + `i`, `i` from 0.
     pub prefix: &'a str,
     /// Kafka's name of a codec: `none`, `gzip`, `snappy`, `lz4`, `zstd`.
     pub compression: &'a str,
-    /// Of each record, ms since 1970; now, if none is given.
+    /// The timestamp of each record in ms since the Unix epoch. Defaults to the current time.
     pub timestamp_ms: Option<i64>,
 }
 
@@ -584,14 +586,14 @@ impl Default for TestRecords<'_> {
     }
 }
 
-/// How a transaction ends.
+/// The outcome of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TransactionEnd {
     /// Committed.
     Commit,
     /// Aborted.
     Abort,
-    /// Not at all: its records are there, and no reader of committed data may see them or what follows.
+    /// Left open. Its records and all later ones are invisible to `read_committed` consumers.
     Open,
 }
 
@@ -617,9 +619,9 @@ impl Node {
     }
 }
 
-/// Ports: clients, controller, the proxy's way in, the proxy.
+/// The ports are: client, controller, proxy upstream, proxy.
 ///
-/// Records stamped in 1970 stay: the broker's retention by time is off.
+/// Time-based retention is off, so records with timestamps in 1970 are kept.
 fn properties(
     options: &KafkaOptions,
     folder: &Path,

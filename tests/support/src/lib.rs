@@ -5,12 +5,12 @@
 //!                    └─────► Helper (a JVM that takes commands), Python (a venv), node_modules, Go programs
 //! ```
 //!
-//! [`kafka`] and [`hdfs`] give the instances that all tests of a run share: those that `tests/run` started, named by
-//! `LOGFERRY_TEST_KAFKA` and `LOGFERRY_TEST_HDFS`, or else one of this process's own, started by the first test
-//! that asks. Nobody may stop, pause or reconfigure a shared instance, which is why that takes `&mut`: a test
-//! that wants to starts its own with [`Kafka::start`] or [`Hdfs::start`].
+//! [`kafka`] and [`hdfs`] return the instances that all tests share. `tests/run` starts them and sets
+//! `LOGFERRY_TEST_KAFKA` and `LOGFERRY_TEST_HDFS`; otherwise this process starts them on first use. Tests
+//! must not stop, pause or reconfigure a shared instance, so those methods take `&mut`. A test that needs
+//! them starts its own with [`Kafka::start`] or [`Hdfs::start`].
 //!
-//! Everything here is synchronous but the proxy; starting a service blocks its thread for some seconds.
+//! Everything here is synchronous except the proxy; starting a service blocks its thread for some seconds.
 //! Nothing outlives the process that started it, see [`process`].
 
 pub mod cache;
@@ -59,7 +59,7 @@ pub const HDFS_VARIABLE: &str = "LOGFERRY_TEST_HDFS";
 /// The Apache Kafka (one broker) that all tests share.
 ///
 /// # Panics
-/// If it cannot be had: the test that needs it cannot pass.
+/// If the service is unavailable.
 pub fn kafka() -> &'static Kafka {
     static SHARED: OnceLock<Result<Kafka>> = OnceLock::new();
     shared(&SHARED, || match service::folder_from(KAFKA_VARIABLE) {
@@ -71,7 +71,7 @@ pub fn kafka() -> &'static Kafka {
 /// The HDFS (NameNode and three `DataNodes`) that all tests share.
 ///
 /// # Panics
-/// If it cannot be had: the test that needs it cannot pass.
+/// If the service is unavailable.
 pub fn hdfs() -> &'static Hdfs {
     static SHARED: OnceLock<Result<Hdfs>> = OnceLock::new();
     shared(&SHARED, || match service::folder_from(HDFS_VARIABLE) {
@@ -96,7 +96,7 @@ pub fn random_topic(prefix: &str) -> String {
     format!("{prefix}-{:016x}", net::random())
 }
 
-/// Waits until `condition` holds, looking every 20 ms; blocks the thread.
+/// Blocks until `condition` holds, polling every 20 ms.
 ///
 /// # Errors
 /// If it does not within `timeout`.
@@ -112,7 +112,7 @@ pub fn wait_until(timeout: Duration, mut condition: impl FnMut() -> bool) -> Res
     Ok(())
 }
 
-/// As [`wait_until`], for async tests and conditions. Cancel safe.
+/// Like [`wait_until`], for async tests and conditions. Cancel safe.
 ///
 /// # Errors
 /// If it does not within `timeout`.

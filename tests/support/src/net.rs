@@ -1,4 +1,4 @@
-//! Free ports and a few bytes of HTTP.
+//! Free ports and a minimal HTTP client.
 
 use std::collections::BTreeSet;
 use std::collections::hash_map::RandomState;
@@ -14,10 +14,10 @@ use anyhow::{Context, Result, bail, ensure};
 /// the server restarts.
 const PORTS: std::ops::Range<u64> = 12_000..32_000;
 
-/// Those given out: their servers may not have come to listen yet, or be stopped for a while.
+/// Ports already handed out. Their servers may not be listening yet, or may be temporarily stopped.
 static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
-/// So many different ports of the loopback address that nothing listens on now, and that this process was never given before.
+/// Returns `count` free loopback ports that this process has not handed out before.
 ///
 /// # Errors
 /// If none is found after many tries.
@@ -55,17 +55,17 @@ pub(crate) fn random() -> u64 {
 /// The body of `GET path` from a server on the loopback address.
 ///
 /// # Errors
-/// If the server does not answer within 5 s, or not with status 200.
+/// If the server does not respond within 5 s, or not with status 200.
 pub(crate) fn http_get(port: u16, path: &str) -> Result<String> {
     let (status, body) = http(port, path)?;
     ensure!(status == 200, "GET {path}: {status}");
     Ok(body)
 }
 
-/// Status and body of the answer to `GET path`.
+/// The status and body of the response to `GET path`.
 ///
 /// # Errors
-/// If the server does not answer within 5 s.
+/// If the server does not respond within 5 s.
 pub(crate) fn http(port: u16, path: &str) -> Result<(u16, String)> {
     let limit = Duration::from_secs(5);
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));

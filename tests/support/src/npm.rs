@@ -12,7 +12,7 @@ use crate::process::tail;
 /// a client): the folder for `NODE_PATH`.
 ///
 /// # Errors
-/// If `npm` is missing or fails; with the end of what it printed.
+/// If `npm` is missing or fails. The error includes the tail of its output.
 pub fn node_modules(name: &str, manifest: &str, lock: &str) -> Result<PathBuf> {
     let key = format!("{manifest}{lock}");
     let folder = cache::once(name, &key, |folder| {

@@ -1,16 +1,16 @@
-//! What `/proc` says about a process: memory and CPU time.
+//! The memory and CPU usage of a process, from `/proc`.
 
 use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// One look at a process.
+/// A snapshot of a process's resource usage.
 #[derive(Debug, Clone, Copy)]
 pub struct ProcessUsage {
     /// Resident memory now.
     pub rss_bytes: u64,
-    /// The most resident memory so far.
+    /// Peak resident memory.
     pub peak_rss_bytes: u64,
     /// CPU time used so far, user and system, all threads; in steps of 10 ms.
     pub cpu: Duration,
@@ -20,10 +20,10 @@ pub struct ProcessUsage {
     pub open_files: usize,
 }
 
-/// Looks at the process with this pid.
+/// Returns the resource usage of a process.
 ///
 /// # Errors
-/// If it does not run or belongs to somebody else.
+/// If the process is not running or belongs to another user.
 pub fn usage(pid: u32) -> Result<ProcessUsage> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))
         .with_context(|| format!("no process {pid}"))?;

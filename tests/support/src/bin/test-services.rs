@@ -1,7 +1,7 @@
-//! Starts the shared services for a run of tests, prints how to find them, and stays until its input ends.
+//! Starts the shared services for a test run, prints their locations, and runs until standard input closes.
 //!
-//! `tests/run` reads the printed `export` lines, and closes the input, by its own end if nothing else, to
-//! stop the services.
+//! `tests/run` reads the printed `export` lines. It stops the services by closing the input, at the latest
+//! when it exits.
 
 use std::io::{Read, Write};
 use std::path::Path;
