@@ -3,9 +3,9 @@
 //! | module | what it shows |
 //! |---|---|
 //! | `smoke` | eight clients, each capability of each: the table of `docs/clients.md`, cell by cell |
-//! | `expected` | that table, in one place, with what the clients lack and what our broker cannot do yet |
-//! | `kgo` | the suite of franz-go, but for what `kgo_allowed.txt` names with its reason |
-//! | `tools` | Kafka's command lines and load generators (`tests/long tools`) |
+//! | `expected` | that table, in one place, with the gaps of the clients and of our broker |
+//! | `kgo` | franz-go's test suite, except for the failures that `kgo_allowed.txt` allows |
+//! | `tools` | Kafka's command-line tools and load generators (`tests/long tools`) |
 //! | `verifiable` | Kafka's verifiable producer and consumer while the broker is killed (`tests/long verifiable`) |
 //!
 //! `clients/` holds the programs that run, with their lock files; `programs` fetches, builds and starts them. Tests named

@@ -252,7 +252,7 @@ impl Tools<'_> {
         let what = format!("{class} {}", arguments.join(" "));
         let trouble = match fine {
             true => format!("{missing:?} is missing"),
-            false => "the exit code is another".to_owned(),
+            false => "unexpected exit code".to_owned(),
         };
         self.expect(fine && missing.is_empty(), &what, &trouble, printed);
     }

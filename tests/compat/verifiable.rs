@@ -34,10 +34,7 @@ fn long_verifiable_apache_kafka() {
     check(Target::own_apache_kafka());
 }
 
-#[expect(
-    clippy::print_stdout,
-    reason = "what a long test came to is for its reader"
-)]
+#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn check(mut target: Target) {
     let topic = random_topic("verifiable");
     target.create_topic(&topic, 3);
@@ -45,7 +42,10 @@ fn check(mut target: Target) {
     let acknowledged = produce_under_kills(&mut target, &topic, &folder);
     let count: usize = acknowledged.values().map(BTreeMap::len).sum();
     println!("{count} records acknowledged while the broker was killed {KILLS} times");
-    assert_eq!(count, RECORDS, "each was to be acknowledged in the end");
+    assert_eq!(
+        count, RECORDS,
+        "every record must eventually be acknowledged"
+    );
 
     // The values count up from 0, so they show the order in which the producer wrote.
     let logged = read_log(target.address(), &topic);

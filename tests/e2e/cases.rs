@@ -261,7 +261,7 @@ fn a_staged_file_that_was_cut_is_not_published() {
     wake(load).expect(1).says(&["bytes"]);
     assert_eq!(job.runs(), 0);
     job.load().expect(0);
-    job.prove(200, "the next run starts anew");
+    job.prove(200, "the next run starts over");
 }
 
 #[test]

@@ -426,7 +426,7 @@ print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from {files} order by _partit
     pub(crate) fn prove(&self, records: u64, what: &str) {
         assert_eq!(self.rows(), records, "{what}");
         let (rows, distinct) = self.coordinates();
-        assert_eq!(rows, distinct.len(), "{what}: rows that are there twice");
+        assert_eq!(rows, distinct.len(), "{what}: duplicate rows");
         assert_eq!(rows, usize::try_from(records).unwrap(), "{what}");
     }
 
@@ -577,7 +577,7 @@ pub(crate) fn wait(child: Child, patience: Duration) -> Output {
 /// Sleeps briefly between two polls.
 #[expect(
     clippy::disallowed_methods,
-    reason = "a test's thread may sleep between two looks"
+    reason = "a test's thread may sleep between two polls"
 )]
 pub(crate) fn pause(time: Duration) {
     thread::sleep(time);

@@ -3,7 +3,7 @@
 //! exactly once.
 //!
 //! ```text
-//! load ──step──► stops itself │ the fault strikes │ load goes on ──► 0, or 69
+//! load ──step──► stops itself │ the fault strikes │ load resumes ──► 0, or 69
 //!                                    └ lifted while the load waits, or after it has ended
 //! ```
 //! Faults of one kind of node share an HDFS; the three kinds run side by side. `tests/long hdfs_faults` runs all

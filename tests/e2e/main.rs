@@ -5,39 +5,39 @@
 //! | `first_path` | produce, load, read back with foreign readers, through our broker and Apache Kafka, to disk and HDFS |
 //! | `kills` | `kill -9` at every step of the commit protocol and at random times (I1, I2, I3) |
 //! | `contention` | loads at once, one stopped at each step, two clusters into one dataset (I4) |
-//! | `prune` | old data deleted beside loads, readers and other prunes, and killed at every step |
-//! | `rewind` | runs taken back: killed and asleep at every step, refused where the source lacks records; offsets skipped |
-//! | `columns` | inferred columns, the rest column, and the account of everything not taken |
+//! | `prune` | old data deleted concurrently with loads, readers and other prunes, and killed at every step |
+//! | `rewind` | rewinds: killed and paused at every step, refused where the source lacks records; offsets skipped |
+//! | `columns` | inferred columns, the rest column, and reports of dropped data |
 //! | `times` | event times as programs write them |
-//! | `daily_use` | the words and reports of `load` and `status`; a wrong cluster; a principal with few rights |
+//! | `daily_use` | the output of `load` and `status`; a wrong cluster; a principal with few permissions |
 //! | `stored_formats` | a sample of each version of a dataset opens |
-//! | `source_changes` | partitions added, topics made again, retention, transactions (I6, I7) |
+//! | `source_changes` | partitions added, topics recreated, retention, transactions (I6, I7) |
 //! | `determinism` | the same plan gives the same bytes (I5) |
 //! | `mirror` | topics of Apache Kafka in our broker, batch for batch at the same offsets |
-//! | `mirror_process` | the same by a process of its own, over the append API: killed, fenced, checked, secured |
-//! | `mirror_groups` | consumer groups are as far at the copy as at the source |
-//! | `mirror_into_kafka` | topics in another Kafka cluster, each committed record once, over kills |
-//! | `mirror_failover` | a datacentre is lost, and its consumers and producers go on at the copy |
-//! | `mirror_operation` | mirrors that run are looked at, paused, resumed, and kept from taking the whole line |
-//! | `mirror_verify` | what somebody did to a copy by hand is found |
+//! | `mirror_process` | the same with a standalone process, over the append API: killed, fenced, checked, secured |
+//! | `mirror_groups` | group offsets are synced from source to copy |
+//! | `mirror_into_kafka` | topics in another Kafka cluster, each committed record once, despite kills |
+//! | `mirror_failover` | a datacentre is lost, and its consumers and producers move to the copy |
+//! | `mirror_operation` | status, pausing, resuming and bandwidth limits of running mirrors |
+//! | `mirror_verify` | manual changes to a copy are detected |
 //! | `mirror_load` | a load job moves from a live cluster to its mirror |
 //! | `mirror_kills` | kills, stops and cuts of mirror, source and network under load |
-//! | `old_formats` | messages of before Kafka 0.11 are read, loaded and copied |
+//! | `old_formats` | pre-0.11 Kafka messages are read, loaded and copied |
 //! | `offline_cluster` | three datacentres mirrored into one cluster, and loaded from there into HDFS, all live |
-//! | `mirrored_transactions` | transactions of Apache Kafka read the same in their mirror, over a kill and a promotion |
-//! | `mirror_control` | what begins, stops and begins again when sources, copies and settings change |
+//! | `mirrored_transactions` | transactions of Apache Kafka read the same in their mirror, across a kill and a promotion |
+//! | `mirror_control` | copying starts, stops and resumes when sources, copies and settings change |
 //! | `memory` | bounded whatever the input (I8) |
 //! | `bad_input` | each wrong input: its exit code, cause and remedy, and nothing half published |
-//! | `full_disk` | a broker is killed on a full disk: it starts, and room can be made |
+//! | `full_disk` | a broker is killed on a full disk: it restarts, and space can be freed |
 //! | `store_faults` | full disk, read-only, quota, safe mode, permissions |
 //! | `hdfs_faults` | each fault of `NameNode` and `DataNode`s at each step of the commit protocol |
-//! | `damage` | everything that can be wrong with a dataset, found by `verify` by name |
+//! | `damage` | `verify` identifies every kind of damage to a dataset |
 //! | `foreign_clients` | kcat, the Java producer and Kafka's log dump, unmodified, against our broker |
-//! | `broker_kills` | `kill -9` of our broker under idempotent load: nothing acknowledged is lost, doubled or out of order |
+//! | `broker_kills` | `kill -9` of our broker under idempotent load: nothing acknowledged is lost, duplicated or out of order |
 //! | `log_dump` | Kafka's own dump of our files, after codecs, compaction, groups, a kill and a torn tail |
-//! | `log_lines` | a log that nobody reads, or that cannot be written, is no reason to fail |
-//! | `security` | TLS and SASL through every command, and where secrets must not show |
-//! | `signals` | what the broker does at SIGHUP, SIGTERM and a second SIGTERM |
+//! | `log_lines` | the broker keeps working when its log output is unread or unwritable |
+//! | `security` | TLS and SASL through every command, without leaking secrets |
+//! | `signals` | the broker's handling of SIGHUP, SIGTERM and a second SIGTERM |
 //! | `campaign` | seeded sequences of faults at loads, connections, HDFS, brokers, clock and source, several at once (I1 to I7) |
 //! | `cases` | small inputs for faults that users of other loaders reported |
 //! | `flights` | 336,776 real records, every value compared |

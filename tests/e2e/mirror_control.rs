@@ -96,7 +96,11 @@ fn a_topic_that_is_in_the_way_is_copied_once_it_is_gone() {
     assert_eq!(end_of(&broker.address, &topic, 0), 0);
     assert_success(&broker.topics(&["delete", &topic]));
     wait_for(&broker, &topic, 0, 10);
-    assert_eq!(broker.log().matches("not a mirror").count(), 1, "told once");
+    assert_eq!(
+        broker.log().matches("not a mirror").count(),
+        1,
+        "logged once"
+    );
 }
 
 #[test]

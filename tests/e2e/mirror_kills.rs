@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  seed ─► writers ─► source ─► proxy ─► broker with a mirror of it
-//!            ten times: some load ─► one of them is killed, stopped, paused or cut off ─► on again
-//!            at last: the load ends ─► the mirror catches up ─► proof on the copy, and `mirror verify`
+//!            ten times: some load ─► one of them is killed, stopped, paused or cut off ─► restored
+//!            finally: the load ends ─► the mirror catches up ─► proof on the copy, and `mirror verify`
 //! ```
 //! Every record that the source acknowledged must be in the copy exactly once, at the same offset and in its
 //! producer's order.

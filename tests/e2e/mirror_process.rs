@@ -212,7 +212,7 @@ fn a_deleted_copy_is_made_anew_and_an_off_line_partition_stands_still_alone() {
     wait_for(&process, &target.address, "events", 0, 100);
     wait_for(&process, &target.address, "events", 1, 100);
     assert_success(&target.topics(&["delete", "events"]));
-    // This applies to the idle partition too.
+    // The idle partition is copied again too.
     source.produce("events", 0, &events(100, 200, 10));
     wait_for(&process, &target.address, "events", 0, 200);
     wait_for(&process, &target.address, "events", 1, 100);

@@ -1,7 +1,7 @@
 //! Several live datacentres, one offline cluster, and a load into HDFS every minute, all at the same time.
 //!
 //! ```text
-//!  producer ─► Apache Kafka ─┐                       ┌─► consumer: how old is what it reads?
+//!  producer ─► Apache Kafka ─┐                       ┌─► consumer: measures latency
 //!  producer ─► logferry ─────┼─► mirrors in a broker ┤
 //!  producer ─► logferry ─────┘                       └─► load ─► HDFS: every record once, per source
 //! ```

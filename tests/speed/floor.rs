@@ -72,8 +72,8 @@ fn append(mut request: &[u8], logs: &Logs, answer: &mut BytesMut) -> Result<()> 
     let correlation_id = request.get_i32();
     skip_string(&mut request); // client
     skip_string(&mut request); // transaction
-    request.advance(6); // acknowledgements and patience
-    ensure!(request.get_i32() == 1, "one topic a request");
+    request.advance(6); // acks and timeout
+    ensure!(request.get_i32() == 1, "one topic per request");
     skip_string(&mut request);
     let mut partitions = Vec::new();
     for _ in 0..request.get_i32() {

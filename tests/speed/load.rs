@@ -93,7 +93,7 @@ impl Load {
     fn batch(&self) -> Result<Bytes> {
         #[expect(
             clippy::disallowed_methods,
-            reason = "records of today, or a broker deletes them"
+            reason = "records need current timestamps, or retention deletes them"
         )]
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
         let timestamp = i64::try_from(now.as_millis())?;
@@ -211,7 +211,7 @@ impl Connection {
             succeeded(partition.error_code)?;
             offset = Some(partition.base_offset);
         }
-        offset.context("an answer without a partition")
+        offset.context("a response without a partition")
     }
 
     /// Sends a fetch from `positions`, which waits for records if `max_bytes` allows any.
@@ -268,7 +268,7 @@ impl Connection {
 
 fn succeeded(code: i16) -> Result<()> {
     let error = ErrorCode::from_i16(code);
-    ensure!(code == 0, "the broker answered {error:?}");
+    ensure!(code == 0, "the broker returned {error:?}");
     Ok(())
 }
 

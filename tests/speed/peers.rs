@@ -21,7 +21,7 @@ pub(crate) struct Peer {
     _server: Server,
 }
 
-#[expect(dead_code, reason = "held for their ends")]
+#[expect(dead_code, reason = "held only to be dropped")]
 enum Server {
     Kafka(Box<Kafka>),
     Own(Process, Scratch),
@@ -137,7 +137,7 @@ impl Spent {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a figure to read")]
+#[expect(clippy::cast_precision_loss, reason = "only for display")]
 fn rate(records: u64, time: Duration) -> f64 {
     // The kernel counts CPU time in steps of 10 ms.
     records as f64 / time.as_secs_f64().max(0.01)

@@ -3,7 +3,7 @@
 //! ```text
 //! seed ─► topics: each request flushed | default rule | compacted; writers of mixed codecs; a group that reads
 //!   ten times: some load ─► SIGKILL ─► (SIGKILL while it recovers) ─► start ─► the group's offsets
-//!   at last: the load ends ─► everything is read back ─► proof
+//!   finally: the load ends ─► everything is read back ─► proof
 //! ```
 //! - An acknowledged record appears exactly once, at the acknowledged offset and in its producer's order. An
 //!   unacknowledged one appears at most once. Some writers are abandoned and replaced with records in flight;

@@ -53,7 +53,7 @@ impl fmt::Display for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} acknowledged records found once, in order, where they were told to be; {} unacknowledged found once; \
+            "{} acknowledged records found once, in order, at their acknowledged offsets; {} unacknowledged found once; \
              {} acknowledged with keys, of which compaction left {}",
             self.acked, self.unacked, self.keyed, self.kept
         )

@@ -2,10 +2,10 @@
 //! which produces records, runs loads and injects faults.
 //!
 //! ```text
-//! seed ─► plan (what is produced, what strikes, when, how the job differs)
-//!           └─ step ─► produce ─► loads ─► strike ─► last ─► lift ─► how they ended ─► verify
+//! seed ─► plan (records, faults, timing, job settings)
+//!           └─ step ─► produce ─► loads ─► strike ─► last ─► lift ─► exit codes ─► verify
 //!                                 a reader polls throughout: whole runs only
-//!         at last: every acknowledged record is there once, as it was produced, but for accepted gaps
+//!         finally: every acknowledged record is present once and unchanged, except for accepted gaps
 //! ```
 //!
 //! Loads reach a three-node Kafka and an HDFS through proxies ([`world`]). The producer's acknowledgements

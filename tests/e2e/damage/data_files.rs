@@ -93,7 +93,7 @@ assert os.path.getsize(path) == length and pq.ParquetFile(path).read().num_rows 
         },
     },
     Damage {
-        name: "a row is doubled in a file that was rewritten",
+        name: "a row is duplicated in a file that was rewritten",
         plant: |copy| {
             let file = copy.data();
             copy.rewrite(&file, "t = pa.concat_tables([t, t.slice(0, 1)])");

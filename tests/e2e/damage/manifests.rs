@@ -207,7 +207,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
         },
     },
     Damage {
-        name: "a topic became another one and nobody accepted it",
+        name: "the topic id changed without an accepted gap",
         plant: |copy| {
             copy.edit(5, |body| {
                 body["partitions"][0]["topic_id"] = "AAAAAAAAAAAAAAAAAAAAAQ".into();

@@ -7,7 +7,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.LinkedBlockingQueue;
 
-/** Runs commands from standard input, one a line with tab-separated fields, and answers each with one line. */
+/** Runs commands from standard input, one per line with tab-separated fields, and responds to each with one line. */
 final class CommandLoop {
     interface Handler {
         /** Prints to System.out and System.err; the result is the exit code. */
@@ -20,7 +20,7 @@ final class CommandLoop {
         PrintStream answers = System.out;
         PrintStream log = System.err;
         LinkedBlockingQueue<String> lines = new LinkedBlockingQueue<>();
-        // Reads beside the commands: the end of the input ends the JVM, also while a command hangs.
+        // Read concurrently, so that the JVM exits at the end of the input even if a command hangs.
         Thread reader = new Thread(() -> {
             try (BufferedReader in =
                     new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8))) {

@@ -82,7 +82,7 @@ public final class KafkaHelper {
         awaitLeaders(a.get(1), partitions);
     }
 
-    /** A topic's creation is answered before its leaders serve it; a produce then would have to be retried. */
+    /** A topic's creation is acknowledged before its leaders serve it; a produce then would have to be retried. */
     private static void awaitLeaders(String topic, int partitions) throws Exception {
         long deadline = System.nanoTime() + 30_000_000_000L;
         while (true) {
@@ -138,7 +138,7 @@ public final class KafkaHelper {
         p.put("bootstrap.servers", bootstrap);
         p.put(ProducerConfig.KEY_SERIALIZER_CLASS_CONFIG, ByteArraySerializer.class.getName());
         p.put(ProducerConfig.VALUE_SERIALIZER_CLASS_CONFIG, ByteArraySerializer.class.getName());
-        // Until the flush: what a test produces at once is one batch.
+        // Linger until the flush, so that the records of one call form one batch.
         p.put(ProducerConfig.LINGER_MS_CONFIG, "10000");
         String id = "test-" + UUID.randomUUID();
         if (end == null) {
@@ -188,7 +188,7 @@ public final class KafkaHelper {
         OPEN.removeIf(open -> open.topic().equals(topic));
     }
 
-    /** Returns once the markers are in the logs: the broker answers before. */
+    /** Returns once the markers are in the logs: the broker responds before that. */
     private static void end(KafkaProducer<byte[], byte[]> producer, String id, String end) throws Exception {
         if ("commit".equals(end)) {
             producer.commitTransaction();

@@ -9,7 +9,7 @@ import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.fs.permission.FsPermission;
 import org.apache.hadoop.hdfs.HdfsConfiguration;
 
-/** Prints what Hadoop reads from configuration directories, as lines of subject, key and value with tabs between. */
+/** Prints the settings that Hadoop reads from configuration directories, as tab-separated subject, key and value. */
 public final class ReadSite {
     private ReadSite() {}
 

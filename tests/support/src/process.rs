@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// fd 3 is the owner's pipe, fd 4 tells the owner the pid. The watcher runs beside the child and ends when
-/// either the pipe or the child does.
+/// fd 3 is the owner's pipe, and fd 4 reports the pid to the owner. The watcher runs alongside the child, and
+/// exits when the pipe closes or the child exits.
 const GUARD: &str = r#"
 exec 3<&0 4>&1 </dev/null >&2
 "$@" 3<&- 4>&- & pid=$!
@@ -32,7 +32,7 @@ kill "$watcher" 2>/dev/null
 exit "$code"
 "#;
 
-/// Waits for the owner's end, then until the processes listed in the folder are gone, then removes it.
+/// Waits for the owner and the processes listed in the folder to exit, then removes the folder.
 const JANITOR: &str = r#"
 while read -r _; do :; done
 for file in "$1"/pids/*; do
@@ -44,10 +44,10 @@ done
 rm -rf "$1"
 "#;
 
-/// How long a process may take to be gone after SIGKILL; a large one on a busy machine takes its time.
+/// The timeout for a process to exit after SIGKILL. A large process on a busy machine is slow to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A running program below its guard. Dropping it kills it and waits.
+/// A running program under its guard. Dropping it kills the program and waits.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -86,7 +86,7 @@ impl Process {
         if let Some(folder) = command.get_current_dir() {
             guarded.current_dir(folder);
         }
-        // A group of its own: Ctrl-C goes to the test, and the guard follows through the pipe.
+        // Use a separate process group: Ctrl-C goes to the test, and the guard follows when the pipe closes.
         let mut guard = guarded
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -123,7 +123,7 @@ impl Process {
         self.pid
     }
 
-    /// Whether the program still runs (also while it is paused).
+    /// Returns true if the program is running or paused.
     pub fn is_running(&self) -> bool {
         is_running(self.pid)
     }
@@ -133,7 +133,7 @@ impl Process {
         &self.log
     }
 
-    /// What the program has printed since it was started.
+    /// Returns the program's output since it was started.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -143,18 +143,18 @@ impl Process {
         Ok(String::from_utf8_lossy(bytes.get(start..).unwrap_or_default()).into_owned())
     }
 
-    /// Stops the program where it stands (SIGSTOP).
+    /// Pauses the program (SIGSTOP).
     ///
     /// # Errors
-    /// If it does not run any more.
+    /// If it is no longer running.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// Lets a paused program go on (SIGCONT).
+    /// Resumes a paused program (SIGCONT).
     ///
     /// # Errors
-    /// If it does not run any more.
+    /// If it is no longer running.
     pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
     }
@@ -184,10 +184,10 @@ impl Process {
         self.kill()
     }
 
-    /// Waits until `ready` answers true.
+    /// Waits until `ready` returns true.
     ///
     /// # Errors
-    /// If the program ends before, or `timeout` passes: with the log's last lines.
+    /// If the program exits first, or `timeout` passes. The error includes the tail of the log.
     pub fn wait_ready(
         &self,
         timeout: Duration,
@@ -240,12 +240,12 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         drop(self.leash.take());
-        // Nobody to tell: if it fails, the guard still has the order to kill.
+        // Drop cannot report an error, and the guard kills the process anyway.
         self.wait(KILL_TIMEOUT).ok();
     }
 }
 
-/// A temporary folder that goes away with the test process, also when that is killed.
+/// A temporary folder that is removed when the test process exits, even if it is killed.
 ///
 /// With `LOGFERRY_TEST_KEEP` set it stays, for reading logs afterwards.
 #[derive(Debug)]
@@ -255,15 +255,15 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// Makes an empty folder in the system's temporary folder.
+    /// Creates an empty folder in the system's temporary folder.
     ///
     /// # Errors
-    /// If it cannot be made.
+    /// If it cannot be created.
     pub fn new(prefix: &str) -> Result<Self> {
         Self::make(prefix, false)
     }
 
-    /// As [`Self::new`]; at the end the folder is also unmounted.
+    /// Like [`Self::new`], but also unmounts the folder before removing it.
     pub(crate) fn new_mount_point(prefix: &str) -> Result<Self> {
         Self::make(prefix, true)
     }
@@ -310,13 +310,13 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         if let Some(mut janitor) = self.janitor.take() {
             drop(janitor.stdin.take());
-            // Best effort: a folder left behind in the temporary folder harms nobody.
+            // Best effort: a leftover temporary folder is harmless.
             janitor.wait().ok();
         }
     }
 }
 
-/// Whether a process with this pid runs; one that has ended but was not reaped does not.
+/// Returns true if a process with this pid is running. A zombie does not count.
 pub fn is_running(pid: u32) -> bool {
     crate::probe::state(pid).is_some_and(|state| state != 'Z')
 }
@@ -324,7 +324,7 @@ pub fn is_running(pid: u32) -> bool {
 /// Sends a signal to one process.
 ///
 /// # Errors
-/// If there is no such process, or it belongs to somebody else.
+/// If there is no such process, or it belongs to another user.
 pub fn send(pid: u32, signal: Signal) -> Result<()> {
     let pid = Pid::from_raw(i32::try_from(pid)?).context("0 is no pid")?;
     Ok(kill_process(pid, signal)?)

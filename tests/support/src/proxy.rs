@@ -2,11 +2,10 @@
 //!
 //! ```text
 //! client ──► listener ──► pump of requests ──► server
-//!        ◄──────────────  pump of answers  ◄──
+//!        ◄──────────────  pump of responses ◄──
 //! ```
 //!
-//! Faults apply to bytes, not to messages: what they do to a protocol's frames is the client's problem, as
-//! in a real network.
+//! Faults apply to bytes, not messages, so they can break a protocol's frames as a real network does.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -22,26 +21,26 @@ use tokio::task::{JoinHandle, JoinSet};
 
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// Pause between tries to bind again the port that was given up.
+/// The delay between attempts to rebind the released port.
 const REBIND_PAUSE: Duration = Duration::from_millis(20);
 
-/// What happens to connections, old and new, from now on.
+/// A fault that applies to existing and new connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Fault {
     /// Nothing: bytes pass in both directions.
     #[default]
     None,
-    /// Each connection is closed once so many bytes of answers have passed on it since the fault was set (0: at
-    /// the first byte, which does not pass).
+    /// Closes each connection once this many response bytes have passed since the fault was set. With 0, it
+    /// closes at the first byte, without forwarding it.
     CutAnswersAfter(u64),
-    /// As [`Self::CutAnswersAfter`], for what the client sends: the rest does not reach the server.
+    /// Like [`Self::CutAnswersAfter`], for request bytes. The rest does not reach the server.
     CutRequestsAfter(u64),
-    /// Requests reach the server; its answers vanish, and the connections stay open.
+    /// Requests reach the server, but responses are dropped. Connections stay open.
     DropAnswers,
-    /// Nothing passes, in either direction, and the connections stay open, as when a cable is pulled; when the
-    /// fault ends, what was held back passes.
+    /// Connections stay open but carry no data, as when a cable is pulled. Pending data is delivered when the
+    /// fault ends.
     Stall,
-    /// Answers come so much later (each piece read from the server).
+    /// Delays each chunk read from the server by this long.
     DelayAnswers(Duration),
     /// Open connections are closed, and new ones refused by the kernel.
     Refuse,
@@ -73,7 +72,7 @@ impl TcpProxy {
         Self::start_on(port.first().copied().unwrap_or(0), upstream).await
     }
 
-    /// As [`Self::start`], on a given port, such as that of [`crate::Endpoint`].
+    /// Like [`Self::start`], on a given port, for example from a [`crate::Endpoint`].
     ///
     /// # Errors
     /// If the port cannot be bound.
@@ -97,7 +96,7 @@ impl TcpProxy {
         })
     }
 
-    /// Where clients connect.
+    /// The address that clients connect to.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -197,7 +196,7 @@ async fn connect(
     faults: watch::Receiver<Fault>,
     counts: Arc<Counts>,
 ) {
-    // Without a server the client's connection is closed, which is all a proxy can tell it.
+    // If the server is down, the proxy can only close the client's connection.
     let Ok(server) = TcpStream::connect(&upstream).await else {
         return;
     };
@@ -215,7 +214,7 @@ async fn connect(
         faults,
         count: &counts.answers,
     };
-    // An end that has sent all may still listen (HDFS clients do); a fault or an error closes both.
+    // A peer may half-close and keep reading, as HDFS clients do. A fault or an error closes both directions.
     let requests = requests.run(from_client, to_server);
     let answers = answers.run(from_server, to_client);
     tokio::pin!(requests, answers);
@@ -225,10 +224,10 @@ async fn connect(
     }
 }
 
-/// How one direction ended.
+/// The reason that one direction ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// The sender closed its side, which the receiver was told.
+    /// The sender closed its side, and the close was forwarded.
     AllSent,
     /// A fault cut the connection.
     Cut,
@@ -265,7 +264,7 @@ impl Pump<'_> {
             if self.direction == Direction::Answers {
                 self.count_bytes(buffer.len());
             }
-            // Stalled bytes wait here, and the peer's behind them in the socket.
+            // Stalled bytes wait here, and later ones queue in the socket.
             let stalled = |fault: &Fault| *fault != Fault::Stall;
             let now = self
                 .faults

@@ -1,4 +1,4 @@
-//! What the services have in common: one helper JVM each, and the note by which a test finds a service that
+//! Code shared by the services: the helper JVM, and the file through which a test finds a service that
 //! another process started.
 
 use std::fs;
@@ -36,7 +36,7 @@ pub(crate) fn folder_from(variable: &str) -> Option<PathBuf> {
     std::env::var_os(variable).map(PathBuf::from)
 }
 
-/// A helper JVM that is started for the first command and again after one that went wrong.
+/// A helper JVM that starts on first use and restarts after a failed command.
 #[derive(Debug, Default)]
 pub(crate) struct LazyHelper(Mutex<Option<Helper>>);
 

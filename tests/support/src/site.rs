@@ -1,4 +1,4 @@
-//! Hadoop's own reading of configuration directories, to compare ours with.
+//! Reads configuration directories with Hadoop's own code, for comparison with ours.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -16,7 +16,7 @@ impl Tmpfs {
     /// Mounts one of `size_bytes` (the kernel rounds up to whole pages).
     ///
     /// # Errors
-    /// If the process may not mount (it takes root and a container that allows it); says so.
+    /// If the process may not mount, which requires root and a container that allows it.
     pub fn mount(size_bytes: u64) -> Result<Self> {
         let folder = Scratch::new_mount_point("logferry-tmpfs-")?;
         mount(&format!("size={size_bytes}"), folder.path())?;

@@ -1,12 +1,11 @@
-//! The files of an HDFS by HTTP (`/webhdfs/v1`): a look that goes past all proxies and needs no JVM of its own.
+//! Reads HDFS over HTTP (`/webhdfs/v1`), which bypasses all proxies and needs no JVM.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::net::http;
 
-/// Reads an HDFS's files by HTTP. An error is a server that does not answer or is not well: it says nothing about
-/// the files.
+/// An HTTP client for HDFS. An error means that a server is unavailable, and implies nothing about the files.
 #[derive(Debug, Clone)]
 pub struct WebHdfs {
     port: u16,
@@ -17,7 +16,7 @@ pub struct WebHdfs {
 pub struct WebEntry {
     /// Name within the directory.
     pub name: String,
-    /// Whether it is a directory.
+    /// True for a directory.
     pub is_directory: bool,
     /// Length; 0 for a directory.
     pub len: u64,
@@ -31,7 +30,7 @@ impl WebHdfs {
     /// The entries of a directory; none if there is no such path.
     ///
     /// # Errors
-    /// If the NameNode cannot be asked now.
+    /// If the NameNode is unavailable.
     pub fn list(&self, path: &str) -> Result<Option<Vec<WebEntry>>> {
         let Some(text) = self.get(self.port, &format!("{path}?op=LISTSTATUS"))? else {
             return Ok(None);
@@ -47,7 +46,7 @@ impl WebHdfs {
     /// The text of a file; none if there is no such path.
     ///
     /// # Errors
-    /// If the NameNode cannot be asked now, or the DataNode that it names does not answer.
+    /// If the NameNode, or the DataNode that it redirects to, is unavailable.
     pub fn read(&self, path: &str) -> Result<Option<String>> {
         let Some(text) = self.get(self.port, &format!("{path}?op=OPEN&noredirect=true"))? else {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! The proxy passes bytes on, and its faults do what they say.
+//! Tests of the proxy's forwarding and faults.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// Long enough for any answer on the loopback address of a busy machine.
+/// Long enough for any loopback response on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Short, because it is waited for in vain.
+/// Short, because tests always wait for it to expire.
 const SILENCE: Duration = Duration::from_millis(200);
 
-/// A server that sends back what it gets, and the proxy before it.
+/// Starts an echo server and a proxy in front of it.
 async fn echo() -> anyhow::Result<(TcpProxy, AbortHandle)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();

@@ -1,4 +1,4 @@
-//! The real services start, answer, survive what tests do to them, and leave nothing behind.
+//! The real services start, respond, survive injected faults, and clean up after themselves.
 
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::path::Path;
@@ -72,7 +72,7 @@ fn kafka_starts_serves_its_tools_restarts_and_leaves_nothing() {
     kafka.kill(0).unwrap();
     assert!(!is_running(kafka.pid(0).unwrap()));
     kafka.restart(0).unwrap();
-    // A killed broker may forget where the log started: it notes that once a minute.
+    // A killed broker may lose the log start offset, which it checkpoints once a minute.
     assert_eq!(kafka.offsets("t", 0).unwrap().end, 18);
     kafka.delete_topic("t").unwrap();
     wait_until(Duration::from_secs(30), || kafka.offsets("t", 0).is_err()).unwrap();
@@ -216,8 +216,8 @@ fn a_service_that_cannot_start_shows_its_log() {
     assert!(error.contains("log.segment.bytes"), "{error}");
 }
 
-/// What `tests/run` does: the services live in one process, tests in others, and a test run that is killed takes
-/// them with it.
+/// Mimics `tests/run`: one process owns the services, tests run in others, and killing the run stops the
+/// services.
 #[test]
 fn services_of_a_killed_owner_end_and_until_then_serve_other_processes() {
     let begin = Instant::now();

@@ -38,7 +38,7 @@ import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** The smoke of kafka-clients. Arguments: BROKERS NAME; what they mean is said in ../python/smoke.py. */
+/** The smoke test of kafka-clients. Arguments: BROKERS NAME, described in ../python/smoke.py. */
 public final class JavaSmoke {
     private static final int RECORDS = 5;
     private static final int TIMESTAMPS = 6;

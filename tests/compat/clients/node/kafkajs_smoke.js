@@ -1,4 +1,4 @@
-// kafkajs. Arguments: BROKERS NAME; what they mean is said in ../python/smoke.py.
+// kafkajs. Arguments: BROKERS NAME, described in ../python/smoke.py.
 'use strict';
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require('kafkajs');
 CompressionCodecs[CompressionTypes.Snappy] = require('kafkajs-snappy');
@@ -56,7 +56,7 @@ async function send(messages, options = {}, topic = NAME) {
   }
 }
 
-// kafkajs reads partitions only as member of a group; one that names its offset itself stands for `assign`.
+// kafkajs reads partitions only as a group member, so a member that sets its own offset replaces `assign`.
 async function read(partition, offset, count) {
   const consumer = kafka.consumer({ groupId: `${NAME}-read-${partition}-${offset}`, rebalanceTimeout: 5000, maxWaitTimeInMs: 100 });
   await consumer.connect();

@@ -39,7 +39,7 @@ async def consumer(group=None, *topics_):
 
 
 async def gather(readers, done, what, seconds=15):
-    """All records of the readers, until `done` says so of them."""
+    """Collects records from the readers until `done` accepts them."""
     found, deadline = [], time.monotonic() + seconds
     while not done(found):
         if time.monotonic() > deadline:
@@ -147,7 +147,7 @@ def with_admin(run):
 
 
 def refuse(response):
-    """aiokafka hands out answers as they came: errors are for the caller to look at."""
+    """aiokafka returns raw responses, so the caller must check for errors."""
     for error in response.topic_errors if hasattr(response, "topic_errors") else response.topic_error_codes:
         if error[1] != 0:
             raise for_code(error[1])(str(error))

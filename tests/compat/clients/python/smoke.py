@@ -1,7 +1,7 @@
-"""What the smokes in Python share: the shape of the test data, and one line a check.
+"""Shared by the Python smoke tests: defines the test data and prints one line per check.
 
-Arguments: BROKERS NAME. The topic NAME exists with 8 partitions (one a codec, then records, timestamps,
-idempotent), the topic NAME-group with 4; the smoke makes NAME-made and NAME-gone itself.
+Arguments: BROKERS NAME. The topic NAME exists with 8 partitions (one per codec, then records, timestamps,
+idempotent), the topic NAME-group with 4; the test creates NAME-made and NAME-gone itself.
 """
 
 import sys
@@ -13,13 +13,13 @@ GROUP = NAME + "-members"
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS, TIMESTAMPS, IDEMPOTENT = 5, 6, 7
 COUNT = 50
-# Of the group: records before the second generation, and in it.
+# Record counts before and during the group's second generation.
 FIRST, SECOND = 40, 4
 BASE_MS = 1_700_000_000_000
 
 
 class NotAvailable(Exception):
-    """The client has no such thing."""
+    """The client lacks this feature."""
 
 
 def key(n):
@@ -39,7 +39,7 @@ def same(found, expected, what):
 
 
 def until(condition, what, seconds=15):
-    """Calls `condition` until it gives something."""
+    """Calls `condition` until it returns a truthy value."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         result = condition()

@@ -1,4 +1,4 @@
-// Command franz is the smoke of franz-go.
+// Command franz is the smoke test of franz-go.
 package main
 
 import (
@@ -80,7 +80,7 @@ func codec(partition int32, codec kgo.CompressionCodec) func(context.Context) er
 	}
 }
 
-// shape tells null from empty.
+// shape distinguishes null from empty.
 func shape(r *kgo.Record) string {
 	text := fmt.Sprintf("%q %v %q %v", r.Key, r.Key == nil, r.Value, r.Value == nil)
 	for _, header := range r.Headers {

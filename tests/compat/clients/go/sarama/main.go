@@ -1,4 +1,4 @@
-// Command sarama is the smoke of sarama.
+// Command sarama is the smoke test of sarama.
 package main
 
 import (

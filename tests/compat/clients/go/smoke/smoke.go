@@ -1,5 +1,5 @@
-// Package smoke is what the smokes in Go share: the shape of the test data, and one line a check. What the
-// arguments BROKERS NAME mean is said in ../python/smoke.py.
+// Package smoke is shared by the Go smoke tests. It defines the test data and prints one line per check.
+// The arguments BROKERS NAME are described in ../python/smoke.py.
 package smoke
 
 import (
@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Partitions of the topic after those of the codecs, and numbers of records; First and Second are the group's,
+// Partitions of the topic after the per-codec ones, and numbers of records; First and Second are the group's,
 // before its second generation and in it.
 const (
 	Records    = 5
@@ -32,7 +32,7 @@ var (
 	Group      = Topic + "-members"
 )
 
-// ErrNotAvailable is wrapped by checks of what the client lacks.
+// ErrNotAvailable is wrapped by checks of features that the client lacks.
 var ErrNotAvailable = errors.New("n/a")
 
 // Lacks is a check of something that the client does not have.
@@ -72,7 +72,7 @@ func Check(client, capability string, run func(context.Context) error) {
 	fmt.Println(status, client, capability, text)
 }
 
-// Same is an error unless both print alike.
+// Same returns an error unless both values print identically.
 func Same(found, expected any, what string) error {
 	if a, b := fmt.Sprint(found), fmt.Sprint(expected); a != b {
 		return fmt.Errorf("%s: %s instead of %s", what, a, b)
@@ -80,7 +80,7 @@ func Same(found, expected any, what string) error {
 	return nil
 }
 
-// Until looks every 20 ms, for at most two minutes.
+// Until polls every 20 ms, for at most two minutes.
 func Until(what string, condition func() (bool, error)) error {
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if ok, err := condition(); ok || err != nil {
