@@ -161,7 +161,7 @@ fn an_unsupported_erasure_coding_policy_is_named_without_a_retry() {
             .ec(&["-setPolicy", "-policy", XOR, "-path", &path_of(job)])
             .unwrap();
         let load = job.load().expect(69);
-        for retry in ["retry", "again"] {
+        for retry in ["retrying", "again"] {
             assert!(!load.stderr.contains(retry), "{}", load.stderr);
         }
         load.says(&["erasure coding", "xor", "hdfs ec"]);

@@ -450,7 +450,7 @@ impl Kafka {
         id.checked_sub(1).context("node ids begin with 1")
     }
 
-    /// Kills the producers of open transactions; the transactions stay open until their time-out (10 min).
+    /// Kills the producers of open transactions; the transactions stay open until their timeout (10 min).
     pub fn abandon_transactions(&self) {
         self.helper.stop();
     }
