@@ -19,16 +19,17 @@ use tracing::warn;
 
 use crate::config::Start;
 use crate::copy::{Copy, FETCH_BYTES};
+use crate::erased::Partition;
 use crate::error::Halt;
 use crate::follower::Common;
-use crate::target::{Standing, Target};
+use crate::target::Standing;
 use crate::topic::Leader;
 
 /// A partition to be looked up.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted<P> {
+pub(crate) struct Wanted {
     pub(crate) partition: i32,
-    pub(crate) to: P,
+    pub(crate) to: Partition,
     /// True if this mirror just created the copy and has not started it. Only then does `start` apply: an
     /// older empty copy may have started at an empty source, and must not skip the records produced since.
     pub(crate) is_new: bool,
@@ -40,20 +41,20 @@ pub(crate) struct Wanted<P> {
 
 /// The result of a lookup.
 #[derive(Debug)]
-pub(crate) struct Placed<P> {
-    pub(crate) wanted: Wanted<P>,
-    pub(crate) outcome: Result<Copy<P>, Halt>,
+pub(crate) struct Placed {
+    pub(crate) wanted: Wanted,
+    pub(crate) outcome: Result<Copy, Halt>,
 }
 
 /// Looks up a topic's partitions that share a leader, and returns a result for each.
-pub(crate) async fn place<T: Target>(
-    common: &Common<T>,
+pub(crate) async fn place(
+    common: &Common,
     topic: &TopicName,
     topic_id: TopicId,
-    wanted: Vec<Wanted<T::Partition>>,
-) -> Vec<Placed<T::Partition>> {
+    wanted: Vec<Wanted>,
+) -> Vec<Placed> {
     let placed = wanted.into_iter().map(async |wanted| {
-        let stands = common.target.look(&wanted.to).await;
+        let stands = wanted.to.look().await;
         let outcome = stands
             .map(|standing| copy(common, topic, topic_id, &wanted, standing))
             .map_err(Halt::from);
@@ -104,7 +105,7 @@ pub(crate) async fn place<T: Target>(
                 if !wanted.is_new {
                     tell_lost(copy, &start);
                 }
-                begin_at(common, copy, start).await
+                begin_at(copy, start).await
             }
         };
         if let Err(halt) = begun {
@@ -117,24 +118,24 @@ pub(crate) async fn place<T: Target>(
 /// An offset or an error per partition.
 type Offsets = BTreeMap<i32, Result<i64, Halt>>;
 
-fn copies<P>(placed: &[Placed<P>]) -> impl Iterator<Item = (&Wanted<P>, &Copy<P>)> {
+fn copies(placed: &[Placed]) -> impl Iterator<Item = (&Wanted, &Copy)> {
     let placed = placed.iter();
     placed.filter_map(|placed| Some((&placed.wanted, placed.outcome.as_ref().ok()?)))
 }
 
-fn said<P>(ends: &Offsets, copy: &Copy<P>) -> Result<i64, Halt> {
+fn said(ends: &Offsets, copy: &Copy) -> Result<i64, Halt> {
     let unclear = "the source did not return its log start and end offsets";
     let end = ends.get(&copy.partition);
     end.map_or_else(|| Err(Halt::Unclear(unclear.to_owned())), Clone::clone)
 }
 
-fn copy<T: Target>(
-    common: &Common<T>,
+fn copy(
+    common: &Common,
     topic: &TopicName,
     topic_id: TopicId,
-    wanted: &Wanted<T::Partition>,
+    wanted: &Wanted,
     standing: Standing,
-) -> Copy<T::Partition> {
+) -> Copy {
     let place = common.board.place(topic, wanted.partition);
     place.note(|status| status.log_end_offset = standing.log_end_offset);
     Copy {
@@ -159,7 +160,7 @@ fn copy<T: Target>(
 }
 
 /// Returns the start offsets of new copies if `start` is a time.
-async fn at_time<T: Target>(common: &Common<T>, topic: &TopicName, new: &[i32]) -> Offsets {
+async fn at_time(common: &Common, topic: &TopicName, new: &[i32]) -> Offsets {
     let Start::Time(ms) = common.start else {
         return Offsets::new();
     };
@@ -173,12 +174,7 @@ async fn at_time<T: Target>(common: &Common<T>, topic: &TopicName, new: &[i32]) 
     found
 }
 
-async fn listed<T: Target>(
-    common: &Common<T>,
-    topic: &TopicName,
-    partitions: &[i32],
-    at: OffsetSpec,
-) -> Offsets {
+async fn listed(common: &Common, topic: &TopicName, partitions: &[i32], at: OffsetSpec) -> Offsets {
     if partitions.is_empty() {
         return Offsets::new();
     }
@@ -204,7 +200,7 @@ async fn listed<T: Target>(
 }
 
 /// Warns if the source deleted records that an empty copy should have received.
-fn tell_lost<P>(copy: &Copy<P>, start: &Result<i64, Halt>) {
+fn tell_lost(copy: &Copy, start: &Result<i64, Halt>) {
     let position = copy.position;
     if let Some(start) = start.as_ref().ok().filter(|start| **start > position) {
         let (topic, partition) = (&copy.topic, copy.partition);
@@ -214,14 +210,10 @@ fn tell_lost<P>(copy: &Copy<P>, start: &Result<i64, Halt>) {
 }
 
 /// Advances an empty copy to its start offset.
-async fn begin_at<T: Target>(
-    common: &Common<T>,
-    copy: &mut Copy<T::Partition>,
-    start: Result<i64, Halt>,
-) -> Result<(), Halt> {
+async fn begin_at(copy: &mut Copy, start: Result<i64, Halt>) -> Result<(), Halt> {
     let start = start?;
     if start > copy.position {
-        common.target.begin_at(&copy.to, start).await?;
+        copy.to.begin_at(start).await?;
         (copy.position, copy.log_start) = (start, start);
         copy.place.note(|status| status.log_end_offset = start);
     }
@@ -231,9 +223,9 @@ async fn begin_at<T: Target>(
 /// Checks that the copy can continue from its end. The source must still have that offset, unless the copy
 /// accepts gaps. The copy's last leader epoch must also end no earlier at the source; otherwise the source
 /// lost copied records and reuses their offsets.
-async fn go_on<T: Target>(
-    common: &Common<T>,
-    copy: &mut Copy<T::Partition>,
+async fn go_on(
+    common: &Common,
+    copy: &mut Copy,
     epoch: i32,
     start: Result<i64, Halt>,
     end: Result<i64, Halt>,
@@ -255,17 +247,13 @@ async fn go_on<T: Target>(
 
 /// Skips records that the source deleted before they were copied, if the copy accepts gaps. The next batch
 /// determines the exact offset, because it may begin before `start`.
-async fn skip<T: Target>(
-    common: &Common<T>,
-    copy: &mut Copy<T::Partition>,
-    start: i64,
-) -> Result<(), Halt> {
+async fn skip(common: &Common, copy: &mut Copy, start: i64) -> Result<(), Halt> {
     let (topic, partition, position) = (&copy.topic, copy.partition, copy.position);
     if !common.target.accepts_gaps(topic).await? {
         return Err(Halt::Overtaken {
             start,
             position,
-            keeps_offsets: T::KEEPS_OFFSETS,
+            keeps_offsets: common.target.keeps_offsets(),
         });
     }
     warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; \

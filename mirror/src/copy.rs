@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use crate::board::{Place, State};
+use crate::erased::Partition;
 use crate::error::Halt;
 
 /// Bytes asked for at a time.
@@ -18,12 +19,12 @@ pub(crate) type Id = (TopicName, i32);
 
 /// One partition that is copied.
 #[derive(Debug)]
-pub(crate) struct Copy<P> {
+pub(crate) struct Copy {
     pub(crate) topic: TopicName,
     pub(crate) topic_id: TopicId,
     pub(crate) partition: i32,
     /// The target partition.
-    pub(crate) to: P,
+    pub(crate) to: Partition,
     /// The next offset to fetch: the end of the copy, including batches in flight.
     pub(crate) position: i64,
     /// First offset of the copy.
@@ -76,7 +77,7 @@ pub(crate) enum Found {
     Wrong(Halt),
 }
 
-impl<P> Copy<P> {
+impl Copy {
     pub(crate) fn id(&self) -> Id {
         (self.topic.clone(), self.partition)
     }
@@ -206,14 +207,14 @@ mod tests {
     use super::*;
     use crate::board::Board;
 
-    fn copy(position: i64, written_epoch: Option<i32>) -> Copy<()> {
+    fn copy(position: i64, written_epoch: Option<i32>) -> Copy {
         let topic = TopicName::new("t").unwrap();
         Copy {
             place: Board::default().place(&topic, 0),
             topic,
             topic_id: TopicId(Uuid::from_u128(1)),
             partition: 0,
-            to: (),
+            to: crate::tests::unused_partition(),
             position,
             log_start: position,
             written_epoch,

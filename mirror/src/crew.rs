@@ -10,25 +10,24 @@ use tracing::error;
 use crate::copy::Copy;
 use crate::follower::{Common, Follower};
 use crate::hand::Hand;
-use crate::target::Target;
 use crate::topic::Slot;
 
 /// All followers of a mirror.
-pub(crate) struct Crew<T: Target> {
-    common: Arc<Common<T>>,
-    by_node: BTreeMap<i32, Member<T::Partition>>,
+pub(crate) struct Crew {
+    common: Arc<Common>,
+    by_node: BTreeMap<i32, Member>,
     tasks: JoinSet<()>,
     stop: CancellationToken,
 }
 
-struct Member<P> {
-    inbox: Arc<Hand<P>>,
+struct Member {
+    inbox: Arc<Hand>,
     task: Id,
     stop: CancellationToken,
 }
 
-impl<T: Target> Crew<T> {
-    pub(crate) fn new(common: &Arc<Common<T>>) -> Self {
+impl Crew {
+    pub(crate) fn new(common: &Arc<Common>) -> Self {
         Self {
             common: Arc::clone(common),
             by_node: BTreeMap::new(),
@@ -38,7 +37,7 @@ impl<T: Target> Crew<T> {
     }
 
     /// Assigns a partition to a broker's follower.
-    pub(crate) fn give(&mut self, node_id: i32, copy: Copy<T::Partition>) {
+    pub(crate) fn give(&mut self, node_id: i32, copy: Copy) {
         let member = self.by_node.entry(node_id).or_insert_with(|| {
             let (inbox, stop) = (Arc::default(), self.stop.child_token());
             let follower = Follower::new(&self.common, node_id, &inbox);
@@ -50,7 +49,7 @@ impl<T: Target> Crew<T> {
 
     /// Asks a partition's follower, if any, to return its copy. The next follower gets it only after it has
     /// been returned and looked up again, so two followers never write it at once.
-    pub(crate) fn recall(&self, slot: &Slot<T::Partition>) {
+    pub(crate) fn recall(&self, slot: &Slot) {
         let member = slot.recall().and_then(|node_id| self.by_node.get(&node_id));
         if let Some(member) = member {
             member.inbox.ring();
@@ -76,7 +75,7 @@ impl<T: Target> Crew<T> {
         };
         let failed = ended.err()?;
         error!(error = %failed, "a follower failed; restarting its partitions");
-        let whose = |member: &Member<_>| member.task == failed.id();
+        let whose = |member: &Member| member.task == failed.id();
         let node_id = *self.by_node.iter().find(|(_, member)| whose(member))?.0;
         self.by_node.remove(&node_id);
         Some(node_id)

@@ -4,14 +4,15 @@ use broker_client::protocol::record::RecordBatch;
 use futures::future::join_all;
 
 use crate::copy::Id;
+use crate::erased::Partition;
 use crate::error::Halt;
-use crate::target::{Standing, Target, TargetError};
+use crate::target::{Standing, TargetError};
 
 /// Batches for a copy.
 #[derive(Debug)]
-pub(crate) struct Delivery<P> {
+pub(crate) struct Delivery {
     pub(crate) id: Id,
-    pub(crate) to: P,
+    pub(crate) to: Partition,
     /// The copy's end offset before this delivery.
     pub(crate) from: i64,
     /// True if the copy is empty. If `from` is inside the first batch, the copy starts with the whole batch
@@ -49,15 +50,14 @@ pub(crate) struct Failed {
 }
 
 /// Delivers to all copies concurrently, so that a remote target can combine the requests.
-pub(crate) async fn deliver<T: Target>(
-    target: &T,
-    deliveries: Vec<Delivery<T::Partition>>,
-) -> Vec<Delivered> {
-    let delivered = deliveries.into_iter().map(|delivery| one(target, delivery));
+pub(crate) async fn deliver(keeps_offsets: bool, deliveries: Vec<Delivery>) -> Vec<Delivered> {
+    let delivered = deliveries
+        .into_iter()
+        .map(|delivery| one(keeps_offsets, delivery));
     join_all(delivered).await
 }
 
-async fn one<T: Target>(target: &T, delivery: Delivery<T::Partition>) -> Delivered {
+async fn one(keeps_offsets: bool, delivery: Delivery) -> Delivered {
     let Delivery {
         id,
         to,
@@ -78,49 +78,48 @@ async fn one<T: Target>(target: &T, delivery: Delivery<T::Partition>) -> Deliver
     let base = batches
         .first()
         .map_or(from, |batch| batch.header().base_offset);
-    let inside = T::KEEPS_OFFSETS && begins && base < from;
+    let inside = keeps_offsets && begins && base < from;
     let mut appended = Ok(from);
     if inside || skips {
-        appended = target.begin_at(&to, base).await.map(|()| base);
+        appended = to.begin_at(base).await.map(|()| base);
     }
     if appended.is_ok() {
-        appended = target.append(&to, batches.clone()).await;
+        appended = to.append(batches.clone()).await;
     }
     let outcome = match appended {
         Ok(log_end) => {
             delivered.count(&batches);
             Ok(log_end)
         }
-        Err(TargetError::Refused(_)) => singly(target, &to, &batches, &mut delivered).await,
+        Err(TargetError::Refused(_)) => singly(&to, &batches, &mut delivered).await,
         Err(error) => Err(Halt::Target(error)),
     };
     if inside && delivered.bytes > 0 {
-        let moved = target.advance_log_start(&to, from).await;
+        let moved = to.advance_log_start(from).await;
         delivered.log_start = Some(if moved.is_ok() { from } else { base });
     }
     delivered.outcome = match outcome {
         Ok(log_end) => Ok(log_end),
         Err(halt) => Err(Failed {
             halt,
-            now: target.look(&to).await.ok(),
+            now: to.look().await.ok(),
         }),
     };
     delivered
 }
 
 /// Retries a refused delivery batch by batch, to append the good batches and identify the bad one.
-async fn singly<T: Target>(
-    target: &T,
-    to: &T::Partition,
+async fn singly(
+    to: &Partition,
     batches: &[RecordBatch],
     delivered: &mut Delivered,
 ) -> Result<i64, Halt> {
-    let mut log_end = target.look(to).await?.log_end_offset;
+    let mut log_end = to.look().await?.log_end_offset;
     for batch in batches {
         if batch.header().next_offset() <= log_end {
             continue;
         }
-        let appended = target.append(to, vec![batch.clone()]).await;
+        let appended = to.append(vec![batch.clone()]).await;
         log_end = appended.map_err(|error| Halt::Refused {
             offset: batch.header().base_offset,
             error,

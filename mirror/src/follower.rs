@@ -28,10 +28,10 @@ use crate::budget::Budget;
 use crate::config::Start;
 use crate::copy::{Copy, Found, Id, Leave};
 use crate::deliver::{Delivered, Delivery, deliver};
+use crate::erased::AnyTarget;
 use crate::error::Halt;
 use crate::hand::Hand;
 use crate::pace::Pace;
-use crate::target::Target;
 
 /// The time that a leader may delay an empty response.
 const MAX_WAIT: Duration = Duration::from_millis(500);
@@ -43,15 +43,14 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 pub const LARGEST_BATCH: usize = 100 << 20;
 
 /// The state that followers share with their mirror.
-#[derive(Debug)]
-pub(crate) struct Common<T: Target> {
+pub(crate) struct Common {
     pub(crate) client: Client,
-    pub(crate) target: T,
+    pub(crate) target: Box<dyn AnyTarget>,
     pub(crate) board: Arc<Board>,
     /// Notified when leaders or topics need a refresh.
     pub(crate) refresh: Notify,
     /// Copies that have left their followers.
-    pub(crate) returned: Hand<T::Partition>,
+    pub(crate) returned: Hand,
     /// True if copies follow the source's log start offset.
     pub(crate) follow_log_start: bool,
     /// The start position of new copies.
@@ -61,11 +60,11 @@ pub(crate) struct Common<T: Target> {
 }
 
 /// The partitions that one broker leads.
-pub(crate) struct Follower<T: Target> {
-    common: Arc<Common<T>>,
+pub(crate) struct Follower {
+    common: Arc<Common>,
     node_id: i32,
-    inbox: Arc<Hand<T::Partition>>,
-    copies: BTreeMap<Id, Copy<T::Partition>>,
+    inbox: Arc<Hand>,
+    copies: BTreeMap<Id, Copy>,
     /// The copy to list first in the next fetch, which gives it priority in the response.
     first: Option<Id>,
     pace: Pace,
@@ -91,12 +90,8 @@ enum Heard {
     Stop,
 }
 
-impl<T: Target> Follower<T> {
-    pub(crate) fn new(
-        common: &Arc<Common<T>>,
-        node_id: i32,
-        inbox: &Arc<Hand<T::Partition>>,
-    ) -> Self {
+impl Follower {
+    pub(crate) fn new(common: &Arc<Common>, node_id: i32, inbox: &Arc<Hand>) -> Self {
         Self {
             common: Arc::clone(common),
             node_id,
@@ -141,12 +136,12 @@ impl<T: Target> Follower<T> {
     }
 
     /// Accepts new copies, and returns leaving ones that have no delivery `in_flight`.
-    fn exchange(&mut self, in_flight: &[Delivery<T::Partition>]) {
+    fn exchange(&mut self, in_flight: &[Delivery]) {
         for copy in self.inbox.take() {
             self.copies.insert(copy.id(), copy);
         }
         let busy: BTreeSet<&Id> = in_flight.iter().map(|delivery| &delivery.id).collect();
-        let leaving = |id: &Id, copy: &mut Copy<_>| copy.is_leaving() && !busy.contains(id);
+        let leaving = |id: &Id, copy: &mut Copy| copy.is_leaving() && !busy.contains(id);
         for (_, copy) in self.copies.extract_if(.., leaving) {
             self.common.returned.give(copy);
         }
@@ -169,7 +164,7 @@ impl<T: Target> Follower<T> {
             let deliveries_now = std::mem::take(&mut deliveries);
             let deliver = async {
                 let begin = Instant::now();
-                let delivered = deliver(&common.target, deliveries_now).await;
+                let delivered = deliver(common.target.keeps_offsets(), deliveries_now).await;
                 (delivered, begin.elapsed())
             };
             let (heard, (delivered, took)) = tokio::join!(ask, deliver);
@@ -232,7 +227,7 @@ impl<T: Target> Follower<T> {
         &mut self,
         asked: &HashMap<Id, i64>,
         fetched: &FetchedPartition,
-    ) -> Option<Delivery<T::Partition>> {
+    ) -> Option<Delivery> {
         let id = (fetched.topic.clone(), fetched.partition);
         let copy = self.copies.get_mut(&id)?;
         // A refused delivery has reset the position meanwhile.
@@ -294,7 +289,7 @@ impl<T: Target> Follower<T> {
         if !self.common.follow_log_start || start <= copy.log_start {
             return;
         }
-        match self.common.target.advance_log_start(&copy.to, start).await {
+        match copy.to.advance_log_start(start).await {
             Ok(()) => copy.log_start = start,
             Err(error) if error.is_retriable() => {
                 debug!(topic = %copy.topic, partition = copy.partition, %error, "cannot advance the log start offset");
@@ -392,8 +387,8 @@ impl<T: Target> Follower<T> {
 }
 
 /// Fetches as soon as the budget allows.
-async fn fetch<T: Target>(
-    common: &Common<T>,
+async fn fetch(
+    common: &Common,
     leader: &LeaderFetch,
     positions: &[FetchPosition],
     limits: FetchLimits,
@@ -406,12 +401,12 @@ async fn fetch<T: Target>(
 }
 
 /// Fetches from the leader. An inbox notification cancels the fetch and discards its response.
-async fn ask<T: Target>(
-    common: &Common<T>,
+async fn ask(
+    common: &Common,
     leader: &LeaderFetch,
     positions: Vec<FetchPosition>,
     max_bytes: usize,
-    inbox: &Hand<T::Partition>,
+    inbox: &Hand,
     stop: &CancellationToken,
 ) -> Heard {
     if positions.is_empty() {
@@ -421,7 +416,7 @@ async fn ask<T: Target>(
         max_bytes,
         min_bytes: 1,
         max_wait: MAX_WAIT,
-        isolation: if T::KEEPS_OFFSETS {
+        isolation: if common.target.keeps_offsets() {
             IsolationLevel::ReadUncommitted
         } else {
             IsolationLevel::ReadCommitted

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use crate::board::{PartitionStatus, State};
 use crate::follower::Common;
 use crate::selection::fits;
-use crate::target::{Target, TargetError};
+use crate::target::TargetError;
 
 /// A group's offsets, by topic and partition.
 pub type GroupOffsets = BTreeMap<(TopicName, i32), CommittedOffset>;
@@ -32,11 +32,7 @@ const AT_A_TIME: usize = 16;
 pub const OWN_GROUP: &str = "logferry-mirror";
 
 /// Syncs the groups that match a pattern, until dropped.
-pub(crate) async fn keep_in_step<T: Target>(
-    common: &Common<T>,
-    wanted: &[String],
-    interval: Duration,
-) {
+pub(crate) async fn keep_in_step(common: &Common, wanted: &[String], interval: Duration) {
     let mut groups = Groups {
         common,
         wanted,
@@ -58,14 +54,14 @@ pub(crate) async fn keep_in_step<T: Target>(
     }
 }
 
-struct Groups<'a, T: Target> {
-    common: &'a Common<T>,
+struct Groups<'a> {
+    common: &'a Common,
     wanted: &'a [String],
     /// The offsets that the target last accepted for each group, and when.
     settled: BTreeMap<String, (GroupOffsets, Instant)>,
 }
 
-impl<T: Target> Groups<'_, T> {
+impl Groups<'_> {
     /// Syncs all groups once, and returns the last error.
     async fn round(&mut self) -> Result<(), String> {
         // A copy that is recreated during this round lacks the round's offsets.

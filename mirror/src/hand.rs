@@ -8,12 +8,12 @@ use crate::copy::Copy;
 
 /// A queue of copies. It is bounded by the partition count, since each copy has one owner.
 #[derive(Debug)]
-pub(crate) struct Hand<P> {
-    copies: Mutex<Vec<Copy<P>>>,
+pub(crate) struct Hand {
+    copies: Mutex<Vec<Copy>>,
     bell: Notify,
 }
 
-impl<P> Default for Hand<P> {
+impl Default for Hand {
     fn default() -> Self {
         Self {
             copies: Mutex::default(),
@@ -22,17 +22,17 @@ impl<P> Default for Hand<P> {
     }
 }
 
-impl<P> Hand<P> {
-    fn lock(&self) -> MutexGuard<'_, Vec<Copy<P>>> {
+impl Hand {
+    fn lock(&self) -> MutexGuard<'_, Vec<Copy>> {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn give(&self, copy: Copy<P>) {
+    pub(crate) fn give(&self, copy: Copy) {
         self.lock().push(copy);
         self.ring();
     }
 
-    pub(crate) fn take(&self) -> Vec<Copy<P>> {
+    pub(crate) fn take(&self) -> Vec<Copy> {
         std::mem::take(&mut *self.lock())
     }
 

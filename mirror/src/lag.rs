@@ -9,13 +9,12 @@ use futures::StreamExt as _;
 use tokio::time::Instant;
 
 use crate::follower::Common;
-use crate::target::Target;
 
 /// Topics polled concurrently.
 const AT_A_TIME: usize = 16;
 
 /// Updates the stalled partitions on the board, until dropped.
-pub(crate) async fn keep_known<T: Target>(common: &Common<T>, interval: Duration) {
+pub(crate) async fn keep_known(common: &Common, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         let mut still: BTreeMap<TopicName, Vec<i32>> = BTreeMap::new();
@@ -33,8 +32,8 @@ pub(crate) async fn keep_known<T: Target>(common: &Common<T>, interval: Duration
 }
 
 /// Polls one topic, keeping the previous values on failure.
-async fn ask<T: Target>(common: &Common<T>, topic: &TopicName, partitions: &[i32]) {
-    let isolation = if T::KEEPS_OFFSETS {
+async fn ask(common: &Common, topic: &TopicName, partitions: &[i32]) {
+    let isolation = if common.target.keeps_offsets() {
         IsolationLevel::ReadUncommitted
     } else {
         IsolationLevel::ReadCommitted

@@ -35,6 +35,7 @@ mod config;
 mod copy;
 mod crew;
 mod deliver;
+mod erased;
 mod error;
 mod follower;
 mod groups;

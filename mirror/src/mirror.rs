@@ -4,11 +4,13 @@
 //! source metadata, following a topic at the target, placing one leader's partitions, and copying.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::Client;
 use broker_client::protocol::ids::{TopicId, TopicName};
+use futures::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -22,6 +24,7 @@ use crate::circles::refuse_circles;
 use crate::config::MirrorConfig;
 use crate::copy::Leave;
 use crate::crew::Crew;
+use crate::erased::{AnyTarget, Partition};
 use crate::error::{Error, Halt};
 use crate::follower::{Common, PAUSE};
 use crate::groups;
@@ -44,49 +47,22 @@ const GATHER: Duration = Duration::from_millis(200);
 type Leaders = BTreeMap<(TopicName, i32), Leader>;
 
 /// An event for the loop.
-enum News<P> {
+enum News {
     Looked(broker_client::Result<Look>),
     Followed {
         topic: TopicName,
         topic_id: TopicId,
-        outcome: Result<Followed<P>, TargetError>,
+        outcome: Result<Followed<Partition>, TargetError>,
     },
     Placed {
         topic: TopicName,
         topic_id: TopicId,
-        placed: Vec<Placed<P>>,
+        placed: Vec<Placed>,
     },
 }
 
 /// Copies topics of one cluster into a target.
-pub struct Mirror<T: Target> {
-    common: Arc<Common<T>>,
-    config: MirrorConfig,
-    cluster_id: String,
-    /// The cluster that is written to.
-    target_id: String,
-    topics: BTreeMap<TopicName, Topic<T::Partition>>,
-    leaders: Leaders,
-    /// Topics already logged as having no id.
-    without_id: BTreeSet<TopicName>,
-    work: JoinSet<News<T::Partition>>,
-    follow_permits: Arc<Semaphore>,
-    /// By leader.
-    place_permits: BTreeMap<i32, Arc<Semaphore>>,
-    crew: Crew<T>,
-    tickets: u64,
-    /// The last source failure that was logged.
-    failing: Option<String>,
-}
-
-impl<T: Target> std::fmt::Debug for Mirror<T> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Mirror")
-            .field("config", &self.config)
-            .field("cluster_id", &self.cluster_id)
-            .finish_non_exhaustive()
-    }
-}
+pub struct Mirror<T: Target>(Control, PhantomData<fn() -> T>);
 
 impl<T: Target> Mirror<T> {
     /// Creates a mirror of the cluster that `client` is connected to. All lookups use the client's deadlines.
@@ -98,10 +74,58 @@ impl<T: Target> Mirror<T> {
     pub async fn new(
         client: Client,
         target: T,
+        config: MirrorConfig,
+        board: &Arc<Board>,
+    ) -> Result<Self, Error> {
+        let control = Control::new(client, Box::new(Arc::new(target)), config, board).await?;
+        Ok(Self(control, PhantomData))
+    }
+
+    /// Copies until `stop`, then completes in-flight appends and cancels lookups. Dropping the future is like
+    /// a kill: the copies stay consistent up to their ends.
+    pub async fn run(self, stop: CancellationToken) {
+        self.0.run(stop).await;
+    }
+}
+
+impl<T: Target> std::fmt::Debug for Mirror<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Mirror")
+            .field("config", &self.0.config)
+            .field("cluster_id", &self.0.cluster_id)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The state of the control loop.
+struct Control {
+    common: Arc<Common>,
+    config: MirrorConfig,
+    cluster_id: String,
+    /// The cluster that is written to.
+    target_id: String,
+    topics: BTreeMap<TopicName, Topic>,
+    leaders: Leaders,
+    /// Topics already logged as having no id.
+    without_id: BTreeSet<TopicName>,
+    work: JoinSet<News>,
+    follow_permits: Arc<Semaphore>,
+    /// By leader.
+    place_permits: BTreeMap<i32, Arc<Semaphore>>,
+    crew: Crew,
+    tickets: u64,
+    /// The last source failure that was logged.
+    failing: Option<String>,
+}
+
+impl Control {
+    async fn new(
+        client: Client,
+        target: Box<dyn AnyTarget>,
         mut config: MirrorConfig,
         board: &Arc<Board>,
     ) -> Result<Self, Error> {
-        config.follow_log_start &= T::KEEPS_OFFSETS;
+        config.follow_log_start &= target.keeps_offsets();
         let cluster = client.cluster().await?;
         let cluster_id = cluster.cluster_id.ok_or(Error::NoClusterId)?;
         let target_id = target.cluster_id();
@@ -135,18 +159,18 @@ impl<T: Target> Mirror<T> {
         })
     }
 
-    /// Copies until `stop`, then completes in-flight appends and cancels lookups. Dropping the future is like
-    /// a kill: the copies stay consistent up to their ends.
-    pub async fn run(self, stop: CancellationToken) {
-        let (common, wanted) = (Arc::clone(&self.common), self.config.sync_groups.clone());
-        let interval = self.config.refresh_interval;
-        let groups = groups::keep_in_step(&common, &wanted, interval);
-        let lag = lag::keep_known(&common, interval);
-        tokio::join!(
-            self.copy(stop.clone()),
-            stop.run_until_cancelled(groups),
-            stop.run_until_cancelled(lag)
-        );
+    fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (common, wanted) = (Arc::clone(&self.common), self.config.sync_groups.clone());
+            let interval = self.config.refresh_interval;
+            let groups = groups::keep_in_step(&common, &wanted, interval);
+            let lag = lag::keep_known(&common, interval);
+            tokio::join!(
+                self.copy(stop.clone()),
+                stop.run_until_cancelled(groups),
+                stop.run_until_cancelled(lag)
+            );
+        })
     }
 
     async fn copy(mut self, stop: CancellationToken) {
@@ -202,7 +226,7 @@ impl<T: Target> Mirror<T> {
         self.crew.stop().await;
     }
 
-    fn happened(&mut self, news: News<T::Partition>) {
+    fn happened(&mut self, news: News) {
         let name = match news {
             // The loop schedules the next refresh.
             News::Looked(_) => return,
@@ -233,7 +257,7 @@ impl<T: Target> Mirror<T> {
         &mut self,
         name: &TopicName,
         topic_id: TopicId,
-        outcome: Result<Followed<T::Partition>, TargetError>,
+        outcome: Result<Followed<Partition>, TargetError>,
     ) {
         let refresh = self.config.refresh_interval;
         let topic = self.topics.get_mut(name);
@@ -294,7 +318,7 @@ impl<T: Target> Mirror<T> {
     }
 
     /// Handles the result of a partition lookup.
-    fn placed(&mut self, name: &TopicName, topic_id: TopicId, placed: Placed<T::Partition>) {
+    fn placed(&mut self, name: &TopicName, topic_id: TopicId, placed: Placed) {
         let refresh = self.config.refresh_interval;
         let Some(topic) = self.topics.get_mut(name) else {
             // The lookup put the topic back on the board.
@@ -452,7 +476,7 @@ impl<T: Target> Mirror<T> {
         let Some(topic) = self.topics.get_mut(name) else {
             return;
         };
-        let mut by_node: BTreeMap<i32, Vec<Wanted<T::Partition>>> = BTreeMap::new();
+        let mut by_node: BTreeMap<i32, Vec<Wanted>> = BTreeMap::new();
         let topic_id = topic.topic_id;
         for (partition, slot) in topic.numbered() {
             let leader = self.leaders.get(&(name.clone(), partition));
@@ -502,11 +526,11 @@ impl<T: Target> Mirror<T> {
 }
 
 /// Follows a topic at the target. The first call checks that the topic did not originate there.
-async fn follow<T: Target>(
-    common: &Common<T>,
+async fn follow(
+    common: &Common,
     topic: SourceTopic,
     is_no_circle: bool,
-) -> Result<Followed<T::Partition>, TargetError> {
+) -> Result<Followed<Partition>, TargetError> {
     if !is_no_circle {
         let target_id = common.target.cluster_id();
         refuse_circles(&common.client, &target_id, &topic.name, topic.partitions).await?;
@@ -523,7 +547,7 @@ fn note_begun(place: &crate::board::Place) {
     });
 }
 
-fn no_leader<P>(board: &Board, name: &TopicName, partition: i32, slot: &Slot<P>) {
+fn no_leader(board: &Board, name: &TopicName, partition: i32, slot: &Slot) {
     if matches!(slot.phase, Phase::Idle) && slot.to.is_some() && slot.again.is_due() {
         let reason = "the partition currently has no leader at the source".to_owned();
         board
@@ -533,13 +557,7 @@ fn no_leader<P>(board: &Board, name: &TopicName, partition: i32, slot: &Slot<P>)
 }
 
 /// Halts all partitions of a topic, with one log line.
-fn not_copied<T: Target>(
-    board: &Board,
-    crew: &Crew<T>,
-    name: &TopicName,
-    topic: &mut Topic<T::Partition>,
-    halt: &Halt,
-) {
+fn not_copied(board: &Board, crew: &Crew, name: &TopicName, topic: &mut Topic, halt: &Halt) {
     tell(name, &mut topic.told, halt);
     for (partition, slot) in topic.numbered() {
         slot.to = None;

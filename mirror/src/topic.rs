@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use broker_client::protocol::ids::TopicId;
 use tokio::time::Instant;
+
+use crate::erased::Partition;
 use tokio_util::sync::CancellationToken;
 
 /// Maximum backoff for failures that need an operator.
@@ -83,16 +85,16 @@ pub(crate) struct Handed {
 
 /// A partition.
 #[derive(Debug)]
-pub(crate) struct Slot<P> {
+pub(crate) struct Slot {
     /// The target's handle, once the target has returned one.
-    pub(crate) to: Option<P>,
+    pub(crate) to: Option<Partition>,
     /// True if the mirror created the topic and has not started this partition.
     pub(crate) is_new: bool,
     pub(crate) phase: Phase,
     pub(crate) again: Again,
 }
 
-impl<P> Slot<P> {
+impl Slot {
     fn new() -> Self {
         Self {
             to: None,
@@ -120,9 +122,9 @@ impl<P> Slot<P> {
     }
 }
 
-impl<P: PartialEq> Slot<P> {
+impl Slot {
     /// Stores the target's handle. Returns true if it changed.
-    pub(crate) fn begun(&mut self, to: P, is_new: bool) -> bool {
+    pub(crate) fn begun(&mut self, to: Partition, is_new: bool) -> bool {
         if self.to.as_ref() == Some(&to) {
             return false;
         }
@@ -135,9 +137,9 @@ impl<P: PartialEq> Slot<P> {
 
 /// A topic.
 #[derive(Debug)]
-pub(crate) struct Topic<P> {
+pub(crate) struct Topic {
     pub(crate) topic_id: TopicId,
-    pub(crate) slots: Vec<Slot<P>>,
+    pub(crate) slots: Vec<Slot>,
     /// True once any required settings are known, and the topic is not marked as a copy from the target (or
     /// the source denies that check).
     pub(crate) is_described: bool,
@@ -157,7 +159,7 @@ pub(crate) struct Topic<P> {
     pub(crate) told_unread: Option<String>,
 }
 
-impl<P> Topic<P> {
+impl Topic {
     pub(crate) fn new(topic_id: TopicId, partitions: usize) -> Self {
         let mut topic = Self {
             topic_id,
@@ -187,11 +189,11 @@ impl<P> Topic<P> {
     }
 
     /// Slots by number.
-    pub(crate) fn numbered(&mut self) -> impl Iterator<Item = (i32, &mut Slot<P>)> {
+    pub(crate) fn numbered(&mut self) -> impl Iterator<Item = (i32, &mut Slot)> {
         (0..).zip(&mut self.slots)
     }
 
-    pub(crate) fn slot(&mut self, partition: i32) -> Option<&mut Slot<P>> {
+    pub(crate) fn slot(&mut self, partition: i32) -> Option<&mut Slot> {
         self.slots.get_mut(usize::try_from(partition).ok()?)
     }
 }

@@ -8,16 +8,16 @@ use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
 use tracing::{info, warn};
 
-use super::{Mirror, News, not_copied};
+use super::{Control, News, not_copied};
 use crate::circles::origin_in;
 use crate::error::Halt;
 use crate::follower::LARGEST_BATCH;
 use crate::look::{self, Ask, Look};
 use crate::settings;
-use crate::target::{Target, TargetError};
+use crate::target::TargetError;
 use crate::topic::{Leader, Slot, Topic};
 
-impl<T: Target> Mirror<T> {
+impl Control {
     /// Refreshes the source's metadata. A periodic refresh also covers settings and the target's state.
     pub(super) fn look(&mut self, is_regular: bool) {
         let ask = if self.config.sync_configs && is_regular {

@@ -42,6 +42,11 @@ async fn client(source: &Source) -> Client {
     Client::connect(config).await.unwrap()
 }
 
+/// Returns a partition for tests that never write to it.
+pub(crate) fn unused_partition() -> crate::erased::Partition {
+    crate::erased::bind(&Arc::new(Memory::default()), Default::default())
+}
+
 /// A running mirror.
 struct Running {
     board: Arc<Board>,

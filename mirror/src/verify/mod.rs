@@ -15,6 +15,7 @@ use std::ops::Range;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, Error, FetchOptions, IsolationLevel, TopicMetadata};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 
 use compare::{MayLack, Reader, compare};
 pub use report::{Compared, Difference, PartitionReport, Side, What};
@@ -74,29 +75,32 @@ pub enum VerifyError {
 ///
 /// # Errors
 /// The topics cannot be compared. Problems of a single partition are in its report.
-pub async fn verify(
-    source: &Client,
-    copy: &Client,
-    topic: &TopicName,
-) -> Result<Vec<PartitionReport>, VerifyError> {
-    let both = Both {
-        source,
-        copy,
-        topic,
-    };
-    let partitions = both.check().await?;
-    let may_lack = MayLack {
-        source: both.compacts(Side::Source).await?,
-        copy: both.compacts(Side::Copy).await?,
-    };
-    // Query the copy first: the source can only move further ahead meanwhile.
-    let copied = both.ends(Side::Copy, &partitions).await?;
-    let there = both.ends(Side::Source, &partitions).await?;
-    let pairs = partitions.iter().zip(there.into_iter().zip(copied));
-    let reports = pairs
-        .map(|(&partition, (there, copied))| both.partition(partition, there, copied, may_lack));
-    let reports = futures::stream::iter(reports.collect::<Vec<_>>());
-    Ok(reports.buffered(AT_A_TIME).collect().await)
+pub fn verify<'a>(
+    source: &'a Client,
+    copy: &'a Client,
+    topic: &'a TopicName,
+) -> BoxFuture<'a, Result<Vec<PartitionReport>, VerifyError>> {
+    Box::pin(async move {
+        let both = Both {
+            source,
+            copy,
+            topic,
+        };
+        let partitions = both.check().await?;
+        let may_lack = MayLack {
+            source: both.compacts(Side::Source).await?,
+            copy: both.compacts(Side::Copy).await?,
+        };
+        // Query the copy first: the source can only move further ahead meanwhile.
+        let copied = both.ends(Side::Copy, &partitions).await?;
+        let there = both.ends(Side::Source, &partitions).await?;
+        let pairs = partitions.iter().zip(there.into_iter().zip(copied));
+        let reports = pairs.map(|(&partition, (there, copied))| {
+            both.partition(partition, there, copied, may_lack)
+        });
+        let reports = futures::stream::iter(reports.collect::<Vec<_>>());
+        Ok(reports.buffered(AT_A_TIME).collect().await)
+    })
 }
 
 /// A topic on both sides.

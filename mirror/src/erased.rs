@@ -1,0 +1,115 @@
+//! A [`Target`] as trait objects. The rest of the crate uses only these, so it has no type parameters and is
+//! compiled once instead of once per kind of target.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::record::RecordBatch;
+use futures::future::BoxFuture;
+
+use crate::groups::GroupOffsets;
+use crate::target::{Followed, SourceTopic, Standing, Target, TargetError};
+
+type Call<'a, T> = BoxFuture<'a, Result<T, TargetError>>;
+
+/// A partition at the target.
+pub(crate) type Partition = Arc<dyn AnyPartition>;
+
+/// The methods of [`Target`] that take no partition.
+pub(crate) trait AnyTarget: Send + Sync {
+    fn keeps_offsets(&self) -> bool;
+    fn cluster_id(&self) -> String;
+    fn follow(&self, topic: SourceTopic) -> Call<'_, Followed<Partition>>;
+    fn accepts_gaps<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool>;
+    fn advance_group<'a>(&'a self, group: &'a str, offsets: &'a GroupOffsets) -> Call<'a, bool>;
+}
+
+/// The methods of [`Target`] that take a partition.
+pub(crate) trait AnyPartition: Any + Send + Sync {
+    fn look(&self) -> Call<'_, Standing>;
+    fn append(&self, batches: Vec<RecordBatch>) -> Call<'_, i64>;
+    fn begin_at(&self, offset: i64) -> Call<'_, ()>;
+    fn advance_log_start(&self, offset: i64) -> Call<'_, ()>;
+    /// Compares the target's own handles.
+    fn equals(&self, other: &dyn Any) -> bool;
+}
+
+impl<T: Target> AnyTarget for Arc<T> {
+    fn keeps_offsets(&self) -> bool {
+        T::KEEPS_OFFSETS
+    }
+
+    fn cluster_id(&self) -> String {
+        T::cluster_id(self)
+    }
+
+    fn follow(&self, topic: SourceTopic) -> Call<'_, Followed<Partition>> {
+        Box::pin(async move {
+            let followed = T::follow(self, topic).await?;
+            let partitions = followed.partitions.into_iter();
+            Ok(Followed {
+                partitions: partitions.map(|handle| Ok(bind(self, handle?))).collect(),
+                is_new: followed.is_new,
+                left_out: followed.left_out,
+            })
+        })
+    }
+
+    fn accepts_gaps<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool> {
+        Box::pin(T::accepts_gaps(self, topic))
+    }
+
+    fn advance_group<'a>(&'a self, group: &'a str, offsets: &'a GroupOffsets) -> Call<'a, bool> {
+        Box::pin(T::advance_group(self, group, offsets))
+    }
+}
+
+/// Binds a partition's handle to its target.
+pub(crate) fn bind<T: Target>(target: &Arc<T>, handle: T::Partition) -> Partition {
+    let target = Arc::clone(target);
+    Arc::new(Bound { target, handle })
+}
+
+/// A partition's handle together with its target.
+struct Bound<T: Target> {
+    target: Arc<T>,
+    handle: T::Partition,
+}
+
+impl<T: Target> AnyPartition for Bound<T> {
+    fn look(&self) -> Call<'_, Standing> {
+        Box::pin(self.target.look(&self.handle))
+    }
+
+    fn append(&self, batches: Vec<RecordBatch>) -> Call<'_, i64> {
+        Box::pin(self.target.append(&self.handle, batches))
+    }
+
+    fn begin_at(&self, offset: i64) -> Call<'_, ()> {
+        Box::pin(self.target.begin_at(&self.handle, offset))
+    }
+
+    fn advance_log_start(&self, offset: i64) -> Call<'_, ()> {
+        Box::pin(self.target.advance_log_start(&self.handle, offset))
+    }
+
+    fn equals(&self, other: &dyn Any) -> bool {
+        other
+            .downcast_ref::<Self>()
+            .is_some_and(|other| self.handle == other.handle)
+    }
+}
+
+impl PartialEq for dyn AnyPartition {
+    fn eq(&self, other: &Self) -> bool {
+        self.equals(other)
+    }
+}
+
+impl fmt::Debug for dyn AnyPartition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Partition").finish_non_exhaustive()
+    }
+}
