@@ -10,6 +10,7 @@ use broker_protocol::causes::in_full;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::messages::Request;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -55,40 +56,42 @@ impl Client {
     /// [`Error::InvalidConfig`]; [`Error::Unreachable`] naming all addresses; [`Error::Tls`],
     /// [`Error::WantsTls`], [`Error::NotAuthenticated`] and other security errors; [`Error::Protocol`] if the
     /// peer is not a broker.
-    pub async fn connect(config: ClientConfig) -> Result<Self> {
-        config.validate()?;
-        let tls = match &config.tls {
-            Some(tls) => Some(tls::connector(tls).await?),
-            None => None,
-        };
-        let login = match &config.sasl {
-            Some(sasl) => Some(Arc::new(sasl.login().await?)),
-            None => None,
-        };
-        let settings = Settings {
-            tls,
-            login,
-            client_id: ByteString::from(config.client_id.as_str()),
-            connect_timeout: config.connect_timeout,
-            max_response_bytes: config.max_response_bytes(),
-        };
-        let tasks = Tasks::new();
-        let bootstrap = config
-            .bootstrap
-            .iter()
-            .map(|address| Arc::from(address.as_str()));
-        let client = Self {
-            inner: Arc::new(Inner {
-                bootstrap: bootstrap.collect(),
-                pool: Pool::new(settings, tasks.clone()),
-                metadata: Metadata::default(),
-                coordinators: Mutex::default(),
-                tasks,
-                config,
-            }),
-        };
-        client.bootstrap().await?;
-        Ok(client)
+    pub fn connect(config: ClientConfig) -> BoxFuture<'static, Result<Self>> {
+        Box::pin(async move {
+            config.validate()?;
+            let tls = match &config.tls {
+                Some(tls) => Some(tls::connector(tls).await?),
+                None => None,
+            };
+            let login = match &config.sasl {
+                Some(sasl) => Some(Arc::new(sasl.login().await?)),
+                None => None,
+            };
+            let settings = Settings {
+                tls,
+                login,
+                client_id: ByteString::from(config.client_id.as_str()),
+                connect_timeout: config.connect_timeout,
+                max_response_bytes: config.max_response_bytes(),
+            };
+            let tasks = Tasks::new();
+            let bootstrap = config
+                .bootstrap
+                .iter()
+                .map(|address| Arc::from(address.as_str()));
+            let client = Self {
+                inner: Arc::new(Inner {
+                    bootstrap: bootstrap.collect(),
+                    pool: Pool::new(settings, tasks.clone()),
+                    metadata: Metadata::default(),
+                    coordinators: Mutex::default(),
+                    tasks,
+                    config,
+                }),
+            };
+            client.bootstrap().await?;
+            Ok(client)
+        })
     }
 
     async fn bootstrap(&self) -> Result<()> {

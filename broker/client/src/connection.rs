@@ -27,6 +27,7 @@ use broker_protocol::frame::{
 };
 use broker_protocol::messages::Request;
 use bytes::{BufMut, Bytes, BytesMut};
+use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
@@ -281,41 +282,44 @@ impl Drop for Connection {
 
 impl Connection {
     /// Opens a connection, asks for the broker's versions and authenticates. Cancel safe.
-    pub(crate) async fn open(
+    pub(crate) fn open<'a>(
         address: Arc<str>,
-        settings: &Settings,
-        tasks: &Tasks,
-    ) -> Result<Self> {
-        let unreachable = |source: io::Error| Error::Unreachable {
-            address: Arc::clone(&address),
-            source: Arc::new(source),
-        };
-        let deadline = Instant::now() + settings.connect_timeout;
-        let (host, port) = split_address(&address).ok_or_else(|| {
-            unreachable(io::Error::new(io::ErrorKind::InvalidInput, "not host:port"))
-        })?;
-        let stream = tokio::time::timeout_at(deadline, TcpStream::connect((host, port)))
-            .await
-            .map_err(|_| unreachable(io::ErrorKind::TimedOut.into()))?
-            .map_err(unreachable)?;
-        stream.set_nodelay(true).map_err(unreachable)?;
-        let stream = match &settings.tls {
-            None => Stream::Plain(stream),
-            Some(connector) => {
-                let secured = tls::handshake(connector, &address, host, stream);
-                let secured = tokio::time::timeout_at(deadline, secured).await;
-                let secured = secured.map_err(|_| unreachable(io::ErrorKind::TimedOut.into()))?;
-                Stream::Tls(Box::new(secured?))
+        settings: &'a Settings,
+        tasks: &'a Tasks,
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let unreachable = |source: io::Error| Error::Unreachable {
+                address: Arc::clone(&address),
+                source: Arc::new(source),
+            };
+            let deadline = Instant::now() + settings.connect_timeout;
+            let (host, port) = split_address(&address).ok_or_else(|| {
+                unreachable(io::Error::new(io::ErrorKind::InvalidInput, "not host:port"))
+            })?;
+            let stream = tokio::time::timeout_at(deadline, TcpStream::connect((host, port)))
+                .await
+                .map_err(|_| unreachable(io::ErrorKind::TimedOut.into()))?
+                .map_err(unreachable)?;
+            stream.set_nodelay(true).map_err(unreachable)?;
+            let stream = match &settings.tls {
+                None => Stream::Plain(stream),
+                Some(connector) => {
+                    let secured = tls::handshake(connector, &address, host, stream);
+                    let secured = tokio::time::timeout_at(deadline, secured).await;
+                    let secured =
+                        secured.map_err(|_| unreachable(io::ErrorKind::TimedOut.into()))?;
+                    Stream::Tls(Box::new(secured?))
+                }
+            };
+            let mut connection = Self::start(stream, Arc::clone(&address), settings, tasks);
+            let left = deadline.saturating_duration_since(Instant::now());
+            connection.versions = handshake::versions(&connection, left).await?;
+            if let Some(login) = &settings.login {
+                login.authenticate(&connection, deadline).await?;
             }
-        };
-        let mut connection = Self::start(stream, Arc::clone(&address), settings, tasks);
-        let left = deadline.saturating_duration_since(Instant::now());
-        connection.versions = handshake::versions(&connection, left).await?;
-        if let Some(login) = &settings.login {
-            login.authenticate(&connection, deadline).await?;
-        }
-        connection.shared.open.store(true, Ordering::Relaxed);
-        Ok(connection)
+            connection.shared.open.store(true, Ordering::Relaxed);
+            Ok(connection)
+        })
     }
 
     fn start(stream: Stream, address: Arc<str>, settings: &Settings, tasks: &Tasks) -> Self {

@@ -8,6 +8,7 @@ use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::{TopicId, TopicName};
 use broker_protocol::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
 use broker_protocol::messages::{MetadataRequest, MetadataResponse};
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::backoff::{Subject, retry};
@@ -265,28 +266,31 @@ impl Client {
     }
 
     /// Requests metadata from any broker, without retrying.
-    pub(crate) async fn ask_metadata(
-        &self,
-        names: Option<&[TopicName]>,
-    ) -> Result<Vec<TopicMetadata>> {
-        // Below version 4, the request would auto-create the topic.
-        let response = self
-            .on_any(&(4..=i16::MAX), |_| metadata_request(names))
-            .await?;
-        if let Some(code) = error_of(response.error_code) {
-            let operation = "Metadata";
-            return Err(Error::Kafka {
-                operation,
-                code,
-                topic: None,
-                partition: None,
-                message: None,
-            });
-        }
-        self.inner.metadata.store_cluster(&response);
-        let mut topics: Vec<TopicMetadata> = response.topics.iter().filter_map(topic_of).collect();
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(topics)
+    pub(crate) fn ask_metadata<'a>(
+        &'a self,
+        names: Option<&'a [TopicName]>,
+    ) -> BoxFuture<'a, Result<Vec<TopicMetadata>>> {
+        Box::pin(async move {
+            // Below version 4, the request would auto-create the topic.
+            let response = self
+                .on_any(&(4..=i16::MAX), |_| metadata_request(names))
+                .await?;
+            if let Some(code) = error_of(response.error_code) {
+                let operation = "Metadata";
+                return Err(Error::Kafka {
+                    operation,
+                    code,
+                    topic: None,
+                    partition: None,
+                    message: None,
+                });
+            }
+            self.inner.metadata.store_cluster(&response);
+            let mut topics: Vec<TopicMetadata> =
+                response.topics.iter().filter_map(topic_of).collect();
+            topics.sort_by(|a, b| a.name.cmp(&b.name));
+            Ok(topics)
+        })
     }
 
     /// Returns a topic from the cache, or fetches it. Concurrent callers share the request and its failure.

@@ -124,6 +124,7 @@ impl DecodeError {
 
     /// Sets the error's location, unless an inner one is already set.
     #[cold]
+    #[inline(never)]
     #[must_use]
     pub(crate) fn at(mut self, message: &'static str, field: &'static str) -> Self {
         if self.message.is_empty() {
@@ -207,6 +208,7 @@ impl EncodeError {
 
     /// Sets the error's location, unless an inner one is already set.
     #[cold]
+    #[inline(never)]
     #[must_use]
     pub(crate) fn at(mut self, message: &'static str, field: &'static str) -> Self {
         if self.message.is_empty() {

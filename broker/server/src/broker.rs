@@ -9,6 +9,7 @@ use broker_log::{
     LogDir, LogDirConfig, RecoveryReport,
     disk::{Disk, RealDisk},
 };
+use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info, warn};
@@ -220,79 +221,81 @@ impl Broker {
     /// # Errors
     /// The logs could not be flushed and closed; the next start recovers them. If disk failures take every
     /// partition offline, the broker stops with [`Error::AllOffline`].
-    pub async fn serve(
+    pub fn serve(
         self,
         mut listeners: Listeners,
         stop: CancellationToken,
-    ) -> Result<(), Error> {
-        let shared = self.shared;
-        let config = Arc::clone(&shared.config);
-        for report in self.recovery.iter().filter(|report| !report.clean) {
-            info!(%report, "log recovered");
-        }
-        for warning in &self.warnings {
-            warn!("{warning}");
-        }
-        shared
-            .security
-            .warn_at_start(&config, shared.clock.now_ms());
-        // Log a full disk at startup rather than at the first append.
-        let _logged = shared.take_space(0, shared.clock.monotonic());
-        for (name, address) in listeners.addresses() {
-            info!(%address, listener = name, data_dir = %config.data_dir.display(), "broker is listening");
-        }
-        let admin = listeners.take_admin();
-        if let Some(admin) = &admin {
-            admin.pages.opened(&shared);
-        }
-        let stop = stop.child_token();
-        let (connections, upkeep) = (TaskTracker::new(), TaskTracker::new());
-        let abort = CancellationToken::new();
-        housekeeping::spawn(&shared, &upkeep, &stop);
-        let groups = Arc::clone(&shared.groups);
-        let ready = self.ready;
-        upkeep.spawn(async move {
-            groups.load().await;
-            if !ready.send_replace(groups.is_loaded()) && groups.is_loaded() {
-                info!("broker is ready");
+    ) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(async move {
+            let shared = self.shared;
+            let config = Arc::clone(&shared.config);
+            for report in self.recovery.iter().filter(|report| !report.clean) {
+                info!(%report, "log recovered");
             }
-        });
-        upkeep.spawn(reload::run(
-            Arc::clone(&shared),
-            self.reloader,
-            stop.clone(),
-        ));
-        let serving = listener::run(&shared, listeners, &connections, &stop, &abort);
-        let watching = async {
-            let lost = housekeeping::disk_failed(&shared, &stop).await;
-            stop.cancel();
-            lost
-        };
-        let ((), lost) = tokio::join!(serving, watching);
-        if let Some(partitions) = lost {
-            error!(partitions, "every partition is offline, stopping");
-        }
-        if let Some(admin) = &admin {
-            admin.pages.draining();
-        }
-        shared.groups.stop();
+            for warning in &self.warnings {
+                warn!("{warning}");
+            }
+            shared
+                .security
+                .warn_at_start(&config, shared.clock.now_ms());
+            // Log a full disk at startup rather than at the first append.
+            let _logged = shared.take_space(0, shared.clock.monotonic());
+            for (name, address) in listeners.addresses() {
+                info!(%address, listener = name, data_dir = %config.data_dir.display(), "broker is listening");
+            }
+            let admin = listeners.take_admin();
+            if let Some(admin) = &admin {
+                admin.pages.opened(&shared);
+            }
+            let stop = stop.child_token();
+            let (connections, upkeep) = (TaskTracker::new(), TaskTracker::new());
+            let abort = CancellationToken::new();
+            housekeeping::spawn(&shared, &upkeep, &stop);
+            let groups = Arc::clone(&shared.groups);
+            let ready = self.ready;
+            upkeep.spawn(async move {
+                groups.load().await;
+                if !ready.send_replace(groups.is_loaded()) && groups.is_loaded() {
+                    info!("broker is ready");
+                }
+            });
+            upkeep.spawn(reload::run(
+                Arc::clone(&shared),
+                self.reloader,
+                stop.clone(),
+            ));
+            let serving = listener::run(&shared, listeners, &connections, &stop, &abort);
+            let watching = async {
+                let lost = housekeeping::disk_failed(&shared, &stop).await;
+                stop.cancel();
+                lost
+            };
+            let ((), lost) = tokio::join!(serving, watching);
+            if let Some(partitions) = lost {
+                error!(partitions, "every partition is offline, stopping");
+            }
+            if let Some(admin) = &admin {
+                admin.pages.draining();
+            }
+            shared.groups.stop();
 
-        drain(&connections, config.drain_timeout, &abort).await;
-        upkeep.close();
-        upkeep.wait().await;
-        if let Some(admin) = &admin {
-            admin.pages.closing();
-        }
-        shared.work.close();
-        shared.work.wait().await;
-        let closed = tokio::task::spawn_blocking(move || close(&shared)).await;
-        if let Some(partitions) = lost {
-            let path = config.data_dir.clone();
-            return Err(Error::AllOffline { path, partitions });
-        }
-        closed.unwrap_or_else(|_| {
-            Err(Error::Internal {
-                operation: "closing the logs",
+            drain(&connections, config.drain_timeout, &abort).await;
+            upkeep.close();
+            upkeep.wait().await;
+            if let Some(admin) = &admin {
+                admin.pages.closing();
+            }
+            shared.work.close();
+            shared.work.wait().await;
+            let closed = tokio::task::spawn_blocking(move || close(&shared)).await;
+            if let Some(partitions) = lost {
+                let path = config.data_dir.clone();
+                return Err(Error::AllOffline { path, partitions });
+            }
+            closed.unwrap_or_else(|_| {
+                Err(Error::Internal {
+                    operation: "closing the logs",
+                })
             })
         })
     }

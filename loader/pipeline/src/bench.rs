@@ -13,6 +13,7 @@ use std::time::Duration;
 use arrow_array::{BinaryArray, RecordBatch};
 use broker_client::protocol::record::Records;
 use broker_client::{BatchKind, Client, FetchOptions, FetchedBatch};
+use futures::future::BoxFuture;
 use rustix::time::ClockId;
 use serde::Serialize;
 
@@ -66,34 +67,36 @@ impl Round {
 ///
 /// # Errors
 /// Same as [`Load::run`]. Also fails if the topics have no records.
-pub async fn round(load: &Load) -> Result<Round, Error> {
-    let plan = load.dry_run().await?;
-    let mut round = Round::default();
-    let before = process_cpu();
-    let sample = fetch(load, &plan).await?;
-    round.fetch = process_cpu() - before;
-    let (decode, encode) = pure_limit(&plan, &sample)?;
-    (round.pure_decode, round.pure_encode) = (decode, encode);
-    drop(sample);
+pub fn round(load: &Load) -> BoxFuture<'_, Result<Round, Error>> {
+    Box::pin(async move {
+        let plan = load.dry_run().await?;
+        let mut round = Round::default();
+        let before = process_cpu();
+        let sample = fetch(load, &plan).await?;
+        round.fetch = process_cpu() - before;
+        let (decode, encode) = pure_limit(&plan, &sample)?;
+        (round.pure_decode, round.pure_encode) = (decode, encode);
+        drop(sample);
 
-    let spent = Arc::new(Spent::default());
-    let load = Load {
-        progress: Arc::<Spent>::clone(&spent),
-        ..load.clone()
-    };
-    let before = process_cpu();
-    let outcome = load.run().await?;
-    round.load = process_cpu() - before;
-    let Outcome::Published(manifest) = outcome else {
-        let problem = "there is nothing to measure: the topics have no records";
-        return Err(Error::Config {
-            problems: vec![problem.to_owned()],
-        });
-    };
-    round.records = manifest.counts().rows;
-    round.bytes = manifest.files.iter().map(|file| file.bytes).sum();
-    round.stages = spent.take();
-    Ok(round)
+        let spent = Arc::new(Spent::default());
+        let load = Load {
+            progress: Arc::<Spent>::clone(&spent),
+            ..load.clone()
+        };
+        let before = process_cpu();
+        let outcome = load.run().await?;
+        round.load = process_cpu() - before;
+        let Outcome::Published(manifest) = outcome else {
+            let problem = "there is nothing to measure: the topics have no records";
+            return Err(Error::Config {
+                problems: vec![problem.to_owned()],
+            });
+        };
+        round.records = manifest.counts().rows;
+        round.bytes = manifest.files.iter().map(|file| file.bytes).sum();
+        round.stages = spent.take();
+        Ok(round)
+    })
 }
 
 fn process_cpu() -> Duration {

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{BatchKind, Client, FetchOptions};
+use futures::future::BoxFuture;
 
 use crate::config::JobConfig;
 use crate::error::{Error, Exit, chain};
@@ -29,13 +30,15 @@ type Stretch<'a> = (&'a TopicName, i32, Range<i64>);
 ///
 /// # Errors
 /// A topic does not exist, the source cannot be read, or no record is a JSON object.
-pub async fn columns(
-    client: &Client,
-    job: &JobConfig,
-    topics: &[TopicName],
-) -> Result<TableSchema, Error> {
-    let source = snapshot::take(client, job, topics, None, None).await?;
-    first_columns(client, job, &source.without_missing()?).await
+pub fn columns<'a>(
+    client: &'a Client,
+    job: &'a JobConfig,
+    topics: &'a [TopicName],
+) -> BoxFuture<'a, Result<TableSchema, Error>> {
+    Box::pin(async move {
+        let source = snapshot::take(client, job, topics, None, None).await?;
+        first_columns(client, job, &source.without_missing()?).await
+    })
 }
 
 /// Infers columns when no run has pinned any.

@@ -12,6 +12,9 @@
 //!
 //! This crate must never decide anything by the wall clock after planning, use a consumer group's offsets as
 //! its position, or fall back to an older run.
+//!
+//! The entry points return boxed futures, so that their code is compiled here. The body of a plain `async fn` is
+//! compiled in every crate that awaits it.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

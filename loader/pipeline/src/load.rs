@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig};
+use futures::future::BoxFuture;
 use loader_store::{Patience, StoreConfig, StorePath};
 use tokio_util::sync::CancellationToken;
 
@@ -122,10 +123,12 @@ impl Load {
     ///
     /// # Errors
     /// Same as [`Load::run`].
-    pub async fn run_with(&self, accepted: &Accepted) -> Result<Outcome, Error> {
-        Box::pin(self.run_once(accepted))
-            .await
-            .map_err(|error| self.or_stopped(error))
+    pub fn run_with<'a>(&'a self, accepted: &'a Accepted) -> BoxFuture<'a, Result<Outcome, Error>> {
+        Box::pin(async move {
+            self.run_once(accepted)
+                .await
+                .map_err(|error| self.or_stopped(error))
+        })
     }
 
     async fn run_once(&self, accepted: &Accepted) -> Result<Outcome, Error> {
@@ -173,20 +176,25 @@ impl Load {
     ///
     /// # Errors
     /// Same as [`Load::dry_run`].
-    pub async fn dry_run_with(&self, accepted: &Accepted) -> Result<Plan, Error> {
-        let place = self.open().await?;
-        let client = Client::connect(client_config(&self.job)).await?;
-        let (dataset, newest) = match Dataset::read(&place).await? {
-            Some(dataset) => (dataset, newest(&place).await?),
-            None => (self.new_dataset(&client).await?, None),
-        };
-        let driver = Driver {
-            place,
-            client,
-            dataset,
-            accepted: accepted.clone(),
-        };
-        self.plan(&driver, newest.as_ref()).await
+    pub fn dry_run_with<'a>(
+        &'a self,
+        accepted: &'a Accepted,
+    ) -> BoxFuture<'a, Result<Plan, Error>> {
+        Box::pin(async move {
+            let place = self.open().await?;
+            let client = Client::connect(client_config(&self.job)).await?;
+            let (dataset, newest) = match Dataset::read(&place).await? {
+                Some(dataset) => (dataset, newest(&place).await?),
+                None => (self.new_dataset(&client).await?, None),
+            };
+            let driver = Driver {
+                place,
+                client,
+                dataset,
+                accepted: accepted.clone(),
+            };
+            self.plan(&driver, newest.as_ref()).await
+        })
     }
 
     /// Creates and stores a plan for `load task`, and leaves it for the next `load` to assemble.
@@ -201,27 +209,29 @@ impl Load {
     ///
     /// # Errors
     /// Same as [`Load::plan_only`].
-    pub async fn plan_only_with(
-        &self,
-        accepted: &Accepted,
-    ) -> Result<Option<(Plan, String)>, Error> {
-        let (driver, mut staging) = self.begin(accepted).await?;
-        drop(staging.keep_lease());
-        match self.stored_plan(&driver, &staging).await {
-            Ok((plan, _)) if plan.is_worth_publishing() => {
-                let uri = driver.place.store.uri(&staging.paths().plan());
-                staging.leave_for_next().await;
-                Ok(Some((plan, uri)))
+    pub fn plan_only_with<'a>(
+        &'a self,
+        accepted: &'a Accepted,
+    ) -> BoxFuture<'a, Result<Option<(Plan, String)>, Error>> {
+        Box::pin(async move {
+            let (driver, mut staging) = self.begin(accepted).await?;
+            drop(staging.keep_lease());
+            match self.stored_plan(&driver, &staging).await {
+                Ok((plan, _)) if plan.is_worth_publishing() => {
+                    let uri = driver.place.store.uri(&staging.paths().plan());
+                    staging.leave_for_next().await;
+                    Ok(Some((plan, uri)))
+                }
+                Ok(_) => {
+                    staging.discard().await;
+                    Ok(None)
+                }
+                Err(error) => {
+                    staging.discard().await;
+                    Err(error)
+                }
             }
-            Ok(_) => {
-                staging.discard().await;
-                Ok(None)
-            }
-            Err(error) => {
-                staging.discard().await;
-                Err(error)
-            }
-        }
+        })
     }
 
     async fn drive(&self, driver: Driver, staging: Staging) -> Result<Outcome, Error> {
@@ -420,53 +430,55 @@ struct Driver {
 ///
 /// # Errors
 /// [`Error::Config`] if the plan has no such task; otherwise the same as a task within a load.
-pub async fn run_task(
-    plan_location: &str,
+pub fn run_task<'a>(
+    plan_location: &'a str,
     task: u32,
-    store: &StoreConfig,
+    store: &'a StoreConfig,
     attempts_allowed: u32,
     progress: Arc<dyn Progress>,
-) -> Result<(), Error> {
-    let (store, path) = loader_store::open(plan_location, store).await?;
-    let Some(directory) = path.parent().filter(|_| path.name() == "plan.json") else {
-        return Err(config(format!(
-            "{plan_location} is not the plan.json of a staging directory"
-        )));
-    };
-    let staging = StagingLayout::at(directory.clone());
-    let place = Place {
-        store,
-        layout: Layout::new(dataset_root(&directory)?),
-    };
-    let plan = Arc::new(read_plan(&place, &staging).await?);
-    let Some(work) = plan.tasks.iter().find(|t| t.task == task).cloned() else {
-        return Err(config(format!(
-            "the plan has {} tasks; there is no task {task}",
-            plan.tasks.len()
-        )));
-    };
-    if place.store.stat(&staging.done(task)).await?.is_some() {
-        return Ok(());
-    }
-    let client = Client::connect(planned_client_config(&plan)).await?;
-    let found = client.cluster().await?.cluster_id.unwrap_or_default();
-    if found != plan.source.cluster_id {
-        return Err(Error::WrongCluster {
-            planned: plan.source.cluster_id.clone(),
-            found,
-        });
-    }
-    progress.planned(&plan, 0);
-    let context = TaskContext {
-        place,
-        staging,
-        plan: Arc::clone(&plan),
-        client,
-        memory: TaskMemory::new(&EngineConfig::default(), 1, plan.parquet.row_group_bytes),
-        progress,
-    };
-    let retries = usize::try_from(attempts_allowed.saturating_sub(1)).unwrap_or(0);
-    attempts(&context, &work, retries).await
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let (store, path) = loader_store::open(plan_location, store).await?;
+        let Some(directory) = path.parent().filter(|_| path.name() == "plan.json") else {
+            return Err(config(format!(
+                "{plan_location} is not the plan.json of a staging directory"
+            )));
+        };
+        let staging = StagingLayout::at(directory.clone());
+        let place = Place {
+            store,
+            layout: Layout::new(dataset_root(&directory)?),
+        };
+        let plan = Arc::new(read_plan(&place, &staging).await?);
+        let Some(work) = plan.tasks.iter().find(|t| t.task == task).cloned() else {
+            return Err(config(format!(
+                "the plan has {} tasks; there is no task {task}",
+                plan.tasks.len()
+            )));
+        };
+        if place.store.stat(&staging.done(task)).await?.is_some() {
+            return Ok(());
+        }
+        let client = Client::connect(planned_client_config(&plan)).await?;
+        let found = client.cluster().await?.cluster_id.unwrap_or_default();
+        if found != plan.source.cluster_id {
+            return Err(Error::WrongCluster {
+                planned: plan.source.cluster_id.clone(),
+                found,
+            });
+        }
+        progress.planned(&plan, 0);
+        let context = TaskContext {
+            place,
+            staging,
+            plan: Arc::clone(&plan),
+            client,
+            memory: TaskMemory::new(&EngineConfig::default(), 1, plan.parquet.row_group_bytes),
+            progress,
+        };
+        let retries = usize::try_from(attempts_allowed.saturating_sub(1)).unwrap_or(0);
+        attempts(&context, &work, retries).await
+    })
 }
 
 /// `<dataset>/.logferry/staging/<uuid>` → `<dataset>`

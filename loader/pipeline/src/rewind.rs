@@ -8,6 +8,7 @@
 pub(crate) mod history;
 mod source;
 
+use futures::future::BoxFuture;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -76,46 +77,49 @@ impl Rewind {
     /// # Errors
     /// [`Error::Refused`] if the target is missing or rewound; [`Error::NotReloadable`] if the source lacks
     /// records of these runs; [`Error::Fenced`] if another run was published meanwhile.
-    pub async fn run(&self, place: &Place) -> Result<RewindReport, Error> {
-        Dataset::require(place).await?;
-        let newest = newest(place).await?;
-        let last = newest.as_ref().map_or(RunNumber(0), |run| run.number);
-        let history = History::read(place, last, self.to).await?;
-        let Some(newest) = newest else {
-            return Ok(RewindReport::default());
-        };
-        if !self.dry_run {
-            make_directories(place).await?;
-            take_back::finish(place, &newest).await?;
-        }
-        let mut manifest = self.compose(&history, &newest);
-        let mut report = report(&history, &newest, &manifest);
-        if report.partitions.is_empty() && history.taken_back.iter().all(|run| run.rewind.is_some())
-        {
-            return Ok(RewindReport::default());
-        }
-        let own = Source::connect(&self.job).await?;
-        let mut sources = vec![own.clone()];
-        for job in &self.other_jobs {
-            sources.push(Source::connect(job).await?);
-        }
-        source::prove_reloadable(&sources, &history, &newest).await?;
-        if self.dry_run {
-            return Ok(report);
-        }
-        failpoint!("rewind.checked");
-        manifest.cluster_id.clone_from(&own.cluster_id);
-        let manifest = self.publish(place, manifest).await?;
-        take_back::finish(place, &manifest).await?;
-        export_offsets(
-            &own.client,
-            &self.job,
-            &own.topics(&manifest.partitions),
-            &manifest,
-        )
-        .await;
-        report.published = Some(manifest.number);
-        Ok(report)
+    pub fn run<'a>(&'a self, place: &'a Place) -> BoxFuture<'a, Result<RewindReport, Error>> {
+        Box::pin(async move {
+            Dataset::require(place).await?;
+            let newest = newest(place).await?;
+            let last = newest.as_ref().map_or(RunNumber(0), |run| run.number);
+            let history = History::read(place, last, self.to).await?;
+            let Some(newest) = newest else {
+                return Ok(RewindReport::default());
+            };
+            if !self.dry_run {
+                make_directories(place).await?;
+                take_back::finish(place, &newest).await?;
+            }
+            let mut manifest = self.compose(&history, &newest);
+            let mut report = report(&history, &newest, &manifest);
+            if report.partitions.is_empty()
+                && history.taken_back.iter().all(|run| run.rewind.is_some())
+            {
+                return Ok(RewindReport::default());
+            }
+            let own = Source::connect(&self.job).await?;
+            let mut sources = vec![own.clone()];
+            for job in &self.other_jobs {
+                sources.push(Source::connect(job).await?);
+            }
+            source::prove_reloadable(&sources, &history, &newest).await?;
+            if self.dry_run {
+                return Ok(report);
+            }
+            failpoint!("rewind.checked");
+            manifest.cluster_id.clone_from(&own.cluster_id);
+            let manifest = self.publish(place, manifest).await?;
+            take_back::finish(place, &manifest).await?;
+            export_offsets(
+                &own.client,
+                &self.job,
+                &own.topics(&manifest.partitions),
+                &manifest,
+            )
+            .await;
+            report.published = Some(manifest.number);
+            Ok(report)
+        })
     }
 
     /// Builds the manifest of the rewind, a run without data. Publishing assigns its uuid.

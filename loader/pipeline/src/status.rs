@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
+use futures::future::BoxFuture;
 use serde::Serialize;
 
 use crate::claims;
@@ -87,53 +88,55 @@ pub struct StagingStatus {
 ///
 /// # Errors
 /// Fails if the dataset cannot be read. An unavailable source is reported in the status.
-pub async fn status(
-    place: &Place,
-    job: &JobConfig,
-    topics: &[TopicName],
+pub fn status<'a>(
+    place: &'a Place,
+    job: &'a JobConfig,
+    topics: &'a [TopicName],
     client: Result<Client, broker_client::Error>,
-) -> Result<Status, Error> {
-    let location = place.store.uri(place.layout.root());
-    Dataset::require(place).await?;
-    let numbers = runs(place).await?;
-    let manifest = match numbers.last() {
-        Some(newest) => Some(read_manifest(place, *newest).await?),
-        None => None,
-    };
-    let source = match client {
-        Ok(client) => snapshot::take(&client, job, topics, manifest.as_ref(), None).await,
-        Err(error) => Err(error.into()),
-    };
-    let continued = job.source.continues_cluster.as_deref();
-    let states = manifest.as_ref().map_or(&[][..], |m| &m.partitions);
-    let partitions = partitions(states, source.as_ref().ok(), continued);
-    Ok(Status {
-        location,
-        runs: numbers.len(),
-        pruned_runs: count_pruned(place, &numbers).await?,
-        newest_run: manifest.as_ref().map(|m| m.number),
-        planned_at_ms: manifest.as_ref().map(|m| m.planned_at_ms),
-        last_load_ms: read_looked(place)
-            .await
-            .max(manifest.as_ref().map(|m| m.planned_at_ms)),
-        untaken: manifest
-            .as_ref()
-            .map(|m| m.untaken.clone())
-            .unwrap_or_default(),
-        rewind: manifest.as_ref().and_then(|m| m.rewind.clone()),
-        counts: manifest.as_ref().map(|m| m.counts()).unwrap_or_default(),
-        files: manifest.as_ref().map_or(0, |m| m.files.len()),
-        left_out: manifest
-            .as_ref()
-            .map(|m| m.left_out.clone())
-            .unwrap_or_default(),
-        complete: manifest.as_ref().and_then(claims::newest),
-        partitions,
-        staging: staging(place).await?,
-        source_error: source
-            .as_ref()
-            .err()
-            .map(|error| crate::error::chain(error)),
+) -> BoxFuture<'a, Result<Status, Error>> {
+    Box::pin(async move {
+        let location = place.store.uri(place.layout.root());
+        Dataset::require(place).await?;
+        let numbers = runs(place).await?;
+        let manifest = match numbers.last() {
+            Some(newest) => Some(read_manifest(place, *newest).await?),
+            None => None,
+        };
+        let source = match client {
+            Ok(client) => snapshot::take(&client, job, topics, manifest.as_ref(), None).await,
+            Err(error) => Err(error.into()),
+        };
+        let continued = job.source.continues_cluster.as_deref();
+        let states = manifest.as_ref().map_or(&[][..], |m| &m.partitions);
+        let partitions = partitions(states, source.as_ref().ok(), continued);
+        Ok(Status {
+            location,
+            runs: numbers.len(),
+            pruned_runs: count_pruned(place, &numbers).await?,
+            newest_run: manifest.as_ref().map(|m| m.number),
+            planned_at_ms: manifest.as_ref().map(|m| m.planned_at_ms),
+            last_load_ms: read_looked(place)
+                .await
+                .max(manifest.as_ref().map(|m| m.planned_at_ms)),
+            untaken: manifest
+                .as_ref()
+                .map(|m| m.untaken.clone())
+                .unwrap_or_default(),
+            rewind: manifest.as_ref().and_then(|m| m.rewind.clone()),
+            counts: manifest.as_ref().map(|m| m.counts()).unwrap_or_default(),
+            files: manifest.as_ref().map_or(0, |m| m.files.len()),
+            left_out: manifest
+                .as_ref()
+                .map(|m| m.left_out.clone())
+                .unwrap_or_default(),
+            complete: manifest.as_ref().and_then(claims::newest),
+            partitions,
+            staging: staging(place).await?,
+            source_error: source
+                .as_ref()
+                .err()
+                .map(|error| crate::error::chain(error)),
+        })
     })
 }
 

@@ -16,6 +16,7 @@ mod offsets;
 mod rewinds;
 mod run;
 
+use futures::future::BoxFuture;
 use loader_store::StorePath;
 use serde::Serialize;
 
@@ -80,40 +81,42 @@ pub struct VerifyReport {
 ///
 /// # Errors
 /// Fails only if there is no dataset or the store is unusable. Corruption goes into the report.
-pub async fn verify(place: &Place, options: VerifyOptions) -> Result<VerifyReport, Error> {
-    let mut audit = Audit {
-        place,
-        options,
-        report: VerifyReport {
-            offsets_proved: !options.without_data,
-            ..VerifyReport::default()
-        },
-    };
-    let numbers = audit.names().await?;
-    let looked_at = if options.newest_only {
-        // Include the previous run, whose end the newest run continues.
-        numbers.get(numbers.len().saturating_sub(2)..)
-    } else {
-        numbers.get(..)
-    };
-    let mut before: Option<Manifest> = None;
-    for number in looked_at.unwrap_or_default() {
-        let manifest = match read_manifest(place, *number).await {
-            Ok(manifest) => manifest,
-            Err(error) => {
-                audit.add_error(error)?;
-                before = None;
-                continue;
-            }
+pub fn verify(place: &Place, options: VerifyOptions) -> BoxFuture<'_, Result<VerifyReport, Error>> {
+    Box::pin(async move {
+        let mut audit = Audit {
+            place,
+            options,
+            report: VerifyReport {
+                offsets_proved: !options.without_data,
+                ..VerifyReport::default()
+            },
         };
-        if !options.newest_only || numbers.last() == Some(number) {
-            // Skip the comparison after a missing run, which is already reported.
-            let before = before.filter(|before| before.number.next() == *number);
-            audit.run(&manifest, before.as_ref()).await?;
+        let numbers = audit.names().await?;
+        let looked_at = if options.newest_only {
+            // Include the previous run, whose end the newest run continues.
+            numbers.get(numbers.len().saturating_sub(2)..)
+        } else {
+            numbers.get(..)
+        };
+        let mut before: Option<Manifest> = None;
+        for number in looked_at.unwrap_or_default() {
+            let manifest = match read_manifest(place, *number).await {
+                Ok(manifest) => manifest,
+                Err(error) => {
+                    audit.add_error(error)?;
+                    before = None;
+                    continue;
+                }
+            };
+            if !options.newest_only || numbers.last() == Some(number) {
+                // Skip the comparison after a missing run, which is already reported.
+                let before = before.filter(|before| before.number.next() == *number);
+                audit.run(&manifest, before.as_ref()).await?;
+            }
+            before = Some(manifest);
         }
-        before = Some(manifest);
-    }
-    Ok(audit.report)
+        Ok(audit.report)
+    })
 }
 
 /// A verification in progress.

@@ -170,7 +170,7 @@ macro_rules! api {
                         }
                     })*
                     if form.flexible {
-                        read_tagged_fields(buf, |tag, value| {
+                        read_tagged_fields(buf, &mut |tag, value| {
                             $({
                                 const TAG: Option<u32> = tag_of!($($flag $(($($argument)*))?)*);
                                 if TAG == Some(tag) && versions_contain!(version; $($versions)+) {

@@ -161,6 +161,7 @@ impl Wire for Uuid {
     }
 }
 
+// Hundreds of fields are strings or bytes. Inlining their code into each message only lengthens the build.
 impl Wire for ByteString {
     fn empty() -> Self {
         Self::new()
@@ -170,14 +171,14 @@ impl Wire for ByteString {
         if form.flexible { 1 } else { 2 }
     }
 
-    #[inline]
+    #[inline(never)]
     fn write(&self, out: &mut BytesMut, form: Form) -> Result<(), EncodeError> {
         put_length(out, Some(self.len()), form.string())?;
         out.put_slice(self.as_bytes());
         Ok(())
     }
 
-    #[inline]
+    #[inline(never)]
     fn read(buf: &mut Bytes, form: Form) -> Result<Self, DecodeError> {
         get_string(buf, form.string())?.ok_or_else(|| DecodeFault::Null.into())
     }
@@ -192,7 +193,7 @@ impl Wire for Option<ByteString> {
         ByteString::min_len(form)
     }
 
-    #[inline]
+    #[inline(never)]
     fn write(&self, out: &mut BytesMut, form: Form) -> Result<(), EncodeError> {
         match self {
             Some(text) => text.write(out, form),
@@ -200,7 +201,7 @@ impl Wire for Option<ByteString> {
         }
     }
 
-    #[inline]
+    #[inline(never)]
     fn read(buf: &mut Bytes, form: Form) -> Result<Self, DecodeError> {
         match get_string(buf, form.string())? {
             None => form.null(),
@@ -218,14 +219,14 @@ impl Wire for Bytes {
         if form.flexible { 1 } else { 4 }
     }
 
-    #[inline]
+    #[inline(never)]
     fn write(&self, out: &mut BytesMut, form: Form) -> Result<(), EncodeError> {
         put_length(out, Some(self.len()), form.long())?;
         out.put_slice(self);
         Ok(())
     }
 
-    #[inline]
+    #[inline(never)]
     fn read(buf: &mut Bytes, form: Form) -> Result<Self, DecodeError> {
         get_bytes(buf, form.long())?.ok_or_else(|| DecodeFault::Null.into())
     }
@@ -240,7 +241,7 @@ impl Wire for Option<Bytes> {
         Bytes::min_len(form)
     }
 
-    #[inline]
+    #[inline(never)]
     fn write(&self, out: &mut BytesMut, form: Form) -> Result<(), EncodeError> {
         match self {
             Some(bytes) => bytes.write(out, form),
@@ -248,7 +249,7 @@ impl Wire for Option<Bytes> {
         }
     }
 
-    #[inline]
+    #[inline(never)]
     fn read(buf: &mut Bytes, form: Form) -> Result<Self, DecodeError> {
         match get_bytes(buf, form.long())? {
             None => form.null(),
@@ -402,6 +403,7 @@ impl TaggedFields {
     }
 
     /// Writes the section: the count, then each field with its tag and size.
+    #[inline(never)]
     pub(crate) fn write_to(&self, out: &mut BytesMut) {
         put_uvarint(out, self.count);
         out.put_slice(&self.encoded);
@@ -411,7 +413,7 @@ impl TaggedFields {
 /// Reads a struct's tagged fields; `accept` gets every tag and its bytes, and skips those it does not know.
 pub(crate) fn read_tagged_fields(
     buf: &mut Bytes,
-    mut accept: impl FnMut(u32, &mut Bytes) -> Result<(), DecodeError>,
+    accept: &mut dyn FnMut(u32, &mut Bytes) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     for _ in 0..get_uvarint(buf)? {
         let tag = get_uvarint(buf)?;

@@ -272,8 +272,9 @@ pub(super) fn filled_by(payload: &[u8], count: i32) -> bool {
 #[derive(Debug, Clone, Copy)]
 struct Cursor<'a>(&'a [u8]);
 
+// `always`, because the loop of `logferry cat` is in a crate that is optimised for size.
 impl<'a> Cursor<'a> {
-    #[inline]
+    #[inline(always)]
     fn take(&mut self, length: usize, what: &'static str) -> Result<&'a [u8], RecordFault> {
         let (taken, rest) = self
             .0
@@ -283,7 +284,7 @@ impl<'a> Cursor<'a> {
         Ok(taken)
     }
 
-    #[inline]
+    #[inline(always)]
     fn varint(&mut self, what: &'static str) -> Result<i32, RecordFault> {
         let zigzag = match *self.0 {
             [byte, ref rest @ ..] if byte < 0x80 => {
@@ -303,7 +304,7 @@ impl<'a> Cursor<'a> {
         Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
     }
 
-    #[inline]
+    #[inline(always)]
     fn varlong(&mut self, what: &'static str) -> Result<i64, RecordFault> {
         let zigzag = match *self.0 {
             [byte, ref rest @ ..] if byte < 0x80 => {
@@ -339,13 +340,13 @@ impl<'a> Cursor<'a> {
     }
 
     /// A length or count that may not be negative.
-    #[inline]
+    #[inline(always)]
     fn length(&mut self, what: &'static str) -> Result<usize, RecordFault> {
         usize::try_from(self.varint(what)?).map_err(|_| RecordFault::Negative(what))
     }
 
     /// A byte string; any negative length is null, as in Java.
-    #[inline]
+    #[inline(always)]
     fn nullable_bytes(&mut self, what: &'static str) -> Result<Option<&'a [u8]>, RecordFault> {
         match usize::try_from(self.varint(what)?) {
             Ok(length) => self.take(length, what).map(Some),
@@ -353,7 +354,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn header(&mut self) -> Result<(&'a [u8], Option<&'a [u8]>), RecordFault> {
         let length = self.length("header key")?;
         let key = self.take(length, "header key")?;
@@ -361,7 +362,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// The rest of a record: its headers, which must fill it.
-    #[inline]
+    #[inline(always)]
     fn headers(&mut self) -> Result<Headers<'a>, RecordFault> {
         let count = self.length("header count")?;
         let headers = Headers {

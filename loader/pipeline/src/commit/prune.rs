@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -120,54 +121,56 @@ pub struct PruneReport {
 /// # Errors
 /// [`Error::NoDataset`] or any store error. If the newest run is invalid, nothing is deleted. An invalid old
 /// run stops the prune after the runs before it.
-pub async fn prune(place: &Place, options: PruneOptions) -> Result<PruneReport, Error> {
-    Dataset::require(place).await?;
-    let mut report = PruneReport::default();
-    let numbers = runs(place).await?;
-    let Some((newest, old)) = numbers.split_last() else {
-        return Ok(report);
-    };
-    let newest = read_manifest(place, *newest).await?;
-    let now_ms = if options.dry_run {
-        options.now_ms
-    } else {
-        make_directories(place).await?;
-        empty_trash(place).await;
-        take_back::finish(place, &newest).await?;
-        store_time_ms(place).await?
-    };
-    let kept_from = match options.keep {
-        Keep::Runs(count) => oldest_kept(place, &numbers, count).await?,
-        Keep::Younger(_) => oldest_kept(place, &numbers, 1).await?,
-    };
-    for number in old {
-        let run = OldRun::look(place, *number).await?;
-        let is_marked = run.entry(PRUNED).is_some();
-        if is_marked && !run.has_data() {
-            report.pruned_before += 1;
-            continue;
+pub fn prune(place: &Place, options: PruneOptions) -> BoxFuture<'_, Result<PruneReport, Error>> {
+    Box::pin(async move {
+        Dataset::require(place).await?;
+        let mut report = PruneReport::default();
+        let numbers = runs(place).await?;
+        let Some((newest, old)) = numbers.split_last() else {
+            return Ok(report);
+        };
+        let newest = read_manifest(place, *newest).await?;
+        let now_ms = if options.dry_run {
+            options.now_ms
+        } else {
+            make_directories(place).await?;
+            empty_trash(place).await;
+            take_back::finish(place, &newest).await?;
+            store_time_ms(place).await?
+        };
+        let kept_from = match options.keep {
+            Keep::Runs(count) => oldest_kept(place, &numbers, count).await?,
+            Keep::Younger(_) => oldest_kept(place, &numbers, 1).await?,
+        };
+        for number in old {
+            let run = OldRun::look(place, *number).await?;
+            let is_marked = run.entry(PRUNED).is_some();
+            if is_marked && !run.has_data() {
+                report.pruned_before += 1;
+                continue;
+            }
+            // A marked run is always finished, regardless of `keep`.
+            if !is_marked && (*number >= kept_from || is_young(&run, options.keep, now_ms)) {
+                break;
+            }
+            let manifest = read_manifest(place, *number).await?;
+            let gone = PrunedRun::of(&manifest);
+            report.runs.push(*number);
+            if run.entry(REWOUND).is_none() {
+                report.files += gone.files;
+                report.bytes += gone.bytes;
+            }
+            if !options.dry_run {
+                // An existing marker must be valid and belong to this run.
+                PrunedRun::read(place, &manifest).await?;
+                run.mark(PRUNED, sealed::seal(&gone)?).await?;
+                run.delete_data().await?;
+                tracing::info!(%number, "pruned a run");
+            }
         }
-        // A marked run is always finished, regardless of `keep`.
-        if !is_marked && (*number >= kept_from || is_young(&run, options.keep, now_ms)) {
-            break;
-        }
-        let manifest = read_manifest(place, *number).await?;
-        let gone = PrunedRun::of(&manifest);
-        report.runs.push(*number);
-        if run.entry(REWOUND).is_none() {
-            report.files += gone.files;
-            report.bytes += gone.bytes;
-        }
-        if !options.dry_run {
-            // An existing marker must be valid and belong to this run.
-            PrunedRun::read(place, &manifest).await?;
-            run.mark(PRUNED, sealed::seal(&gone)?).await?;
-            run.delete_data().await?;
-            tracing::info!(%number, "pruned a run");
-        }
-    }
-    report.kept = numbers.len() - report.runs.len() - report.pruned_before;
-    Ok(report)
+        report.kept = numbers.len() - report.runs.len() - report.pruned_before;
+        Ok(report)
+    })
 }
 
 /// Counts the pruned runs by binary search. This works because prunes start with the oldest run and finish

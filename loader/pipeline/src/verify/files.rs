@@ -194,7 +194,6 @@ fn collect(
     let (Some(topic), Some(partition), Some(offset)) = (topic, partition, offset) else {
         return Err("a coordinate column is missing".into());
     };
-    let topic = arrow_cast::cast(topic, &arrow_schema::DataType::Utf8)?;
     let topics: &StringArray = topic
         .as_string_opt()
         .ok_or("the topic column is not a string")?;

@@ -129,7 +129,7 @@ impl Audit<'_> {
                     let problem = self.wrong_length(&path, file, *length).await?;
                     self.add(&path, problem);
                 }
-                Some(_) => present.push((path, file)),
+                Some(_) => present.push((path, file.clone())),
             }
         }
         if self.options.without_data {
@@ -182,7 +182,7 @@ impl Audit<'_> {
         &mut self,
         manifest: &Manifest,
         directory: &StorePath,
-        present: Vec<(StorePath, &PublishedFile)>,
+        present: Vec<(StorePath, PublishedFile)>,
         all_there: bool,
     ) -> Result<(), Error> {
         let offsets = manifest.schema.coordinates;
@@ -190,7 +190,7 @@ impl Audit<'_> {
         let columns = Arc::new(Columns::of(&manifest.schema));
         let checks = present.into_iter().map(|(path, file)| {
             let audit = offsets.then(|| Arc::clone(&audit));
-            check_file(self.place, path, file.clone(), Arc::clone(&columns), audit)
+            check_file(self.place, path, file, Arc::clone(&columns), audit)
         });
         let mut files = futures::stream::iter(checks).buffer_unordered(self.options.threads.max(1));
         let mut problems: BTreeMap<String, Vec<Problem>> = BTreeMap::new();
