@@ -11,6 +11,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
+use serde::Serialize;
+use serde_json::Value;
 
 use super::Brokers;
 use super::out::Out;
@@ -248,7 +250,7 @@ impl Printer {
             match self.output {
                 Output::Raw => line.extend_from_slice(record.value.unwrap_or_default()),
                 Output::Json => {
-                    let object = json_record(&self.topic, reading.partition, &record);
+                    let object = JsonRecord::new(&self.topic, reading.partition, &record);
                     serde_json::to_writer(&mut line, &object)?;
                 }
             }
@@ -285,32 +287,42 @@ fn for_terminal(line: &[u8], output: Output) -> String {
     shown
 }
 
-/// A record as one JSON object. Bytes that are JSON stay JSON, other text is a string, other bytes are
+/// A record as one JSON object. A value that is JSON stays JSON, other text is a string, and other bytes are
 /// `{"hex": "…"}`.
-fn json_record(topic: &TopicName, partition: i32, record: &Record<'_>) -> serde_json::Value {
-    let headers: Vec<_> = record
-        .headers
-        .iter()
-        .map(|(name, value)| serde_json::json!([text(Some(name)), text(value)]))
-        .collect();
-    let value = match record.value {
-        Some(bytes) => serde_json::from_slice(bytes).unwrap_or_else(|_| text(record.value)),
-        None => serde_json::Value::Null,
-    };
-    serde_json::json!({
-        "topic": topic.as_str(),
-        "partition": partition,
-        "offset": record.offset,
-        "timestamp": record.timestamp,
-        "key": text(record.key),
-        "headers": headers,
-        "value": value,
-    })
+#[derive(Serialize)]
+struct JsonRecord<'a> {
+    topic: &'a str,
+    partition: i32,
+    offset: i64,
+    timestamp: i64,
+    key: Value,
+    headers: Vec<[Value; 2]>,
+    value: Value,
 }
 
-fn text(bytes: Option<&[u8]>) -> serde_json::Value {
+impl<'a> JsonRecord<'a> {
+    fn new(topic: &'a TopicName, partition: i32, record: &Record<'_>) -> Self {
+        let headers = record.headers.iter();
+        let json = record
+            .value
+            .and_then(|bytes| str::from_utf8(bytes).ok()?.parse().ok());
+        Self {
+            topic: topic.as_str(),
+            partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: text(record.key),
+            headers: headers
+                .map(|(name, value)| [text(Some(name)), text(value)])
+                .collect(),
+            value: json.unwrap_or_else(|| text(record.value)),
+        }
+    }
+}
+
+fn text(bytes: Option<&[u8]>) -> Value {
     match bytes.map(|bytes| (std::str::from_utf8(bytes), bytes)) {
-        None => serde_json::Value::Null,
+        None => Value::Null,
         Some((Ok(text), _)) => text.into(),
         Some((Err(_), bytes)) => {
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

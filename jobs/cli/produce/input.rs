@@ -137,6 +137,10 @@ impl Input {
 
 /// Reads a line as a JSON object, or says what it is instead.
 pub(super) fn json_object(line: &[u8]) -> Result<Map<String, Value>, BadLine> {
+    // `parse` is compiled for speed in `serde_json`; the generic `from_slice` is compiled for size in this crate.
+    if let Ok(Ok(object)) = str::from_utf8(line).map(str::parse) {
+        return Ok(object);
+    }
     serde_json::from_slice(line).map_err(|error| {
         let piped = |command: &str| format!("pipe the input: {command} FILE | logferry produce …");
         let mut objects = serde_json::Deserializer::from_slice(line).into_iter::<Map<_, _>>();
