@@ -1,21 +1,27 @@
-//! Lists the files of `docs/` for `logferry docs`, so that a new page is built in by itself.
+//! Lists the pages of `logferry docs`, so that the binary includes a new page without a change to the code.
 
 use std::error::Error;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo::rerun-if-changed=docs");
-    let mut pages = Vec::new();
-    for entry in fs::read_dir("docs")? {
-        let file = entry?.file_name().to_string_lossy().into_owned();
-        if !file.starts_with('.') && [".md", ".service"].iter().any(|end| file.ends_with(end)) {
-            let name = file.trim_end_matches(".md");
-            let path = format!(r#"concat!(env!("CARGO_MANIFEST_DIR"), "/docs/", {file:?})"#);
-            pages.push(format!("({name:?}, include_str!({path}))"));
+    let mut files = vec![PathBuf::from("tests/cases.md")];
+    for dir in ["docs", "jobs/package/systemd"] {
+        println!("cargo::rerun-if-changed={dir}");
+        for entry in fs::read_dir(dir)? {
+            files.push(entry?.path());
         }
     }
+    let mut pages: Vec<String> = files.iter().filter_map(|path| page(path)).collect();
     pages.sort();
     let list = Path::new(&env::var("OUT_DIR")?).join("pages.rs");
     Ok(fs::write(list, format!("&[{}]", pages.join(",\n")))?)
+}
+
+/// Returns the expression for a page's name and text, or `None` for other files, such as an editor's backup.
+fn page(path: &Path) -> Option<String> {
+    let name = path.file_name()?.to_str()?.trim_end_matches(".md");
+    let is_page = ["md", "service", "timer"].contains(&path.extension()?.to_str()?);
+    let text = format!(r#"include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/", {path:?}))"#);
+    (is_page && !name.starts_with('.')).then(|| format!("({name:?}, {text})"))
 }

@@ -193,7 +193,7 @@ pub(super) fn datasets(job: &JobConfig) -> Result<Vec<(String, Vec<TopicName>)>,
         })
         .collect::<Result<Vec<_>, _>>()?;
     if topics.is_empty() {
-        return Err(Failure::usage("`source.topics` names no topic"));
+        return Err(Failure::usage("`source.topics` is empty"));
     }
     let path = &job.output.dataset;
     if path.contains("{topic}") {

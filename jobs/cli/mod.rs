@@ -4,6 +4,7 @@ mod bench;
 mod broker;
 mod cat;
 mod columns;
+mod completions;
 mod dataset;
 mod demo;
 mod docs;
@@ -39,6 +40,7 @@ use crate::words::{printable, printable_lines};
     name = "logferry",
     version,
     propagate_version = true,
+    after_help = "`logferry demo` shows a complete load. `logferry docs` lists the pages of the manual, and `logferry docs errors` the exit codes.",
     max_term_width = 100
 )]
 struct Cli {
@@ -62,6 +64,7 @@ enum Command {
     Mirror(mirror::MirrorCommand),
     Bench(bench::Bench),
     Docs(docs::Docs),
+    Completions(completions::Completions),
 }
 
 /// Runs the command named on the command line.
@@ -174,6 +177,7 @@ async fn run(command: Command) -> Outcome {
         Command::Mirror(command) => command.run().await,
         Command::Bench(command) => command.run().await,
         Command::Docs(command) => command.run(),
+        Command::Completions(command) => command.run(),
     }
 }
 

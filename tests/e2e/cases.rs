@@ -1,4 +1,4 @@
-//! Small inputs for faults that users of other loaders reported, where no other module has them; docs/cases.md
+//! Small inputs for faults that users of other loaders reported, where no other module has them; tests/cases.md
 //! lists them all.
 
 use std::collections::BTreeMap;

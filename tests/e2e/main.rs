@@ -5,6 +5,7 @@
 //! | `first_path` | produce, load, read back with foreign readers, through our broker and Apache Kafka, to disk and HDFS |
 //! | `kills` | `kill -9` at every step of the commit protocol and at random times (I1, I2, I3) |
 //! | `contention` | loads at once, one stopped at each step, two clusters into one dataset (I4) |
+//! | `packages` | the packages are installed, used and removed; the commands of the README work |
 //! | `prune` | old data deleted concurrently with loads, readers and other prunes, and killed at every step |
 //! | `rewind` | rewinds: killed and paused at every step, refused where the source lacks records; offsets skipped |
 //! | `columns` | inferred columns, the rest column, and reports of dropped data |
@@ -84,6 +85,7 @@ mod mirror_verify;
 mod mirrored_transactions;
 mod offline_cluster;
 mod old_formats;
+mod packages;
 mod prune;
 mod rewind;
 mod rng;

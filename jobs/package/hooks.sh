@@ -1,0 +1,25 @@
+# shellcheck shell=sh
+# The installation steps that the .deb and the .rpm share. None of them starts a service or deletes data.
+
+create_user() {
+  getent group logferry >/dev/null || groupadd --system logferry
+  getent passwd logferry >/dev/null ||
+    useradd --system --gid logferry --home-dir /var/lib/logferry --no-create-home --shell /usr/sbin/nologin logferry
+}
+
+reload_units() {
+  [ ! -d /run/systemd/system ] || systemctl daemon-reload || true
+}
+
+# Timers stop first, so that none of them starts another load.
+stop_units() {
+  [ -d /run/systemd/system ] || return 0
+  systemctl stop 'logferry-load@*.timer' || true
+  systemctl stop 'logferry-load@*.service' 'logferry-mirror@*.service' logferry-broker.service || true
+}
+
+# Disabling a template disables all of its instances.
+disable_units() {
+  command -v systemctl >/dev/null || return 0
+  systemctl --quiet --no-reload disable logferry-broker.service logferry-mirror@.service logferry-load@.timer || true
+}
