@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_is_told_by_path_and_by_abstract_name() {
+    fn a_socket_is_notified_by_path_and_by_abstract_name() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_user_made_by_the_tool_is_let_in_once_a_hangup_has_had_the_file_read_again() {
+    async fn a_user_created_by_the_tool_authenticates_after_sighup_reloads_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let users_file = folder.path().join("users");
         let mechanism = Mechanism::ScramSha256;

@@ -12,7 +12,7 @@ fn refused(text: &str) -> String {
 }
 
 #[test]
-fn all_mistakes_are_told_at_once_with_file_and_key() {
+fn all_mistakes_are_reported_at_once_with_file_and_key() {
     let told = refused(
         r#"
         [broker]
@@ -52,7 +52,7 @@ fn all_mistakes_are_told_at_once_with_file_and_key() {
 }
 
 #[test]
-fn a_line_that_is_no_toml_is_named_and_not_shown() {
+fn an_invalid_toml_line_is_named_and_not_shown() {
     let told = refused("[broker.sasl]\nusers = {alice = \"s3cr3t\n");
     assert!(
         told.contains("broker.toml: TOML parse error at line 2"),
@@ -62,7 +62,7 @@ fn a_line_that_is_no_toml_is_named_and_not_shown() {
 }
 
 #[test]
-fn a_variable_that_only_looks_like_a_setting_is_told() {
+fn a_variable_that_only_looks_like_a_setting_is_reported() {
     let names = [
         "LOGFERRY_BROKER__DATA_DIR",
         "LOGFERRY__BROKER__DATA_DIR",
@@ -74,14 +74,14 @@ fn a_variable_that_only_looks_like_a_setting_is_told() {
 }
 
 #[test]
-fn a_mistake_is_not_told_a_second_time_by_the_default_in_its_place() {
+fn a_mistake_is_not_reported_a_second_time_by_the_default_in_its_place() {
     let told =
         refused("[broker]\nmax_request_bytes = \"10Megs\"\nrequest_bytes_in_flight = \"50MiB\"\n");
     assert_eq!(told.matches("caused by").count(), 1, "{told}");
 }
 
 #[test]
-fn a_key_that_is_left_out_as_wrong_is_not_told_as_missing() {
+fn a_key_that_is_left_out_as_wrong_is_not_reported_as_missing() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("mirror.toml");
     let text = "[target]\nbrokers = \"a:1\"\n[[mirror]]\nbrokers = [\"b:1\"]\ntopics = [\"x\"]\n";
@@ -92,7 +92,7 @@ fn a_key_that_is_left_out_as_wrong_is_not_told_as_missing() {
 }
 
 #[test]
-fn a_key_outside_its_table_is_told_where_it_belongs() {
+fn a_misplaced_key_is_reported_with_its_proper_table() {
     let told = refused("data_dir = \"x\"\n");
     let line =
         "caused by: broker.toml: data_dir: unknown key here; does it belong under `[broker]`?";
@@ -102,7 +102,7 @@ fn a_key_outside_its_table_is_told_where_it_belongs() {
 }
 
 #[test]
-fn what_is_not_toml_is_told_with_file_and_line() {
+fn invalid_toml_is_reported_with_file_and_line() {
     let told = refused("[broker]\nlisten = \n");
     assert!(
         told.contains("caused by: broker.toml: ") && told.contains("line 2"),
@@ -144,7 +144,7 @@ fn kafkas_spelling_of_a_protocol_is_taken() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_is_told_with_cause_and_remedy() {
+fn a_file_that_cannot_be_read_is_reported_with_cause_and_remedy() {
     let folder = tempfile::tempdir().unwrap();
     let told = read_broker(Some(folder.path()), BrokerFlags::default())
         .unwrap_err()
@@ -164,7 +164,7 @@ fn a_file_that_cannot_be_read_is_told_with_cause_and_remedy() {
 }
 
 #[test]
-fn a_job_files_mistakes_are_told_together() {
+fn a_job_files_mistakes_are_reported_together() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("job.toml");
     let text = "[source]\nbrokers = []\ntopics = [\"a\"]\nretry_deadline = \"60\"\nstrat = \"latest\"\n\

@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_told_once_and_its_error_is_remembered() {
+    fn a_state_is_reported_once_and_its_error_is_remembered() {
         let board = Board::default();
         let place = board.place(&TopicName::new("t").unwrap(), 0);
         let full = State::Retrying {
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_fails_is_told_once_it_lasts_and_then_seldom() {
+    async fn a_lasting_failure_is_logged_and_then_rate_limited() {
         let mut trouble = Trouble::default();
         assert!(!trouble.is_due(true));
         tokio::time::advance(QUIET).await;

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_read_is_paid_for_by_waiting() {
+    async fn reads_are_throttled() {
         let budget = Budget::new(NonZeroU64::new(1_000));
         assert_eq!(
             (budget.answer_bytes(100), budget.answer_bytes(900)),
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn without_a_limit_nobody_waits() {
+    async fn without_a_limit_reads_do_not_wait() {
         let budget = Budget::new(None);
         budget.spend(usize::MAX);
         let begin = Instant::now();

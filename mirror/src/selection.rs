@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unwanted_or_a_clusters_own_is_left_out() {
+    fn unwanted_and_internal_topics_are_excluded() {
         let texts = |patterns: &[&str]| -> Vec<String> {
             patterns
                 .iter()

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_fails_waits_twice_as_long_each_time_up_to_a_bound() {
+    async fn backoff_doubles_up_to_a_limit() {
         let (first, longest) = (Duration::from_secs(1), Duration::from_secs(5));
         let mut again = Again::now();
         for wait in [1, 2, 4, 5, 5] {

@@ -217,7 +217,7 @@ fn an_empty_variable_is_as_none() {
 }
 
 #[test]
-fn a_filter_that_is_not_understood_is_told_in_one_line() {
+fn a_filter_that_is_not_understood_is_reported_in_one_line() {
     let mut command = logferry();
     command
         .args(["verify", "--dataset", "/nowhere"])
@@ -251,7 +251,7 @@ fn variables_are_named_as_they_were_written() {
 }
 
 #[test]
-fn a_broker_without_its_address_says_which_key_and_who_has_it() {
+fn a_broker_that_cannot_bind_names_the_key_and_the_address_holder() {
     let dir = TempDir::new().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
@@ -268,7 +268,7 @@ fn a_broker_without_its_address_says_which_key_and_who_has_it() {
 }
 
 #[test]
-fn a_data_directory_that_is_none_ends_with_2_and_one_in_use_says_by_whom() {
+fn an_invalid_data_directory_exits_with_2_and_a_locked_one_names_the_holder() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("file");
     std::fs::write(&file, "").unwrap();
@@ -290,7 +290,7 @@ fn a_data_directory_that_is_none_ends_with_2_and_one_in_use_says_by_whom() {
 }
 
 #[test]
-fn a_broker_that_does_not_answer_is_told_of_once_while_it_is_retried() {
+fn a_broker_that_does_not_answer_is_reported_once_while_it_is_retried() {
     let port = test_support::free_ports(1).unwrap().pop().unwrap();
     let mut command = logferry();
     command.args(["cat", "views", "--brokers", &format!("127.0.0.1:{port}")]);

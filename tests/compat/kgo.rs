@@ -144,7 +144,7 @@ fn long_kgo_apache_kafka() {
 }
 
 #[test]
-fn a_failure_that_is_not_allowed_and_one_that_is_no_more_are_named() {
+fn unexpected_failures_and_unexpected_passes_are_named() {
     let printed = "--- FAIL: TestA (0.1s)\n    --- FAIL: TestA/part (0.1s)\n--- PASS: TestB (1s)\n--- FAIL: TestC (1s)\n";
     let allowed = BTreeMap::from([
         ("TestC", "known"),

@@ -121,7 +121,7 @@ fn folder() -> PathBuf {
 }
 
 #[test]
-fn the_versions_that_the_document_names_are_those_of_the_lock_files() {
+fn documented_versions_match_the_lock_files() {
     let locks = [
         include_str!("clients/python/requirements.txt"),
         include_str!("clients/node/package-lock.json"),

@@ -239,7 +239,7 @@ fn damage_to_data_files_is_found_by_name() {
 }
 
 #[test]
-fn what_is_missing_or_strange_is_found_by_name() {
+fn missing_and_unexpected_files_are_found_by_name() {
     each_is_found(names::NAMES);
 }
 

@@ -15,7 +15,7 @@ fn work(broker: &OurBroker) {
 }
 
 #[test]
-fn a_broker_whose_log_nobody_reads_serves_and_stops() {
+fn a_broker_with_unread_log_output_serves_and_stops() {
     let (broker, _unread) = OurBroker::start_unread(&[EVERYTHING]);
     work(&broker);
     broker.stop_cleanly();

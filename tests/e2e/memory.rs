@@ -132,7 +132,7 @@ fn records_of_fifty_megabytes() {
 }
 
 #[test]
-fn a_full_spill_disk_is_named_and_the_next_run_goes_on() {
+fn a_full_spill_disk_is_named_and_the_next_run_continues() {
     let broker = OurBroker::start();
     broker.create_topic("events", 1, &[]);
     broker.produce("events", 0, &scattered(0, 50_000, 24, 100));

@@ -317,7 +317,7 @@ fn partitions_added_and_records_deleted_at_the_source_are_followed() {
 }
 
 #[test]
-fn a_topic_made_again_at_the_source_is_not_appended_to_its_copy() {
+fn a_recreated_topic_at_the_source_is_not_appended_to_its_copy() {
     let kafka = kafka();
     let (topic, other) = (topic_of_ten(kafka), topic_of_ten(kafka));
     let broker = mirror_of(kafka, &[&topic, &other]);

@@ -71,7 +71,7 @@ fn a_copy_of_a_log_that_begins_inside_a_batch_has_that_batch_and_begins_there() 
 }
 
 #[test]
-fn a_deleted_copy_is_made_anew_while_its_mirror_runs() {
+fn a_deleted_copy_is_recreated_while_its_mirror_runs() {
     let kafka = kafka();
     let topic = topic_of_ten(kafka);
     let broker = mirror_of(kafka, &[&topic]);

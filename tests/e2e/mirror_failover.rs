@@ -74,7 +74,7 @@ fn go_back(lost: &mut OurBroker, copy: &OurBroker, lines: &[String]) {
 }
 
 #[test]
-fn consumers_and_producers_go_on_at_the_copy_when_the_source_is_lost_and_back_again() {
+fn consumers_and_producers_continue_at_the_copy_when_the_source_is_lost_and_back_again() {
     let mut lost = OurBroker::start();
     let topic = TopicName::new("orders").unwrap();
     let lines = events(0, 400, 10);

@@ -155,7 +155,7 @@ fn codecs_transactions_and_times_arrive_once_over_kills_of_the_process() {
 }
 
 #[test]
-fn what_compaction_has_left_is_copied_without_its_gaps() {
+fn a_compacted_topic_is_copied_without_its_gaps() {
     let mut source = OurBroker::start_with(&[
         // Only flushed records are compacted.
         ("LOGFERRY__BROKER__FLUSH_INTERVAL", "100ms"),
@@ -199,7 +199,7 @@ fn what_compaction_has_left_is_copied_without_its_gaps() {
 }
 
 #[test]
-fn of_two_processes_into_kafka_the_later_one_goes_on() {
+fn the_later_of_two_processes_into_kafka_continues() {
     let (source, target) = (OurBroker::start(), kafka().bootstrap());
     let topic = random_topic("two-into-kafka");
     source.create_topic(&topic, 1, &[]);
@@ -268,7 +268,7 @@ fn kills_stops_and_pauses_of_both_sides_under_load_lose_and_double_nothing() {
 }
 
 #[test]
-fn a_copy_that_is_deleted_under_load_is_made_anew_and_whole() {
+fn a_copy_that_is_deleted_under_load_is_recreated_and_whole() {
     let (source, target) = (OurBroker::start(), kafka());
     let topic = random_topic("deleted-in-kafka");
     source.create_topic(&topic, 2, &[]);

@@ -43,7 +43,7 @@ fn move_to(job: &Job, kafka: &Kafka, mirror: &OurBroker) {
 }
 
 #[test]
-fn a_job_that_moves_to_the_mirror_goes_on_where_it_was() {
+fn a_job_that_moves_to_the_mirror_continues_where_it_was() {
     let kafka = kafka();
     let topic = live_topic(kafka);
     fill(kafka, &topic, 0, 800);

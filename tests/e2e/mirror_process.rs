@@ -203,7 +203,7 @@ fn topics_of_our_broker_are_copied_too() {
 }
 
 #[test]
-fn a_deleted_copy_is_made_anew_and_an_off_line_partition_stands_still_alone() {
+fn a_deleted_copy_is_recreated_and_an_offline_partition_stalls_alone() {
     let (source, mut target) = (OurBroker::start(), OurBroker::start());
     source.create_topic("events", 2, &[]);
     source.produce("events", 0, &events(0, 100, 10));
@@ -287,7 +287,7 @@ fn a_topic_that_a_mirror_of_the_target_has_is_refused_by_name() {
 }
 
 #[test]
-fn of_two_processes_the_later_one_goes_on_and_nothing_comes_twice() {
+fn the_later_of_two_processes_continues_without_duplicates() {
     let (source, mut target) = (OurBroker::start(), OurBroker::start());
     source.create_topic("events", 2, &[]);
     source.produce("events", 0, &events(0, 500, 10));
@@ -398,7 +398,7 @@ fn a_target_that_is_away_is_waited_for_and_a_stop_is_heard_meanwhile() {
 }
 
 #[test]
-fn what_the_target_does_not_read_in_one_request_is_sent_in_several() {
+fn appends_over_the_target_request_limit_are_split() {
     let (source, mut target) = (OurBroker::start(), OurBroker::start());
     for topic in ["events", "quiet"] {
         source.create_topic(topic, 1, &[]);
@@ -501,7 +501,7 @@ fn mistakes_in_the_file_are_refused_with_2_by_key() {
 }
 
 #[test]
-fn a_check_names_what_would_be_copied_and_what_not_and_writes_nothing() {
+fn a_check_lists_included_and_excluded_topics_and_writes_nothing() {
     let (source, target) = (OurBroker::start(), OurBroker::start());
     for topic in ["one", "two", "taken"] {
         source.create_topic(topic, 2, &[]);
@@ -545,7 +545,7 @@ fn a_check_names_what_would_be_copied_and_what_not_and_writes_nothing() {
 const PASSWORD: &str = "a-password-that-must-not-show";
 
 #[test]
-fn a_target_with_tls_and_sasl_is_written_by_who_is_let_in() {
+fn a_target_with_tls_and_sasl_is_written_by_an_authenticated_mirror() {
     let folder = TempDir::new().unwrap();
     let path = |name: &str| -> PathBuf { folder.path().join(name) };
     let authority = Authority::new(folder.path(), "ours").unwrap();

@@ -104,7 +104,7 @@ fn a_copy_is_what_its_source_is() {
 }
 
 #[test]
-fn what_was_done_to_a_copy_by_hand_is_found() {
+fn manual_changes_to_a_copy_are_detected() {
     type Edit = fn(&[RecordBatch]) -> Vec<Vec<u8>>;
     let edits: [(&str, Edit, &str); 5] = [
         (
@@ -167,7 +167,7 @@ fn what_was_done_to_a_copy_by_hand_is_found() {
 }
 
 #[test]
-fn a_copy_with_a_damaged_batch_is_told_by_offset() {
+fn a_copy_with_a_damaged_batch_is_reported_by_offset() {
     let kafka = kafka();
     let (topic, broker) = copy_of_sixty(kafka, "lz4");
     let (address, dir) = broker.stop_cleanly();
@@ -208,7 +208,7 @@ fn records_that_were_deleted_before_they_were_copied_are_named() {
 }
 
 #[test]
-fn a_topic_that_is_no_copy_is_not_compared() {
+fn a_topic_that_is_not_a_copy_is_not_compared() {
     let kafka = kafka();
     let (topic, mut broker) = copy_of_sixty(kafka, "none");
     kafka.delete_topic(&topic).unwrap();

@@ -252,7 +252,7 @@ fn on_hdfs() {
 }
 
 #[test]
-fn what_is_no_dataset_and_what_is_no_rule_is_said() {
+fn invalid_datasets_and_rules_are_reported() {
     let broker = broker();
     let job = Job::new(&broker.address, "events", QUICK);
     let prune = |more: &[&str]| Loaded::from(prune_command(&job, more).output().unwrap());

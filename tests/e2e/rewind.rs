@@ -157,7 +157,7 @@ fn a_load_planned_before_a_rewind_is_fenced_even_if_its_offsets_fit_again() {
 }
 
 #[test]
-fn claims_of_runs_taken_back_are_withdrawn_even_those_of_a_sleeper() {
+fn claims_of_rewound_runs_are_withdrawn_even_for_a_suspended_load() {
     let broker = OurBroker::holding(&events(0, 5, 4));
     let job = Job::new(&broker.address, "t", "[completeness]\ngrace = '1m'\n");
     let claims = || files_below(&Path::new(&job.dataset).join(".logferry/complete")).len();

@@ -117,7 +117,7 @@ fn assert_hidden_below(folder: &Path) {
 }
 
 #[test]
-fn every_command_is_let_in_and_shows_no_secret() {
+fn every_command_authenticates_and_shows_no_secret() {
     let secured = Secured::start();
     secured.fill("events", 500);
     let listed = secured.run(&["topics"]);
@@ -190,7 +190,7 @@ fn a_stored_plan_carries_the_way_to_the_password_and_not_the_password() {
 }
 
 #[test]
-fn a_load_that_is_not_let_in_says_why_and_what_to_do() {
+fn a_load_that_cannot_authenticate_reports_cause_and_remedy() {
     let secured = Secured::start();
     secured.fill("events", 10);
     let said = |job: &Job, expected: i32| {

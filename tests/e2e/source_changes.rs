@@ -29,7 +29,7 @@ fn a_partition_added_between_runs_starts_at_its_earliest() {
 }
 
 #[test]
-fn a_topic_made_again_stops_the_job_until_the_gap_is_accepted() {
+fn a_recreated_topic_stops_the_job_until_the_gap_is_accepted() {
     let broker = OurBroker::start();
     broker.create_topic("events", 1, &[]);
     broker.produce("events", 0, &events(0, 10, 100));

@@ -51,7 +51,7 @@ fn a_read_only_mount_is_named() {
 }
 
 #[test]
-fn an_unprivileged_user_is_told_what_may_not_be_written() {
+fn an_unprivileged_user_gets_an_error_naming_the_unwritable_path() {
     let broker = broker_with(10);
     let closed = TempDir::new().unwrap();
     std::fs::set_permissions(closed.path(), std::fs::Permissions::from_mode(0o755)).unwrap();

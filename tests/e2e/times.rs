@@ -45,7 +45,7 @@ fn the_usual_spellings_of_a_time_mean_the_same() {
 }
 
 #[test]
-fn text_that_is_no_time_and_rows_without_one_are_counted() {
+fn invalid_and_missing_times_are_counted() {
     let broker = OurBroker::holding(&["{}", r#"{"ts":"10/12/2025"}"#, r#"{"ts":"2025-12-10"}"#]);
     let printed = job(&broker, "string", "'ts', 'record timestamp'").prints("load", &["--create"]);
     assert_has(

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failure_that_lasts_is_told_after_seconds_and_then_seldom() {
+    async fn lasting_failure_is_logged_after_seconds_and_then_rate_limited() {
         let mut warn_throttle = WarnThrottle::default();
         let mut told = Vec::new();
         for second in 0..70 {

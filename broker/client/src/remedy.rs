@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_operator_can_settle_has_a_sentence_of_its_own() {
+    fn errors_an_operator_can_fix_have_their_own_remedy() {
         let log = of(ErrorCode::UnknownServerError);
         let own = [
             ErrorCode::TopicAuthorizationFailed,

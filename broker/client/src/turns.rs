@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn failure_is_that_of_all_who_waited_for_it_and_of_nobody_later() {
+    async fn failure_reaches_all_current_waiters_and_no_later_caller() {
         let (turns, asked) = (Turns::default(), Cell::new(0));
         let ask = || async {
             asked.set(asked.get() + 1);
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_gives_up_lets_the_next_one_ask() {
+    async fn cancelled_caller_yields_to_the_next() {
         let turns = Turns::default();
         let never = turns.take(std::future::pending::<Result<()>>());
         let (given_up, asked) = tokio::join!(

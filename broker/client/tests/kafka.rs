@@ -157,7 +157,7 @@ async fn java_reads_what_we_produce_with_keys_headers_and_times() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_are_told_apart_and_open_ones_are_not_passed() {
+async fn transactions_are_distinguished_and_open_ones_are_not_passed() {
     use BatchKind::{Aborted, Control, Data};
     let client = connect().await;
     let topic = new_topic(&client, 1, &[]).await;
@@ -538,7 +538,7 @@ async fn cut_connections_neither_lose_nor_double() {
 /// Uses a dedicated broker that restarts cleanly after the responses to five batches were lost. It remembers
 /// only the last batch.
 #[tokio::test(flavor = "multi_thread")]
-async fn batches_that_a_restarted_broker_no_longer_knows_are_not_doubled() {
+async fn batches_that_a_restarted_broker_no_longer_knows_are_not_duplicated() {
     let options = KafkaOptions {
         proxied: true,
         ..KafkaOptions::default()

@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_compacted_and_cut_off_does_not_count_when_the_log_has_grown() {
+    fn truncated_compacted_range_does_not_count_when_the_log_has_grown() {
         let dir = tempfile::tempdir().unwrap();
         let checkpoints = open(dir.path());
         checkpoints.write_cleaned(&id("table"), 50).unwrap();

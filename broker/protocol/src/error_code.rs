@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_refreshes_metadata_is_also_retriable() {
+    fn errors_that_refresh_metadata_are_also_retriable() {
         for code in ErrorCode::ALL {
             assert!(!code.refreshes_metadata() || code.retriable(), "{code}");
         }

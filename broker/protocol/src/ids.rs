@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_no_topic_id_are_refused() {
+    fn invalid_topic_ids_are_refused() {
         for bad in [
             "",
             "AAAAAAAAAAAAAAAAAAAAA",

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_duration_is_told_how_to_write_one() {
+    fn invalid_duration_error_shows_the_syntax() {
         for text in [
             "",
             "168",

@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_quantity_is_told_how_to_write_one() {
+    fn invalid_quantity_error_shows_the_syntax() {
         let told = |text: &str| {
             serde_json::from_str::<Config>(text)
                 .unwrap_err()
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_not_sent_to_where_nobody_is() {
+    fn clients_are_not_sent_to_an_unreachable_address() {
         for address in ["host:9092", "[2001:db8::1]:9092", "127.0.0.1:1"] {
             assert!(is_reachable(address), "{address}");
         }

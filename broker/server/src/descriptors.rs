@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_is_left_as_it_is() {
+    fn limits_that_fit_are_unchanged() {
         let (plan, warning) = planned(1000, 65_536);
         assert_eq!((plan.connections, plan.files), (1000, 21_846));
         assert_eq!(warning, None);

@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_that_is_not_understood_is_told_by_name() {
+    fn a_setting_that_is_not_understood_is_reported_by_name() {
         for (key, value) in [("retention.ms", "soon"), ("of.a.later.version", "1")] {
             let folder = tempfile::tempdir().unwrap();
             let store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
@@ -575,7 +575,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_identity_is_not_made_anew_beside_topics() {
+    fn a_lost_identity_is_not_recreated_beside_topics() {
         let folder = tempfile::tempdir().unwrap();
         let store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
         store.create_topic(&topic("a"), &record(1)).unwrap();

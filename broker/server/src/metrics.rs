@@ -665,7 +665,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_exported_is_what_is_defined() {
+    fn exported_metrics_match_their_definitions() {
         let metrics = Metrics::new();
         metrics.api(ApiKey::Fetch).unwrap().requests.inc();
         metrics.count_errors(ApiKey::Fetch, &[3, -7]);

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_in_an_interval_tells_of_those_without_one() {
+    fn one_line_per_interval_counts_the_suppressed_ones() {
         let (seldom, begin) = (Seldom::new(), Instant::now());
         assert_eq!(seldom.due(begin), Some(0));
         assert_eq!(seldom.due(begin), None);

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_below_the_floor_is_told_of_before_the_first_append() {
+    fn a_disk_below_the_floor_is_reported_before_the_first_append() {
         let space = Space::new(100);
         assert!(space.take(0, NOW, || Some(99)).is_err());
         assert!(space.refuses.load(Ordering::Acquire));

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_jump_begins_the_day_anew() {
+    fn a_second_jump_restarts_the_day() {
         let mut state = state();
         state.look(START_MS + YEAR_MS, HOUR);
         state.look(START_MS + 2 * YEAR_MS, 20 * HOUR);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_long_after_the_last_write_goes_on_from_there() {
+    fn a_start_long_after_the_last_write_continues_from_there() {
         let long_ago = START_MS - YEAR_MS;
         assert_eq!(
             SteadyClock::new(&Fixed, Some(long_ago)).now_ms(&Fixed),

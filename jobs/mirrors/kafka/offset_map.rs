@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_taken_back_by_no_more_than_they_were_behind_and_never_forwards() {
+    fn groups_are_rewound_by_at_most_their_lag_and_never_advanced() {
         let mut map = OffsetMap::default();
         assert_eq!(map.translate(5), 0);
         // Each transaction has 1 to 50 records, and a marker in the copy.
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_has_lost_its_end_goes_on_with_what_is_left() {
+    fn a_copy_that_has_lost_its_end_continues_with_what_is_left() {
         let mut map = OffsetMap::default();
         for offset in [100, 200, 300] {
             map.add(offset, offset);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_map_is_refused() {
+    fn an_invalid_map_is_refused() {
         for text in [
             "", "1", "1:", "-1:5", "1:1,2:0", "5:5,1:-1", "g:1", "5:5,0:0",
         ] {

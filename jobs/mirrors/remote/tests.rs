@@ -109,7 +109,7 @@ fn batches(offsets: std::ops::Range<i64>, size: usize) -> Vec<RecordBatch> {
 }
 
 #[tokio::test]
-async fn what_had_arrived_before_its_answer_was_lost_is_not_appended_again() {
+async fn an_append_whose_response_was_lost_is_not_duplicated() {
     let served = Served::start(|_| {}).await;
     let remote = served.remote().await;
     let to = follow(&remote, 1).await.remove(0);
@@ -125,7 +125,7 @@ async fn what_had_arrived_before_its_answer_was_lost_is_not_appended_again() {
 }
 
 #[tokio::test]
-async fn a_target_that_has_lost_records_is_looked_at_anew() {
+async fn a_target_that_has_lost_records_is_inspected_again() {
     let served = Served::start(|_| {}).await;
     let remote = served.remote().await;
     let to = follow(&remote, 1).await.remove(0);
@@ -200,7 +200,7 @@ async fn appends_at_the_same_time_and_larger_than_a_request_all_arrive() {
 }
 
 #[tokio::test]
-async fn an_empty_copy_begins_where_it_is_told() {
+async fn an_empty_copy_begins_at_the_requested_offset() {
     let served = Served::start(|_| {}).await;
     let remote = served.remote().await;
     let to = follow(&remote, 1).await.remove(0);
@@ -216,7 +216,7 @@ async fn an_empty_copy_begins_where_it_is_told() {
 }
 
 #[tokio::test]
-async fn asked_again_it_is_the_same_copy_until_it_is_made_anew() {
+async fn repeated_requests_return_the_same_copy_until_it_is_recreated() {
     let served = Served::start(|_| {}).await;
     let remote = served.remote().await;
     let first = follow(&remote, 1).await;
@@ -245,7 +245,7 @@ async fn asked_again_it_is_the_same_copy_until_it_is_made_anew() {
 }
 
 #[tokio::test]
-async fn a_target_that_was_started_again_is_written_by_a_new_right() {
+async fn a_target_that_was_restarted_is_written_by_a_new_right() {
     let mut served = Served::start(|_| {}).await;
     let remote = served.remote().await;
     let first = follow(&remote, 2).await;
@@ -286,7 +286,7 @@ async fn a_topic_that_a_mirror_of_the_broker_has_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn settings_come_along_and_those_that_are_left_out_are_told() {
+async fn settings_are_copied_and_omitted_ones_are_reported() {
     let served = Served::start(|_| {}).await;
     let remote = served.remote().await;
     let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_does_not_fill_a_packet_needs_no_room() {
+    async fn data_smaller_than_a_packet_needs_no_reservation() {
         let memory = memory(8);
         let first = memory.send(bytes(1 << 20)).await;
         let tail = first.tail.clone();

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sealed_opens() {
+    fn sealed_documents_round_trip() {
         let bytes = seal(&Sample { end: 7 }).unwrap();
         assert_eq!(unseal::<Sample>(&bytes).unwrap(), Sample { end: 7 });
     }
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_foreign_and_newer_documents_are_told_apart() {
+    fn truncated_foreign_and_newer_documents_are_distinguished() {
         let bytes = seal(&Sample { end: 7 }).unwrap();
         assert!(matches!(
             unseal::<Sample>(&bytes[..bytes.len() - 4]),

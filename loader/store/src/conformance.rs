@@ -53,7 +53,7 @@ pub fn all() -> Vec<(&'static str, Property)> {
             names_longer_than_255_bytes_are_refused;
         directories: mkdir_makes_one_level_once
             mkdirs_makes_parents_and_repeats
-            stat_tells_kind_length_and_time
+            stat_reports_kind_length_and_time
             list_is_sorted_and_complete
             odd_names_are_names
             two_thousand_entries_are_listed

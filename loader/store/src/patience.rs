@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_may_have_happened_or_cannot_pass_is_handed_on() {
+    async fn ambiguous_and_permanent_errors_are_propagated() {
         let (_temp, faults, store, root) = bench();
         store.mkdir(&root.join("a")).await.unwrap();
         faults.add(Rule::on(Operation::Rename, Fault::LoseAnswer));

@@ -433,7 +433,7 @@ fn a_connection_lost_in_mid_change_leaves_the_outcome_open() {
 
 /// The cases that need a dedicated cluster run in sequence on one, because startup is slow.
 #[test]
-fn a_cluster_in_trouble_is_told_by_kind() {
+fn a_cluster_in_trouble_is_reported_by_kind() {
     RUNTIME.block_on(async {
         let mut hdfs = Hdfs::start(&HdfsOptions::default()).unwrap();
         safe_mode(&hdfs).await;

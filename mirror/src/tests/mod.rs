@@ -141,7 +141,7 @@ async fn a_topic_that_does_not_begin_holds_up_no_other() {
 }
 
 #[tokio::test]
-async fn a_deleted_copy_is_made_anew() {
+async fn a_deleted_copy_is_recreated() {
     let (source, target) = (Source::start().await, Memory::default());
     source.create("busy", &[1]);
     source.create("quiet", &[1]);
@@ -159,7 +159,7 @@ async fn a_deleted_copy_is_made_anew() {
 }
 
 #[tokio::test]
-async fn a_conflict_that_is_gone_lets_the_topic_go_on() {
+async fn a_conflict_that_is_gone_lets_the_topic_continue() {
     let (source, target) = (Source::start().await, Memory::default());
     source.create("t", &[1]);
     source.append("t", 0, 10);
@@ -186,7 +186,7 @@ async fn a_conflict_that_is_gone_lets_the_topic_go_on() {
 }
 
 #[tokio::test]
-async fn a_partition_that_is_off_line_stands_still_alone() {
+async fn a_partition_that_is_offline_stands_still_alone() {
     let (source, target) = (Source::start().await, Memory::default());
     source.create("t", &[1, 1]);
     source.append("t", 0, 10);
@@ -241,7 +241,7 @@ async fn a_copy_that_holds_nothing_begins_where_its_source_does_now() {
 }
 
 #[tokio::test]
-async fn what_is_good_before_a_bad_batch_is_copied_and_the_bad_one_is_named() {
+async fn batches_before_a_bad_one_are_copied_and_the_bad_one_is_named() {
     let (source, target) = (Source::start().await, Memory::default());
     source.create("t", &[1]);
     for _ in 0..3 {
@@ -264,7 +264,7 @@ async fn what_is_good_before_a_bad_batch_is_copied_and_the_bad_one_is_named() {
 }
 
 #[tokio::test]
-async fn after_a_failed_append_the_target_says_where_it_goes_on() {
+async fn after_a_failed_append_the_target_says_where_it_continues() {
     let (source, target) = (Source::start().await, Memory::default());
     source.create("t", &[1]);
     for _ in 0..3 {
@@ -358,7 +358,7 @@ async fn a_partition_moves_with_its_leader() {
 }
 
 #[tokio::test]
-async fn new_copies_begin_where_they_are_told_to_and_others_where_they_are() {
+async fn new_copies_begin_as_configured_and_existing_ones_resume() {
     for start in [Start::Latest, Start::Time(1)] {
         let (source, target) = (Source::start().await, Memory::default());
         source.create("t", &[1]);
@@ -425,7 +425,7 @@ async fn a_cluster_is_not_mirrored_into_itself() {
 }
 
 #[tokio::test]
-async fn partitions_are_forgotten_that_a_topic_made_again_does_not_have() {
+async fn partitions_missing_from_a_recreated_topic_are_forgotten() {
     let (source, target) = (Source::start().await, Memory::default());
     source.create("t", &[1, 1, 1]);
     let mirror = Running::start(&source, &target, config()).await;

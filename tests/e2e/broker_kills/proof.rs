@@ -206,7 +206,7 @@ fn proof_of(numbers: &[u64], producer_ids: [i64; 2]) -> Result<(), String> {
 }
 
 #[test]
-fn the_proof_notices_what_is_lost_doubled_or_out_of_order() {
+fn the_proof_detects_lost_duplicate_and_reordered_records() {
     assert_eq!(proof_of(&[0, 1, 2, 3], [1, 1]), Ok(()));
     // A producer may ask for a new id.
     assert_eq!(proof_of(&[0, 1, 2], [1, 2]), Ok(()));

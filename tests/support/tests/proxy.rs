@@ -112,7 +112,7 @@ async fn cut_requests_keep_the_rest_from_the_server() {
 }
 
 #[tokio::test]
-async fn dropped_answers_reach_nobody_though_the_server_sent_them() {
+async fn dropped_responses_never_arrive_though_the_server_sent_them() {
     let (proxy, _server) = echo().await.unwrap();
     let mut stream = TcpStream::connect(proxy.address()).await.unwrap();
     proxy.set(Fault::DropAnswers);

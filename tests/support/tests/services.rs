@@ -289,7 +289,7 @@ fn shared_services_answer() {
 }
 
 #[test]
-fn a_small_file_system_is_full_soon_and_read_only_when_told() {
+fn a_small_file_system_fills_quickly_and_turns_read_only_on_request() {
     let disk = Tmpfs::mount(64 * 1024).unwrap();
     let full = std::fs::write(disk.path().join("a"), vec![0; 128 * 1024]).unwrap_err();
     assert_eq!(full.kind(), ErrorKind::StorageFull);

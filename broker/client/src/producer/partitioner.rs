@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn partition_that_is_no_longer_available_is_left() {
+    fn unavailable_partition_is_abandoned() {
         let mut sticky = StickyPartitioner::starting_at(0);
         assert_eq!(sticky.choose(1, 100, &[0, 1]), Some(1));
         assert_eq!(sticky.choose(1, 100, &[0]), Some(0));

@@ -346,7 +346,7 @@ async fn old_broker_is_asked_for_its_versions_again_in_its_form() {
 }
 
 #[tokio::test]
-async fn nobody_listening_is_unreachable_and_names_the_address() {
+async fn closed_port_is_unreachable_and_names_the_address() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
@@ -358,7 +358,7 @@ async fn nobody_listening_is_unreachable_and_names_the_address() {
 }
 
 #[tokio::test]
-async fn bootstrap_goes_on_to_the_next_address() {
+async fn bootstrap_continues_to_the_next_address() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let dead = listener.local_addr().unwrap().to_string();
     drop(listener);

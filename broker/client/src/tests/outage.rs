@@ -36,7 +36,7 @@ async fn callers_of_a_broker_that_does_not_answer_fail_together() {
 }
 
 #[tokio::test]
-async fn callers_who_miss_a_topic_that_nobody_tells_of_fail_together() {
+async fn callers_waiting_for_unavailable_topic_metadata_fail_together() {
     let peer = Peer::start(|incoming| {
         let is_about_topic = incoming.key() == ApiKey::Metadata && {
             let request: MetadataRequest = incoming.decode();

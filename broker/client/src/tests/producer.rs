@@ -300,7 +300,7 @@ async fn record_above_the_producers_cap_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn dropped_producer_tells_those_who_wait() {
+async fn dropped_producer_notifies_waiters() {
     let peer = producing(World::default(), |_, _| Reaction::Ignore).await;
     let producer = producer(&peer, ProducerConfig::default()).await;
     let handle = send(&producer, "a").await.unwrap();
@@ -321,7 +321,7 @@ async fn partition_that_does_not_exist_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn batches_that_waited_too_long_behind_another_are_not_tried_any_more() {
+async fn batches_that_expire_in_the_queue_are_not_retried() {
     // Not the leader, after a while.
     let peer = producing(World::default(), |incoming, _| {
         Reaction::Later(Duration::from_millis(100), produced(incoming, (6, -1)))

@@ -99,7 +99,7 @@ async fn empty_range_asks_nothing() {
 }
 
 #[tokio::test]
-async fn connection_cut_in_mid_fetch_goes_on_from_the_position() {
+async fn connection_cut_in_mid_fetch_continues_from_the_position() {
     let peer = fetching(|incoming, nth| {
         let frame = incoming.frame(&tens(incoming));
         if nth % 2 == 1 {
@@ -152,7 +152,7 @@ async fn peer_that_never_answers_ends_in_a_timeout_with_place_and_cause() {
 }
 
 #[tokio::test]
-async fn empty_answer_is_no_end() {
+async fn empty_response_does_not_end_the_range() {
     let peer = fetching(|incoming, nth| {
         let empty = fetched(1000, &[], &[]);
         incoming.answer(&if nth % 3 == 2 { tens(incoming) } else { empty })
@@ -316,7 +316,7 @@ async fn response_too_large_to_read_is_a_batch_too_large() {
 }
 
 #[tokio::test]
-async fn corrupt_batch_is_named_and_what_precedes_it_comes() {
+async fn corrupt_batch_is_named_and_earlier_batches_are_delivered() {
     let mut corrupt = batch(10, 5, 10).to_vec();
     *corrupt.last_mut().unwrap() ^= 1;
     let corrupt = Bytes::from(corrupt);
@@ -358,7 +358,7 @@ async fn batches_out_of_order_are_corrupt() {
 }
 
 #[tokio::test]
-async fn hole_is_passed_by_the_header_behind_it() {
+async fn hole_is_skipped_using_the_next_header() {
     let peer = fetching(|incoming, _| {
         incoming.answer(&fetched(1000, &[], &[batch(0, 3, 10), batch(50, 10, 10)]))
     })
@@ -386,7 +386,7 @@ fn marker(base_offset: i64, control: ControlType) -> Bytes {
 }
 
 #[tokio::test]
-async fn aborted_batches_are_told_from_committed_ones() {
+async fn aborted_batches_are_distinguished_from_committed_ones() {
     use BatchKind::{Aborted, Control, Data};
     let peer = fetching(|incoming, _| {
         let batches = [
@@ -419,7 +419,7 @@ async fn aborted_batches_are_told_from_committed_ones() {
 }
 
 #[tokio::test]
-async fn offset_out_of_range_tells_where_the_log_is() {
+async fn offset_out_of_range_reports_the_log_range() {
     let world = World::default();
     *world.offsets.lock().unwrap() = (100, 200);
     let peer = fetching_in(world, |incoming, _| incoming.answer(&fetch_error(1))).await;
@@ -474,7 +474,7 @@ async fn moved_leader_is_followed() {
 }
 
 #[tokio::test]
-async fn topic_made_again_is_not_read_on() {
+async fn reading_stops_at_a_recreated_topic() {
     let world = World::default();
     let id = Arc::clone(&world.topic_id);
     let peer = fetching_in(world, move |incoming, nth| {
@@ -492,7 +492,7 @@ async fn topic_made_again_is_not_read_on() {
 }
 
 #[tokio::test]
-async fn error_that_cannot_heal_is_told_at_once() {
+async fn permanent_error_is_returned_at_once() {
     let peer = fetching(|incoming, _| incoming.answer(&fetch_error(29))).await;
     let (_, error) = offsets(&mut read(peer.config(), 0..30).await).await;
     let error = error.unwrap();

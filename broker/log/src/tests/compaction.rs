@@ -155,7 +155,7 @@ fn the_last_record_of_each_key_stays_at_its_offset_and_the_active_segment_is_lef
 }
 
 #[test]
-fn a_log_that_is_made_again_or_cut_has_not_been_compacted_beyond_its_end() {
+fn a_log_that_is_recreated_or_cut_has_not_been_compacted_beyond_its_end() {
     let mut fixture = Fixture::new(compacted());
     let mut log = fixture.create();
     let fill = |log: &mut PartitionLog| {
@@ -371,7 +371,7 @@ fn the_lag_and_the_ratio_say_when() {
 }
 
 #[test]
-fn a_batch_that_cannot_be_taken_apart_stays_whole_and_tombstones_behind_it_too() {
+fn an_unparsable_batch_stays_whole_and_so_do_later_tombstones() {
     let fixture = Fixture::new(LogConfig {
         max_decompressed_bytes: 2_000,
         ..compacted()

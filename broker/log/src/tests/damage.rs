@@ -151,7 +151,7 @@ fn a_disk_that_is_full_at_the_start_leaves_no_mark_of_a_clean_stop() {
 }
 
 #[test]
-fn a_disk_that_turns_read_only_refuses_appends_and_reads_go_on() {
+fn a_disk_that_turns_read_only_refuses_appends_and_reads_continue() {
     let fixture = Fixture::small_segments();
     let mut log = fixture.create();
     log.append_one(&batch(10), 0, 0).unwrap();
@@ -217,7 +217,7 @@ fn an_offset_beyond_the_log_is_damage_and_not_the_end() {
 }
 
 #[test]
-fn an_offset_that_no_segment_reaches_is_cut_off_the_end_and_the_log_goes_on() {
+fn an_offset_that_no_segment_reaches_is_cut_off_the_end_and_the_log_continues() {
     for clean in [true, false] {
         for offset in [i64::MAX - 100, 1 << 40] {
             let mut fixture = filled(clean);

@@ -132,7 +132,7 @@ fn partitions_are_found_again_with_topic_ids_and_names_that_hold_dashes() {
 }
 
 #[test]
-fn deleted_partitions_are_gone_and_their_readers_are_told() {
+fn deleted_partitions_are_gone_and_their_readers_are_notified() {
     let mut fixture = Fixture::small_segments();
     let mut log = fixture.create();
     log.append_one(&batch(10), 0, 0).unwrap();

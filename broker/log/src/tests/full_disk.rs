@@ -90,7 +90,7 @@ fn a_failure_of_an_index_of_any_kind_fails_no_flush() {
 }
 
 #[test]
-fn a_failed_sync_of_an_index_takes_the_log_off_line() {
+fn a_failed_sync_of_an_index_takes_the_log_offline() {
     let (fixture, mut log) = filled();
     fixture
         .disk

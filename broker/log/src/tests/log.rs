@@ -351,7 +351,7 @@ fn a_batch_above_the_segment_size_gets_a_segment_to_itself() {
 }
 
 #[test]
-fn truncate_cuts_whole_batches_and_appends_go_on_there() {
+fn truncate_cuts_whole_batches_and_appends_continue_there() {
     let mut fixture = Fixture::small_segments();
     let mut log = fixture.create();
     for epoch in 0..30 {
@@ -518,7 +518,7 @@ fn a_failed_index_write_does_not_fail_the_append() {
 }
 
 #[test]
-fn a_failed_sync_takes_the_log_off_line_until_it_is_opened_again() {
+fn a_failed_sync_takes_the_log_offline_until_it_is_opened_again() {
     let mut fixture = Fixture::small_segments();
     let mut log = fixture.create();
     log.append_one(&batch(1), 0, 0).unwrap();
@@ -575,7 +575,7 @@ fn a_flush_without_descriptors_fails_and_the_next_does_it_all() {
 }
 
 #[test]
-fn what_a_failed_sync_left_in_memory_is_written_again_by_the_next_open() {
+fn data_cached_after_a_failed_sync_is_rewritten_by_the_next_open() {
     let mut fixture = Fixture::small_segments();
     let mut log = fixture.create();
     log.append_one(&batch(1), 0, 0).unwrap();

@@ -70,7 +70,7 @@ fn a_directory_without_log_starts_says_nothing_of_its_first_segments() {
 }
 
 #[test]
-fn what_was_meant_to_go_is_never_a_hole_whatever_step_a_crash_comes_at() {
+fn intended_deletion_is_never_a_hole_after_a_crash_at_any_step() {
     use Operation::{Open, Remove, SyncDir, Write};
     for seed in 0..96_usize {
         let (mut fixture, mut log) = filled();
@@ -133,7 +133,7 @@ fn a_link_that_leads_nowhere_is_not_an_absent_segment() {
 }
 
 #[test]
-fn what_is_known_of_a_partition_outlives_the_absence_of_its_directory() {
+fn partition_state_outlives_a_missing_directory() {
     for link in [false, true] {
         let (mut fixture, log) = filled();
         fixture.log_dir().shutdown(vec![log], -1).unwrap();
@@ -166,7 +166,7 @@ fn what_is_known_of_a_partition_outlives_the_absence_of_its_directory() {
 }
 
 #[test]
-fn what_was_known_of_a_deleted_partition_is_forgotten() {
+fn state_of_a_deleted_partition_is_forgotten() {
     let (mut fixture, log) = filled();
     fixture.disk.inject(Fault::once(
         Operation::Open,

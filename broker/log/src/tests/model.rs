@@ -362,7 +362,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_log_is_a_vec_that_a_crash_cuts_behind_the_last_flush(
+    fn the_log_is_a_vec_that_a_crash_cuts_after_the_last_flush(
         steps in prop::collection::vec(step(), 1..40)
     ) {
         let mut pair = Pair::new();

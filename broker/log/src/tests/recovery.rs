@@ -123,7 +123,7 @@ fn a_torn_tail_is_cut_at_every_byte() {
 }
 
 #[test]
-fn zeros_and_garbage_behind_the_end_are_cut() {
+fn zeros_and_garbage_after_the_end_are_cut() {
     for (tail, reason) in [
         (vec![0; 5_000], "the bytes are zeros"),
         (vec![0; 7], "7 bytes are too few for a batch header"),

@@ -107,7 +107,7 @@ fn a_leap_further_than_an_index_can_say_survives_every_stop() {
 }
 
 #[test]
-fn a_bad_batch_behind_a_leap_leaves_nothing_written() {
+fn a_bad_batch_after_an_offset_gap_leaves_nothing_written() {
     let fixture = Fixture::small_segments();
     let mut log = fixture.create();
     let mut bad = BytesMut::from(&placed(1 << 40, 0).bytes()[..]);

@@ -130,7 +130,7 @@ fn nothing_goes_above_the_high_watermark_or_without_the_policy() {
 }
 
 #[test]
-fn the_active_segment_goes_too_and_offsets_go_on() {
+fn the_active_segment_is_deleted_too_and_offsets_continue() {
     let fixture = keeping(Some(HOUR_MS), None);
     let mut log = log_of(&fixture, &[0, 0]);
     assert_eq!(bases(&log.delete_old_segments(NOW_MS).unwrap()), [0, 2]);
@@ -150,7 +150,7 @@ fn a_slice_taken_before_is_read_after_its_segment_is_gone() {
 }
 
 #[test]
-fn what_was_deleted_stays_gone_over_any_crash() {
+fn deleted_records_stay_deleted_after_any_crash() {
     for seed in 0..40u64 {
         let mut fixture = keeping(Some(HOUR_MS), None);
         let mut log = log_of(&fixture, &[0, 0, NOW_MS, NOW_MS]);

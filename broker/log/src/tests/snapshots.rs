@@ -215,7 +215,7 @@ fn a_bad_or_missing_snapshot_costs_reading_only() {
 }
 
 #[test]
-fn a_snapshot_behind_the_log_end_is_not_believed() {
+fn a_snapshot_past_the_log_end_is_not_trusted() {
     let (mut fixture, log) = produced();
     fixture.log_dir().shutdown(vec![log], -1).unwrap();
     fixture.opened = None;
@@ -329,7 +329,7 @@ fn offsets_that_had_been_synced_and_are_gone_are_reported() {
 }
 
 #[test]
-fn producers_of_a_log_that_was_lost_below_its_start_may_go_on() {
+fn producers_of_a_log_that_was_lost_below_its_start_may_continue() {
     let (mut fixture, mut log) = produced();
     log.set_high_watermark(600);
     log.advance_log_start(455).unwrap();

@@ -221,7 +221,7 @@ fn a_batch_inside_a_damaged_one_is_not_taken_for_the_next() {
 }
 
 #[test]
-fn a_torn_write_behind_damage_is_cut_and_nothing_else() {
+fn a_torn_write_after_damage_is_cut_and_nothing_else() {
     let (mut fixture, segment, positions) = stopped(false, 10);
     let mut bytes = fs::read(&segment).unwrap();
     bytes[positions[3] + 16] ^= 1;
@@ -255,7 +255,7 @@ fn a_partition_that_was_elsewhere_at_a_clean_stop_is_recovered() {
 }
 
 #[test]
-fn the_false_offset_of_a_damaged_batch_ends_no_leader_epoch_behind_the_log() {
+fn the_false_offset_of_a_damaged_batch_ends_no_leader_epoch_past_the_log_end() {
     let fixture = Fixture::new(LogConfig {
         segment_bytes: 1_000,
         ..LogConfig::default()

@@ -238,7 +238,7 @@ fn script(text: &str) -> Vec<What> {
 type Row<'a> = (&'a str, i64, &'a [(i64, i64)]);
 
 #[test]
-fn open_and_aborted_transactions_are_told_over_rolls_stops_and_kills() {
+fn open_and_aborted_transactions_are_reported_over_rolls_stops_and_kills() {
     let table: [Row<'_>; 9] = [
         ("- -", 6, &[]),
         ("- 7d", 3, &[]),
@@ -298,7 +298,7 @@ fn the_index_has_kafkas_bytes() {
 }
 
 #[test]
-fn a_producer_of_an_open_transaction_is_told_and_does_not_expire() {
+fn a_producer_of_an_open_transaction_is_reported_and_does_not_expire() {
     let fixture = Fixture::new(config());
     let mut log = fixture.create();
     let mut source = Source::default();
@@ -365,7 +365,7 @@ fn a_transaction_that_began_below_the_log_start_holds_it_there_and_removed_segme
 }
 
 #[test]
-fn a_damaged_index_is_made_anew() {
+fn a_damaged_index_is_rebuilt() {
     let mut fixture = Fixture::new(config());
     let mut log = fixture.create();
     let mut source = Source::default();
@@ -418,7 +418,7 @@ fn an_entry_that_cannot_be_written_takes_the_append_back() {
 }
 
 #[test]
-fn a_log_that_goes_on_behind_a_gap_leaves_no_transaction_open() {
+fn a_log_that_continues_after_a_gap_leaves_no_transaction_open() {
     let mut fixture = Fixture::new(config());
     let mut log = fixture.create();
     let mut source = Source::default();
@@ -445,7 +445,7 @@ fn a_log_that_goes_on_behind_a_gap_leaves_no_transaction_open() {
 }
 
 #[test]
-fn open_transactions_are_aborted_where_nobody_will_end_them() {
+fn orphaned_open_transactions_are_aborted() {
     let mut fixture = Fixture::new(config());
     let mut log = fixture.create();
     let mut source = Source::default();
@@ -659,7 +659,7 @@ fn run(steps: &[Step], is_compacted: bool) {
 }
 
 #[test]
-fn an_entry_that_a_crash_has_torn_is_not_that_of_an_earlier_marker() {
+fn a_torn_entry_is_not_attributed_to_an_earlier_marker() {
     let steps = [
         Step::Append(vec![What::Data(2), What::Plain]),
         Step::Reopen { clean: false },
@@ -674,14 +674,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_decided_and_aborted_is_told_after_every_crash_and_cut(
+    fn decided_and_aborted_transactions_are_reported_after_every_crash_and_truncation(
         steps in prop::collection::vec(step(), 1..30)
     ) {
         run(&steps, false);
     }
 
     #[test]
-    fn what_compaction_leaves_is_told_aborted_if_it_was_and_committed_records_stay(
+    fn compaction_preserves_aborted_status_and_committed_records(
         steps in prop::collection::vec(step(), 1..30)
     ) {
         run(&steps, true);

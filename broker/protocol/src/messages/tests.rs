@@ -345,7 +345,7 @@ impl Visitor for CompareAcrossVersions {
 }
 
 #[test]
-fn what_a_version_cannot_express_is_refused_as_in_the_reference_crate() {
+fn values_a_version_cannot_express_are_refused_as_in_the_reference_crate() {
     let mut compare = CompareAcrossVersions {
         encoded: 0,
         refused: 0,

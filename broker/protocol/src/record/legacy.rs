@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_what_is_cut_off_are_told_apart() {
+    fn corruption_and_truncation_are_distinguished() {
         let whole = message(1, 0, 7, 1, Some(b"value"));
         for size in 0..whole.len() {
             let mut cut = batches_of_any_format(whole[..size].to_vec().into(), 100);

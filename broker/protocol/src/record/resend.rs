@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_numbered_anew_behind_compaction_and_behind_the_start() {
+    fn records_are_renumbered_after_compaction_and_after_the_start() {
         for compression in Compression::ALL {
             let batch = parse(source(compression));
             assert_eq!(sent(&batch, 502), expected(&[("c", 11), ("d", 13)]));

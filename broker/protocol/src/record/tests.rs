@@ -220,7 +220,7 @@ fn we_read_what_the_reference_crate_builds_in_every_codec() {
 }
 
 #[test]
-fn header_fields_are_those_of_the_records() {
+fn header_fields_match_the_records() {
     let batch = RecordBatch::parse(build(Compression::None, &varied())).unwrap();
     let header = batch.header();
     assert_eq!(header.size_in_bytes(), batch.bytes().len());
@@ -350,7 +350,7 @@ fn any_changed_byte_from_the_attributes_on_fails_the_checksum() {
 }
 
 #[test]
-fn control_batches_tell_what_they_end() {
+fn control_batches_report_their_marker() {
     for control_type in [
         ControlType::Abort,
         ControlType::Commit,

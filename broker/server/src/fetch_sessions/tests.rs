@@ -188,7 +188,7 @@ fn a_session_without_partitions_ends() {
 }
 
 #[test]
-fn requests_that_do_not_go_on_with_their_session_are_refused() {
+fn requests_that_do_not_continue_their_session_are_refused() {
     let (sessions, now) = (FetchSessions::new(10), Instant::now());
     let id = open(&sessions, &[("a", 0, 0)], now);
     let begin = |id, epoch, by_id| {
@@ -216,7 +216,7 @@ fn requests_that_do_not_go_on_with_their_session_are_refused() {
 }
 
 #[test]
-fn a_request_that_was_overtaken_is_told_so_and_changes_nothing() {
+fn an_overtaken_request_gets_an_error_and_changes_nothing() {
     let (sessions, now) = (FetchSessions::new(10), Instant::now());
     let id = open(&sessions, &[("a", 0, 0)], now);
     let (slow, asked) = sessions
@@ -239,7 +239,7 @@ fn epochs_go_round_without_zero() {
 }
 
 #[test]
-fn the_unused_and_then_the_smaller_give_way_and_nobody_else() {
+fn only_unused_and_then_smaller_sessions_are_evicted() {
     let (sessions, start) = (FetchSessions::new(2), Instant::now());
     let alive = |id| sessions.lock().entries.contains_key(&id);
     let small = open(&sessions, &[("a", 0, 0)], start);

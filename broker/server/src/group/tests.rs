@@ -249,7 +249,7 @@ fn the_leader_hears_of_all_members_and_everybody_gets_a_part() {
 }
 
 #[test]
-fn who_is_left_out_by_the_leader_does_not_keep_its_part() {
+fn a_member_omitted_by_the_leader_loses_its_assignment() {
     let (mut bench, leader) = Bench::stable();
     let mut second = bench.join(new_member());
     let mut first = bench.join(again(&leader));
@@ -261,7 +261,7 @@ fn who_is_left_out_by_the_leader_does_not_keep_its_part() {
 }
 
 #[test]
-fn a_member_that_is_told_its_id_joins_with_it_or_is_forgotten() {
+fn a_member_that_is_given_an_id_joins_with_it_or_is_forgotten() {
     let mut bench = Bench::new();
     let mut refused = bench.join(Join {
         needs_id: true,
@@ -320,7 +320,7 @@ fn a_member_not_heard_of_is_out_and_the_others_rebalance() {
 }
 
 #[test]
-fn who_does_not_join_again_in_time_is_out() {
+fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let (mut bench, leader) = Bench::stable();
     let mut second = bench.join(new_member());
     for _ in 0..7 {
@@ -334,7 +334,7 @@ fn who_does_not_join_again_in_time_is_out() {
 }
 
 #[test]
-fn who_does_not_sync_in_time_is_out() {
+fn a_member_that_does_not_sync_in_time_is_removed() {
     let mut bench = Bench::new();
     bench.config.initial_rebalance_delay = Duration::from_secs(1);
     let (mut one, mut two) = (bench.join(new_member()), bench.join(new_member()));
@@ -444,7 +444,7 @@ fn a_generation_too_large_for_the_journal_is_refused_and_the_group_stays() {
 }
 
 #[test]
-fn old_generations_and_strangers_are_told_so() {
+fn old_generations_and_unknown_members_get_errors() {
     let (mut bench, leader) = Bench::stable();
     assert_eq!(
         bench.heartbeat(&leader, 0),
@@ -587,7 +587,7 @@ fn a_client_that_leaves_while_it_waits_has_its_session_to_return() {
 }
 
 #[test]
-fn a_restored_group_goes_on_where_it_was() {
+fn a_restored_group_continues_where_it_was() {
     let (mut bench, leader) = Bench::stable();
     let stored = match bench.notebook.written.borrow().last().cloned() {
         Some(Entry::Group {
@@ -616,7 +616,7 @@ fn commit(bench: &mut Bench, topic: &str, offset: i64) {
 }
 
 #[test]
-fn who_may_commit_depends_on_the_state() {
+fn permission_to_commit_depends_on_the_state() {
     let (mut bench, leader) = Bench::stable();
     let mut check = |caller: &Caller| bench.with(|group, at| group.check_commit(caller, at));
     assert_eq!(check(&caller(&leader, 1)), Ok(()));
@@ -665,7 +665,7 @@ fn offsets_of_a_living_group_never_expire_and_of_an_empty_one_after_the_retentio
 }
 
 #[test]
-fn offsets_of_topics_that_nobody_reads_any_more_expire_in_a_living_group() {
+fn offsets_of_unsubscribed_topics_expire_in_an_active_group() {
     let (mut bench, _) = Bench::stable();
     bench.config.offsets_retention = Duration::from_secs(100);
     commit(&mut bench, "orders", 7);

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_leave_no_right_value_is_refused() {
+    fn changes_that_leave_an_invalid_value_are_refused() {
         for (refused, code) in [
             (change("cleanup.policy", APPEND, Some("shred")), 40),
             (change("retention.ms", APPEND, Some("5")), 40),

@@ -66,7 +66,7 @@ async fn asked_again_by_the_same_mirror_it_is_the_same_copy() {
 }
 
 #[tokio::test]
-async fn a_topic_is_that_of_one_mirror_until_it_ends() {
+async fn a_topic_belongs_to_one_mirror_until_it_ends() {
     let dir = TempDir::new().unwrap();
     let broker = open(&dir);
     let first = broker.mirror_targets()("mirror[0] (a:1)".to_owned());
@@ -84,7 +84,7 @@ async fn a_topic_is_that_of_one_mirror_until_it_ends() {
 }
 
 #[tokio::test]
-async fn a_copy_that_was_deleted_is_gone_and_made_anew() {
+async fn a_copy_that_was_deleted_is_gone_and_recreated() {
     let dir = TempDir::new().unwrap();
     let broker = open(&dir);
     let target = broker.mirror_targets()("mirror[0]".to_owned());
@@ -99,7 +99,7 @@ async fn a_copy_that_was_deleted_is_gone_and_made_anew() {
 }
 
 #[tokio::test]
-async fn a_leap_is_appended_and_what_follows_it() {
+async fn batches_are_appended_across_an_offset_gap() {
     let dir = TempDir::new().unwrap();
     let broker = open(&dir);
     let target = broker.mirror_targets()("mirror[0]".to_owned());
@@ -124,7 +124,7 @@ async fn partitions_that_cannot_be_made_do_not_stop_those_that_are_there() {
 }
 
 #[tokio::test]
-async fn settings_are_those_of_the_source_as_far_as_they_are_known() {
+async fn known_settings_match_the_source() {
     let dir = TempDir::new().unwrap();
     let broker = open(&dir);
     let target = broker.mirror_targets()("mirror[0]".to_owned());

@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_listener_uses_is_refused() {
+    fn settings_that_no_listener_uses_are_refused() {
         let config = Config {
             tls: Some(TlsConfig {
                 certificate_file: "a".into(),
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_half_set_is_refused() {
+    fn incomplete_settings_are_refused() {
         let config = Config {
             protocol: SecurityProtocol::SaslSsl,
             tls: Some(TlsConfig {

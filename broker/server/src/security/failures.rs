@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_client_says_is_one_line_of_bounded_length() {
+    fn client_text_becomes_one_line_of_bounded_length() {
         assert_eq!(printable("zoë o'hara"), "zoë o'hara");
         assert_eq!(
             printable("a\nb\x1b[31m\u{202e}"),

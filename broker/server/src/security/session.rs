@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_refused_is_named_with_the_mechanism() {
+    fn a_refused_user_is_named_with_the_mechanism() {
         let users = users();
         let proof = |mechanism: Mechanism| {
             Refusal::new("the proof of the password is wrong")

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_could_not_be_read_back_is_no_line() {
+    fn a_line_that_could_not_be_read_back_is_refused() {
         let secret = Secret::new("x");
         let line = |name, mechanism, iterations| user_line(name, mechanism, iterations, &secret);
         let scram = Mechanism::ScramSha512;

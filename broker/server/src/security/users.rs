@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn users_without_what_a_mechanism_on_offer_checks_are_nobody() {
+    fn users_without_credentials_for_an_enabled_mechanism_do_not_count() {
         let credential = Credential::derive(Hash::Sha256, "x", b"salt", 4096).stored_text();
         for (text, mechanisms, nobody) in [
             ("# nobody\n".to_owned(), Mechanism::ALL.as_slice(), true),

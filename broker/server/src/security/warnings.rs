@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_that_nobody_asks_for_are_odd() {
+    fn unused_certificates_cause_a_warning() {
         let listeners = [("first", "0.0.0.0:1", SecurityProtocol::SaslSsl)];
         for (auth, expected) in [
             (ClientAuth::None, vec![]),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_group_may_read_a_secret_and_nobody_else_may_more() {
+    fn a_secret_may_be_at_most_group_readable() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
         fs::write(&path, "x").unwrap();

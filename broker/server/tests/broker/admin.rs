@@ -354,7 +354,7 @@ async fn validating_creates_nothing_and_doubles_in_a_request_are_refused() {
 }
 
 #[tokio::test]
-async fn a_deleted_topic_is_gone_and_made_again_it_is_another() {
+async fn a_deleted_topic_is_gone_and_a_recreated_one_is_distinct() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 2).await;
@@ -560,7 +560,7 @@ async fn settings_of_the_broker_are_described_and_other_resources_are_refused() 
 }
 
 #[tokio::test]
-async fn log_directories_tell_sizes() {
+async fn log_directories_report_sizes() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 2).await;

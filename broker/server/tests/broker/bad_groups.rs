@@ -158,7 +158,7 @@ async fn names_of_groups_are_free_text_and_make_no_files() {
 }
 
 #[tokio::test]
-async fn names_longer_than_a_string_are_no_request() {
+async fn names_over_the_string_limit_make_a_request_invalid() {
     let (broker, mut bystander) = start(|_| {}).await;
     let mut wire = broker.connect().await;
     wire.send(&commit_request(&"x".repeat(0x8000), 1), 8).await;
@@ -300,7 +300,7 @@ async fn a_member_brings_no_more_than_a_mebibyte() {
 }
 
 #[tokio::test]
-async fn an_assignment_that_fits_no_record_is_refused_and_the_group_goes_on() {
+async fn an_assignment_that_fits_no_record_is_refused_and_the_group_continues() {
     let (broker, mut wire) = start(|_| {}).await;
     let large = Bytes::from(vec![1; (1 << 20) - 500]);
     let joined = join(&mut wire, "large", large).await;

@@ -50,7 +50,7 @@ fn codes(results: &[PartitionResult]) -> Vec<(i32, &'static str)> {
 }
 
 #[tokio::test]
-async fn elections_are_needed_only_where_the_log_is_off_line() {
+async fn elections_are_needed_only_where_the_log_is_offline() {
     let broker = TestBroker::start().await;
     broker.connect().await.create_topic("orders", 2).await;
     let folder = broker.stop().await;

@@ -184,7 +184,7 @@ async fn a_full_disk_leaves_the_log_as_it_was_and_compaction_comes_later() {
 }
 
 #[tokio::test]
-async fn what_a_client_produced_before_it_left_is_appended() {
+async fn records_produced_before_a_disconnect_are_appended() {
     const CLIENTS: i64 = 50;
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;

@@ -110,7 +110,7 @@ pub(crate) fn disk() -> Arc<Fillable> {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_appends_and_reads_go_on() {
+async fn a_full_disk_refuses_appends_and_reads_continue() {
     let disk = disk();
     let broker = broker_on(&disk).await;
     let mut wire = broker.connect().await;

@@ -57,7 +57,7 @@ async fn leaders(wire: &mut Wire) -> Vec<(i32, &'static str)> {
 }
 
 #[tokio::test]
-async fn a_partition_whose_disk_fails_goes_off_line_and_the_others_serve() {
+async fn a_partition_whose_disk_fails_goes_offline_and_the_others_serve() {
     let (broker, disk, mut wire) = broker(2).await;
     wire.append("orders", 0, batch(&["a"])).await;
     wire.append("orders", 1, batch(&["b"])).await;
@@ -108,7 +108,7 @@ async fn a_partition_whose_disk_fails_goes_off_line_and_the_others_serve() {
 }
 
 #[tokio::test]
-async fn a_fetch_that_waits_hears_that_its_partition_went_off_line() {
+async fn a_fetch_that_waits_hears_that_its_partition_went_offline() {
     let (broker, disk, mut wire) = broker(2).await;
     wire.append("orders", 0, batch(&["a"])).await;
     let mut waiting = broker.connect().await;

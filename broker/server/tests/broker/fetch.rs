@@ -31,7 +31,7 @@ async fn fetch_at_mid_batch_offset_returns_whole_batch() {
 }
 
 #[tokio::test]
-async fn offsets_outside_the_log_are_out_of_range_and_the_range_is_told() {
+async fn offsets_outside_the_log_are_out_of_range_and_the_range_is_reported() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;
@@ -459,7 +459,7 @@ async fn offsets_are_listed_by_end_and_by_time() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_leader_epoch_is_told() {
+async fn the_end_of_a_leader_epoch_is_reported() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;
@@ -494,7 +494,7 @@ async fn epoch_end(wire: &mut Wire, leader_epoch: i32) -> (&'static str, i32, i6
 }
 
 #[tokio::test]
-async fn a_fetcher_whose_log_diverged_is_told_where() {
+async fn a_fetcher_whose_log_diverged_gets_the_divergence_point() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;

@@ -63,7 +63,7 @@ async fn topic_id(wire: &mut Wire, topic: &str) -> Uuid {
 }
 
 #[tokio::test]
-async fn a_session_tells_only_what_is_new_and_serves_in_turns() {
+async fn a_session_returns_only_changes_and_rotates_partitions() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("a", 2).await;

@@ -148,7 +148,7 @@ async fn loaded(wire: &mut Wire) {
 }
 
 #[tokio::test]
-async fn two_members_share_a_generation_and_one_goes_on_when_the_other_leaves() {
+async fn two_members_share_a_generation_and_one_continues_when_the_other_leaves() {
     let broker = broker().await;
     let (mut one, mut two) = (broker.connect().await, broker.connect().await);
     one.create_topic("orders", 2).await;
@@ -410,7 +410,7 @@ async fn groups_are_listed_deleted_and_forgotten_with_their_topic() {
 }
 
 #[tokio::test]
-async fn a_stop_answers_those_who_wait() {
+async fn shutdown_responds_to_pending_requests() {
     let broker = broker().await;
     let (mut one, mut two) = (broker.connect().await, broker.connect().await);
     loaded(&mut one).await;

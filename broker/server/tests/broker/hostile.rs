@@ -43,7 +43,7 @@ fn request(key: i16, version: i16, rest: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_request_close_their_connection_only() {
+async fn malformed_requests_close_their_connection_only() {
     let broker = TestBroker::start_with(|config| {
         config.max_request_bytes = ByteSize::mib(2);
     })
@@ -309,7 +309,7 @@ async fn requests_wait_for_the_bytes_in_flight_and_all_are_served() {
 }
 
 #[tokio::test]
-async fn announced_requests_that_do_not_come_keep_nobody_from_producing() {
+async fn announced_requests_that_never_arrive_do_not_block_producers() {
     let broker = TestBroker::start().await;
     broker.connect().await.create_topic("orders", 1).await;
     let mut holders = Vec::new();
@@ -344,7 +344,7 @@ async fn a_large_request_without_records_is_not_read() {
 }
 
 #[tokio::test]
-async fn a_large_request_without_records_is_not_handled_behind_one_with_records_either() {
+async fn a_large_request_without_records_is_not_handled_after_one_with_records_either() {
     let broker = TestBroker::start_with(|config| {
         config.max_message_bytes = ByteSize::mib(12);
     })
@@ -364,7 +364,7 @@ async fn a_large_request_without_records_is_not_handled_behind_one_with_records_
 }
 
 #[tokio::test]
-async fn what_a_request_names_many_times_is_answered_once() {
+async fn duplicate_entries_in_a_request_are_returned_once() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 20).await;

@@ -168,7 +168,7 @@ async fn batches_of_many_partitions_come_in_one_request_and_keep_their_offsets()
 }
 
 #[tokio::test]
-async fn a_batch_that_cannot_be_appended_is_named_and_what_is_good_beside_it_is_taken() {
+async fn a_batch_that_cannot_be_appended_is_named_and_valid_ones_are_accepted() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     let epoch = begun(&mut wire, "orders", 2).await;
@@ -215,7 +215,7 @@ async fn a_batch_that_cannot_be_appended_is_named_and_what_is_good_beside_it_is_
 }
 
 #[tokio::test]
-async fn a_mirror_that_is_mistaken_about_the_end_is_told_where_it_is() {
+async fn a_mirror_with_the_wrong_log_end_gets_the_actual_one() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     let epoch = begun(&mut wire, "orders", 1).await;
@@ -252,7 +252,7 @@ async fn more_small_batches_than_are_taken_apart_at_once_are_all_appended_in_ord
 }
 
 #[tokio::test]
-async fn only_the_newest_mirror_writes_and_no_topic_that_is_no_copy() {
+async fn only_the_newest_mirror_writes_and_only_to_copies() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     let first = begun(&mut wire, "orders", 1).await;
@@ -313,7 +313,7 @@ async fn topic_id(wire: &mut Wire, topic: &str) -> Uuid {
 }
 
 #[tokio::test]
-async fn what_cannot_be_a_copy_is_refused_by_name_and_changes_nothing() {
+async fn an_invalid_copy_is_refused_by_name_and_changes_nothing() {
     let broker = TestBroker::start_with(|config| config.max_partitions = 20).await;
     let mut wire = broker.connect().await;
     wire.create_topic("own", 1).await;
@@ -391,7 +391,7 @@ async fn what_cannot_be_a_copy_is_refused_by_name_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn what_is_only_validated_changes_nothing() {
+async fn validate_only_changes_nothing() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     let mut request = begin_request("orders", 2);
@@ -418,7 +418,7 @@ async fn what_is_only_validated_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_broker_that_was_started_again_takes_nothing_before_the_mirror_begins_anew() {
+async fn a_restarted_broker_accepts_nothing_until_the_mirror_begins_again() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     let epoch = begun(&mut wire, "orders", 1).await;
@@ -446,7 +446,7 @@ async fn a_broker_that_was_started_again_takes_nothing_before_the_mirror_begins_
 }
 
 #[tokio::test]
-async fn who_holds_the_newest_mirror_epoch_fences_nobody_and_who_holds_another_is_told() {
+async fn holding_the_newest_mirror_epoch_fences_no_mirror_and_holding_another_is_an_error() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     let epoch = begun(&mut wire, "orders", 1).await;
@@ -486,7 +486,7 @@ async fn who_holds_the_newest_mirror_epoch_fences_nobody_and_who_holds_another_i
 }
 
 #[tokio::test]
-async fn settings_are_those_of_the_source_and_partitions_that_cannot_be_made_are_told() {
+async fn settings_match_the_source_and_partitions_that_cannot_be_created_are_reported() {
     let broker = TestBroker::start_with(|config| config.max_partitions = 2).await;
     let mut wire = broker.connect().await;
     let set = |name: &str, value: &str| MirrorSetting {
@@ -576,7 +576,7 @@ async fn a_copy_begins_where_its_source_does_and_forgets_with_it() {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_for_a_while_and_an_off_line_partition_until_it_is_mended() {
+async fn a_full_disk_refuses_for_a_while_and_an_offline_partition_until_it_is_mended() {
     let broker = TestBroker::start_with(|config| config.min_free_bytes = ByteSize(1 << 60)).await;
     let mut wire = broker.connect().await;
     let epoch = begun(&mut wire, "orders", 2).await;
@@ -686,7 +686,7 @@ async fn lengths_that_lie_end_the_connection_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn who_has_not_authenticated_is_not_answered() {
+async fn an_unauthenticated_client_gets_no_response() {
     let edit = |config: &mut Config| {
         config.protocol = SecurityProtocol::SaslPlaintext;
         config.sasl = Some(SaslConfig {

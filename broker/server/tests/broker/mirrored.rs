@@ -290,7 +290,7 @@ async fn records_sent_from_their_file_come_with_the_aborted_ones_too_and_end_at_
 }
 
 #[tokio::test]
-async fn a_time_behind_the_last_stable_offset_is_not_found_by_who_reads_committed_records() {
+async fn read_committed_finds_no_timestamp_past_the_last_stable_offset() {
     let broker = TestBroker::start().await;
     let mut copied = Copied::begin(&broker).await;
     copied.append(&broker, &[Data(7, "a"), Plain("b")]).await;

@@ -97,7 +97,7 @@ async fn commit(wire: &mut Wire, offset: i64) -> &'static str {
 }
 
 #[tokio::test]
-async fn groups_whose_partition_is_off_line_are_not_told_that_they_have_no_offsets() {
+async fn groups_on_an_offline_partition_are_not_reported_as_having_no_offsets() {
     let edit = |config: &mut broker_server::Config| config.groups.offsets_partitions = 1;
     let broker = TestBroker::start_with(edit).await;
     let mut wire = broker.connect().await;
@@ -125,7 +125,7 @@ async fn groups_whose_partition_is_off_line_are_not_told_that_they_have_no_offse
 }
 
 #[tokio::test]
-async fn groups_that_are_lost_for_good_begin_anew_once_their_topic_is_deleted() {
+async fn permanently_lost_groups_start_over_once_their_topic_is_deleted() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;
@@ -168,7 +168,7 @@ async fn groups_of_which_a_record_is_damaged_are_not_served_as_if_it_had_never_b
 }
 
 #[tokio::test]
-async fn a_change_of_its_topic_leaves_the_leader_epoch_of_a_partition_that_is_off_line() {
+async fn a_change_of_its_topic_leaves_the_leader_epoch_of_a_partition_that_is_offline() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 2).await;
@@ -187,7 +187,7 @@ async fn a_change_of_its_topic_leaves_the_leader_epoch_of_a_partition_that_is_of
 }
 
 #[tokio::test]
-async fn a_topic_with_a_partition_that_cannot_be_opened_can_be_deleted_and_made_again() {
+async fn a_topic_with_a_partition_that_cannot_be_opened_can_be_deleted_and_recreated() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 2).await;
@@ -202,7 +202,7 @@ async fn a_topic_with_a_partition_that_cannot_be_opened_can_be_deleted_and_made_
 }
 
 #[tokio::test]
-async fn the_directory_of_another_topic_takes_only_its_partition_off_line() {
+async fn the_directory_of_another_topic_takes_only_its_partition_offline() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 2).await;

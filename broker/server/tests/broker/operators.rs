@@ -72,7 +72,7 @@ async fn wait_for(admin: SocketAddr, name: &str, value: f64) {
 }
 
 #[tokio::test]
-async fn what_was_done_is_counted() {
+async fn operations_are_counted() {
     let broker = broker().await;
     let admin = broker.admin.unwrap();
     ready(admin).await;
@@ -123,7 +123,7 @@ async fn what_was_done_is_counted() {
 }
 
 #[tokio::test]
-async fn partitions_of_deleted_topics_are_not_told_of_any_more() {
+async fn partitions_of_deleted_topics_are_not_reported_any_more() {
     let broker = broker().await;
     let admin = broker.admin.unwrap();
     let mut wire = broker.connect().await;
@@ -197,7 +197,7 @@ async fn while_it_drains_the_broker_is_alive_and_not_ready() {
 }
 
 #[tokio::test]
-async fn who_opens_connections_and_asks_nothing_keeps_nobody_out() {
+async fn idle_connections_do_not_lock_out_other_clients() {
     let broker = broker().await;
     let admin = broker.admin.unwrap();
     let mut silent = Vec::new();

@@ -88,7 +88,7 @@ async fn other_requests_between_them_are_answered_in_their_turn() {
 }
 
 #[tokio::test]
-async fn what_came_before_a_request_that_is_none_is_appended_and_answered() {
+async fn requests_before_a_malformed_one_are_appended_and_acknowledged() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;

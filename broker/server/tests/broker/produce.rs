@@ -343,7 +343,7 @@ async fn transactions_are_refused_in_so_many_words() {
 }
 
 #[tokio::test]
-async fn without_acknowledgement_there_is_no_answer() {
+async fn acks_zero_gets_no_response() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;

@@ -66,7 +66,7 @@ async fn a_killed_broker_recovers_and_its_leader_epochs_rise() {
 }
 
 #[tokio::test]
-async fn a_torn_tail_is_cut_and_the_log_goes_on() {
+async fn a_torn_tail_is_cut_and_the_log_continues() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;
@@ -93,7 +93,7 @@ async fn a_torn_tail_is_cut_and_the_log_goes_on() {
 }
 
 #[tokio::test]
-async fn records_that_were_stored_for_good_and_are_gone_are_reported_and_the_log_goes_on() {
+async fn lost_durable_records_are_reported_and_the_log_continues() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;
@@ -119,7 +119,7 @@ async fn records_that_were_stored_for_good_and_are_gone_are_reported_and_the_log
 }
 
 #[tokio::test]
-async fn an_idempotent_producer_goes_on_over_a_kill() {
+async fn an_idempotent_producer_continues_after_a_kill() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;
@@ -205,7 +205,7 @@ async fn an_empty_partition_of_a_creation_that_was_cut_short_is_removed() {
 }
 
 #[tokio::test]
-async fn a_partition_without_its_directory_is_off_line_and_the_others_serve() {
+async fn a_partition_without_its_directory_is_offline_and_the_others_serve() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 2).await;

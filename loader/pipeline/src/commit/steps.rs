@@ -133,7 +133,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(60);
 
     #[tokio::test]
-    async fn a_lost_answer_to_a_directory_is_no_trouble() {
+    async fn a_lost_mkdir_response_is_harmless() {
         let (_dir, store, root) = bench(PATIENCE);
         for fault in [Fault::LoseAnswer, Fault::LoseRequest] {
             store.add(Rule::on(Operation::Mkdir, fault));

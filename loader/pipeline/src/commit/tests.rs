@@ -183,7 +183,7 @@ async fn a_lost_answer_to_the_publishing_rename_is_looked_up_and_not_repeated_bl
 }
 
 #[tokio::test]
-async fn a_rename_that_did_not_happen_though_nobody_knew_is_done_again() {
+async fn an_ambiguous_rename_that_did_not_happen_is_retried() {
     let bench = Bench::new().await;
     let staged = bench.staged("c").await;
     let unknown = Fault::fail(|call| loader_store::Error::OutcomeUnknown {
@@ -249,7 +249,7 @@ async fn a_store_that_cannot_be_asked_after_a_lost_answer_is_said_to_be_unknown(
 }
 
 #[tokio::test]
-async fn a_directory_in_which_a_slow_driver_planned_anew_is_not_run_by_the_old_plan() {
+async fn a_directory_replanned_by_a_slow_driver_is_not_run_by_the_old_plan() {
     let bench = Bench::new().await;
     let (sleeper, plan, _) = bench.staged("c").await;
     // The claiming driver finds a matching plan, which is replaced before its rename.
@@ -325,7 +325,7 @@ async fn a_name_that_looks_like_a_run_is_not_passed_over() {
 }
 
 #[tokio::test]
-async fn a_run_published_between_two_looks_is_no_run_that_vanished() {
+async fn a_run_published_between_two_checks_does_not_count_as_vanished() {
     let bench = Bench::new().await;
     bench.publish(&bench.staged("c").await).await.unwrap();
     let second = bench.staged("d").await;

@@ -265,7 +265,7 @@ fn every_way_in_which_offsets_are_gone_stops_the_plan_and_can_be_accepted() {
 }
 
 #[test]
-fn an_epoch_that_reaches_our_end_is_no_truncation() {
+fn an_epoch_that_reaches_our_end_is_not_a_truncation() {
     let job = job("");
     let manifest = loaded(&planned(&job, None, &source(&[Ok(log(0, 20))])), None);
     let epoch = Some(EpochEnd {

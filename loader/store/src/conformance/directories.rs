@@ -57,7 +57,7 @@ pub(super) async fn mkdirs_makes_parents_and_repeats(store: &dyn Store, dir: &St
     holds(store, &file, "content").await;
 }
 
-pub(super) async fn stat_tells_kind_length_and_time(store: &dyn Store, dir: &StorePath) {
+pub(super) async fn stat_reports_kind_length_and_time(store: &dyn Store, dir: &StorePath) {
     let (file, later, directory) = (dir.join("file"), dir.join("later"), dir.join("directory"));
     put(store, &file, "12345").await;
     put(store, &later, "").await;

@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn exists_and_leased_are_told_apart_by_the_text() {
+    fn exists_and_leased_are_distinguished_by_the_text() {
         let exists = "/a/lease for client 127.0.0.1 already exists\n\tat java";
         let got = error(
             Operation::Create,
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn what_hdfs_native_knows_of_datanodes_is_not_poured_out() {
+    fn datanode_details_from_hdfs_native_are_omitted() {
         let text = "All DataNodes failed: [DatanodeInfoProto { id: DatanodeIdProto { .. } }]";
         let got = error(
             Operation::Read,

@@ -125,7 +125,7 @@ async fn links_are_followed_by_reads_and_removed_by_delete() {
 }
 
 #[tokio::test]
-async fn a_dangling_link_is_no_free_name() {
+async fn a_dangling_link_occupies_its_name() {
     let (_temp, root) = scratch();
     let store = LocalStore::new();
     let (source, link) = (root.join("source"), root.join("run=000001"));
@@ -157,7 +157,7 @@ async fn a_name_that_is_not_utf_8_is_an_error_not_an_omission() {
 }
 
 #[tokio::test]
-async fn other_volumes_are_told() {
+async fn other_volumes_are_detected() {
     let (_temp, root) = scratch();
     let source = root.join("source");
     let store = LocalStore::new();
@@ -186,7 +186,7 @@ async fn two_deletions_of_one_tree_both_end_well() {
 }
 
 #[tokio::test]
-async fn a_full_device_is_no_space() {
+async fn a_full_device_reports_no_space() {
     // Linux's device that is always full.
     let full = StorePath::new("/dev/full").unwrap();
     let error = LocalStore::new()
@@ -289,13 +289,13 @@ fn in_small_tmpfs(name: &str, directory: &StorePath, then: &str) -> Command {
 }
 
 #[test]
-fn a_full_disk_is_no_space() {
+fn a_full_disk_reports_no_space() {
     let (_temp, root) = scratch();
     assert_passes(in_small_tmpfs("inner_full_disk", &root, "true"));
 }
 
 #[tokio::test]
-#[ignore = "run in a small tmpfs by a_full_disk_is_no_space"]
+#[ignore = "run in a small tmpfs by a_full_disk_reports_no_space"]
 async fn inner_full_disk() {
     let (store, root) = (LocalStore::new(), inner_directory());
     let kept = root.join("kept");

@@ -145,7 +145,7 @@ fn cut_batches_are_sent_again_with_the_same_numbers() {
 }
 
 #[test]
-fn batch_behind_a_failed_one_is_out_of_order_and_only_sent_again() {
+fn batch_after_a_failed_one_is_out_of_order_and_only_retried() {
     let mut window = window(&[1, 2, 3]);
     let not_leader = refused(ErrorCode::NotLeaderOrFollower);
     let out_of_order = || refused(ErrorCode::OutOfOrderSequenceNumber);
@@ -158,7 +158,7 @@ fn batch_behind_a_failed_one_is_out_of_order_and_only_sent_again() {
 }
 
 #[test]
-fn batch_confirmed_behind_a_cut_one_is_done_and_the_cut_one_is_sent_again() {
+fn batch_confirmed_after_a_cut_one_is_done_and_the_cut_one_is_sent_again() {
     let mut window = window(&[1, 2]);
     let settlement = window.settle(vec![cut(), appended(40)], Instant::now());
     assert_eq!(outcomes(&settlement), [Ok(40)]);
@@ -166,7 +166,7 @@ fn batch_confirmed_behind_a_cut_one_is_done_and_the_cut_one_is_sent_again() {
 }
 
 #[test]
-fn refused_batch_fails_and_those_behind_it_get_new_numbers_only_when_proven_absent() {
+fn refused_batch_fails_and_later_ones_are_renumbered_only_when_proven_absent() {
     let mut window = window(&[1, 2, 3]);
     let invalid = refused(ErrorCode::InvalidRecord);
     let settlement = window.settle(vec![invalid, cut()], Instant::now());
@@ -195,7 +195,7 @@ fn batches_before_one_that_the_broker_knows_are_in_the_log() {
 }
 
 #[test]
-fn batch_out_of_order_is_not_sent_anew_while_the_broker_may_have_one_behind_it() {
+fn out_of_order_batch_is_not_renumbered_while_the_broker_may_have_a_later_one() {
     let mut window = window(&[1, 2]);
     window.settle(vec![cut(), cut()], Instant::now());
     let out_of_order = || refused(ErrorCode::OutOfOrderSequenceNumber);
@@ -205,7 +205,7 @@ fn batch_out_of_order_is_not_sent_anew_while_the_broker_may_have_one_behind_it()
 }
 
 #[test]
-fn batches_that_nothing_explains_the_absence_of_are_told_as_unknown() {
+fn inexplicably_missing_batches_are_reported_as_unknown() {
     let mut window = window(&[1, 2, 3]);
     window.settle(vec![cut(), cut()], Instant::now());
     let out_of_order = || refused(ErrorCode::OutOfOrderSequenceNumber);
@@ -267,7 +267,7 @@ fn batch_is_given_up_at_its_deadline_with_the_last_cause() {
 }
 
 #[test]
-fn batches_that_a_deposed_leader_may_have_appended_are_not_doubled() {
+fn batches_that_a_deposed_leader_may_have_appended_are_not_duplicated() {
     for code in [
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::UnknownTopicOrPartition,

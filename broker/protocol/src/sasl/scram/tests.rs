@@ -65,7 +65,7 @@ fn the_right_password_passes_and_no_other_does() {
 }
 
 #[test]
-fn what_is_stored_comes_back() {
+fn stored_credentials_round_trip() {
     for hash in [Hash::Sha256, Hash::Sha512] {
         let stored = Credential::derive(hash, "pass,word", &SALT, 5000);
         assert_eq!(Credential::parse(hash, &stored.stored_text()), Ok(stored));

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_retention_would_delete_at_once_is_known() {
+    fn records_that_retention_would_delete_at_once_are_detected() {
         let window = Window::new(&LogConfig::default(), NOW_MS);
         let week = 7 * 24 * 3_600_000;
         assert!(window.is_expired(NOW_MS - week - 1) && window.is_expired(NOW_MS / 1000));

@@ -48,7 +48,7 @@ async fn every_protocol_and_mechanism_lets_the_client_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_listener_tells_its_own_advertised_address() {
+async fn a_listener_reports_its_own_advertised_address() {
     let pki = Pki::new();
     let broker = broker_with(&pki, |config| {
         config.advertised = Some("inside.example.com:1".to_owned());
@@ -68,7 +68,7 @@ async fn a_listener_tells_its_own_advertised_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_password_and_an_unknown_user_are_told_the_same() {
+async fn a_wrong_password_and_an_unknown_user_get_the_same_error() {
     let pki = Pki::new();
     let broker = broker_with(&pki, |_| {}).await;
     for mechanism in Mechanism::ALL {
@@ -95,7 +95,7 @@ async fn a_wrong_password_and_an_unknown_user_are_told_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mechanism_that_is_not_on_offer_is_told_with_those_that_are() {
+async fn a_disabled_mechanism_is_reported_with_the_enabled_ones() {
     let pki = Pki::new();
     let broker = broker_with(&pki, |config| {
         let mut sasl = sasl();
@@ -122,7 +122,7 @@ async fn a_mechanism_that_is_not_on_offer_is_told_with_those_that_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_that_is_no_proof_is_refused_for_its_reason() {
+async fn an_invalid_certificate_is_refused_with_the_reason() {
     let pki = Pki::new();
     let other = Authority::new(pki.path(), "other").unwrap();
     for (host, expected) in [
@@ -199,7 +199,7 @@ async fn clients_without_a_good_certificate_stay_out_where_one_is_required() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_wrong_kind_of_listener_is_told_apart_from_a_dead_broker() {
+async fn the_wrong_kind_of_listener_is_distinguished_from_a_dead_broker() {
     let pki = Pki::new();
     let broker = broker_with(&pki, |_| {}).await;
     let soon = |name: &str| ClientConfig {
@@ -279,7 +279,7 @@ async fn certificates_and_users_are_read_again_when_their_files_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_end_of_the_certificate_is_told_and_follows_the_file() {
+async fn certificate_expiry_is_reported_and_follows_the_file() {
     let pki = Pki::new();
     let old = pki.authority.expired_host("old", HOSTS).unwrap();
     let broker = broker_with(&pki, |config| {

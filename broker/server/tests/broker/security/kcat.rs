@@ -30,7 +30,7 @@ fn kcat(arguments: &[&str], settings: &[String], input: &str) -> Output {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kcat_is_let_in_by_every_protocol_and_mechanism() {
+async fn kcat_authenticates_with_every_protocol_and_mechanism() {
     let pki = Pki::new();
     let client = pki.authority.client("kcat").unwrap();
     let broker = broker_with(&pki, |config| {

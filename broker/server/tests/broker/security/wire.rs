@@ -144,7 +144,7 @@ async fn a_step_that_does_not_fit_is_the_last() {
 }
 
 #[tokio::test]
-async fn a_failure_is_told_after_the_delay() {
+async fn a_failure_is_reported_after_the_delay() {
     let pki = Pki::new();
     let broker = broker_with(&pki, |config| {
         let mut sasl = sasl();
@@ -166,7 +166,7 @@ async fn a_failure_is_told_after_the_delay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn those_who_do_not_authenticate_hold_up_nobody_and_are_closed() {
+async fn unauthenticated_connections_block_no_others_and_are_closed() {
     let pki = Pki::new();
     let broker = broker_with(&pki, |config| {
         config.authentication_timeout = Duration::from_secs(2);

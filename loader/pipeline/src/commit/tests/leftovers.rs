@@ -45,7 +45,7 @@ async fn a_lease_is_judged_by_its_owners_word() {
 }
 
 #[tokio::test]
-async fn a_load_that_fails_while_it_looks_for_the_dead_leaves_nothing_behind() {
+async fn a_load_that_fails_while_scanning_for_dead_runs_leaves_nothing_behind() {
     let bench = Bench::new().await;
     let dead = bench.staged("c").await;
     dead.0.leave_for_next().await;
@@ -79,7 +79,7 @@ async fn a_load_that_fails_while_it_looks_for_the_dead_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn what_a_load_left_that_died_while_it_made_the_dataset_is_cleared_away() {
+async fn leftovers_of_a_crash_during_dataset_creation_are_removed() {
     let bench = Bench::new().await;
     let left = bench
         .place
@@ -106,7 +106,7 @@ async fn what_a_load_left_that_died_while_it_made_the_dataset_is_cleared_away() 
 }
 
 #[tokio::test]
-async fn a_quota_or_disk_that_only_our_own_leftovers_fill_locks_nobody_out() {
+async fn a_quota_or_disk_filled_by_our_own_leftovers_blocks_no_load() {
     let full = |of_quota: bool| {
         Fault::fail(move |call| {
             let (operation, path) = (call.operation, call.path.clone());
@@ -165,7 +165,7 @@ async fn a_quota_or_disk_that_only_our_own_leftovers_fill_locks_nobody_out() {
 }
 
 #[tokio::test]
-async fn a_lease_that_is_renewed_within_a_beat_is_that_of_a_living_run() {
+async fn a_lease_renewed_within_a_heartbeat_belongs_to_a_live_run() {
     let bench = Bench::new().await;
     let plan = first_sight("c", None);
     let short = Duration::from_millis(600);
@@ -189,7 +189,7 @@ async fn a_lease_that_is_renewed_within_a_beat_is_that_of_a_living_run() {
 }
 
 #[tokio::test]
-async fn what_was_assembled_for_a_plan_goes_with_it() {
+async fn assembled_output_is_removed_with_its_plan() {
     let bench = Bench::new().await;
     let (staging, plan, _) = bench.staged("c").await;
     let out = staging.paths().out(crate::layout::RunNumber(1));
@@ -207,7 +207,7 @@ async fn what_was_assembled_for_a_plan_goes_with_it() {
 }
 
 #[tokio::test]
-async fn two_that_make_a_dataset_at_once_go_on_with_the_one_that_is_there() {
+async fn concurrent_creators_of_a_dataset_continue_with_the_existing_one() {
     let bench = Bench::new().await;
     let place = Place {
         store: std::sync::Arc::new(bench.faults.clone().into_remote(Duration::from_secs(5))),
