@@ -124,7 +124,7 @@ fn refused(arguments: &[&str], data_dir: &Path) -> (String, Option<i32>) {
 }
 
 #[test]
-fn topics_are_made_grown_changed_and_deleted_with_a_line_each() {
+fn topics_are_created_grown_changed_and_deleted_with_a_line_each() {
     let broker = Broker::start();
     let none = broker.run(&["topics"]);
     assert_eq!(
@@ -201,7 +201,7 @@ fn topics_are_made_grown_changed_and_deleted_with_a_line_each() {
 }
 
 #[test]
-fn an_empty_variable_is_as_none() {
+fn an_empty_variable_counts_as_unset() {
     let mut command = logferry();
     command
         .args(["topics"])

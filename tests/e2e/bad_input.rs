@@ -372,7 +372,7 @@ fn values_that_cannot_be_meant_are_refused_together() {
 }
 
 #[test]
-fn one_directory_more_than_the_limit_fails_the_run_and_rejected_records_are_none() {
+fn one_directory_over_the_limit_fails_the_run_and_rejected_records_do_not_count() {
     let mut lines = events(0, 30, 10);
     lines.push("not json".to_owned());
     let broker = broker_with(&lines);
@@ -392,7 +392,7 @@ fn one_directory_more_than_the_limit_fails_the_run_and_rejected_records_are_none
 }
 
 #[test]
-fn a_dataset_is_not_made_inside_another() {
+fn a_dataset_is_not_created_inside_another() {
     let broker = broker_with(&events(0, 3, 100));
     let outer = Job::new(&broker.address, "events", "");
     outer.load().expect(0);

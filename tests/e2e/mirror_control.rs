@@ -120,7 +120,7 @@ fn a_topic_of_two_mirrors_is_copied_by_one_and_the_other_says_so() {
 }
 
 #[test]
-fn a_partition_without_its_directory_stands_still_alone() {
+fn a_partition_without_its_directory_stalls_alone() {
     let kafka = kafka();
     let topic = random_topic("mirrored");
     kafka.create_topic(&topic, 2, 1, &[]).unwrap();

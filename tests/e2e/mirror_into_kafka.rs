@@ -291,7 +291,7 @@ fn a_copy_that_is_deleted_under_load_is_recreated_and_whole() {
 }
 
 #[test]
-fn a_marker_meant_for_a_deleted_copy_does_not_make_the_new_one_a_strangers() {
+fn a_marker_meant_for_a_deleted_copy_does_not_make_the_new_one_foreign() {
     let (source, target) = (OurBroker::start(), kafka());
     let topic = random_topic("marker-only");
     source.create_topic(&topic, 1, &[]);
@@ -334,7 +334,7 @@ fn a_deleted_topic_does_not_come_back_from_its_copy_in_kafka() {
 }
 
 #[test]
-fn topics_that_would_go_in_circles_and_strangers_records_are_refused() {
+fn mirror_cycles_and_foreign_records_are_refused() {
     let broker = OurBroker::start();
     let (first, second) = (kafka().bootstrap(), broker.address.as_str());
     let topic = random_topic("circle");

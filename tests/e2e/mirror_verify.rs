@@ -90,7 +90,7 @@ fn bytes_of(batches: &[RecordBatch]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_copy_is_what_its_source_is() {
+fn a_copy_matches_its_source() {
     let kafka = kafka();
     let (topic, broker) = copy_of_sixty(kafka, "zstd");
     let (code, text) = told(&verify(kafka, &broker, &[]));

@@ -124,7 +124,7 @@ fn hdfs_that_refuses_is_named_and_well_again_has_everything() {
 }
 
 #[test]
-fn a_namenode_that_is_not_there_is_said_in_seconds() {
+fn an_unreachable_namenode_is_reported_in_seconds() {
     let broker = broker_with(10);
     let port = test_support::free_ports(1).unwrap()[0];
     let dataset = format!("hdfs://127.0.0.1:{port}/dataset");

@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_something_else_is_not_believed() {
+    fn a_response_to_another_request_is_rejected() {
         let appends = [append(1, 0), append(1, 3)];
         for answer in [
             response(&[]),

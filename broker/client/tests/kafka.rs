@@ -403,7 +403,7 @@ async fn group_offsets_are_committed_and_read_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_are_made_described_grown_and_deleted() {
+async fn topics_are_created_described_grown_and_deleted() {
     let client = connect().await;
     let topic = new_topic(&client, 2, &[("retention.ms", "12345")]).await;
     // Apache Kafka acknowledges a topic creation before every broker's metadata has the topic.

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn no_file_speaks_of_a_partition_that_is_forgotten_for_good() {
+    fn no_file_mentions_a_permanently_forgotten_partition() {
         let dir = tempfile::tempdir().unwrap();
         let checkpoints = open(dir.path());
         for topic in ["gone", "kept"] {

@@ -519,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_wait_are_found_and_cut_like_those_in_the_file() {
+    fn pending_entries_are_found_and_truncated_like_written_ones() {
         let dir = tempfile::tempdir().unwrap();
         let index = index(dir.path());
         let entries: Vec<_> = (0u32..100)

@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_not_durable_is_not_found_made_by_the_next_start() {
+    fn a_change_that_is_not_durable_is_absent_after_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let mut store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
         store.create_topic(&topic("kept"), &record(1)).unwrap();

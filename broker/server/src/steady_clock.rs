@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_ahead_that_lasts_a_day_is_believed() {
+    fn a_jump_ahead_that_lasts_a_day_is_trusted() {
         let mut state = state();
         let jumped = |hours: u32| START_MS + YEAR_MS + millis(hours * HOUR);
         assert_eq!(state.look(jumped(1), HOUR), START_MS + millis(HOUR));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slewed_clock_is_believed() {
+    fn a_slewed_clock_is_trusted() {
         let mut state = state();
         for hours in 1..100 {
             let slewed = START_MS + millis(hours * HOUR) + i64::from(hours) * 1000;

@@ -305,7 +305,7 @@ async fn settings_are_copied_and_omitted_ones_are_reported() {
 }
 
 #[tokio::test]
-async fn partitions_that_cannot_be_made_do_not_stop_those_that_are_there() {
+async fn partitions_that_cannot_be_created_do_not_stop_existing_ones() {
     let served = Served::start(|config| config.max_partitions = 3).await;
     let remote = served.remote().await;
     let first = follow(&remote, 2).await;

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn room_is_kept_until_the_last_slice_is_dropped() {
+    async fn a_reservation_is_kept_until_the_last_slice_is_dropped() {
         let memory = memory(8);
         let piece = memory.send(bytes(1 << 20)).await;
         let slice = piece.body.slice(10..20);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_piece_larger_than_all_the_room_goes_alone() {
+    async fn a_piece_larger_than_the_budget_is_sent_alone() {
         let memory = memory(8);
         let large = bytes(3 << 20);
         let piece = memory.send(large.clone()).await;

@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn safe_mode_before_any_change_is_said_at_once() {
+    async fn safe_mode_before_any_change_is_reported_at_once() {
         let (_temp, faults, store, root) = bench();
         store.stat(&root).await.unwrap();
         faults.add(Rule::on(Operation::Mkdir, safe_mode()).times(usize::MAX));

@@ -285,7 +285,7 @@ async fn after_a_failed_append_the_target_says_where_it_continues() {
 }
 
 #[tokio::test]
-async fn a_source_that_has_lost_what_was_copied_or_is_to_be_stops_its_partition() {
+async fn a_source_that_has_lost_copied_or_pending_records_stops_its_partition() {
     let (source, target) = (Source::start().await, Memory::default());
     source.create("t", &[1, 1]);
     source.append("t", 0, 10);

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_what_was_asked_for() {
+    fn memory_use_matches_the_requested_size() {
         let entries = OffsetMap::entries_in(1 << 20);
         let map = OffsetMap::new(entries);
         assert!(map.slots.len() * size_of::<Slot>() <= (1 << 20) + 100);

@@ -18,7 +18,7 @@ fn a_directory_is_in_use_though_its_lock_file_has_been_deleted() {
 }
 
 #[test]
-fn a_partition_whose_name_is_not_durable_is_not_made() {
+fn a_partition_whose_name_is_not_durable_is_not_created() {
     let fixture = Fixture::small_segments();
     let fault = Fault::once(Operation::SyncDir, "logs", io::ErrorKind::Other);
     fixture.disk.inject(fault);
@@ -30,7 +30,7 @@ fn a_partition_whose_name_is_not_durable_is_not_made() {
 }
 
 #[test]
-fn partitions_are_made_all_or_none_and_in_their_order() {
+fn partitions_are_created_all_or_none_and_in_order() {
     let fixture = Fixture::small_segments();
     let topic = TopicName::new("many").unwrap();
     let ids: Vec<_> = (0..20)

@@ -410,7 +410,7 @@ fn truncate_cuts_whole_batches_and_appends_continue_there() {
 }
 
 #[test]
-fn truncation_takes_back_what_producers_had_sent() {
+fn truncation_rolls_back_producer_state() {
     let fixture = Fixture::small_segments();
     let mut log = fixture.create();
     log.append_one(&sequenced(9, 0, 0, 3), 0, 0).unwrap();
@@ -688,7 +688,7 @@ fn open_files_are_bounded_whatever_is_read() {
 }
 
 #[test]
-fn a_segment_that_cannot_be_made_leaves_nothing_behind() {
+fn failed_segment_creation_leaves_nothing_behind() {
     let mut fixture = Fixture::small_segments();
     let mut log = fixture.create();
     log.append_one(&batch(30), 0, 0).unwrap();

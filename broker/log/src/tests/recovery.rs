@@ -228,7 +228,7 @@ fn offsets_that_go_back_are_cut() {
 }
 
 #[test]
-fn damage_in_what_was_synced_is_left_alone_and_reported() {
+fn damage_in_synced_data_is_left_alone_and_reported() {
     let mut fixture = killed(300);
     let all = segments(&fixture);
     // The length field of the second batch in a sealed segment; its index leads to the third, which is the last.

@@ -79,7 +79,7 @@ fn replicated_batches_keep_offsets_and_epochs() {
 }
 
 #[test]
-fn a_leap_further_than_an_index_can_say_survives_every_stop() {
+fn an_offset_gap_too_large_for_an_index_survives_every_stop() {
     const FAR: i64 = 1 << 33;
     let mut fixture = Fixture::small_segments();
     let mut log = fixture.create();

@@ -117,7 +117,7 @@ fn there_is_a_snapshot_for_each_segment_and_for_the_recovery_point() {
 }
 
 #[test]
-fn an_open_reads_the_ends_of_what_was_synced_and_no_more() {
+fn open_reads_only_the_tails_of_synced_data() {
     let (mut fixture, log) = produced();
     let size = log.size_in_bytes();
     let last = nth(0).bytes().len() as u64;

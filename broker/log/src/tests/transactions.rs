@@ -469,7 +469,7 @@ fn orphaned_open_transactions_are_aborted() {
 }
 
 #[test]
-fn compaction_drops_what_was_aborted_and_touches_nothing_undecided() {
+fn compaction_drops_aborted_records_and_touches_nothing_undecided() {
     let mut fixture = Fixture::new(LogConfig {
         compacted: true,
         ..config()

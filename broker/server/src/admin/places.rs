@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_so_many_places_and_takes_none_from_others() {
+    fn each_address_has_its_own_connection_limit() {
         let places = Arc::new(Places::new(3, 2));
         let other = places.enter(address(2)).unwrap();
         let first = places.enter(address(1)).unwrap();

@@ -82,7 +82,7 @@ fn open(sessions: &FetchSessions, asked: &[(&str, i32, i64)], now: Instant) -> i
 }
 
 #[test]
-fn an_incremental_answer_holds_what_is_new() {
+fn an_incremental_response_holds_only_changes() {
     let (sessions, now) = (FetchSessions::new(10), Instant::now());
     let all = [("a", 0, 5), ("a", 1, 5), ("b", 0, 5)];
     let (id, _, told) = exchange(&sessions, request(0, 0, &all), now, |_| at_rest()).unwrap();

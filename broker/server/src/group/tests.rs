@@ -216,7 +216,7 @@ fn code(code: ErrorCode) -> i16 {
 }
 
 #[test]
-fn the_leader_hears_of_all_members_and_everybody_gets_a_part() {
+fn the_leader_sees_all_members_and_each_gets_an_assignment() {
     let (mut bench, leader) = Bench::stable();
     let mut second = bench.join(new_member());
     assert!(waits(&mut second));

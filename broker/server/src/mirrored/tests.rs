@@ -111,7 +111,7 @@ async fn batches_are_appended_across_an_offset_gap() {
 }
 
 #[tokio::test]
-async fn partitions_that_cannot_be_made_do_not_stop_those_that_are_there() {
+async fn partitions_that_cannot_be_created_do_not_stop_existing_ones() {
     let dir = TempDir::new().unwrap();
     let broker = open(&dir);
     let target = broker.mirror_targets()("mirror[0]".to_owned());

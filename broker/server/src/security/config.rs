@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn listeners_need_what_their_protocol_says() {
+    fn listeners_require_the_settings_of_their_protocol() {
         let mut bad = listener("SSL", SecurityProtocol::Ssl);
         bad.advertised = Some("host:0".to_owned());
         let config = Config {

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn those_without_a_line_are_counted_by_reason_and_not_without_bound() {
+    fn unlogged_failures_are_counted_by_reason_up_to_a_limit() {
         let failures = Failures::default();
         assert_eq!(failures.due("first"), Some(Unsaid::default()));
         for reason in ["wrong", "late", "wrong"] {

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_settings_are_refused_with_what_would_be_right() {
+    fn bad_settings_are_refused_with_the_valid_values() {
         for (name, value, part) in [
             ("retention.ms", "-2", "from -1"),
             ("retention.ms", "soon", "whole number"),

@@ -140,7 +140,7 @@ async fn unknown_topics_are_created_only_where_request_and_configuration_allow_i
 }
 
 #[tokio::test]
-async fn the_brokers_own_topics_are_not_made_as_any_other() {
+async fn internal_topics_are_not_created_like_ordinary_ones() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     let asked = ["__consumer_offsets", "__transaction_state"];

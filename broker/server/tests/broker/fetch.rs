@@ -110,7 +110,7 @@ async fn unknown_topics_and_partitions_are_answered_each_for_itself() {
 }
 
 #[tokio::test]
-async fn an_answer_is_made_of_so_many_files_and_the_next_brings_the_rest() {
+async fn a_response_spans_a_limited_number_of_files_and_the_next_has_the_rest() {
     const PARTITIONS: i32 = 70;
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;

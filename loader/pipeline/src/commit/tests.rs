@@ -225,7 +225,7 @@ async fn a_lost_answer_after_which_another_driver_took_the_directory_is_a_fence(
 }
 
 #[tokio::test]
-async fn a_store_that_cannot_be_asked_after_a_lost_answer_is_said_to_be_unknown() {
+async fn an_unreachable_store_after_a_lost_response_gives_an_unknown_outcome() {
     let bench = Bench::new().await;
     let staged = bench.staged("c").await;
     bench

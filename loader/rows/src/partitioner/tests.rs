@@ -427,7 +427,7 @@ fn thousands_of_hours_make_as_many_groups() {
 }
 
 #[test]
-fn formats_are_limited_to_what_keeps_still_within_a_step() {
+fn formats_are_limited_to_fields_constant_within_a_step() {
     assert_eq!(step_ms("%Y-%m-%d"), Some(DAY));
     assert_eq!(step_ms("%Y%j %H"), Some(HOUR));
     assert_eq!(step_ms("%H:%M"), Some(60_000));

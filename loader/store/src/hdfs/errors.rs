@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_path_depends_on_what_was_asked() {
+    fn the_error_for_a_missing_path_depends_on_the_operation() {
         let class = "java.io.FileNotFoundException";
         let got = rpc(
             Operation::Rename,

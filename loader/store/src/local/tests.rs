@@ -289,13 +289,13 @@ fn in_small_tmpfs(name: &str, directory: &StorePath, then: &str) -> Command {
 }
 
 #[test]
-fn a_full_disk_reports_no_space() {
+fn a_full_disk_is_no_space() {
     let (_temp, root) = scratch();
     assert_passes(in_small_tmpfs("inner_full_disk", &root, "true"));
 }
 
 #[tokio::test]
-#[ignore = "run in a small tmpfs by a_full_disk_reports_no_space"]
+#[ignore = "run in a small tmpfs by a_full_disk_is_no_space"]
 async fn inner_full_disk() {
     let (store, root) = (LocalStore::new(), inner_directory());
     let kept = root.join("kept");

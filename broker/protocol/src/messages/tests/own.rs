@@ -168,7 +168,7 @@ fn errors_are_counted_wherever_they_stand() {
 }
 
 #[test]
-fn none_of_kafkas_numbers_is_ours() {
+fn our_api_keys_do_not_collide_with_kafkas() {
     assert!(ApiKey::MirrorBegin.is_ours() && ApiKey::MirrorMoveStart.is_ours());
     assert!(!ApiKey::DescribeTopicPartitions.is_ours());
     assert_eq!(ApiKey::from_i16(20_001), Some(ApiKey::MirrorAppend));

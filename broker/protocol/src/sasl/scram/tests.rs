@@ -195,7 +195,7 @@ fn kafkas_form_of_a_credential_is_read() {
 
 proptest! {
     #[test]
-    fn tokens_that_are_none_never_panic(token in prop::collection::vec(any::<u8>(), 0..200), text in "[a-z=,0-9]{0,60}") {
+    fn malformed_tokens_never_panic(token in prop::collection::vec(any::<u8>(), 0..200), text in "[a-z=,0-9]{0,60}") {
         for token in [token.as_slice(), text.as_bytes()] {
             let _refused = ClientFirst::parse(token);
             let (client, first) = Client::begin(Hash::Sha256, "alice").unwrap();
