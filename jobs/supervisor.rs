@@ -57,7 +57,7 @@ impl Supervisor {
 mod tests {
     use super::*;
 
-    fn told(socket: &UnixDatagram) -> String {
+    fn next_notification(socket: &UnixDatagram) -> String {
         let mut bytes = [0; 64];
         let length = socket.recv(&mut bytes).unwrap();
         String::from_utf8(bytes[..length].to_vec()).unwrap()
@@ -70,14 +70,14 @@ mod tests {
         let socket = UnixDatagram::bind(&path).unwrap();
         let supervisor = Supervisor::at(path.as_os_str()).unwrap();
         supervisor.tell("READY=1");
-        assert_eq!(told(&socket), "READY=1");
+        assert_eq!(next_notification(&socket), "READY=1");
 
         let name = format!("logferry-test-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
         let socket = UnixDatagram::bind_addr(&address).unwrap();
         let supervisor = Supervisor::at(format!("@{name}").as_ref()).unwrap();
         supervisor.tell("STOPPING=1");
-        assert_eq!(told(&socket), "STOPPING=1");
+        assert_eq!(next_notification(&socket), "STOPPING=1");
     }
 
     #[test]

@@ -84,7 +84,7 @@ async fn serve(
             reloader.reload();
         }
     };
-    let telling = async {
+    let notifying = async {
         tokio::select! {
             () = stop.cancelled() => {}
             ready = readiness.wait_for(|ready| *ready) => if ready.is_ok() {
@@ -105,7 +105,7 @@ async fn serve(
     let serving = async { tokio::join!(serving, mirroring).0 };
     tokio::select! {
         served = serving => served.map_err(broker_failure),
-        () = telling => Ok(()),
+        () = notifying => Ok(()),
         () = reloading => Ok(()),
     }
 }
@@ -179,7 +179,7 @@ mod tests {
         std::fs::write(users_file, format!("{before}{line}\n")).unwrap();
     }
 
-    async fn is_let_in(address: &str, name: &str, mechanism: Mechanism) -> bool {
+    async fn can_authenticate(address: &str, name: &str, mechanism: Mechanism) -> bool {
         let config = ClientConfig {
             sasl: Some(broker_client::SaslConfig {
                 mechanism,
@@ -224,12 +224,12 @@ mod tests {
             stop.clone(),
         );
         let using = async {
-            while !is_let_in(&address, "first", mechanism).await {}
-            assert!(is_let_in(&address, "first", Mechanism::ScramSha512).await);
+            while !can_authenticate(&address, "first", mechanism).await {}
+            assert!(can_authenticate(&address, "first", Mechanism::ScramSha512).await);
             add_user(&users_file, "second", mechanism);
-            assert!(!is_let_in(&address, "second", mechanism).await);
+            assert!(!can_authenticate(&address, "second", mechanism).await);
             kill_process(getpid(), Signal::HUP).unwrap();
-            while !is_let_in(&address, "second", mechanism).await {}
+            while !can_authenticate(&address, "second", mechanism).await {}
             stop.cancel();
         };
         let both = async { tokio::join!(serving, using) };

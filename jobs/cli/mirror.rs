@@ -179,7 +179,7 @@ async fn reach(
     target: &TargetSection,
     stop: &CancellationToken,
 ) -> Result<Option<Reached>, Failure> {
-    let mut told = None;
+    let mut last_logged = None;
     loop {
         let reached = tokio::select! {
             reached = connect(target) => reached,
@@ -190,10 +190,10 @@ async fn reach(
             Err(failure) if failure.exit() == Exit::Usage => return Err(failure),
             Err(failure) => {
                 let error = failure.report().trim_end().replace('\n', "; ");
-                if told.as_ref() != Some(&error) {
+                if last_logged.as_ref() != Some(&error) {
                     warn!(error, "cannot reach the target, retrying");
                 }
-                told = Some(error);
+                last_logged = Some(error);
             }
         }
         tokio::select! {

@@ -13,7 +13,7 @@ fn refused(text: &str) -> String {
 
 #[test]
 fn all_mistakes_are_reported_at_once_with_file_and_key() {
-    let told = refused(
+    let message = refused(
         r#"
         [broker]
         listn = "0.0.0.0:9092"
@@ -29,7 +29,7 @@ fn all_mistakes_are_reported_at_once_with_file_and_key() {
         listen = "127.0.0.1:9093"
         "#,
     );
-    let lines: Vec<&str> = told.lines().collect();
+    let lines: Vec<&str> = message.lines().collect();
     assert_eq!(lines[0], "error: configuration of the broker is not valid");
     for line in [
         "broker.toml: broker.listn: unknown key; did you mean `listen`?",
@@ -45,20 +45,23 @@ fn all_mistakes_are_reported_at_once_with_file_and_key() {
         "broker.toml: broker.listeners[0]: `name` is missing",
     ] {
         let line = format!("caused by: {line}");
-        assert!(lines.contains(&line.as_str()), "{line}\nin\n{told}");
+        assert!(lines.contains(&line.as_str()), "{line}\nin\n{message}");
     }
-    assert_eq!(lines.len(), 11, "{told}");
-    assert!(lines[10].starts_with("try: "), "{told}");
+    assert_eq!(lines.len(), 11, "{message}");
+    assert!(lines[10].starts_with("try: "), "{message}");
 }
 
 #[test]
 fn an_invalid_toml_line_is_named_and_not_shown() {
-    let told = refused("[broker.sasl]\nusers = {alice = \"s3cr3t\n");
+    let message = refused("[broker.sasl]\nusers = {alice = \"s3cr3t\n");
     assert!(
-        told.contains("broker.toml: TOML parse error at line 2"),
-        "{told}"
+        message.contains("broker.toml: TOML parse error at line 2"),
+        "{message}"
     );
-    assert!(!told.contains("s3cr3t") && !told.contains('|'), "{told}");
+    assert!(
+        !message.contains("s3cr3t") && !message.contains('|'),
+        "{message}"
+    );
 }
 
 #[test]
@@ -75,9 +78,9 @@ fn a_variable_that_only_looks_like_a_setting_is_reported() {
 
 #[test]
 fn a_mistake_is_not_reported_a_second_time_by_the_default_in_its_place() {
-    let told =
+    let message =
         refused("[broker]\nmax_request_bytes = \"10Megs\"\nrequest_bytes_in_flight = \"50MiB\"\n");
-    assert_eq!(told.matches("caused by").count(), 1, "{told}");
+    assert_eq!(message.matches("caused by").count(), 1, "{message}");
 }
 
 #[test]
@@ -86,27 +89,30 @@ fn a_key_that_is_left_out_as_wrong_is_not_reported_as_missing() {
     let file = folder.path().join("mirror.toml");
     let text = "[target]\nbrokers = \"a:1\"\n[[mirror]]\nbrokers = [\"b:1\"]\ntopics = [\"x\"]\n";
     std::fs::write(&file, text).unwrap();
-    let told = read_mirror(&file).unwrap_err().report();
-    assert_eq!(told.matches("caused by").count(), 1, "{told}");
-    assert!(told.contains("target.brokers: is text"), "{told}");
+    let message = read_mirror(&file).unwrap_err().report();
+    assert_eq!(message.matches("caused by").count(), 1, "{message}");
+    assert!(message.contains("target.brokers: is text"), "{message}");
 }
 
 #[test]
 fn a_misplaced_key_is_reported_with_its_proper_table() {
-    let told = refused("data_dir = \"x\"\n");
+    let message = refused("data_dir = \"x\"\n");
     let line =
         "caused by: broker.toml: data_dir: unknown key here; does it belong under `[broker]`?";
-    assert!(told.contains(line), "{told}");
-    let told = refused("[broker]\nlog_dirs = \"x\"\n");
-    assert!(told.contains("broker.log_dirs: unknown key\n"), "{told}");
+    assert!(message.contains(line), "{message}");
+    let message = refused("[broker]\nlog_dirs = \"x\"\n");
+    assert!(
+        message.contains("broker.log_dirs: unknown key\n"),
+        "{message}"
+    );
 }
 
 #[test]
 fn invalid_toml_is_reported_with_file_and_line() {
-    let told = refused("[broker]\nlisten = \n");
+    let message = refused("[broker]\nlisten = \n");
     assert!(
-        told.contains("caused by: broker.toml: ") && told.contains("line 2"),
-        "{told}"
+        message.contains("caused by: broker.toml: ") && message.contains("line 2"),
+        "{message}"
     );
 }
 
@@ -122,12 +128,12 @@ fn flags_go_first_and_are_named() {
     let config = read_broker(Some(&file), flags("b:2")).unwrap();
     assert_eq!(config.broker.listen, "b:2");
     assert_eq!(config.broker.data_dir, PathBuf::from("here"));
-    let told = read_broker(Some(&file), flags("nowhere"))
+    let message = read_broker(Some(&file), flags("nowhere"))
         .unwrap_err()
         .report();
     assert!(
-        told.contains("caused by: --listen: `nowhere` is not host:port"),
-        "{told}"
+        message.contains("caused by: --listen: `nowhere` is not host:port"),
+        "{message}"
     );
 }
 
@@ -146,21 +152,21 @@ fn kafkas_spelling_of_a_protocol_is_taken() {
 #[test]
 fn a_file_that_cannot_be_read_is_reported_with_cause_and_remedy() {
     let folder = tempfile::tempdir().unwrap();
-    let told = read_broker(Some(folder.path()), BrokerFlags::default())
+    let message = read_broker(Some(folder.path()), BrokerFlags::default())
         .unwrap_err()
         .report();
     assert!(
-        told.contains("Is a directory") && told.contains("try: name the file in it"),
-        "{told}"
+        message.contains("Is a directory") && message.contains("try: name the file in it"),
+        "{message}"
     );
     let missing = folder.path().join("none.toml");
-    let told = read_job(&missing).unwrap_err().report();
+    let message = read_job(&missing).unwrap_err().report();
     let expected = format!(
         "error: cannot read the configuration file {}\ncaused by: No such file or directory (os error 2)\n\
          try: correct the path, or create the file\n",
         missing.display()
     );
-    assert_eq!(told, expected);
+    assert_eq!(message, expected);
 }
 
 #[test]
@@ -170,7 +176,7 @@ fn a_job_files_mistakes_are_reported_together() {
     let text = "[source]\nbrokers = []\ntopics = [\"a\"]\nretry_deadline = \"60\"\nstrat = \"latest\"\n\
                 [output]\ndataset = \"\"\n";
     std::fs::write(&file, text).unwrap();
-    let told = read_job(&file).unwrap_err().report();
+    let message = read_job(&file).unwrap_err().report();
     for line in [
         "error: configuration of the job is not valid\n",
         "job.toml: source.strat: unknown key; did you mean `start`?",
@@ -178,18 +184,18 @@ fn a_job_files_mistakes_are_reported_together() {
         "job.toml: `source.brokers` is empty",
         "job.toml: `output.dataset` is empty",
     ] {
-        assert!(told.contains(line), "{line}\nin\n{told}");
+        assert!(message.contains(line), "{line}\nin\n{message}");
     }
 }
 
 #[test]
 fn a_secret_is_not_shown() {
-    let told = refused("[broker.sasl]\nusers = \"alice=hunter2\"\nmechanisms = \"hunter2\"\n");
+    let message = refused("[broker.sasl]\nusers = \"alice=hunter2\"\nmechanisms = \"hunter2\"\n");
     assert!(
-        told.contains("broker.sasl.users: must be a table"),
-        "{told}"
+        message.contains("broker.sasl.users: must be a table"),
+        "{message}"
     );
-    assert!(!told.contains("hunter2"), "{told}");
+    assert!(!message.contains("hunter2"), "{message}");
 }
 
 #[test]

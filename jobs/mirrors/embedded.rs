@@ -25,8 +25,8 @@ pub async fn run(
     for (index, section) in sections.into_iter().enumerate() {
         let mirror = Configured::new(index, section);
         let target = target(mirror.name.clone());
-        let told = Arc::clone(&mirror);
-        target.watch(move |now_ms| told.report(now_ms));
+        let watched = Arc::clone(&mirror);
+        target.watch(move |now_ms| watched.report(now_ms));
         let stop = stop.clone();
         running.spawn(async move {
             let target = |_: &Client| Embedded::new(target.clone());

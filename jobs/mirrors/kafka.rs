@@ -1,9 +1,9 @@
 //! Any Kafka cluster as a target: the mirror produces each batch again, exactly once.
 //!
 //! ```text
-//!  follow ─► the topic there: looked at first, then made or grown, and set as at the source
-//!  look ───► a partition is taken over; how far it is stands there, as an offset of the group logferry-mirror
-//!  append ─► one transaction: the records, and the offset of their source behind them
+//!  follow ─► inspect the target topic, create or grow it, and apply the source's settings
+//!  look ───► take over a partition; its position is stored as an offset of the group logferry-mirror
+//!  append ─► one transaction: the records, and the source offset after them
 //! ```
 //! - Offsets differ from the source's. Each record keeps its partition number, time, headers and codec.
 //! - A starting mirror fences the previous one, partition by partition. The name stored with the offset shows

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Configured;
 
-/// Pause between two checks that the target answers.
+/// Pause between two checks that the target responds.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The progress of this process's mirrors.
@@ -20,7 +20,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 pub struct MirrorPages {
     per_partition: bool,
     is_ready: AtomicBool,
-    /// The reason that the target does not answer, and the start of the outage.
+    /// The reason that the target does not respond, and the start of the outage.
     outage: Mutex<Option<(String, Instant)>>,
     mirrors: Mutex<Vec<Arc<Configured>>>,
 }
@@ -47,7 +47,7 @@ impl MirrorPages {
         mirrors.push(Arc::clone(mirror));
     }
 
-    /// Checks that the target answers, until it is dropped. A mirror with an idle source writes nothing, so
+    /// Checks that the target responds, until it is dropped. A mirror with an idle source writes nothing, so
     /// its partitions would not notice an outage.
     pub(crate) async fn watch(&self, target: &Client) {
         let mut failing_since = None;

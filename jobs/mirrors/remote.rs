@@ -1,10 +1,10 @@
 //! A logferry cluster as a target, which a separate process writes through the append API.
 //!
 //! ```text
-//!  follower ─► append ─┐                          ┌─ where it ends now
-//!  follower ─► append ─┼─► one request ─► answer ─┼─ it ended elsewhere: go on from there (an answer had been lost)
-//!  follower ─► append ─┘    ▲  no answer ──┘      └─ gone (started again, deleted, records lost): the mirror looks anew
-//!                           └─ again, in smaller requests (`appends`)
+//!  follower ─► append ─┐                            ┌─ the new log end
+//!  follower ─► append ─┼─► one request ─► response ─┼─ unexpected log end: continue there (a response was lost)
+//!  follower ─► append ─┘    ▲  no response ──┘      └─ gone (restarted, deleted, records lost): inspect it again
+//!                           └─ retry in smaller requests (`appends`)
 //! ```
 //! - Appends that wait at the same time go in one request: many quiet partitions cost little.
 //! - Each append names the log end that it expects. Without that, an append whose response was lost would
@@ -377,14 +377,14 @@ impl Remote {
                 Err(refusal) => refusal,
             };
             let is_fenced = known.as_ref().is_some_and(|known| known.is_fenced);
-            let begins_anew = match refusal.code {
+            let must_begin_again = match refusal.code {
                 // The copy was replaced since this mirror began it.
                 ErrorCode::UnknownLeaderEpoch => true,
                 // This mirror may have fenced itself, by a request whose response was lost.
                 ErrorCode::FencedLeaderEpoch => was_lost && !is_fenced,
                 _ => false,
             };
-            if begins_anew && wanted.mirror_epoch.take().is_some() {
+            if must_begin_again && wanted.mirror_epoch.take().is_some() {
                 lock(&self.inner.topics).remove(&wanted.name);
             } else {
                 self.note_refused(&wanted.name, &refusal);

@@ -196,8 +196,8 @@ impl TargetSection {
     #[must_use]
     pub fn problems(&self) -> Vec<(&'static str, String)> {
         let wrong = self.client_config().validate().err();
-        let told = wrong.map(|error| ("brokers", error.to_string()));
-        told.into_iter().collect()
+        let keyed = wrong.map(|error| ("brokers", error.to_string()));
+        keyed.into_iter().collect()
     }
 
     /// Returns the client settings for the target.

@@ -103,7 +103,7 @@ pub(crate) async fn place(
                     Start::Earliest | Start::Latest | Start::Time(_) => said(&log_starts, copy),
                 };
                 if !wanted.is_new {
-                    tell_lost(copy, &start);
+                    log_lost(copy, &start);
                 }
                 begin_at(copy, start).await
             }
@@ -151,7 +151,7 @@ fn copy(
         fetch_bytes: FETCH_BYTES,
         resume_at: None,
         failures: 0,
-        told_legacy: false,
+        logged_legacy: false,
         leaves: None,
         recalled: CancellationToken::new(),
         ticket: wanted.ticket,
@@ -200,7 +200,7 @@ async fn listed(common: &Common, topic: &TopicName, partitions: &[i32], at: Offs
 }
 
 /// Warns if the source deleted records that an empty copy should have received.
-fn tell_lost(copy: &Copy, start: &Result<i64, Halt>) {
+fn log_lost(copy: &Copy, start: &Result<i64, Halt>) {
     let position = copy.position;
     if let Some(start) = start.as_ref().ok().filter(|start| **start > position) {
         let (topic, partition) = (&copy.topic, copy.partition);

@@ -19,7 +19,7 @@ const SILENT: Duration = Duration::from_secs(2);
 /// The same for a stalled partition, whose source is only polled occasionally (`lag`).
 const SILENT_WHILE_STILL: Duration = Duration::from_secs(20);
 /// Minimum interval between logged retry reasons of one partition.
-const TELL_EVERY: Duration = Duration::from_secs(60);
+const LOG_EVERY: Duration = Duration::from_secs(60);
 
 /// The state of a partition's copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -182,7 +182,7 @@ pub(crate) struct Place {
 #[derive(Debug, Default)]
 struct Trouble {
     since: Option<Instant>,
-    told_at: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
 impl Trouble {
@@ -191,12 +191,12 @@ impl Trouble {
     fn is_due(&mut self, is_new: bool) -> bool {
         let now = Instant::now();
         let since = *self.since.get_or_insert(now);
-        let is_due = match self.told_at {
+        let is_due = match self.logged_at {
             None => now - since >= QUIET,
-            Some(told_at) => is_new && now - told_at >= TELL_EVERY,
+            Some(logged_at) => is_new && now - logged_at >= LOG_EVERY,
         };
         if is_due {
-            self.told_at = Some(now);
+            self.logged_at = Some(now);
         }
         is_due
     }
@@ -225,12 +225,12 @@ impl Place {
                 debug!(%topic, partition, reason, "copying failed, retrying");
             }
             State::Stopped { reason } if is_new => {
-                trouble.told_at = Some(Instant::now());
+                trouble.logged_at = Some(Instant::now());
                 warn!(%topic, partition, reason, "copying has stopped");
             }
             State::Following => {
                 let before = std::mem::take(&mut *trouble);
-                if before.told_at.is_some() {
+                if before.logged_at.is_some() {
                     info!(%topic, partition, "copying has resumed");
                 }
             }
@@ -437,7 +437,7 @@ mod tests {
         tokio::time::advance(QUIET).await;
         assert!(trouble.is_due(false), "though the reason is the same");
         assert!(!trouble.is_due(true));
-        tokio::time::advance(TELL_EVERY).await;
+        tokio::time::advance(LOG_EVERY).await;
         assert!(!trouble.is_due(false));
         assert!(trouble.is_due(true));
     }

@@ -42,7 +42,7 @@ pub(crate) struct Copy {
     /// Deliveries in a row that failed.
     pub(crate) failures: u32,
     /// True once the conversion of legacy messages has been logged.
-    pub(crate) told_legacy: bool,
+    pub(crate) logged_legacy: bool,
     /// Set when the copy must leave this follower.
     pub(crate) leaves: Option<Leave>,
     /// Cancelled when the mirror wants it back.
@@ -119,7 +119,7 @@ impl Copy {
     /// `largest` is the batch size limit.
     pub(crate) fn take(&mut self, fetched: &FetchedPartition, largest: usize) -> Found {
         let mut batches = record::batches_of_any_format(fetched.records.clone(), largest);
-        if batches.is_legacy() && !std::mem::replace(&mut self.told_legacy, true) {
+        if batches.is_legacy() && !std::mem::replace(&mut self.logged_legacy, true) {
             let (topic, partition) = (&self.topic, self.partition);
             info!(%topic, partition, "converting pre-0.11 Kafka messages to record batches");
         }
@@ -223,7 +223,7 @@ mod tests {
             fetch_bytes: FETCH_BYTES,
             resume_at: None,
             failures: 0,
-            told_legacy: false,
+            logged_legacy: false,
             leaves: None,
             recalled: CancellationToken::new(),
             ticket: 1,

@@ -210,8 +210,11 @@ impl Follower {
     /// Returns the next copy in rotation; `None` means the first. The first partition of a fetch may fill the
     /// response, leaving nothing for partitions with a large next batch.
     fn next_after(&self, id: &Id) -> Option<Id> {
-        let behind = (Bound::Excluded(id.clone()), Bound::Unbounded);
-        self.copies.range(behind).map(|(id, _)| id.clone()).next()
+        let later_ids = (Bound::Excluded(id.clone()), Bound::Unbounded);
+        self.copies
+            .range(later_ids)
+            .map(|(id, _)| id.clone())
+            .next()
     }
 
     fn questions(&self) -> Vec<FetchPosition> {

@@ -38,19 +38,19 @@ pub(crate) async fn keep_in_step(common: &Common, wanted: &[String], interval: D
         wanted,
         settled: BTreeMap::new(),
     };
-    let mut told = None;
+    let mut logged_reason = None;
     while !wanted.is_empty() {
         tokio::time::sleep(interval).await;
         let reason = groups.round().await.err();
         if reason.is_none() {
             common.board.note_groups_synced();
         }
-        match (&told, &reason) {
+        match (&logged_reason, &reason) {
             (None, Some(reason)) => warn!(reason, "cannot sync groups, retrying"),
             (Some(_), None) => info!("groups are in sync again"),
             _ => {}
         }
-        told = reason;
+        logged_reason = reason;
     }
 }
 

@@ -284,15 +284,15 @@ impl Control {
             }
         };
         topic.again = Again::now();
-        if topic.told.take().is_some() {
+        if topic.logged_reason.take().is_some() {
             info!(topic = %name, "resumed copying the topic");
         }
-        if topic.told_settings != left_out {
+        if topic.logged_settings != left_out {
             if !left_out.is_empty() {
                 let settings = left_out.join("; ");
                 warn!(topic = %name, settings, "some source settings are not applied to the copy");
             }
-            topic.told_settings = left_out;
+            topic.logged_settings = left_out;
         }
         let mut begun = 0;
         for ((partition, slot), to) in topic.numbered().zip(partitions) {
@@ -558,7 +558,7 @@ fn no_leader(board: &Board, name: &TopicName, partition: i32, slot: &Slot) {
 
 /// Halts all partitions of a topic, with one log line.
 fn not_copied(board: &Board, crew: &Crew, name: &TopicName, topic: &mut Topic, halt: &Halt) {
-    tell(name, &mut topic.told, halt);
+    log_halt(name, &mut topic.logged_reason, halt);
     for (partition, slot) in topic.numbered() {
         slot.to = None;
         crew.recall(slot);
@@ -571,9 +571,9 @@ fn not_copied(board: &Board, crew: &Crew, name: &TopicName, topic: &mut Topic, h
 }
 
 /// Logs the reason that a topic is not copied, unless it is unchanged.
-fn tell(name: &TopicName, told: &mut Option<String>, halt: &Halt) {
+fn log_halt(name: &TopicName, logged_reason: &mut Option<String>, halt: &Halt) {
     let reason = halt.to_string();
-    if told.as_ref() == Some(&reason) {
+    if logged_reason.as_ref() == Some(&reason) {
         return;
     }
     if let Halt::Target(TargetError::Paused(_) | TargetError::Promoted(_)) = halt {
@@ -581,5 +581,5 @@ fn tell(name: &TopicName, told: &mut Option<String>, halt: &Halt) {
     } else {
         warn!(topic = %name, reason, "cannot copy a topic");
     }
-    *told = Some(reason);
+    *logged_reason = Some(reason);
 }

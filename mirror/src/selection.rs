@@ -71,7 +71,7 @@ pub(crate) fn fits(pattern: &str, name: &str) -> bool {
     // The earliest match of each part leaves the most for the following parts.
     for part in parts {
         match rest.find(part).and_then(|at| rest.get(at + part.len()..)) {
-            Some(behind) => rest = behind,
+            Some(tail) => rest = tail,
             None => return false,
         }
     }

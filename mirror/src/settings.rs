@@ -66,12 +66,12 @@ fn keeps_for_ever(source: &[TopicSetting]) -> bool {
 /// Formats the source's effective retention, such as `retention.bytes=-1,retention.ms=604800000`.
 fn retention(source: &[TopicSetting]) -> String {
     let of = |name| source.iter().find(|setting| setting.name == name);
-    let told = RETENTION.iter().filter_map(|name| {
+    let retention_pairs = RETENTION.iter().filter_map(|name| {
         let value: i64 = of(*name)?.value.as_ref()?.trim().parse().ok()?;
         let value = if keeps_for_ever(source) { -1 } else { value };
         Some(format!("{name}={value}"))
     });
-    told.collect::<Vec<_>>().join(",")
+    retention_pairs.collect::<Vec<_>>().join(",")
 }
 
 /// Returns the source's batch size limit if it exceeds `largest`.

@@ -3,7 +3,7 @@
 //! ```text
 //!            follow                    place                     hand out
 //!   unknown ───────► idle (begun) ───────────────► placing ─────────────────► followed
-//!      ▲                ▲  again later, by backoff    │                          │
+//!      ▲                ▲  retry after the backoff    │                          │
 //!      │                └─────────────────────────────┴──── stopped, moved ◄─────┤
 //!      └──────────────────────── gone at the target ◄────────────────────────────┘
 //! ```
@@ -153,10 +153,10 @@ pub(crate) struct Topic {
     pub(crate) is_due: bool,
     pub(crate) again: Again,
     /// The last logged message about the topic being refused or settings being omitted.
-    pub(crate) told: Option<String>,
-    pub(crate) told_settings: Vec<String>,
-    pub(crate) told_limit: Option<u64>,
-    pub(crate) told_unread: Option<String>,
+    pub(crate) logged_reason: Option<String>,
+    pub(crate) logged_settings: Vec<String>,
+    pub(crate) logged_limit: Option<u64>,
+    pub(crate) logged_unread: Option<String>,
 }
 
 impl Topic {
@@ -170,10 +170,10 @@ impl Topic {
             is_following: false,
             is_due: true,
             again: Again::now(),
-            told: None,
-            told_settings: Vec::new(),
-            told_limit: None,
-            told_unread: None,
+            logged_reason: None,
+            logged_settings: Vec::new(),
+            logged_limit: None,
+            logged_unread: None,
         };
         topic.grow(partitions);
         topic

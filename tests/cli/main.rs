@@ -144,9 +144,9 @@ fn topics_are_created_grown_changed_and_deleted_with_a_line_each() {
     assert_eq!(grown, "topic views has 3 partitions now\n");
     let shrunk = broker.run(&["topics", "grow", "views", "--partitions", "2"]);
     assert_eq!(shrunk.status.code(), Some(2));
-    let told = "error: topic views has 3 partitions, and partitions can only be added\n\
+    let message = "error: topic views has 3 partitions, and partitions can only be added\n\
         try: --partitions is the new total: a number above 3\n";
-    assert_eq!(String::from_utf8(shrunk.stderr).unwrap(), told);
+    assert_eq!(String::from_utf8(shrunk.stderr).unwrap(), message);
 
     let listed = broker.ok(&["topics", "--json"]);
     assert!(
@@ -185,11 +185,11 @@ fn topics_are_created_grown_changed_and_deleted_with_a_line_each() {
     assert_eq!(value_of("retention.ms"), age);
 
     let wrong = broker.run(&["topics", "config", "views", "--set", "retention.ms=soon"]);
-    let told = String::from_utf8(wrong.stderr).unwrap();
-    assert_eq!(wrong.status.code(), Some(2), "{told}");
+    let message = String::from_utf8(wrong.stderr).unwrap();
+    assert_eq!(wrong.status.code(), Some(2), "{message}");
     assert!(
-        told.contains("INVALID_CONFIG") && told.contains("retention.ms"),
-        "{told}"
+        message.contains("INVALID_CONFIG") && message.contains("retention.ms"),
+        "{message}"
     );
     let none = broker.run(&["topics", "config", "other"]);
     assert_eq!(none.status.code(), Some(2));
@@ -207,12 +207,12 @@ fn an_empty_variable_counts_as_unset() {
         .args(["topics"])
         .env("LOGFERRY_BROKERS", "")
         .env("LOGFERRY_CLIENT_CONFIG", "");
-    let told = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    let message = String::from_utf8(command.output().unwrap().stderr).unwrap();
     assert!(
-        !told.contains("bootstrap")
-            && !told.contains("--client-config")
-            && !told.contains("cannot read"),
-        "{told}"
+        !message.contains("bootstrap")
+            && !message.contains("--client-config")
+            && !message.contains("cannot read"),
+        "{message}"
     );
 }
 
@@ -222,13 +222,13 @@ fn a_filter_that_is_not_understood_is_reported_in_one_line() {
     command
         .args(["verify", "--dataset", "/nowhere"])
         .env("LOGFERRY_LOG", "inof");
-    let told = String::from_utf8(command.output().unwrap().stderr).unwrap();
-    let first = told.lines().next().unwrap();
+    let message = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    let first = message.lines().next().unwrap();
     assert!(
         first.starts_with("warning: LOGFERRY_LOG: `inof` is neither"),
-        "{told}"
+        "{message}"
     );
-    assert!(first.ends_with("`warn` is used instead"), "{told}");
+    assert!(first.ends_with("`warn` is used instead"), "{message}");
 }
 
 #[test]
@@ -240,13 +240,13 @@ fn variables_are_named_as_they_were_written() {
         .env("LOGFERRY__BROKER__RETENTION_AG", "7d")
         .env("LOGFERRY__BROKER__IDLE_TIMEOUT", "90");
     let output = command.output().unwrap();
-    let told = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(2), "{told}");
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{message}");
     for line in [
         "caused by: LOGFERRY__BROKER__RETENTION_AG: unknown key; did you mean `retention_age`?\n",
         "caused by: LOGFERRY__BROKER__IDLE_TIMEOUT: `90` is not a duration: write it as",
     ] {
-        assert!(told.contains(line), "{line}\nin\n{told}");
+        assert!(message.contains(line), "{line}\nin\n{message}");
     }
 }
 
@@ -255,16 +255,19 @@ fn a_broker_that_cannot_bind_names_the_key_and_the_address_holder() {
     let dir = TempDir::new().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
-    let (told, exit) = refused(&["--listen", &format!("127.0.0.1:{port}")], dir.path());
-    let said = told.split_once("error: ").unwrap().1;
+    let (message, exit) = refused(&["--listen", &format!("127.0.0.1:{port}")], dir.path());
+    let said = message.split_once("error: ").unwrap().1;
     let first = format!("cannot listen on 127.0.0.1:{port} (broker.listen)\n");
-    assert!(said.starts_with(&first), "{told}");
+    assert!(said.starts_with(&first), "{message}");
     let remedy =
         format!("try: stop the process that uses the port (`ss -ltnp 'sport = :{port}'` shows it)");
-    assert!(said.contains(&remedy), "{told}");
+    assert!(said.contains(&remedy), "{message}");
     assert_eq!(exit, Some(69));
-    let (told, _) = refused(&["--listen", "192.0.2.1:9092"], dir.path());
-    assert!(told.contains("to an address of this machine"), "{told}");
+    let (message, _) = refused(&["--listen", "192.0.2.1:9092"], dir.path());
+    assert!(
+        message.contains("to an address of this machine"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -273,19 +276,23 @@ fn an_invalid_data_directory_exits_with_2_and_a_locked_one_names_the_holder() {
     let file = dir.path().join("file");
     std::fs::write(&file, "").unwrap();
     for path in [file.clone(), file.join("below")] {
-        let (told, exit) = refused(&["--listen", "127.0.0.1:0"], &path);
-        assert_eq!(exit, Some(2), "{told}");
-        assert!(told.contains("try: data_dir must be a directory"), "{told}");
+        let (message, exit) = refused(&["--listen", "127.0.0.1:0"], &path);
+        assert_eq!(exit, Some(2), "{message}");
+        assert!(
+            message.contains("try: data_dir must be a directory"),
+            "{message}"
+        );
     }
     let broker = Broker::start();
     // The broker listens before it locks its directory, but responds only afterwards.
     assert!(broker.run(&["topics"]).status.success());
     let data = broker.dir.path().join("data");
-    let (told, exit) = refused(&["--listen", "127.0.0.1:0"], &data);
-    assert_eq!(exit, Some(1), "{told}");
+    let (message, exit) = refused(&["--listen", "127.0.0.1:0"], &data);
+    assert_eq!(exit, Some(1), "{message}");
     assert!(
-        told.contains("in use by another broker") && told.contains("try: stop the other broker"),
-        "{told}"
+        message.contains("in use by another broker")
+            && message.contains("try: stop the other broker"),
+        "{message}"
     );
 }
 
@@ -295,7 +302,7 @@ fn a_broker_that_does_not_answer_is_reported_once_while_it_is_retried() {
     let mut command = logferry();
     command.args(["cat", "views", "--brokers", &format!("127.0.0.1:{port}")]);
     let output = command.output().unwrap();
-    let told = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(69), "{told}");
-    assert_eq!(told.matches("retrying").count(), 1, "{told}");
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(69), "{message}");
+    assert_eq!(message.matches("retrying").count(), 1, "{message}");
 }

@@ -60,7 +60,7 @@ impl Target {
                 kafka.kill(0).unwrap();
                 kafka.restart(0).unwrap();
             }
-            Self::ApacheKafka => panic!("the shared Kafka is nobody's to kill"),
+            Self::ApacheKafka => panic!("the shared Kafka must not be killed"),
         }
     }
 

@@ -64,7 +64,7 @@ fn check(mut target: Target) {
     let consumed = consume(&target, &topic, &folder);
     assert_eq!(
         consumed, acknowledged,
-        "what the consumer got, by partition and offset"
+        "consumed records, by partition and offset"
     );
 }
 

@@ -249,9 +249,9 @@ fn mistakes_in_the_job_file_are_named() {
     Loaded::from(output)
         .expect(2)
         .says(&[&no_dataset.dataset, "--create"]);
-    let nobody = Job::new("127.0.0.1:9", "events", "");
-    nobody.edit("[source]\n", "[source]\nretry_deadline = '1s'\n");
-    nobody
+    let no_broker = Job::new("127.0.0.1:9", "events", "");
+    no_broker.edit("[source]\n", "[source]\nretry_deadline = '1s'\n");
+    no_broker
         .load()
         .expect(69)
         .says(&["127.0.0.1:9", "source.brokers"]);

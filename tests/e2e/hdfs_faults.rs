@@ -165,7 +165,7 @@ impl Cluster {
     fn own(&mut self) -> &mut Hdfs {
         match self {
             Self::Own(hdfs) => hdfs,
-            Self::Shared(_) => panic!("nobody may stop the shared HDFS"),
+            Self::Shared(_) => panic!("the shared HDFS must not be stopped"),
         }
     }
 }

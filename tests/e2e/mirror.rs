@@ -267,15 +267,15 @@ fn a_promoted_copy_takes_records_of_its_own_and_its_mirror_lets_it_be() {
     let address = broker.address.clone();
     let mut arguments = vec!["--bootstrap-server", &address, "--entity-name", &topic];
     arguments.extend(delete);
-    let told = kafka
+    let reported = kafka
         .run_tool("kafka.admin.ConfigCommand", &arguments)
         .unwrap();
-    assert!(told.status.success(), "{told:?}");
+    assert!(reported.status.success(), "{reported:?}");
     assert_success(&produce(&broker.address, &topic, &[], &["mine".to_owned()]));
     // Neither records nor deletions of the source reach it.
     kafka.delete_records(&topic, 0, 10).unwrap();
-    let told = || broker.log().contains("is writable at the target");
-    wait_until(PATIENCE, told).unwrap();
+    let reported = || broker.log().contains("is writable at the target");
+    wait_until(PATIENCE, reported).unwrap();
     fill(kafka, &topic, 0, 10);
     assert_eq!(
         batches_of(&broker.address, &topic, 0)[0]
@@ -286,8 +286,8 @@ fn a_promoted_copy_takes_records_of_its_own_and_its_mirror_lets_it_be() {
     assert_eq!(end_of(&broker.address, &topic, 0), 11);
     broker.kill();
     broker.start_again();
-    let told = || broker.log().contains("is writable at the target");
-    wait_until(PATIENCE, told).unwrap();
+    let reported = || broker.log().contains("is writable at the target");
+    wait_until(PATIENCE, reported).unwrap();
     assert_eq!(end_of(&broker.address, &topic, 0), 11);
 }
 

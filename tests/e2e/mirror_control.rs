@@ -257,7 +257,7 @@ fn a_new_copy_begins_at_a_time() {
 }
 
 /// Returns the broker's HTTP response for a path.
-fn told(address: &str, path: &str) -> String {
+fn page_text(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nhost: here\r\n\r\n").unwrap();
     let mut answer = String::new();
@@ -293,11 +293,11 @@ fn operators_see_how_far_each_partition_is() {
     ];
     // A source that stalls for two seconds is reported as lag.
     let shows_all = || {
-        let metrics = told(&admin, "/metrics");
+        let metrics = page_text(&admin, "/metrics");
         expected.iter().all(|line| metrics.contains(line))
     };
     wait_until(PATIENCE, shows_all)
-        .unwrap_or_else(|_| panic!("{expected:#?}\nin\n{}", told(&admin, "/metrics")));
+        .unwrap_or_else(|_| panic!("{expected:#?}\nin\n{}", page_text(&admin, "/metrics")));
     let line = format!("{topic}-0 following, 0 records behind");
-    wait_until(PATIENCE, || told(&admin, "/mirrors").contains(&line)).unwrap();
+    wait_until(PATIENCE, || page_text(&admin, "/mirrors").contains(&line)).unwrap();
 }

@@ -29,10 +29,10 @@ fn said(arguments: &[&str]) -> String {
 
 fn refused(arguments: &[&str], why: &str) {
     let output = logferry().args(arguments).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr);
+    let message = String::from_utf8_lossy(&output.stderr);
     assert!(
-        output.status.code() == Some(2) && told.contains(why),
-        "{told}"
+        output.status.code() == Some(2) && message.contains(why),
+        "{message}"
     );
 }
 

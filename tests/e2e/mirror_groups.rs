@@ -74,11 +74,11 @@ fn groups_without_members_follow_their_source_and_never_go_back() {
         spawn(member)
     });
     for target in targets {
-        let told = || {
+        let is_logged = || {
             let groups = block_on(async { connect(target).await.groups().await });
             groups.unwrap().0.contains(&busy)
         };
-        wait_until(PATIENCE, told).unwrap();
+        wait_until(PATIENCE, is_logged).unwrap();
     }
     commit(source, &busy, &topic, &[(0, 50), (1, 50)]);
     commit(source, &group, &topic, &[(0, 80), (1, 40)]);

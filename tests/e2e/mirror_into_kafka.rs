@@ -147,11 +147,11 @@ fn codecs_transactions_and_times_arrive_once_over_kills_of_the_process() {
     assert_eq!(process.stop(), Some(0), "{}", process.log());
     let (output, said) = run(&["check"], &text);
     assert_eq!(output.status.code(), Some(0), "{said}");
-    let told = format!(
+    let reported = format!(
         "would continue as {}, with 3 of its partitions started",
         copies[0]
     );
-    assert!(said.contains(&told), "{said}");
+    assert!(said.contains(&reported), "{said}");
 }
 
 #[test]
@@ -214,8 +214,8 @@ fn the_later_of_two_processes_into_kafka_continues() {
         source.produce(&topic, 0, &events(round * 500, (round + 1) * 500, 10));
         assert_copied(&later, there, here, 0);
     }
-    let told = || earlier.log().contains("another mirror has taken over");
-    wait_until(PATIENCE, told).unwrap_or_else(|_| panic!("{}", earlier.log()));
+    let reported = || earlier.log().contains("another mirror has taken over");
+    wait_until(PATIENCE, reported).unwrap_or_else(|_| panic!("{}", earlier.log()));
     assert!(
         !later.log().contains("copying has stopped"),
         "{}",
@@ -328,8 +328,8 @@ fn a_deleted_topic_does_not_come_back_from_its_copy_in_kafka() {
     let back = Process::start(target, source, &[&topic, &other], "");
     wait_until(PATIENCE, || committed(source, &other, 0).len() == 10)
         .unwrap_or_else(|_| panic!("{}", back.log()));
-    let told = || back.log().contains("would create a cycle");
-    wait_until(PATIENCE, told).unwrap_or_else(|_| panic!("{}", back.log()));
+    let reported = || back.log().contains("would create a cycle");
+    wait_until(PATIENCE, reported).unwrap_or_else(|_| panic!("{}", back.log()));
     assert_eq!(end_of(source, &topic, 0), -1, "{}", back.log());
 }
 
@@ -355,12 +355,12 @@ fn mirror_cycles_and_foreign_records_are_refused() {
     broker.create_topic(&stranger, 3, &["retention.ms=1000000"]);
     broker.produce(&stranger, 0, &events(0, 10, 10));
     let process = Process::start(second, first, &[&stranger], "");
-    let told = || {
+    let reported = || {
         process
             .log()
             .contains("has records but no stored mirror position")
     };
-    wait_until(PATIENCE, told).unwrap_or_else(|_| panic!("{}", process.log()));
+    wait_until(PATIENCE, reported).unwrap_or_else(|_| panic!("{}", process.log()));
     // The topic is unchanged.
     assert_eq!(committed(first, &stranger, 0), []);
     assert_eq!(committed(first, &stranger, 1).len(), 1);

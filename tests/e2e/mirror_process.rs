@@ -277,10 +277,10 @@ fn a_topic_that_a_mirror_of_the_target_has_is_refused_by_name() {
     let text = file(&source.address, &target.address, &["events"], "");
     let (output, said) = run(&["check"], &text);
     assert_eq!(output.status.code(), Some(2), "{said}");
-    let told = "topic events is already copied by mirror[0]";
-    assert!(said.contains(told), "{said}");
+    let reported = "topic events is already copied by mirror[0]";
+    assert!(said.contains(reported), "{said}");
     let process = Process::of(&text);
-    wait_until(PATIENCE, || process.log().contains(told)).unwrap();
+    wait_until(PATIENCE, || process.log().contains(reported)).unwrap();
     source.produce("events", 0, &events(100, 200, 10));
     wait_until(PATIENCE, || end_of(&target.address, "events", 0) == 200).unwrap();
     assert_same(&source.address, &target.address, "events", 0);
@@ -379,8 +379,8 @@ fn a_target_that_is_away_is_waited_for_and_a_stop_is_heard_meanwhile() {
     .unwrap();
     target.start_again();
     wait_for(&process, &target.address, "events", 0, 200);
-    let told = || process.log().contains("the target is reachable again");
-    wait_until(PATIENCE, told).unwrap();
+    let reported = || process.log().contains("the target is reachable again");
+    wait_until(PATIENCE, reported).unwrap();
     assert_same(&source.address, &target.address, "events", 0);
     target.kill();
     source.produce("events", 0, &events(200, 300, 10));
@@ -431,8 +431,8 @@ fn a_topic_that_was_deleted_does_not_come_back_as_the_copy_of_its_copy() {
     let there = Process::start(&one.address, &other.address, &["*"], "");
     let back = Process::start(&other.address, &one.address, &["*"], "");
     wait_for(&there, &other.address, "events", 0, 100);
-    let told = "it is itself a copy of a topic of the target";
-    wait_until(PATIENCE, || back.log().contains(told)).unwrap();
+    let reported = "it is itself a copy of a topic of the target";
+    wait_until(PATIENCE, || back.log().contains(reported)).unwrap();
     assert_success(&one.topics(&["delete", "events"]));
     let gone = "the topic no longer exists at the source";
     wait_until(PATIENCE, || there.log().contains(gone)).unwrap();
@@ -448,7 +448,7 @@ fn a_topic_that_was_deleted_does_not_come_back_as_the_copy_of_its_copy() {
     let text = file(&other.address, &one.address, &["*"], "");
     let (output, said) = run(&["check"], &text);
     assert_eq!(output.status.code(), Some(2), "{said}");
-    assert!(said.contains(told), "{said}");
+    assert!(said.contains(reported), "{said}");
 }
 
 #[test]
@@ -459,8 +459,8 @@ fn copies_in_logferry_are_not_renamed() {
     for arguments in [&[][..], &["check"]] {
         let (output, said) = run(arguments, &text);
         assert_eq!(output.status.code(), Some(2), "{said}");
-        let told = "mirror.0.rename applies only to other Kafka clusters";
-        assert!(said.contains(told), "{said}");
+        let reported = "mirror.0.rename applies only to other Kafka clusters";
+        assert!(said.contains(reported), "{said}");
     }
 }
 
@@ -520,7 +520,7 @@ fn a_check_lists_included_and_excluded_topics_and_writes_nothing() {
     ] {
         assert!(said.contains(line), "{line} in\n{said}");
     }
-    assert_eq!(end_of(&target.address, "one", 0), -1, "nothing is made");
+    assert_eq!(end_of(&target.address, "one", 0), -1, "nothing is created");
     let process = Process::start(&source.address, &target.address, &["one"], "");
     source.produce("one", 0, &events(0, 10, 10));
     wait_for(&process, &target.address, "one", 0, 10);

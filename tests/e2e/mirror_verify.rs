@@ -34,7 +34,7 @@ fn verify(kafka: &Kafka, broker: &OurBroker, more: &[&str]) -> Output {
 }
 
 /// The exit code and output.
-fn told(output: &Output) -> (i32, String) {
+fn code_and_text(output: &Output) -> (i32, String) {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
     let text = String::from_utf8(text).unwrap();
     (output.status.code().unwrap(), text)
@@ -93,10 +93,10 @@ fn bytes_of(batches: &[RecordBatch]) -> Vec<Vec<u8>> {
 fn a_copy_matches_its_source() {
     let kafka = kafka();
     let (topic, broker) = copy_of_sixty(kafka, "zstd");
-    let (code, text) = told(&verify(kafka, &broker, &[]));
+    let (code, text) = code_and_text(&verify(kafka, &broker, &[]));
     let expected = format!("{topic}-0: 60 records, 6 batches are the same, of offsets 0 to 59");
     assert!(code == 0 && text.contains(&expected), "{code} {text}");
-    let (code, json) = told(&verify(kafka, &broker, &["--json", &topic]));
+    let (code, json) = code_and_text(&verify(kafka, &broker, &["--json", &topic]));
     let row: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(code, 0);
     assert_eq!((&row["same"], &row["records"]), (&true.into(), &60.into()));
@@ -135,7 +135,7 @@ fn manual_changes_to_a_copy_are_detected() {
             "offsets 10 to 29 not the same on both sides",
         ),
         (
-            "doubled in another's place",
+            "duplicated in another's place",
             |there| {
                 let mut other = bytes_of(there);
                 other[5] = moved(&there[4], 50);
@@ -144,7 +144,7 @@ fn manual_changes_to_a_copy_are_detected() {
             "offsets 50 to 59 not the same on both sides",
         ),
         (
-            "doubled at the end",
+            "duplicated at the end",
             |there| {
                 let mut more = bytes_of(there);
                 more.push(moved(&there[5], 60));
@@ -157,7 +157,7 @@ fn manual_changes_to_a_copy_are_detected() {
     for (name, change, expected) in edits {
         let (topic, mut broker) = copy_of_sixty(kafka, "none");
         edit(&mut broker, &topic, change);
-        let (code, text) = told(&verify(kafka, &broker, &[&topic]));
+        let (code, text) = code_and_text(&verify(kafka, &broker, &[&topic]));
         assert!(
             code == 65 && text.contains(expected),
             "{name}: {code} {text}"
@@ -180,7 +180,7 @@ fn a_copy_with_a_damaged_batch_is_reported_by_offset() {
     bytes[fourth + 70] ^= 1;
     std::fs::write(&segment, bytes).unwrap();
     let broker = OurBroker::restart(&address, dir);
-    let (code, text) = told(&verify(kafka, &broker, &[&topic]));
+    let (code, text) = code_and_text(&verify(kafka, &broker, &[&topic]));
     let expected = "offsets 30 to 59 not compared, the copy cannot be read";
     assert!(code == 65 && text.contains(expected), "{code} {text}");
     assert!(
@@ -201,7 +201,7 @@ fn records_that_were_deleted_before_they_were_copied_are_named() {
     kafka.produce(&topic, 0, &more).unwrap();
     kafka.delete_records(&topic, 0, 80).unwrap();
     broker.start_without_settings();
-    let (code, text) = told(&verify(kafka, &broker, &[&topic]));
+    let (code, text) = code_and_text(&verify(kafka, &broker, &[&topic]));
     let lost = "offsets 60 to 79 deleted at the source before they were copied";
     assert!(code == 65 && text.contains(lost), "{code} {text}");
     broker.kill();
@@ -213,12 +213,12 @@ fn a_topic_that_is_not_a_copy_is_not_compared() {
     let (topic, mut broker) = copy_of_sixty(kafka, "none");
     kafka.delete_topic(&topic).unwrap();
     kafka.create_topic(&topic, 1, 1, &[]).unwrap();
-    let (code, text) = told(&verify(kafka, &broker, &[&topic]));
+    let (code, text) = code_and_text(&verify(kafka, &broker, &[&topic]));
     assert!(
         code == 65 && text.contains("has different ids"),
         "{code} {text}"
     );
-    let (code, text) = told(&verify(kafka, &broker, &["nothing-here"]));
+    let (code, text) = code_and_text(&verify(kafka, &broker, &["nothing-here"]));
     assert!(
         code == 2 && text.contains("there is no topic nothing-here at the copy"),
         "{code} {text}"

@@ -76,8 +76,8 @@ fn messages_of_old_formats_are_read_copied_and_loaded() {
             .unwrap_or_else(|error| panic!("not at {end}: {error}\n{}", copy.log()));
     };
     wait_for(&copy, 400);
-    let told = "converting pre-0.11 Kafka messages";
-    wait_until(PATIENCE, || copy.log().contains(told)).unwrap();
+    let log_line = "converting pre-0.11 Kafka messages";
+    wait_until(PATIENCE, || copy.log().contains(log_line)).unwrap();
     assert_eq!(records_of(&copy.address, "old", 0), expected);
     // The source has no leader epoch for these messages, but copying still resumes.
     copy.kill();

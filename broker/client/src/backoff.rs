@@ -68,7 +68,7 @@ impl Delays {
 #[derive(Debug, Default)]
 pub(crate) struct WarnThrottle {
     failing_since: Option<Instant>,
-    told: Option<Instant>,
+    warned_at: Option<Instant>,
 }
 
 /// Failures shorter than this do not cause a warning.
@@ -81,12 +81,12 @@ impl WarnThrottle {
     pub(crate) fn is_due(&mut self) -> bool {
         let now = Instant::now();
         let since = *self.failing_since.get_or_insert(now);
-        let due = match self.told {
+        let due = match self.warned_at {
             None => now - since >= QUIET,
-            Some(told) => now - told >= WARN_EVERY,
+            Some(warned_at) => now - warned_at >= WARN_EVERY,
         };
         if due {
-            self.told = Some(now);
+            self.warned_at = Some(now);
         }
         due
     }
@@ -213,14 +213,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn lasting_failure_is_logged_after_seconds_and_then_rate_limited() {
         let mut warn_throttle = WarnThrottle::default();
-        let mut told = Vec::new();
+        let mut warned_at = Vec::new();
         for second in 0..70 {
             if warn_throttle.is_due() {
-                told.push(second);
+                warned_at.push(second);
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        assert_eq!(told, [3, 33, 63]);
+        assert_eq!(warned_at, [3, 33, 63]);
         warn_throttle.reset();
         assert!(!warn_throttle.is_due());
     }

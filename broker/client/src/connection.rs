@@ -109,15 +109,15 @@ impl Frame {
     pub(crate) fn filled(mut head: BytesMut, apart: Vec<Apart>) -> Result<Self, EncodeError> {
         let sizes = apart.iter().flat_map(|(_, parts)| parts).map(Bytes::len);
         frame::lengthen(&mut head, sizes.sum())?;
-        let mut behind = head.freeze();
+        let mut remainder = head.freeze();
         let mut rest = Vec::new();
         let mut taken = 0;
         for (position, parts) in apart {
-            rest.push(behind.split_to(position.saturating_sub(taken)));
+            rest.push(remainder.split_to(position.saturating_sub(taken)));
             taken = position;
             rest.extend(parts);
         }
-        rest.push(behind);
+        rest.push(remainder);
         // Never empty: it holds at least the bytes after the last payload.
         let head = rest.remove(0);
         Ok(Self { head, rest })

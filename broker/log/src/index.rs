@@ -473,10 +473,10 @@ impl<E: Entry> Index<E> {
 /// Drops every second entry, or more, until the pending entries are within the limit. Keeps the last one.
 fn thin<E>(waiting: &mut Vec<E>) {
     let step = waiting.len().div_ceil(MAX_WAITING).max(1);
-    let mut behind = waiting.len();
+    let mut remaining = waiting.len();
     waiting.retain(|_| {
-        behind -= 1;
-        behind.is_multiple_of(step)
+        remaining -= 1;
+        remaining.is_multiple_of(step)
     });
 }
 

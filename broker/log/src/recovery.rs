@@ -430,7 +430,7 @@ impl<'a> Recovery<'a> {
     /// Removes the snapshots after `believed`. After a clean shutdown there should be none.
     fn drop_later_snapshots(&mut self, believed: i64) -> Result<()> {
         if self.params.clean {
-            for path in self.snapshots.behind(believed) {
+            for path in self.snapshots.paths_after(believed) {
                 let reason = format!("the log ends at {believed}");
                 warn!(path = %path.display(), reason, "ignoring a producer snapshot");
                 self.report.bad_snapshots.push((path, reason));
@@ -482,8 +482,8 @@ impl<'a> Recovery<'a> {
             empty.remove()?;
         }
         let last = self.segments.last();
-        let behind = last.map_or(0, |last| last.base_offset() + 1);
-        let base = known.max(end).max(behind);
+        let after_last = last.map_or(0, |last| last.base_offset() + 1);
+        let base = known.max(end).max(after_last);
         if let Some(last) = last {
             last.seal();
             let mut state = last.state();

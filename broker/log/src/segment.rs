@@ -411,8 +411,9 @@ impl Segment {
                 Ok(Some(_)) => {}
                 Err(Stop::Io(source)) => return Err(self.io("read", source)),
                 Err(Stop::Bad(bad)) => {
-                    let behind = self.resync(bad.position, size)?;
-                    let Some((position, _)) = behind.filter(|(_, next)| next.base_offset <= offset)
+                    let resynced = self.resync(bad.position, size)?;
+                    let Some((position, _)) =
+                        resynced.filter(|(_, next)| next.base_offset <= offset)
                     else {
                         return Err(self.corrupt(offset, bad));
                     };

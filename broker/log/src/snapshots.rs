@@ -116,7 +116,7 @@ impl Snapshots {
     }
 
     /// Returns the snapshots above `offset`.
-    pub(crate) fn behind(&self, offset: i64) -> Vec<PathBuf> {
+    pub(crate) fn paths_after(&self, offset: i64) -> Vec<PathBuf> {
         let offsets = self.files.keys().filter(|at| **at > offset);
         offsets.map(|at| self.path(*at)).collect()
     }
@@ -124,11 +124,11 @@ impl Snapshots {
     /// Removes the snapshots above `offset`. The directory must be fsynced before later data counts as
     /// durable.
     pub(crate) fn remove_after(&mut self, disk: &dyn Disk, offset: i64) -> Result<()> {
-        let behind = match offset.checked_add(1) {
+        let later = match offset.checked_add(1) {
             Some(first) => self.files.split_off(&first),
             None => BTreeMap::new(),
         };
-        self.remove_files(disk, behind.keys().copied())
+        self.remove_files(disk, later.keys().copied())
     }
 
     /// Removes the snapshots below `offset`.

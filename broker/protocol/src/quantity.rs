@@ -44,16 +44,16 @@ pub fn duration(text: &str) -> Result<Duration, NotADuration> {
     let mut total: u64 = 0;
     loop {
         let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, behind) = rest.split_at_checked(digits).ok_or_else(invalid)?;
+        let (number, tail) = rest.split_at_checked(digits).ok_or_else(invalid)?;
         let number: u64 = number.parse().map_err(|_| invalid())?;
-        let behind = behind.trim_start();
-        let letters = behind.bytes().take_while(u8::is_ascii_alphabetic).count();
-        let (unit, behind) = behind.split_at_checked(letters).ok_or_else(invalid)?;
+        let tail = tail.trim_start();
+        let letters = tail.bytes().take_while(u8::is_ascii_alphabetic).count();
+        let (unit, tail) = tail.split_at_checked(letters).ok_or_else(invalid)?;
         let known = UNITS.iter().find(|(names, _)| names.contains(&unit));
         let (_, factor) = known.ok_or_else(invalid)?;
         let part = number.checked_mul(*factor).ok_or_else(invalid)?;
         total = total.checked_add(part).ok_or_else(invalid)?;
-        rest = behind.trim_start();
+        rest = tail.trim_start();
         if rest.is_empty() {
             break;
         }

@@ -460,22 +460,22 @@ mod tests {
 
     #[test]
     fn invalid_quantity_error_shows_the_syntax() {
-        let told = |text: &str| {
+        let error_text = |text: &str| {
             serde_json::from_str::<Config>(text)
                 .unwrap_err()
                 .to_string()
         };
         for wrong in [r#""168""#, "168", "-1", "1.5", r#""7y""#, r#""-7d""#] {
-            let error = told(&format!(r#"{{"retention_age": {wrong}}}"#));
+            let error = error_text(&format!(r#"{{"retention_age": {wrong}}}"#));
             let advice = r#"write it as "168h", "10m" or "90s""#;
             let bare = wrong.trim_matches('"');
             assert!(error.contains(bare) && error.contains(advice), "{error}");
         }
         for (wrong, key) in [(r#""1Gigs""#, "segment_bytes"), ("-5", "max_request_bytes")] {
-            let error = told(&format!(r#"{{"{key}": {wrong}}}"#));
+            let error = error_text(&format!(r#"{{"{key}": {wrong}}}"#));
             assert!(error.contains(r#"such as "1GiB""#), "{error}");
         }
-        let error = told(r#"{"groups": {"max_member_bytes": "x"}}"#);
+        let error = error_text(r#"{"groups": {"max_member_bytes": "x"}}"#);
         assert!(error.contains(r#"`x` is not a size"#), "{error}");
     }
 
@@ -593,10 +593,10 @@ mod tests {
             ("[::1]:9092", "[::]:9092"),
         ] {
             let problems = config(listen, admin).validate().unwrap_err();
-            let told = format!(
+            let error_text = format!(
                 "admin_listen: `{admin}` is taken by broker.listen = `{listen}`; choose another port"
             );
-            assert_eq!(problems[0].to_string(), told);
+            assert_eq!(problems[0].to_string(), error_text);
         }
         for (listen, admin) in [
             ("127.0.0.1:0", "127.0.0.1:0"),

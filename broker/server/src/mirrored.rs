@@ -205,11 +205,11 @@ impl MirrorTarget {
         to: &MirroredPartition,
         batches: Vec<RecordBatch>,
     ) -> Result<i64, MirrorError> {
-        self.append_behind(to, None, batches).await
+        self.append_after(to, None, batches).await
     }
 
     /// Like [`Self::append`], but only if the log ends at `believed`.
-    async fn append_behind(
+    async fn append_after(
         &self,
         to: &MirroredPartition,
         believed: Option<i64>,
@@ -365,7 +365,7 @@ impl Following<'_> {
         if let Err(error) = grown {
             // Existing partitions continue. A remote mirror can request any count, so it gets an error only
             // for the first missing partition.
-            let told = if self.source.is_elsewhere {
+            let reported_count = if self.source.is_elsewhere {
                 (followed.partitions.len() + 1).min(wanted.partitions)
             } else {
                 wanted.partitions
@@ -373,7 +373,7 @@ impl Following<'_> {
             let refused = MirrorError::from(error);
             followed
                 .partitions
-                .resize_with(told, || Err(refused.clone()));
+                .resize_with(reported_count, || Err(refused.clone()));
         }
         followed.left_out = left_out;
         Ok(followed)

@@ -146,7 +146,7 @@ impl Partition {
     /// The mirror epoch of a partition that no mirror may write.
     pub(crate) const NO_MIRROR: i32 = -1;
     /// The mirror epoch until a mirror begins: neither producers nor mirrors may write.
-    pub(crate) const NOBODY: i32 = i32::MAX;
+    pub(crate) const NO_WRITER: i32 = i32::MAX;
 
     /// Takes over an open log. `flush_seconds` counts its flushes.
     pub(crate) fn new(log: PartitionLog, leader_epoch: i32, flush_seconds: Histogram) -> Self {

@@ -80,12 +80,12 @@ impl Space {
         } else {
             Ok(())
         };
-        self.tell(taken);
+        self.log_change(taken);
         taken
     }
 
     /// Logs when appends start and stop being refused.
-    fn tell(&self, taken: Result<(), Full>) {
+    fn log_change(&self, taken: Result<(), Full>) {
         let refused = self.refuses.swap(taken.is_err(), Ordering::AcqRel);
         match taken {
             Err(full) if !refused => warn!(%full, "disk space is low: refusing records"),

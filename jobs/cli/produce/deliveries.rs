@@ -95,7 +95,7 @@ impl Deliveries {
         }
     }
 
-    /// Waits for all answers and returns the number of records. `unsent` is the line that ended the input early.
+    /// Waits for all responses and returns the number of records. `unsent` is the line that ended the input early.
     ///
     /// # Errors
     /// Names the first line that failed, and the way to continue.

@@ -1,6 +1,6 @@
 //! The settings by which a topic refuses a record, or deletes it at once.
 //!
-//! The broker stays the judge. `produce` uses the settings only to know which answers it must wait for.
+//! The broker still decides. `produce` uses the settings only to know which responses it must wait for.
 
 use std::time::Duration;
 

@@ -58,10 +58,10 @@ impl OffsetMap {
     /// Returns the offset in the copy for a consumer at `source_offset`; before the first pair, the start of
     /// the copy.
     pub(super) fn translate(&self, source_offset: i64) -> i64 {
-        let behind = self
+        let later = self
             .0
             .partition_point(|(source, _)| *source <= source_offset);
-        let pair = behind.checked_sub(1).and_then(|index| self.0.get(index));
+        let pair = later.checked_sub(1).and_then(|index| self.0.get(index));
         pair.map_or(0, |(_, copy)| *copy)
     }
 }
@@ -69,14 +69,14 @@ impl OffsetMap {
 /// Writes `source:copy`, then each pair's distance from its successor, in hexadecimal: a few hundred bytes.
 impl fmt::Display for OffsetMap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut behind = (0, 0);
+        let mut later = (0, 0);
         for (index, &(source, copy)) in self.0.iter().rev().enumerate() {
             if index == 0 {
                 write!(f, "{source:x}:{copy:x}")?;
             } else {
-                write!(f, ",{:x}:{:x}", behind.0 - source, behind.1 - copy)?;
+                write!(f, ",{:x}:{:x}", later.0 - source, later.1 - copy)?;
             }
-            behind = (source, copy);
+            later = (source, copy);
         }
         if self.0.is_empty() {
             f.write_str("-")?;
@@ -103,9 +103,9 @@ impl FromStr for OffsetMap {
             let (source, copy) = (number(source).ok_or(())?, number(copy).ok_or(())?);
             pairs.push(match pairs.last() {
                 None => (source, copy),
-                Some(behind) => (
-                    behind.0.checked_sub(source).ok_or(())?,
-                    behind.1.checked_sub(copy).ok_or(())?,
+                Some(later) => (
+                    later.0.checked_sub(source).ok_or(())?,
+                    later.1.checked_sub(copy).ok_or(())?,
                 ),
             });
         }
@@ -140,18 +140,18 @@ mod tests {
         let end = all.last().unwrap().0;
         for (source, exact) in all {
             let found = map.translate(source);
-            let behind = end - source;
+            let source_lag = end - source;
             assert!(found <= exact, "{source}: {found} and not {exact}");
             // Markers make the copy longer, by up to twice.
             assert!(
-                exact - found <= 4 * behind + 100,
-                "{source}: {found} is {exact}, {behind} behind"
+                exact - found <= 4 * source_lag + 100,
+                "{source}: {found} is {exact}, {source_lag} behind"
             );
         }
         assert_eq!(
             map.translate(i64::MAX),
             map.translate(end),
-            "nobody goes beyond the end"
+            "no offset maps past the end"
         );
     }
 

@@ -352,7 +352,7 @@ impl Place {
 
     /// Appends the records after the position, and returns the new position.
     pub(super) async fn append(&self, batches: &[RecordBatch]) -> Result<i64, TargetError> {
-        let behind = |before: Position| {
+        let position_after = |before: Position| {
             let last = batches.last().map(RecordBatch::header);
             last.map_or(before, |last| Position {
                 offset: last.next_offset().max(before.offset),
@@ -360,7 +360,7 @@ impl Place {
                 leader_epoch: Some(last.partition_leader_epoch.max(0)),
             })
         };
-        self.commit(batches, behind).await
+        self.commit(batches, position_after).await
     }
 
     /// Starts a copy at an offset, unless it already has records.

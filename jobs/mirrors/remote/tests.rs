@@ -230,13 +230,13 @@ async fn repeated_requests_return_the_same_copy_until_it_is_recreated() {
     assert!(matches!(gone, TargetError::Gone(_)), "{gone}");
     let followed = remote.follow(orders(1)).await.unwrap();
     let is_new = followed.is_new;
-    let anew = followed.partitions.into_iter().next().unwrap().unwrap();
-    assert!(is_new && anew != first[0]);
+    let fresh = followed.partitions.into_iter().next().unwrap().unwrap();
+    assert!(is_new && fresh != first[0]);
     // Another mirror recreates the copy. This mirror stays fenced, however low the new epoch is.
     remote.inner.client.delete_topic(&topic).await.unwrap();
     let other = served.remote().await;
     let theirs = follow(&other, 1).await;
-    let refused = remote.append(&anew, batches(0..5, 10)).await;
+    let refused = remote.append(&fresh, batches(0..5, 10)).await;
     assert!(refused.is_err());
     let refused = remote.follow(orders(1)).await.unwrap_err();
     assert!(matches!(refused, TargetError::Refused(_)), "{refused}");
@@ -278,8 +278,8 @@ async fn a_topic_that_a_mirror_of_the_broker_has_is_refused_by_name() {
     let remote = served.remote().await;
     let error = remote.follow(orders(1)).await.unwrap_err();
     assert!(!error.is_retriable());
-    let told = "topic orders is already copied by mirror[0] (a:1)";
-    assert!(error.to_string().contains(told), "{error}");
+    let expected_text = "topic orders is already copied by mirror[0] (a:1)";
+    assert!(error.to_string().contains(expected_text), "{error}");
     drop(embedded);
     follow(&remote, 1).await;
     served.end().await;

@@ -162,8 +162,8 @@ fn partitions(
     let mut all = Vec::with_capacity(states.len());
     for state in states {
         let id = Some(state.key.cluster_id.as_str());
-        let goes_on = id == cluster || (id == continued && !ours.contains(&at(state)));
-        let log = goes_on.then(|| logs.remove(&at(state))).flatten();
+        let is_continued = id == cluster || (id == continued && !ours.contains(&at(state)));
+        let log = is_continued.then(|| logs.remove(&at(state))).flatten();
         all.push(PartitionStatus {
             cluster_id: state.key.cluster_id.clone(),
             topic: state.key.topic.to_string(),

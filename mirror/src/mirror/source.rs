@@ -141,11 +141,11 @@ impl Control {
             Ok(described) => {
                 topic.is_described = true;
                 let limit = settings::limit_above(&described, LARGEST_BATCH);
-                if let Some(limit) = limit.filter(|_| limit != topic.told_limit) {
+                if let Some(limit) = limit.filter(|_| limit != topic.logged_limit) {
                     warn!(topic = %name, limit, largest = LARGEST_BATCH, "the source accepts batches that are too large to copy");
                 }
-                topic.told_limit = limit;
-                topic.told_unread = None;
+                topic.logged_limit = limit;
+                topic.logged_unread = None;
                 let kept = settings::of_copy(&described, self.config.follow_log_start);
                 if topic.settings.as_ref() != Some(&kept) {
                     topic.settings = Some(kept);
@@ -166,9 +166,9 @@ impl Control {
                         topic,
                         &Halt::Unclear(reason),
                     );
-                } else if topic.told_unread.as_ref() != Some(&reason) {
+                } else if topic.logged_unread.as_ref() != Some(&reason) {
                     warn!(topic = %name, reason, "cannot sync topic settings");
-                    topic.told_unread = Some(reason);
+                    topic.logged_unread = Some(reason);
                 }
             }
         }

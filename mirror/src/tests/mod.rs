@@ -254,8 +254,11 @@ async fn batches_before_a_bad_one_are_copied_and_the_bad_one_is_named() {
     })
     .await;
     assert_eq!(target.end("t", 0), 20);
-    let told = mirror.stopped("t", 0).unwrap();
-    assert!(told.contains("the batch at offset 20"), "{told}");
+    let stop_reason = mirror.stopped("t", 0).unwrap();
+    assert!(
+        stop_reason.contains("the batch at offset 20"),
+        "{stop_reason}"
+    );
     // Once the batch is repaired, a retry resumes copying.
     target.state().bad.clear();
     until_at(&target, "t", 0, 30).await;
@@ -405,7 +408,7 @@ async fn a_copy_has_the_settings_of_its_source_from_the_first_and_is_kept_in_ste
         let pair = ("segment.bytes".to_owned(), value.to_owned());
         settings.map(|settings| settings.contains(&pair))
     };
-    until("it is made", || has("4096").is_some()).await;
+    until("it is created", || has("4096").is_some()).await;
     assert_eq!(has("4096"), Some(true), "not before it is set");
     set("8192");
     until("it is kept in sync", || has("8192") == Some(true)).await;

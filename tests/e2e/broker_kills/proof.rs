@@ -123,24 +123,24 @@ impl Proof {
         let here = acked
             .iter()
             .filter(|((of, at, _), _)| (of, *at) == (topic, partition));
-        for ((_, _, writer), told) in here {
+        for ((_, _, writer), reported) in here {
             let offsets = found.remove(writer).unwrap_or_default();
             let place = format!("{topic}-{partition}, producer {writer}");
             assert!(
-                offsets.len() >= told.len(),
+                offsets.len() >= reported.len(),
                 "{place}: {} of {} are lost",
-                told.len() - offsets.len(),
-                told.len()
+                reported.len() - offsets.len(),
+                reported.len()
             );
-            for (number, (told, offset)) in told.iter().zip(&offsets).enumerate() {
+            for (number, (reported, offset)) in reported.iter().zip(&offsets).enumerate() {
                 // -1 means that the broker reported a duplicate.
                 assert!(
-                    told == offset || *told == -1,
-                    "{place}: record {number} is at {offset}, not at {told}"
+                    reported == offset || *reported == -1,
+                    "{place}: record {number} is at {offset}, not at {reported}"
                 );
             }
-            self.acked += told.len() as u64;
-            self.unacked += (offsets.len() - told.len()) as u64;
+            self.acked += reported.len() as u64;
+            self.unacked += (offsets.len() - reported.len()) as u64;
         }
         // Producers without any acknowledgement.
         self.unacked += found
@@ -170,9 +170,9 @@ impl Proof {
         let here = acked
             .iter()
             .filter(|((of, at, _), _)| (of, *at) == (topic, partition));
-        for ((_, _, _), told) in here {
+        for ((_, _, _), reported) in here {
             let mut expected = BTreeMap::new();
-            for number in 0..told.len() as u64 {
+            for number in 0..reported.len() as u64 {
                 expected.insert(key_of(number), number);
             }
             // Every record was eventually acknowledged.
@@ -184,7 +184,7 @@ impl Proof {
                 expected,
                 "{topic}-{partition}"
             );
-            self.keyed += told.len() as u64;
+            self.keyed += reported.len() as u64;
             self.kept += read.len() as u64;
         }
     }

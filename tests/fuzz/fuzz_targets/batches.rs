@@ -73,7 +73,7 @@ fn look_at(batch: &RecordBatch) {
     drop(batch.control_record());
     let header = batch.header();
     let emptied = without_records(header).expect("a header that was read");
-    let emptied = RecordBatch::parse(emptied).expect("what was written can be read");
+    let emptied = RecordBatch::parse(emptied).expect("encoded data decodes");
     assert_eq!(emptied.header().last_offset(), header.last_offset());
     let Ok(records) = batch.records(LIMIT) else {
         return;
@@ -98,7 +98,7 @@ fn retain(header: &BatchHeader, records: &Records, offsets: &[i64], keep: &[bool
     let Ok(kept) = retain_records(header, records, keep, Some(5)) else {
         return;
     };
-    let kept = RecordBatch::parse(kept).expect("what was written can be read");
+    let kept = RecordBatch::parse(kept).expect("encoded data decodes");
     kept.check_crc().expect("its checksum is right");
     let again = kept.records(2 * LIMIT).expect("its payload can be read");
     let again: Vec<i64> = again

@@ -236,7 +236,7 @@ fuzz_target!(|input: &[u8]| {
     let expected = (read(&log), log.log_start_offset(), log.log_end_offset());
     assert!(expected.0.starts_with(&before));
     drop((log, opened));
-    let mut opened = open(folder.path()).expect("what was opened opens again");
+    let mut opened = open(folder.path()).expect("the log reopens");
     let (log, report) = opened.partitions.pop().expect("its partition too");
     let found = (read(&log), log.log_start_offset(), log.log_end_offset());
     assert!(

@@ -18,9 +18,9 @@ fn round<M: Message>(bytes: &Bytes, version: i16) {
     let text = format!("{message:?}");
     message
         .encode(&mut out, version)
-        .expect("what was read can be written");
+        .expect("decoded data encodes");
     let mut out = out.freeze();
-    let again = M::decode(&mut out, version).expect("what was written can be read");
+    let again = M::decode(&mut out, version).expect("encoded data decodes");
     assert!(out.is_empty());
     assert_eq!(format!("{again:?}"), text);
 }

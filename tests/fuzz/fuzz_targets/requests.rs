@@ -85,19 +85,19 @@ impl Bench {
         let mut asked = ids.map(<[u8]>::to_vec).collect::<Vec<_>>().into_iter();
         let answering = async { timeout(MONTHS, answer(&self.broker, frames.clone())).await };
         let answered = self.runtime.block_on(answering);
-        let answered = answered.unwrap_or_else(|_| panic!("no answer to {frames:?}"));
+        let answered = answered.unwrap_or_else(|_| panic!("no response to {frames:?}"));
         let mut rest = &answered[..];
-        while let Some((length, behind)) = rest.split_first_chunk::<4>() {
+        while let Some((length, tail)) = rest.split_first_chunk::<4>() {
             let length = usize::try_from(i32::from_be_bytes(*length)).expect("a length");
-            let whole = behind.split_at_checked(length).expect("a whole answer");
+            let whole = tail.split_at_checked(length).expect("a whole response");
             let (id, _) = whole.0.split_first_chunk::<4>().expect("an id");
             assert!(
                 asked.any(|asked| asked == *id),
-                "in the answers to {frames:?}"
+                "in the responses to {frames:?}"
             );
             rest = whole.1;
         }
-        assert!(rest.is_empty(), "behind the answers to {frames:?}");
+        assert!(rest.is_empty(), "trailing bytes after the responses to {frames:?}");
     }
 }
 
@@ -115,10 +115,10 @@ fuzz_target!(|input: &[u8]| {
         bench.left -= 1;
         let mut rest = input;
         let mut frames = Vec::new();
-        while let Some((length, behind)) = rest.split_first_chunk::<2>() {
-            let length = usize::from(u16::from_be_bytes(*length)).min(behind.len());
-            let (frame, behind) = behind.split_at(length);
-            rest = behind;
+        while let Some((length, tail)) = rest.split_first_chunk::<2>() {
+            let length = usize::from(u16::from_be_bytes(*length)).min(tail.len());
+            let (frame, tail) = tail.split_at(length);
+            rest = tail;
             if frame.len() >= frame::MIN_REQUEST_LEN {
                 frames.push(Bytes::copy_from_slice(frame));
             }

@@ -314,9 +314,9 @@ impl Hdfs {
         };
         let state = bean("FSNamesystemState")?;
         let info = bean("NameNodeInfo")?;
-        let told = |field: &str| info.get(field).and_then(Value::as_str);
-        let safe_mode = told("Safemode").context("no Safemode")?.to_owned();
-        let nodes: Value = serde_json::from_str(told("LiveNodes").context("no LiveNodes")?)?;
+        let text_field = |field: &str| info.get(field).and_then(Value::as_str);
+        let safe_mode = text_field("Safemode").context("no Safemode")?.to_owned();
+        let nodes: Value = serde_json::from_str(text_field("LiveNodes").context("no LiveNodes")?)?;
         let has_room = |node: &&Value| node["remaining"].as_u64() > Some(0);
         let live_datanodes = nodes
             .as_object()

@@ -76,7 +76,7 @@ pub(crate) fn http(port: u16, path: &str) -> Result<(u16, String)> {
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer)?;
     let answer = String::from_utf8_lossy(&answer);
-    let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP answer")?;
+    let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP response")?;
     let status = head.split(' ').nth(1).context("no HTTP status")?;
     Ok((status.parse()?, body.to_owned()))
 }

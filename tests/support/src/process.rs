@@ -102,7 +102,7 @@ impl Process {
         let pid = line
             .trim()
             .parse()
-            .with_context(|| format!("the guard of {name} told {line:?} instead of a pid"))?;
+            .with_context(|| format!("the guard of {name} printed {line:?} instead of a pid"))?;
         Ok(Self {
             name: name.to_owned(),
             pid,
@@ -294,7 +294,7 @@ impl Scratch {
         &self.path
     }
 
-    /// Tells the janitor that `process` must be gone before the folder can be removed.
+    /// Notifies the janitor that `process` must be gone before the folder can be removed.
     ///
     /// # Errors
     /// If the note cannot be written.

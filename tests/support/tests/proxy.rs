@@ -122,7 +122,7 @@ async fn dropped_responses_never_arrive_though_the_server_sent_them() {
         .unwrap();
     assert!(
         timeout(SILENCE, stream.read_u8()).await.is_err(),
-        "an answer or an end came through"
+        "a response or EOF came through"
     );
     proxy.set(Fault::None);
     stream.write_all(b"seen").await.unwrap();

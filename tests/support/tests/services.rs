@@ -180,7 +180,7 @@ fn hdfs_starts_serves_its_tools_survives_kills_and_leaves_nothing() {
     assert!(hdfs.dfs(&["-mkdir", "/a/over"]).is_err());
 
     hdfs.pause(HdfsNode::NameNode).unwrap();
-    assert!(hdfs.status().is_err(), "a paused NameNode must not answer");
+    assert!(hdfs.status().is_err(), "a paused NameNode must not respond");
     hdfs.resume(HdfsNode::NameNode).unwrap();
     hdfs.kill(HdfsNode::DataNode(1)).unwrap();
     wait_until(Duration::from_secs(40), || {
@@ -282,7 +282,7 @@ fn shared_services_answer() {
     assert_eq!(kafka().offsets(&topic, 0).unwrap(), 0..0);
     assert!(
         kafka().pid(0).is_err(),
-        "a shared broker is nobody's to kill"
+        "a shared broker must not be killed"
     );
     assert_eq!(hdfs().status().unwrap().live_datanodes, 3);
     hdfs().dfs(&["-ls", "/"]).unwrap();

@@ -212,7 +212,7 @@ impl Sender {
                     return;
                 };
                 if let Some(expired) = self.window.push(batch, Instant::now()) {
-                    self.tell(expired);
+                    self.report_settled(expired);
                     continue;
                 }
             }
@@ -329,7 +329,7 @@ impl Sender {
                 self.delays.reset();
                 self.warn_throttle.reset();
                 if let Some(settled) = self.window.confirm_oldest(appended) {
-                    self.tell(settled);
+                    self.report_settled(settled);
                 }
             }
             outcome => self.outcomes.push(outcome),
@@ -343,7 +343,7 @@ impl Sender {
         let outcomes = std::mem::take(&mut self.outcomes);
         let settlement = self.window.settle(outcomes, Instant::now());
         for settled in settlement.done {
-            self.tell(settled);
+            self.report_settled(settled);
         }
         if settlement.renew {
             warn!(topic = %self.topic, partition = self.partition, "broker lost track of the producer, starting a new sequence");
@@ -351,7 +351,7 @@ impl Sender {
                 Ok(identity) => self.window.renew(identity),
                 Err(error) => {
                     for settled in self.window.fail_all(&error) {
-                        self.tell(settled);
+                        self.report_settled(settled);
                     }
                 }
             }
@@ -368,7 +368,7 @@ impl Sender {
     }
 
     /// Delivers a batch's outcome to the handles of its records.
-    fn tell(&self, settled: Settled) {
+    fn report_settled(&self, settled: Settled) {
         let Settled {
             records,
             replies,

@@ -62,7 +62,7 @@ enum Left {
 
 impl Compaction {
     /// Reads the keys of the dirty range until the map is full, leaving the rest for the next pass. Blocks
-    /// while it reads and decompresses that range. Calls `goes_on` before each segment and returns false if
+    /// while it reads and decompresses that range. Calls `should_continue` before each segment and returns false if
     /// it does; there is then nothing to write.
     ///
     /// Memory: [`CompactionLimits::map_bytes`], plus one batch and its records within
@@ -71,7 +71,7 @@ impl Compaction {
     ///
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Io`].
-    pub fn index(&mut self, goes_on: impl Fn() -> bool) -> Result<bool> {
+    pub fn index(&mut self, should_continue: impl Fn() -> bool) -> Result<bool> {
         let end = self
             .sources
             .last()
@@ -81,7 +81,7 @@ impl Compaction {
         self.map = OffsetMap::new(most.min(entries));
         self.map_end = self.first_dirty;
         for (segment, state) in self.sources.clone() {
-            if !goes_on() {
+            if !should_continue() {
                 return Ok(false);
             }
             if state.end_offset > self.first_dirty && !self.index_segment(&segment)? {

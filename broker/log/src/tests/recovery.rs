@@ -54,7 +54,7 @@ fn len(path: &Path) -> u64 {
 }
 
 /// Checks that the log accepts appends at its end.
-fn goes_on(mut log: PartitionLog, at: i64) {
+fn assert_continues(mut log: PartitionLog, at: i64) {
     assert_eq!(log.log_end_offset(), at);
     assert_eq!(log.append_one(&batch(2), 3, 0).unwrap().base_offset, at);
     let expected: Vec<i64> = (0..=at / 10).map(|i| i * 10).collect();
@@ -78,7 +78,7 @@ fn an_unclean_stop_without_damage_loses_nothing_and_scans_beyond_the_recovery_po
         300,
         "the scanned data has been fsynced"
     );
-    goes_on(log, 300);
+    assert_continues(log, 300);
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_clean_shutdown_scans_nothing() {
     let (log, report) = fixture.shutdown_and_reopen(log);
     assert!(report.clean && fixture.opened.as_ref().unwrap().clean);
     assert_eq!((report.bytes_scanned, report.rebuilt_indexes), (0, 0));
-    goes_on(log, 300);
+    assert_continues(log, 300);
     let (_, report) = fixture.kill_and_reopen();
     assert!(!report.clean, "the marker counts once");
 }
@@ -118,7 +118,7 @@ fn a_torn_tail_is_cut_at_every_byte() {
         );
         assert_eq!(cut.path, last);
         assert_eq!(len(&last), whole - size);
-        goes_on(log, 290);
+        assert_continues(log, 290);
     }
 }
 
@@ -139,7 +139,7 @@ fn zeros_and_garbage_after_the_end_are_cut() {
             (300, u64::try_from(tail.len()).unwrap())
         );
         assert!(cut.reason.contains(reason), "{}", cut.reason);
-        goes_on(log, 300);
+        assert_continues(log, 300);
     }
 }
 
@@ -176,7 +176,7 @@ fn a_flipped_bit_beyond_the_recovery_point_cuts_there_and_later_segments_are_set
     let text = report.to_string();
     assert!(text.starts_with("my-orders-3: [0, "), "{text}");
     assert!(text.contains("files set aside"), "{text}");
-    goes_on(log, cut.at_offset);
+    assert_continues(log, cut.at_offset);
     let (_, report) = fixture.kill_and_reopen();
     assert_eq!(report.cut, None, "the second time nothing is left to cut");
 }
@@ -196,7 +196,7 @@ fn a_hole_between_segments_is_a_cut() {
         "{}",
         cut.reason
     );
-    goes_on(log, cut.at_offset);
+    assert_continues(log, cut.at_offset);
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn later_segments_without_a_sound_batch_are_removed() {
         (0, all.len() - 3)
     );
     assert_eq!(files(&fixture.partition_dir(), ".cut").len(), 0);
-    goes_on(log, base_of(&all[2]));
+    assert_continues(log, base_of(&all[2]));
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn offsets_that_go_back_are_cut() {
     append_bytes(&last, &copy);
     let (log, report) = fixture.kill_and_reopen();
     assert!(report.cut.unwrap().reason.contains("follows 299"));
-    goes_on(log, 300);
+    assert_continues(log, 300);
 }
 
 #[test]
@@ -455,7 +455,7 @@ fn leftovers_of_a_crash_are_removed() {
         0
     );
     assert_eq!(files(&dir, ".deleted").len() + files(&dir, ".tmp").len(), 0);
-    goes_on(log, 300);
+    assert_continues(log, 300);
 }
 
 #[test]

@@ -275,8 +275,8 @@ fn open_and_aborted_transactions_are_reported_over_rolls_stops_and_kills() {
             }
             let offsets = log.reader().offsets();
             assert_eq!(offsets.last_stable, last_stable, "{text} ({how})");
-            let told = log.reader().aborted_transactions(0, last_stable).unwrap();
-            assert_eq!(named(&told), aborted, "{text} ({how})");
+            let reported = log.reader().aborted_transactions(0, last_stable).unwrap();
+            assert_eq!(named(&reported), aborted, "{text} ({how})");
         }
     }
 }

@@ -70,9 +70,9 @@ fn exchange(
     });
     let answer = sessions.finish(turn, answered.collect(), now);
     answer.error.into_result()?;
-    let told = answer.partitions.iter();
-    let told = told.map(|answered| named(&answered.asked)).collect();
-    Ok((answer.session_id, looked_at, told))
+    let returned = answer.partitions.iter();
+    let returned = returned.map(|answered| named(&answered.asked)).collect();
+    Ok((answer.session_id, looked_at, returned))
 }
 
 fn open(sessions: &FetchSessions, asked: &[(&str, i32, i64)], now: Instant) -> i32 {
@@ -85,16 +85,16 @@ fn open(sessions: &FetchSessions, asked: &[(&str, i32, i64)], now: Instant) -> i
 fn an_incremental_response_holds_only_changes() {
     let (sessions, now) = (FetchSessions::new(10), Instant::now());
     let all = [("a", 0, 5), ("a", 1, 5), ("b", 0, 5)];
-    let (id, _, told) = exchange(&sessions, request(0, 0, &all), now, |_| at_rest()).unwrap();
+    let (id, _, returned) = exchange(&sessions, request(0, 0, &all), now, |_| at_rest()).unwrap();
     assert!(id > 0);
-    assert_eq!(told, ["a-0", "a-1", "b-0"]);
+    assert_eq!(returned, ["a-0", "a-1", "b-0"]);
     let mut epoch = 0;
     let mut next = |gives: &dyn Fn(&str) -> PartitionData| {
         epoch += 1;
-        let (same, looked_at, told) =
+        let (same, looked_at, returned) =
             exchange(&sessions, request(id, epoch, &[]), now, gives).unwrap();
         assert_eq!((same, looked_at.len()), (id, 3));
-        told
+        returned
     };
     assert!(next(&|_| at_rest()).is_empty());
     let only = |wanted: &'static str, data: PartitionData| {

@@ -133,7 +133,7 @@ impl Bench {
     fn stable() -> (Self, String) {
         let mut bench = Self::new();
         let mut joined = bench.join(new_member());
-        let leader = told(&mut joined).member_id.to_string();
+        let leader = join_response(&mut joined).member_id.to_string();
         let mut synced = bench.sync(&leader, 1, &[(&leader, "all")]);
         assert_eq!(assignment(&mut synced), "all");
         assert_eq!(bench.group.state(), State::Stable);
@@ -197,7 +197,7 @@ fn caller(member: &str, generation: i32) -> Caller {
     }
 }
 
-fn told(joined: &mut Joined) -> JoinGroupResponse {
+fn join_response(joined: &mut Joined) -> JoinGroupResponse {
     joined.try_recv().expect("the join is answered")
 }
 
@@ -226,7 +226,7 @@ fn the_leader_sees_all_members_and_each_gets_an_assignment() {
         Err(ErrorCode::RebalanceInProgress)
     );
     let mut first = bench.join(again(&leader));
-    let (first, second) = (told(&mut first), told(&mut second));
+    let (first, second) = (join_response(&mut first), join_response(&mut second));
     assert_eq!((first.generation_id, second.generation_id), (2, 2));
     assert_eq!(
         (&first.leader, &second.leader),
@@ -253,8 +253,8 @@ fn a_member_omitted_by_the_leader_loses_its_assignment() {
     let (mut bench, leader) = Bench::stable();
     let mut second = bench.join(new_member());
     let mut first = bench.join(again(&leader));
-    let second = told(&mut second).member_id;
-    told(&mut first);
+    let second = join_response(&mut second).member_id;
+    join_response(&mut first);
     let mut left_out = bench.sync(&leader, 2, &[(&second, "all")]);
     assert_eq!(assignment(&mut left_out), "");
     assert_eq!(assignment(&mut bench.sync(&second, 2, &[])), "all");
@@ -267,21 +267,21 @@ fn a_member_that_is_given_an_id_joins_with_it_or_is_forgotten() {
         needs_id: true,
         ..new_member()
     });
-    let refused = told(&mut refused);
+    let refused = join_response(&mut refused);
     assert_eq!(refused.error_code, code(ErrorCode::MemberIdRequired));
     assert_eq!(bench.state(), "Empty");
     let mut joined = bench.join(again(&refused.member_id));
-    assert_eq!(told(&mut joined).member_id, refused.member_id);
+    assert_eq!(join_response(&mut joined).member_id, refused.member_id);
 
     let mut late = bench.join(Join {
         needs_id: true,
         ..new_member()
     });
-    let late = told(&mut late).member_id;
+    let late = join_response(&mut late).member_id;
     bench.pass(SESSION);
     let mut joined = bench.join(again(&late));
     assert_eq!(
-        told(&mut joined).error_code,
+        join_response(&mut joined).error_code,
         code(ErrorCode::UnknownMemberId)
     );
 }
@@ -293,12 +293,12 @@ fn a_rebalance_waits_for_a_member_that_has_only_its_id() {
         needs_id: true,
         ..new_member()
     });
-    let promised = told(&mut promised).member_id;
+    let promised = join_response(&mut promised).member_id;
     let mut first = bench.join(again(&leader));
     assert!(waits(&mut first));
     let mut second = bench.join(again(&promised));
-    assert_eq!(told(&mut first).members.len(), 2);
-    assert_eq!(told(&mut second).generation_id, 2);
+    assert_eq!(join_response(&mut first).members.len(), 2);
+    assert_eq!(join_response(&mut second).generation_id, 2);
 }
 
 #[test]
@@ -306,8 +306,8 @@ fn a_member_not_heard_of_is_out_and_the_others_rebalance() {
     let (mut bench, leader) = Bench::stable();
     let mut second = bench.join(new_member());
     let mut first = bench.join(again(&leader));
-    let second = told(&mut second).member_id;
-    told(&mut first);
+    let second = join_response(&mut second).member_id;
+    join_response(&mut first);
     bench.sync(&second, 2, &[]);
     bench.sync(&leader, 2, &[]);
     bench.pass(SESSION - Duration::from_millis(1));
@@ -316,7 +316,7 @@ fn a_member_not_heard_of_is_out_and_the_others_rebalance() {
     assert_eq!(bench.state(), "PreparingRebalance");
     assert_eq!(bench.heartbeat(&second, 2), Err(ErrorCode::UnknownMemberId));
     let mut first = bench.join(again(&leader));
-    assert_eq!(told(&mut first).members.len(), 1);
+    assert_eq!(join_response(&mut first).members.len(), 1);
 }
 
 #[test]
@@ -328,7 +328,7 @@ fn a_member_that_does_not_rejoin_in_time_is_removed() {
         // The leader heartbeats but does nothing else.
         let _ = bench.heartbeat(&leader, 1);
     }
-    let second = told(&mut second);
+    let second = join_response(&mut second);
     assert_eq!((second.generation_id, second.members.len()), (2, 1));
     assert_eq!(bench.heartbeat(&leader, 1), Err(ErrorCode::UnknownMemberId));
 }
@@ -340,7 +340,7 @@ fn a_member_that_does_not_sync_in_time_is_removed() {
     let (mut one, mut two) = (bench.join(new_member()), bench.join(new_member()));
     bench.pass(Duration::from_secs(1));
     bench.pass(Duration::from_secs(1));
-    let (one, two) = (told(&mut one), told(&mut two));
+    let (one, two) = (join_response(&mut one), join_response(&mut two));
     let idle = if one.leader == one.member_id {
         &one
     } else {
@@ -377,7 +377,10 @@ fn the_first_rebalance_waits_for_more_members_but_not_longer_than_they_allow() {
         assert!(members.iter_mut().all(waits));
     }
     bench.pass(Duration::from_secs(10));
-    let generations: Vec<i32> = members.iter_mut().map(|m| told(m).generation_id).collect();
+    let generations: Vec<i32> = members
+        .iter_mut()
+        .map(|m| join_response(m).generation_id)
+        .collect();
     assert_eq!(generations, [1, 1, 1]);
 }
 
@@ -386,7 +389,7 @@ fn a_member_that_leaves_frees_the_rebalance_and_an_empty_group_is_written_down()
     let (mut bench, leader) = Bench::stable();
     let mut second = bench.join(new_member());
     assert_eq!(bench.leave(&leader), ErrorCode::None);
-    let second = told(&mut second);
+    let second = join_response(&mut second);
     assert_eq!(second.leader, second.member_id);
     assert_eq!(bench.leave(&leader), ErrorCode::UnknownMemberId);
     assert_eq!(bench.leave(&second.member_id), ErrorCode::None);
@@ -407,7 +410,7 @@ fn a_member_that_leaves_frees_the_rebalance_and_an_empty_group_is_written_down()
 fn an_assignment_that_cannot_be_written_is_not_given_out() {
     let mut bench = Bench::new();
     let mut joined = bench.join(new_member());
-    let leader = told(&mut joined).member_id;
+    let leader = join_response(&mut joined).member_id;
     *bench.notebook.refuses.borrow_mut() = Some(ErrorCode::CoordinatorNotAvailable);
     let mut synced = bench.sync(&leader, 1, &[(&leader, "all")]);
     let response = synced.try_recv().unwrap();
@@ -418,7 +421,7 @@ fn an_assignment_that_cannot_be_written_is_not_given_out() {
     assert_eq!(bench.state(), "PreparingRebalance");
     *bench.notebook.refuses.borrow_mut() = None;
     let mut joined = bench.join(again(&leader));
-    assert_eq!(told(&mut joined).generation_id, 2);
+    assert_eq!(join_response(&mut joined).generation_id, 2);
 }
 
 #[test]
@@ -429,12 +432,12 @@ fn a_generation_too_large_for_the_journal_is_refused_and_the_group_stays() {
     large.profile.protocols[0].1 = Bytes::from(vec![0; 300]);
     let mut refused = bench.join(large);
     let full = code(ErrorCode::GroupMaxSizeReached);
-    assert_eq!(told(&mut refused).error_code, full);
+    assert_eq!(join_response(&mut refused).error_code, full);
     assert_eq!(bench.state(), "Stable", "other members are unaffected");
     let mut second = bench.join(new_member());
     assert!(waits(&mut second), "a small one has its place");
     let mut first = bench.join(again(&leader));
-    assert_eq!(told(&mut first).members.len(), 2);
+    assert_eq!(join_response(&mut first).members.len(), 2);
     // With the assignments it is too large.
     *bench.notebook.refuses.borrow_mut() = Some(ErrorCode::InvalidCommitOffsetSize);
     let mut synced = bench.sync(&leader, 2, &[(&leader, "all")]);
@@ -460,20 +463,20 @@ fn old_generations_and_unknown_members_get_errors() {
     stranger.protocol_type = "connect".into();
     let mut joined = bench.join(stranger);
     assert_eq!(
-        told(&mut joined).error_code,
+        join_response(&mut joined).error_code,
         code(ErrorCode::InconsistentGroupProtocol)
     );
     let mut stranger = new_member();
     stranger.profile.protocols = vec![("other".into(), Bytes::new())];
     let mut joined = bench.join(stranger);
     assert_eq!(
-        told(&mut joined).error_code,
+        join_response(&mut joined).error_code,
         code(ErrorCode::InconsistentGroupProtocol)
     );
     bench.config.max_members = 1;
     let mut joined = bench.join(new_member());
     assert_eq!(
-        told(&mut joined).error_code,
+        join_response(&mut joined).error_code,
         code(ErrorCode::GroupMaxSizeReached)
     );
     assert_eq!(bench.heartbeat(&leader, 1), Ok(()), "no rebalance");
@@ -483,11 +486,11 @@ fn old_generations_and_unknown_members_get_errors() {
 fn a_static_member_comes_back_without_a_rebalance_and_its_former_self_is_fenced() {
     let mut bench = Bench::new();
     let mut joined = bench.join(instance("one"));
-    let old = told(&mut joined).member_id;
+    let old = join_response(&mut joined).member_id;
     bench.sync(&old, 1, &[(&old, "all")]);
 
     let mut joined = bench.join(instance("one"));
-    let back = told(&mut joined);
+    let back = join_response(&mut joined);
     assert_eq!((back.error_code, back.generation_id), (0, 1));
     assert!(back.skip_assignment && back.member_id != old);
     assert_eq!((&back.leader, back.members.len()), (&back.member_id, 1));
@@ -503,7 +506,7 @@ fn a_static_member_comes_back_without_a_rebalance_and_its_former_self_is_fenced(
     let mut older_client = instance("one");
     older_client.may_skip_assignment = false;
     let mut joined = bench.join(older_client);
-    let again = told(&mut joined);
+    let again = join_response(&mut joined);
     assert_eq!((&again.leader, again.members.len()), (&back.member_id, 0));
 }
 
@@ -511,17 +514,17 @@ fn a_static_member_comes_back_without_a_rebalance_and_its_former_self_is_fenced(
 fn a_static_member_that_joins_again_by_its_id_alone_keeps_its_name() {
     let mut bench = Bench::new();
     let mut joined = bench.join(instance("one"));
-    let old = told(&mut joined).member_id;
+    let old = join_response(&mut joined).member_id;
     let mut nameless = bench.join(again(&old));
     // Rejoining with the same protocols while the generation completes repeats the response.
-    assert_eq!(told(&mut nameless).error_code, 0);
+    assert_eq!(join_response(&mut nameless).error_code, 0);
     let mut changed = again(&old);
     changed.profile.protocols[0].1 = subscription("payments");
     let mut changed = bench.join(changed);
-    assert_eq!(told(&mut changed).generation_id, 2);
+    assert_eq!(join_response(&mut changed).generation_id, 2);
     assert_eq!(bench.leave(&old), ErrorCode::None);
     let mut joined = bench.join(instance("one"));
-    let response = told(&mut joined);
+    let response = join_response(&mut joined);
     assert_eq!(response.error_code, 0, "the name is free again");
     assert_ne!(response.member_id, old);
 }
@@ -553,7 +556,7 @@ fn a_static_member_that_waits_is_fenced_by_its_later_self() {
     let mut first = bench.join(instance("one"));
     let mut second = bench.join(instance("one"));
     assert_eq!(
-        told(&mut first).error_code,
+        join_response(&mut first).error_code,
         code(ErrorCode::FencedInstanceId)
     );
     assert!(waits(&mut second));
@@ -563,12 +566,12 @@ fn a_static_member_that_waits_is_fenced_by_its_later_self() {
 fn a_replacement_that_cannot_be_written_leaves_the_member_as_it_was() {
     let mut bench = Bench::new();
     let mut joined = bench.join(instance("one"));
-    let old = told(&mut joined).member_id;
+    let old = join_response(&mut joined).member_id;
     bench.sync(&old, 1, &[(&old, "all")]);
     *bench.notebook.refuses.borrow_mut() = Some(ErrorCode::CoordinatorNotAvailable);
     let mut joined = bench.join(instance("one"));
     assert_eq!(
-        told(&mut joined).error_code,
+        join_response(&mut joined).error_code,
         code(ErrorCode::CoordinatorNotAvailable)
     );
     assert_eq!(bench.heartbeat(&old, 1), Ok(()));
@@ -583,7 +586,7 @@ fn a_client_that_leaves_while_it_waits_has_its_session_to_return() {
     let mut first = bench.join(again(&leader));
     assert!(waits(&mut first), "the one that left may return");
     bench.pass(SESSION);
-    assert_eq!(told(&mut first).members.len(), 1);
+    assert_eq!(join_response(&mut first).members.len(), 1);
 }
 
 #[test]
@@ -629,8 +632,8 @@ fn permission_to_commit_depends_on_the_state() {
     let mut check = |caller: &Caller| bench.with(|group, at| group.check_commit(caller, at));
     assert_eq!(check(&caller(&leader, 1)), Ok(()), "before it joins again");
     let mut first = bench.join(again(&leader));
-    told(&mut first);
-    told(&mut second);
+    join_response(&mut first);
+    join_response(&mut second);
     let mut check = |caller: &Caller| bench.with(|group, at| group.check_commit(caller, at));
     assert_eq!(
         check(&caller(&leader, 2)),

@@ -64,7 +64,7 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), Mir
         let mirror = topic.mirror.as_ref();
         let is_begun = mirror.is_some_and(|mirror| mirror.mirror_epoch != MirrorOf::NOT_BEGUN);
         for partition in topic.online().filter(|_| !is_begun) {
-            let closed = partition.let_mirror(Partition::NOBODY);
+            let closed = partition.let_mirror(Partition::NO_WRITER);
             closed.map_err(|error| failed(partition, &error))?;
         }
         Ok(())

@@ -141,7 +141,7 @@ impl MirrorTarget {
                 return Err(no_batches("the last batch is truncated".to_owned()));
             }
             let is_last = batches.remaining() == 0;
-            log_end = self.append_behind(to, Some(log_end), run).await?;
+            log_end = self.append_after(to, Some(log_end), run).await?;
             if is_last {
                 return Ok(log_end);
             }

@@ -184,9 +184,13 @@ impl Security {
                 Oddity::OpenFile { path }.warn();
             }
         }
-        if let Some(users) = self.users.as_ref().filter(|users| users.is_nobody()) {
+        if let Some(users) = self
+            .users
+            .as_ref()
+            .filter(|users| users.has_no_usable_user())
+        {
             let path = users.file().map(Path::to_owned);
-            Oddity::NobodyCanLogIn { path }.warn();
+            Oddity::NoUsableUser { path }.warn();
         }
     }
 
@@ -229,7 +233,7 @@ impl Security {
     pub(crate) fn refresh(&self, why: Why, now_ms: i64) {
         let certificates = Outcome::of(self.tls.as_ref().map(|tls| tls.refresh(why)));
         let users = Outcome::of(self.users.as_ref().map(|users| users.refresh(why)));
-        reload::tell(why, &certificates, &users);
+        reload::log_outcomes(why, &certificates, &users);
         let read = matches!(certificates, Outcome::Read) || matches!(users, Outcome::Read);
         if read {
             self.warn_of_files();

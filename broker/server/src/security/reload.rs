@@ -72,7 +72,7 @@ impl fmt::Display for Outcome {
 }
 
 /// Logs the outcome, unless a periodic check found no change.
-pub(super) fn tell(why: Why, certificates: &Outcome, users: &Outcome) {
+pub(super) fn log_outcomes(why: Why, certificates: &Outcome, users: &Outcome) {
     let both = [certificates, users];
     let failed = both.iter().any(|one| matches!(one, Outcome::Failed(_)));
     let read = both.iter().any(|one| matches!(one, Outcome::Read));

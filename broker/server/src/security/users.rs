@@ -69,7 +69,7 @@ impl Users {
     }
 
     /// Returns true if no user has credentials for an enabled mechanism.
-    pub(super) fn is_nobody(&self) -> bool {
+    pub(super) fn has_no_usable_user(&self) -> bool {
         let offered = |user: &User| {
             let has = |mechanism: &Mechanism| user.has(*mechanism);
             self.config.mechanisms.iter().any(has)
@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn users_without_credentials_for_an_enabled_mechanism_do_not_count() {
         let credential = Credential::derive(Hash::Sha256, "x", b"salt", 4096).stored_text();
-        for (text, mechanisms, nobody) in [
+        for (text, mechanisms, none_usable) in [
             ("# nobody\n".to_owned(), Mechanism::ALL.as_slice(), true),
             ("alice = x".to_owned(), &[Mechanism::Plain], false),
             (
@@ -323,7 +323,7 @@ mod tests {
             let (_folder, mut config) = config(&text);
             config.mechanisms = mechanisms.to_vec();
             let users = Users::open(&config, [7; 32].into()).unwrap();
-            assert_eq!(users.is_nobody(), nobody, "{text}");
+            assert_eq!(users.has_no_usable_user(), none_usable, "{text}");
         }
     }
 

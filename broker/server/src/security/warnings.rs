@@ -20,7 +20,7 @@ pub(super) enum Oddity {
     /// `client_auth` is set, but no listener requests certificates.
     ClientAuthUnused,
     /// No user has credentials for an enabled mechanism.
-    NobodyCanLogIn { path: Option<PathBuf> },
+    NoUsableUser { path: Option<PathBuf> },
     /// Users other than the owner may read a secret, or more than the owner may change it.
     OpenFile { path: PathBuf },
 }
@@ -41,7 +41,7 @@ impl Oddity {
                 "client_auth has no effect: clients of sasl_ssl are not asked for certificates, and no \
                  listener's protocol is ssl"
             ),
-            Self::NobodyCanLogIn { path } => warn!(
+            Self::NoUsableUser { path } => warn!(
                 path = path.as_ref().map(|path| path.display().to_string()),
                 "no client can authenticate: no user has a password or a credential for an enabled mechanism"
             ),

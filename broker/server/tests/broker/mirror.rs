@@ -224,8 +224,8 @@ async fn a_mirror_with_the_wrong_log_end_gets_the_actual_one() {
     // The mirror retries after a lost response, or continues after records that the broker has lost.
     for believed in [0, 5, -1] {
         let again = piece(0, believed, at(5, &batch(&["z"])));
-        let told = append_one(&mut wire, epoch, again).await;
-        assert_eq!(told, ("OFFSET_OUT_OF_RANGE", "again", 2), "{believed}");
+        let outcome = append_one(&mut wire, epoch, again).await;
+        assert_eq!(outcome, ("OFFSET_OUT_OF_RANGE", "again", 2), "{believed}");
     }
     let next = piece(0, 2, at(5, &batch(&["c"])));
     assert_eq!(
@@ -243,11 +243,11 @@ async fn more_small_batches_than_are_taken_apart_at_once_are_all_appended_in_ord
     let mut many: Vec<u8> = (0..2500).flat_map(|offset| at(offset, &one)).collect();
     // Batches before a bad one are kept.
     many.extend_from_slice(&[7; 200]);
-    let told = append_one(&mut wire, epoch, piece(0, 0, many.into())).await;
-    assert_eq!((told.0, told.2), ("CORRUPT_MESSAGE", 2048));
+    let outcome = append_one(&mut wire, epoch, piece(0, 0, many.into())).await;
+    assert_eq!((outcome.0, outcome.2), ("CORRUPT_MESSAGE", 2048));
     let rest: Vec<u8> = (2048..2500).flat_map(|offset| at(offset, &one)).collect();
-    let told = append_one(&mut wire, epoch, piece(0, 2048, rest.into())).await;
-    assert_eq!(told, ("NONE", "refused", 2500));
+    let outcome = append_one(&mut wire, epoch, piece(0, 2048, rest.into())).await;
+    assert_eq!(outcome, ("NONE", "refused", 2500));
     assert_eq!(read_all(&mut wire, "orders", 0).await.len(), 2500);
 }
 
@@ -600,8 +600,8 @@ async fn a_full_disk_refuses_for_a_while_and_an_offline_partition_until_it_is_me
     let message = off_line.error_message.as_ref().unwrap();
     assert!(message.contains("orders-0 is offline"), "{message}");
     let epoch = response.mirror_epoch;
-    let told = append_one(&mut wire, epoch, records()).await;
-    assert_eq!(told, ("KAFKA_STORAGE_ERROR", "refused", -1));
+    let outcome = append_one(&mut wire, epoch, records()).await;
+    assert_eq!(outcome, ("KAFKA_STORAGE_ERROR", "refused", -1));
 }
 
 #[tokio::test]
@@ -676,8 +676,8 @@ async fn lengths_that_lie_end_the_connection_and_nothing_else() {
     }
     // Larger than any request without records may be, and not larger than one with them.
     let large: Vec<u8> = vec![0; 9 << 20];
-    let told = append_one(&mut good, epoch, piece(0, 0, large.into())).await;
-    assert_eq!(told.0, "CORRUPT_MESSAGE");
+    let outcome = append_one(&mut good, epoch, piece(0, 0, large.into())).await;
+    assert_eq!(outcome.0, "CORRUPT_MESSAGE");
     let mut wire = broker.connect().await;
     wire.raw(&i32::to_be_bytes((10 << 20) + 1)).await;
     wire.assert_closed().await;

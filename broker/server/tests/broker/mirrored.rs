@@ -156,7 +156,7 @@ async fn producers_of(wire: &mut Wire) -> Vec<(i64, i32, i64)> {
     };
     let response = wire.call(&request, 0).await;
     let active = response.topics[0].partitions[0].active_producers.iter();
-    let mut told: Vec<_> = active
+    let mut reported: Vec<_> = active
         .map(|producer| {
             (
                 producer.producer_id,
@@ -165,8 +165,8 @@ async fn producers_of(wire: &mut Wire) -> Vec<(i64, i32, i64)> {
             )
         })
         .collect();
-    told.sort_unstable();
-    told
+    reported.sort_unstable();
+    reported
 }
 
 async fn promote(wire: &mut Wire) {
@@ -183,8 +183,8 @@ async fn promote(wire: &mut Wire) {
         validate_only: false,
     };
     let response = wire.call(&request, 1).await;
-    let told = &response.responses[0];
-    assert_eq!((told.error_code, &told.error_message), (0, &None));
+    let reported = &response.responses[0];
+    assert_eq!((reported.error_code, &reported.error_message), (0, &None));
 }
 
 #[tokio::test]
@@ -218,9 +218,9 @@ async fn committed_records_are_read_up_to_the_first_open_transaction_with_the_ab
         assert_eq!(data.aborted_transactions, None);
         assert_eq!(latest(&mut wire, 1, LATEST).await, 6);
         assert_eq!(latest(&mut wire, 0, LATEST).await, 9);
-        let told = producers_of(&mut wire).await;
+        let reported = producers_of(&mut wire).await;
         assert_eq!(
-            told,
+            reported,
             [(7, COORDINATOR, -1), (8, COORDINATOR, -1), (9, -1, 6)]
         );
         let folder = if kills == 0 {

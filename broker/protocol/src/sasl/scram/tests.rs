@@ -55,12 +55,9 @@ fn the_right_password_passes_and_no_other_does() {
         assert_eq!(exchange(hash, name, "pass,wörd=", stored.clone()), Ok(()));
         assert_eq!(exchange(hash, name, "pass,wörd", stored), Err(Fault::Proof));
         let seed = [7; 32];
-        let nobody = Credential::impossible(hash, &seed, name);
-        assert_eq!(nobody, Credential::impossible(hash, &seed, name));
-        assert_eq!(
-            exchange(hash, name, "pass,wörd=", nobody),
-            Err(Fault::Proof)
-        );
+        let decoy = Credential::impossible(hash, &seed, name);
+        assert_eq!(decoy, Credential::impossible(hash, &seed, name));
+        assert_eq!(exchange(hash, name, "pass,wörd=", decoy), Err(Fault::Proof));
     }
 }
 

@@ -55,7 +55,7 @@ async fn a_listener_reports_its_own_advertised_address() {
         config.listeners[0].advertised = Some("outside.example.com:2".to_owned());
     })
     .await;
-    for (name, told) in [
+    for (name, reported) in [
         ("PLAINTEXT", "inside.example.com:1"),
         ("SSL", "outside.example.com:2"),
     ] {
@@ -63,7 +63,7 @@ async fn a_listener_reports_its_own_advertised_address() {
         config.tls = pki.trusting().filter(|_| name == "SSL");
         let client = Client::connect(config).await.unwrap();
         let brokers = client.cluster().await.unwrap().brokers;
-        assert_eq!(*brokers[0].address, *told);
+        assert_eq!(*brokers[0].address, *reported);
     }
 }
 
@@ -264,8 +264,8 @@ async fn certificates_and_users_are_read_again_when_their_files_change() {
     fs::copy(&host.certificate_file, &pki.host.certificate_file).unwrap();
     fs::copy(&host.key_file, &pki.host.key_file).unwrap();
     fs::write(&users_file, "alice = second\n").unwrap();
-    let let_in = || async { Client::connect(with(&next, "second")).await.is_ok() };
-    wait_until_async(PATIENCE, let_in).await.unwrap();
+    let can_connect = || async { Client::connect(with(&next, "second")).await.is_ok() };
+    wait_until_async(PATIENCE, can_connect).await.unwrap();
     let error = refused(with(&next, "first")).await;
     assert!(matches!(error, Error::NotAuthenticated { .. }), "{error:?}");
     assert!(matches!(
@@ -275,7 +275,7 @@ async fn certificates_and_users_are_read_again_when_their_files_change() {
             ..
         }
     ));
-    old.cluster().await.expect("who is connected stays");
+    old.cluster().await.expect("existing connections stay open");
 }
 
 #[tokio::test(flavor = "multi_thread")]

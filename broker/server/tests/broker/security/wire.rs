@@ -208,13 +208,13 @@ async fn a_flood_that_takes_every_place_gives_them_back() {
     for _ in 0..10 {
         flood.push(connect(&broker).await);
     }
-    let let_in = || async {
+    let can_connect = || async {
         let mut config = client_of(&broker, "SASL_PLAINTEXT");
         config.connect_timeout = Duration::from_millis(200);
         config.sasl = Some(login(Mechanism::ScramSha512, USER, PASSWORD));
         Client::connect(config).await.is_ok()
     };
-    wait_until_async(PATIENCE, let_in).await.unwrap();
+    wait_until_async(PATIENCE, can_connect).await.unwrap();
 }
 
 #[tokio::test]
