@@ -46,7 +46,8 @@ fn pages() -> impl Iterator<Item = PathBuf> {
     let files = fs::read_dir("docs")
         .unwrap()
         .map(|entry| entry.unwrap().path());
-    files.chain([PathBuf::from("tests/cases.md")])
+    let pages = files.filter(|file| file.extension().is_some_and(|end| end == "md"));
+    pages.chain([PathBuf::from("tests/cases.md")])
 }
 
 fn resolves(page: &Path, link: &str) -> bool {

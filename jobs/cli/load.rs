@@ -32,7 +32,8 @@ pub(super) struct LoadCommand {
     /// Create the dataset if it does not exist yet.
     #[arg(long)]
     create: bool,
-    /// Continue even if the source has deleted unloaded offsets, and record the gap in the manifest.
+    /// Continue even if offsets are gone from the source (retention, truncation, a recreated topic), and
+    /// record the gap in the manifest.
     #[arg(long)]
     accept_gap: bool,
     /// Load from a cluster that is new to the dataset although this job has loaded from another one.

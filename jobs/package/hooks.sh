@@ -7,6 +7,16 @@ create_user() {
     useradd --system --gid logferry --home-dir /var/lib/logferry --no-create-home --shell /usr/sbin/nologin logferry
 }
 
+# The package does not own these copies, so they stay with the data when it is removed. Otherwise a reinstalled broker
+# would apply the default retention to records that were meant to be kept.
+create_settings() {
+  [ -d /etc/logferry ] || install -d /etc/logferry
+  for file in broker.toml environment; do
+    [ -e /etc/logferry/$file ] || [ -L /etc/logferry/$file ] ||
+      install -m 640 -g logferry /usr/share/logferry/$file /etc/logferry/
+  done
+}
+
 reload_units() {
   [ ! -d /run/systemd/system ] || systemctl daemon-reload || true
 }

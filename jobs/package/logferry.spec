@@ -12,12 +12,12 @@
 
 Name: logferry
 Version: @VERSION@
-Release: 1
+Release: @RELEASE@
 Summary: Exactly-once batch loader from Kafka to HDFS
 License: Apache-2.0
 AutoReqProv: no
 Requires: glibc >= @GLIBC@
-Requires(post): /usr/sbin/useradd, /usr/sbin/groupadd
+Requires(post): /usr/bin/install, /usr/sbin/useradd, /usr/sbin/groupadd
 Recommends: ca-certificates, krb5-libs
 
 %description
@@ -33,6 +33,7 @@ cp -a "%{staged}/." "%{buildroot}"
 set -e
 @HOOKS@
 create_user
+create_settings
 reload_units
 
 %preun
@@ -49,12 +50,11 @@ reload_units
 
 %files
 %defattr(-,root,root,-)
-%dir /etc/logferry
-%config(noreplace) /etc/logferry/*
 /usr/bin/logferry
 /usr/lib/systemd/system/*
 /usr/share/bash-completion/completions/*
 /usr/share/fish/vendor_completions.d/*
+/usr/share/logferry
 /usr/share/zsh/site-functions/*
 %doc /usr/share/doc/logferry
 %doc /usr/share/man/man1/*

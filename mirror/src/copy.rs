@@ -135,6 +135,7 @@ impl Copy {
                 Err(error) => Err(no_batch(position, &error)),
             };
             let checked = checked.and_then(|batch| {
+                // An aborted batch becomes an empty one, so that the position advances over it.
                 let committed = aborted.committed(batch);
                 committed.map_err(|error| no_batch(position, &error))
             });

@@ -9,11 +9,11 @@ use crate::programs::{CLIENTS, Client};
 pub(crate) const CAPABILITIES: [(&str, &str); 17] = [
     (
         "none",
-        "50 records with keys and headers, uncompressed, there and back",
+        "50 records with keys and headers, uncompressed, produced and consumed",
     ),
     (
         "gzip",
-        "the same, and the batches in the log are compressed so",
+        "the same, and the batches in the log use that codec",
     ),
     ("snappy", "as gzip"),
     ("lz4", "as gzip"),
@@ -32,7 +32,7 @@ pub(crate) const CAPABILITIES: [(&str, &str); 17] = [
     ),
     (
         "group",
-        "two members share four partitions, commit with metadata; a later one goes on from there",
+        "two members share four partitions, commit with metadata; a later one resumes there",
     ),
     (
         "group-admin",

@@ -137,13 +137,16 @@ fn check_life_cycle(root: &Root, install: &str, remove: &str) {
     assert_eq!(enabled(), 3, "an upgrade must keep units enabled");
     assert_has(&run(root, "cat /etc/logferry/broker.toml"), "# edited");
 
-    let own_files =
-        "find /var/lib/logferry /srv /etc/logferry/page_views.toml -type f | sort | xargs md5sum";
+    let own_files = "find /var/lib/logferry /srv /etc/logferry -type f | sort | xargs md5sum";
     let before = run(root, own_files);
     run(root, remove);
     assert_eq!(run(root, "find /usr -name '*logferry*'"), "");
     assert_eq!(enabled(), 0, "removal must disable the units");
-    assert_eq!(run(root, own_files), before, "removal must keep the data");
+    assert_eq!(
+        run(root, own_files),
+        before,
+        "removal must keep data and settings"
+    );
 }
 
 fn check_contents(root: &Root, prefix: &str) {

@@ -295,7 +295,7 @@ const MIRROR_PARTITION_BYTES: Definition = define(
     "Bytes of record batches copied; with metrics_per_partition",
 );
 
-/// All metrics, for the tests: what is registered below must be these.
+/// All metrics. A test compares this list with the registered ones.
 #[cfg(test)]
 const METRICS: &[Definition] = &[
     REQUESTS,

@@ -317,7 +317,7 @@ struct Following<'a> {
     shared: &'a Shared,
     source: &'a Arc<Source>,
     wanted: &'a MirroredTopic,
-    /// Topic id and mirror epoch that this mirror has already.
+    /// Topic id and mirror epoch that this mirror holds. The epoch alone would not reveal a recreated copy.
     holds: Option<(Uuid, i32)>,
 }
 

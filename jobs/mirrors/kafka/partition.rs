@@ -3,7 +3,7 @@
 //! ```text
 //!  take over ─► InitProducerId ─► the offset stored for it ─► stored again, with this mirror's name ─► append, append …
 //!      ▲                                                                                                  │
-//!      └─────── whose name is at the first partition? this mirror's: go on; another's: leave it ◄── error ┘
+//!      └─────── retry if the note of the first partition names this mirror; stop if it does not ◄── error ┘
 //! ```
 //! The position is the source offset of the next record to copy. The mirror commits it in the same
 //! transaction as the records before it, with a note that names the writer and maps source offsets to the

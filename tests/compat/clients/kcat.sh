@@ -1,5 +1,5 @@
 #!/bin/bash
-# The smoke of kcat (Debian's, over librdkafka 2.0.2). Arguments: BROKERS NAME; what they mean is said in python/smoke.py.
+# The smoke test of kcat (Debian's, over librdkafka 2.0.2). Arguments: BROKERS NAME, as in python/smoke.py.
 set -uo pipefail
 brokers=$1 name=$2
 folder=$(mktemp -d)

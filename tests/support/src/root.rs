@@ -23,7 +23,7 @@ mkdir -p "$1"/{bin,dev,etc,proc,tmp,usr/local}
 cp -a "$1"/conda/*/sysroot/lib64 "$1"
 rm -r "$1/conda"
 cp "$(command -v busybox)" "$1/bin"
-chroot "$1" /bin/busybox --install -s /bin
+chroot "$1" /bin/busybox --install -s /bin || { echo "install the package busybox-static" >&2; exit 1; }
 mknod -m 666 "$1/dev/null" c 1 3
 "#;
 
@@ -56,7 +56,8 @@ impl Root {
     }
 
     fn from_recipe(name: &str, recipe: &str) -> Result<Self> {
-        let image = cache::once(name, recipe, |folder| bash(recipe, &[folder]).map(drop))?;
+        let key = std::fs::read_to_string("/etc/os-release")? + recipe;
+        let image = cache::once(name, &key, |folder| bash(recipe, &[folder]).map(drop))?;
         // The temporary directory may be mounted with `nodev`.
         let root = Self(TempDir::with_prefix_in(".root-", cache::root()?)?);
         root.add(&image, ".")?;

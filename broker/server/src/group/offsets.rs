@@ -231,7 +231,7 @@ impl Group {
     }
 }
 
-/// Adds the topics of a consumer's subscription: a version, then an array of names; what follows does not matter here.
+/// Adds the topics of a consumer's subscription: a version, then an array of names; the rest is ignored.
 fn subscription(mut metadata: Bytes, topics: &mut BTreeSet<ByteString>) -> Result<(), DecodeError> {
     get_i16(&mut metadata)?;
     for _ in 0..get_length(&mut metadata, LengthForm::Int32)?.unwrap_or(0) {

@@ -394,7 +394,7 @@ impl Staging {
         Ok(dead)
     }
 
-    /// Returns the runs whose lease is still stale one heartbeat later. Right after a store outage, every
+    /// Returns the runs whose lease is still stale half a lease later. Right after a store outage, every
     /// lease looks stale.
     async fn still_dead(&self, dead: Vec<Dead>) -> Result<Vec<Entry>, Error> {
         let silent = dead.iter().filter_map(|dead| dead.silent.as_ref());
