@@ -142,7 +142,7 @@ fn copy(
         topic: topic.clone(),
         topic_id,
         partition: wanted.partition,
-        to: wanted.to.clone(),
+        to: Partition::clone(&wanted.to),
         position: standing.log_end_offset,
         log_start: standing.log_start_offset,
         written_epoch: standing.leader_epoch,

@@ -270,7 +270,7 @@ impl Follower {
                 return None;
             }
         };
-        let (to, skips) = (copy.to.clone(), std::mem::take(&mut copy.skips));
+        let (to, skips) = (Arc::clone(&copy.to), std::mem::take(&mut copy.skips));
         if !begins {
             self.follow_log_start(&id, fetched.log_start_offset).await;
         }

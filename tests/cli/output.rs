@@ -97,3 +97,19 @@ fn errors_point_at_pages_that_the_binary_holds() {
     }
     ends(&run(&["docs", "job"]), 2, &["no page `job`", "job-file"]);
 }
+
+#[test]
+fn pages_that_moved_keep_their_names() {
+    for (name, page) in [
+        ("changelog", "docs/compatibility.md"),
+        ("cases", "tests/cases.md"),
+        (
+            "logferry-broker.service",
+            "jobs/package/systemd/logferry-broker.service",
+        ),
+    ] {
+        let printed = logferry().args(["docs", name]).output().unwrap();
+        ends(&printed, 0, &[]);
+        assert_eq!(printed.stdout, std::fs::read(page).unwrap(), "{name}");
+    }
+}

@@ -21,7 +21,7 @@ pub(crate) async fn write_claims(place: &Place, manifest: &Manifest) {
         match written.await {
             Ok(()) | Err(loader_store::Error::AlreadyExists { .. }) => {}
             Err(error) => {
-                tracing::warn!(%error, hour = claim.directory, "cannot write a completeness marker")
+                tracing::warn!(%error, hour = claim.directory, "cannot write a completeness marker");
             }
         }
     }

@@ -26,7 +26,7 @@ pub(crate) struct HadoopConf {
     properties: Site,
 }
 
-/// The NameNodes to connect to.
+/// The `NameNodes` to connect to.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Cluster {
     /// `host:port`, or the name service.
