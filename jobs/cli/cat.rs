@@ -236,7 +236,7 @@ impl Printer {
             })
         };
         let records = batch.records(MAX_DECOMPRESSED).map_err(damaged)?;
-        let mut line = Vec::new();
+        let mut json = Vec::new();
         for record in &records {
             let record = record.map_err(damaged)?;
             if !reading.range.contains(&record.offset) {
@@ -246,19 +246,21 @@ impl Printer {
                 self.out.flush()?;
                 return Ok(false);
             }
-            line.clear();
-            match self.output {
-                Output::Raw => line.extend_from_slice(record.value.unwrap_or_default()),
+            let mut line = match self.output {
+                Output::Raw => record.value.unwrap_or_default(),
                 Output::Json => {
                     let object = JsonRecord::new(&self.topic, reading.partition, &record);
-                    serde_json::to_writer(&mut line, &object)?;
+                    json.clear();
+                    serde_json::to_writer(&mut json, &object)?;
+                    &json
                 }
-            }
+            };
+            let escaped;
             if self.is_terminal {
-                line = for_terminal(&line, self.output).into_bytes();
+                escaped = for_terminal(line, self.output);
+                line = escaped.as_bytes();
             }
-            line.push(b'\n');
-            if !self.out.write(&line)? {
+            if !self.out.write_line(line)? {
                 return Ok(false);
             }
             self.left = self.left.map(|left| left - 1);

@@ -13,9 +13,14 @@ impl Out {
         Self(BufWriter::with_capacity(64 << 10, io::stdout().lock()))
     }
 
-    /// Writes bytes. Returns false if the reader has closed the pipe.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<bool> {
-        still_read(self.0.write_all(bytes))
+    /// Writes a line and its end. Returns false if the reader has closed the pipe.
+    #[inline]
+    pub(super) fn write_line(&mut self, line: &[u8]) -> io::Result<bool> {
+        still_read(
+            self.0
+                .write_all(line)
+                .and_then(|()| self.0.write_all(b"\n")),
+        )
     }
 
     /// Flushes the buffer. Returns false if the reader has closed the pipe.
@@ -24,6 +29,7 @@ impl Out {
     }
 }
 
+#[inline]
 fn still_read(written: io::Result<()>) -> io::Result<bool> {
     match written {
         Ok(()) => Ok(true),
@@ -35,8 +41,7 @@ fn still_read(written: io::Result<()>) -> io::Result<bool> {
 /// Prints one line.
 pub(super) fn line(text: &str) -> io::Result<()> {
     let mut out = Out::new();
-    out.write(text.as_bytes())?;
-    out.write(b"\n")?;
+    out.write_line(text.as_bytes())?;
     out.flush()?;
     Ok(())
 }
