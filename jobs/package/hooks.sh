@@ -26,6 +26,7 @@ stop_units() {
   [ -d /run/systemd/system ] || return 0
   systemctl stop 'logferry-load@*.timer' || true
   systemctl stop 'logferry-load@*.service' 'logferry-mirror@*.service' logferry-broker.service || true
+  systemctl reset-failed 'logferry-load@*' 'logferry-mirror@*' 'logferry-broker.*' || true
 }
 
 # Disabling a template disables all of its instances.
