@@ -83,8 +83,12 @@ struct Lines;
 )]
 impl Progress for Lines {
     fn planned(&self, plan: &Plan, finished: usize) {
+        let resumed = match finished {
+            0 => String::new(),
+            _ => format!("; an earlier load finished {}", counted(finished, "task")),
+        };
         eprintln!(
-            "loading {} {} in {}, {finished} of them done before",
+            "loading {} {} in {}{resumed}",
             HumanCount(plan.offsets()),
             if plan.offsets() == 1 {
                 "offset"

@@ -73,7 +73,7 @@ fn print(status: &Status) -> std::io::Result<()> {
     columns::print_untaken(&status.untaken)?;
     if status.last_load_ms > status.planned_at_ms {
         out::line(&format!(
-            "the last load, at {}, found nothing to do",
+            "the last successful load, at {}, found nothing to do",
             time(status.last_load_ms)
         ))?;
     }

@@ -173,7 +173,7 @@ fn sigterm_leaves_the_finished_tasks_for_the_next_run() {
     let next = job.command("load").arg("--create").output().unwrap();
     let said = String::from_utf8_lossy(&next.stderr).into_owned();
     assert!(
-        said.contains(&format!("{finished} of them done before")),
+        said.contains(&format!("an earlier load finished {finished} task")),
         "{finished}: {said}"
     );
     assert_eq!(job.rows(), 400);

@@ -435,8 +435,8 @@ impl Error {
                  lost records"
             }
             Self::TooManyRejected { .. } => {
-                "correct the producer or the columns, or raise `limits.max_rejected` and \
-                 `limits.max_rejected_percent`; nothing was published"
+                "correct the producer or the columns, or raise `limits.max_rejected_percent` (and \
+                 `limits.max_rejected`, if the job sets it); nothing was published"
             }
             Self::TooManyGroups { .. } => {
                 "raise `limits.max_groups`, group more coarsely, or narrow the time window in `grouping`"
@@ -539,11 +539,11 @@ fn transform_exit(error: &TransformError) -> Exit {
 fn transform_remedy(error: &TransformError) -> Option<String> {
     let text = match error {
         TransformError::BadRecord { .. } => {
-            "correct the producer or the columns, raise `grouping.max_past` or `grouping.max_future` for \
-             old or future event times, or reject such records with `records.bad_records = \"reject\"`; \
-             nothing was published. A field whose type changed needs a new column name, such as { name = \
-             \"price_v2\", field = \"price\", type = \"float64\" }; `--dry-run` prints inferred columns for \
-             the job file"
+            "to load the other records, set `records.bad_records = \"reject\"`, which allows 1 % of a run unless \
+             you raise `limits.max_rejected_percent`; nothing was published\n     \
+             if the event time is outside the window, raise `grouping.max_past` or `grouping.max_future`\n     \
+             if a field changed its type, declare a new column for it, in the form { name = \"price_v2\", \
+             field = \"price\", type = \"float64\" }; `--dry-run` prints inferred columns"
         }
         TransformError::Tombstone { .. } => {
             "choose a policy for records without a value: `records.tombstones = \"skip\"`, \"write\" or \
