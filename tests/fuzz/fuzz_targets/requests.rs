@@ -97,7 +97,10 @@ impl Bench {
             );
             rest = whole.1;
         }
-        assert!(rest.is_empty(), "trailing bytes after the responses to {frames:?}");
+        assert!(
+            rest.is_empty(),
+            "trailing bytes after the responses to {frames:?}"
+        );
     }
 }
 
