@@ -255,8 +255,9 @@ pub(crate) fn break_after(
         return Some((GapReason::TopicRecreated, log.earliest));
     }
     if let Some(epoch) = log.previous_epoch {
+        // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.
         let known_until = if epoch.leader_epoch < 0 {
-            -1
+            0
         } else {
             epoch.end_offset
         };
