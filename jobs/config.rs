@@ -8,7 +8,10 @@ mod wording;
 
 use std::path::{Path, PathBuf};
 
+use broker_client::protocol::ids::TopicName;
 use broker_client::{SaslConfig, TlsConfig};
+use broker_registry::client::RegistryConfig;
+use broker_registry::server::{DEFAULT_LISTEN, DEFAULT_TOPIC};
 use loader_pipeline::config::JobConfig;
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +29,37 @@ pub struct Config {
     /// The mirrors that run inside the broker.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mirror: Vec<MirrorSection>,
+    /// The schema registry that runs inside the broker. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registry: Option<RegistrySection>,
+}
+
+/// `[registry]` in a broker's file. The registry is a client of the broker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct RegistrySection {
+    /// The address to listen on. Default `127.0.0.1:8081`.
+    pub listen: String,
+    /// The topic that holds the schemas. Default `_schemas`.
+    pub topic: String,
+    /// The broker's listener to use. Default: `broker.listen`.
+    pub brokers: Vec<String>,
+    /// TLS to that listener.
+    pub tls: Option<TlsConfig>,
+    /// Name and password for that listener.
+    pub sasl: Option<SaslConfig>,
+}
+
+impl Default for RegistrySection {
+    fn default() -> Self {
+        Self {
+            listen: DEFAULT_LISTEN.to_owned(),
+            topic: DEFAULT_TOPIC.to_owned(),
+            brokers: Vec::new(),
+            tls: None,
+            sasl: None,
+        }
+    }
 }
 
 /// The file of `logferry mirror`.
@@ -78,7 +112,15 @@ pub fn read_broker(file: Option<&Path>, flags: BrokerFlags) -> Result<Config, Fa
         });
         let renamed = mirrors::renamed(&config.mirror).map(|(key, what)| Wrong { key, what });
         let of_mirrors = wrong_in(&config.mirror).chain(renamed);
-        of_broker.chain(of_mirrors).collect()
+        let topic = config
+            .registry
+            .as_ref()
+            .map(|registry| TopicName::new(&*registry.topic));
+        let of_registry = topic.and_then(Result::err).map(|problem| Wrong {
+            key: "registry.topic".to_owned(),
+            what: problem.to_string(),
+        });
+        of_broker.chain(of_mirrors).chain(of_registry).collect()
     })?;
     Ok(Config {
         broker: with_sizes_in_range(config.broker),
@@ -204,6 +246,9 @@ pub struct Security {
     /// Name and password for the brokers. Without the table: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sasl: Option<SaslConfig>,
+    /// The source of Avro schemas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registry: Option<RegistryConfig>,
 }
 
 /// Reads a client configuration; `LOGFERRY__CLIENT__SASL__PASSWORD='"…"'` overrides the file.

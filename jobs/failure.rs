@@ -126,6 +126,32 @@ impl From<broker_client::Error> for Failure {
     }
 }
 
+impl From<broker_registry::client::Error> for Failure {
+    fn from(error: broker_registry::client::Error) -> Self {
+        let exit = if error.is_usage() {
+            Exit::Usage
+        } else {
+            Exit::Unavailable
+        };
+        let remedy = error.remedy();
+        Self::new(exit, error).try_this(remedy)
+    }
+}
+
+impl From<broker_registry::server::Error> for Failure {
+    fn from(error: broker_registry::server::Error) -> Self {
+        use broker_registry::server::Error;
+        match error {
+            Error::Brokers(error) => {
+                Self::from(error).concerning("the registry cannot read its topic")
+            }
+            Error::Listen { .. } => Self::new(Exit::Unavailable, error)
+                .try_this("choose a free address of this machine"),
+            _ => Self::new(Exit::Usage, error).try_this("correct the topic, or name another one"),
+        }
+    }
+}
+
 impl From<loader_store::Error> for Failure {
     fn from(error: loader_store::Error) -> Self {
         loader_pipeline::error::Error::from(error).into()

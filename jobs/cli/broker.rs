@@ -1,16 +1,20 @@
 //! `logferry broker`
 
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
-use broker_server::{Broker, Config, Listeners};
+use broker_client::ClientConfig;
+use broker_registry::server::Server;
+use broker_server::{Broker, Listeners};
 use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 use tokio_util::sync::CancellationToken;
 
+use super::topics::topic_name;
 use super::user::UserCommand;
-use crate::config::{self, BrokerFlags};
+use crate::config::{self, BrokerFlags, RegistrySection};
 use crate::failure::{Failure, Outcome};
-use crate::mirrors::{MirrorSection, embedded};
+use crate::mirrors::embedded;
 use crate::shutdown::{self, Hangups};
 use crate::supervisor::Supervisor;
 
@@ -30,7 +34,7 @@ Environment:
 pub(super) struct BrokerCommand {
     #[command(subcommand)]
     what: Option<What>,
-    /// Configuration file with a `[broker]` table, and `[[mirror]]` tables [default: none].
+    /// Configuration file with the tables `[broker]`, `[registry]` and `[[mirror]]` [default: none].
     #[arg(long)]
     config: Option<PathBuf>,
     /// Directory of the logs, instead of `broker.data_dir` [default: logferry-data] [env: `LOGFERRY__BROKER__DATA_DIR`].
@@ -58,9 +62,8 @@ impl BrokerCommand {
         let config = config::read_broker(self.config.as_deref(), flags)?;
         let stop = shutdown::on_signal()?;
         let hangups = Hangups::listen()?;
-        let config::Config { broker, mirror } = config;
         let supervisor = Supervisor::from_environment()?;
-        serve(broker, mirror, &supervisor, hangups, stop).await?;
+        serve(config, &supervisor, hangups, stop).await?;
         Ok(None)
     }
 }
@@ -68,13 +71,18 @@ impl BrokerCommand {
 /// Runs the broker until `stop`, and notifies the supervisor when it is ready and when it stops. SIGHUP
 /// reloads certificates and users.
 async fn serve(
-    config: Config,
-    mirrors: Vec<MirrorSection>,
+    config: config::Config,
     supervisor: &Supervisor,
     mut hangups: Hangups,
     stop: CancellationToken,
 ) -> Result<(), Failure> {
+    let config::Config {
+        broker: config,
+        mirror: mirrors,
+        registry,
+    } = config;
     let listeners = Listeners::bind(&config).await.map_err(broker_failure)?;
+    let address = listeners.local_addr()?;
     let broker = Broker::open(config).map_err(broker_failure)?;
     let mut readiness = broker.readiness();
     let reloader = broker.reloader();
@@ -102,12 +110,60 @@ async fn serve(
         stop_mirrors.cancel();
         served
     };
-    let serving = async { tokio::join!(serving, mirroring).0 };
+    let registering = async {
+        let Some(registry) = registry else {
+            return Ok(());
+        };
+        // A broker without the registry that its file asks for would fail its producers one by one.
+        let served = serve_registry(registry, address, stop_mirrors.clone()).await;
+        served.inspect_err(|_| stop.cancel())
+    };
+    let serving = async {
+        let (served, (), registered) = tokio::join!(serving, mirroring, registering);
+        served.map_err(broker_failure).and(registered)
+    };
     tokio::select! {
-        served = serving => served.map_err(broker_failure),
+        served = serving => served,
         () = notifying => Ok(()),
         () = reloading => Ok(()),
     }
+}
+
+/// Runs the registry as a client of the broker at `address`.
+async fn serve_registry(
+    registry: RegistrySection,
+    mut address: SocketAddr,
+    stop: CancellationToken,
+) -> Result<(), Failure> {
+    match address {
+        SocketAddr::V4(_) if address.ip().is_unspecified() => {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        SocketAddr::V6(_) if address.ip().is_unspecified() => {
+            address.set_ip(Ipv6Addr::LOCALHOST.into());
+        }
+        _ => {}
+    }
+    let RegistrySection {
+        listen,
+        topic,
+        mut brokers,
+        tls,
+        sasl,
+    } = registry;
+    if brokers.is_empty() {
+        brokers.push(address.to_string());
+    }
+    let client = ClientConfig {
+        bootstrap: brokers,
+        tls,
+        sasl,
+        ..ClientConfig::default()
+    };
+    Ok(Server::bind(&listen)
+        .await?
+        .serve(client, topic_name(&topic)?, stop)
+        .await?)
 }
 
 /// Converts a broker's error into a failure of the command.
@@ -133,7 +189,7 @@ mod tests {
     use std::time::Duration;
 
     use broker_client::{Client, ClientConfig, Mechanism, Secret};
-    use broker_server::{SaslConfig, SecurityProtocol, user_line};
+    use broker_server::{Config, SaslConfig, SecurityProtocol, user_line};
     use rustix::process::{Signal, getpid, kill_process};
     use tokio::net::UnixDatagram;
     use tokio::time::timeout;
@@ -153,8 +209,10 @@ mod tests {
         };
         let stop = CancellationToken::new();
         let serving = serve(
-            config,
-            Vec::new(),
+            config::Config {
+                broker: config,
+                ..config::Config::default()
+            },
             &supervisor,
             Hangups::listen().unwrap(),
             stop.clone(),
@@ -217,8 +275,10 @@ mod tests {
         let stop = CancellationToken::new();
         let supervisor = Supervisor::at("/nonexistent".as_ref()).unwrap();
         let serving = serve(
-            config,
-            Vec::new(),
+            config::Config {
+                broker: config,
+                ..config::Config::default()
+            },
             &supervisor,
             Hangups::listen().unwrap(),
             stop.clone(),

@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 use std::ops::Range;
+use std::path::PathBuf;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
@@ -11,15 +12,18 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
+use loader_pipeline::error::Exit;
 use serde::Serialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
-use super::Brokers;
+use super::avro::{Decoder, SchemaSource};
 use super::out::Out;
 use super::topics::{existing, topic_name};
+use super::{Brokers, warn};
 use crate::failure::{Failure, Outcome};
 use crate::shutdown;
-use crate::words::is_visible;
+use crate::words::{counted, is_visible};
 
 /// The size limit of a decompressed batch.
 const MAX_DECOMPRESSED: usize = 256 << 20;
@@ -54,6 +58,14 @@ pub(super) struct Cat {
     /// `raw`: one value per line. `json`: one object per record, with coordinates, key, value and headers.
     #[arg(long, default_value = "raw")]
     output: Output,
+    /// Decode Avro values and print them as JSON. --registry, --framing and --schema imply it.
+    #[arg(long)]
+    avro: bool,
+    /// The Avro schema, for the framings `bare` and `single-object`.
+    #[arg(long, value_name = "FILE")]
+    schema: Option<PathBuf>,
+    #[command(flatten)]
+    schemas: SchemaSource,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -103,6 +115,11 @@ impl Cat {
     pub(super) async fn run(self) -> Outcome {
         let client = self.brokers.connect().await?;
         let topic = topic_name(&self.topic)?;
+        let mut decoder = None;
+        if self.avro || self.schema.is_some() || self.schemas.is_given() {
+            decoder =
+                Some(Decoder::open(&self.schemas, &self.brokers, self.schema.as_deref()).await?);
+        }
         let stop = shutdown::on_signal()?;
         let mut fetches = FuturesUnordered::new();
         for (partition, range) in self.ranges(&client, &topic).await? {
@@ -123,6 +140,8 @@ impl Cat {
             is_terminal: std::io::stdout().is_terminal(),
             left: self.count,
             topic,
+            decoder,
+            undecodable: 0,
         };
         loop {
             let (reading, fetched) = tokio::select! {
@@ -130,15 +149,28 @@ impl Cat {
                 () = stop.cancelled() => break,
             };
             let Some(fetched) = fetched? else { continue };
-            if fetched.kind == BatchKind::Data && !printer.print(&reading, &fetched.batch)? {
-                return Ok(None);
+            if fetched.kind == BatchKind::Data {
+                let printed = stop
+                    .run_until_cancelled(printer.print(&reading, &fetched.batch))
+                    .await;
+                if printed.transpose()? != Some(true) {
+                    break;
+                }
             }
             if self.follow && !printer.out.flush()? {
-                return Ok(None);
+                break;
             }
             fetches.push(next(reading));
         }
         printer.out.flush()?;
+        if printer.undecodable > 0 {
+            let error = anyhow::anyhow!(
+                "{} could not be decoded",
+                counted(printer.undecodable, "record")
+            );
+            return Err(Failure::new(Exit::Data, error)
+                .try_this("print the bytes with --output json and no Avro option"));
+        }
         Ok(None)
     }
 
@@ -218,11 +250,13 @@ struct Printer {
     is_terminal: bool,
     left: Option<u64>,
     topic: TopicName,
+    decoder: Option<Decoder>,
+    undecodable: u64,
 }
 
 impl Printer {
     /// Prints a batch. Returns false once the count is reached or the reader has closed the pipe.
-    fn print(
+    async fn print(
         &mut self,
         reading: &Reading,
         batch: &broker_client::protocol::record::RecordBatch,
@@ -243,13 +277,32 @@ impl Printer {
                 continue;
             }
             if self.left == Some(0) {
-                self.out.flush()?;
                 return Ok(false);
             }
-            let mut line = match self.output {
-                Output::Raw => record.value.unwrap_or_default(),
-                Output::Json => {
-                    let object = JsonRecord::new(&self.topic, reading.partition, &record);
+            let mut decoded = None;
+            if let (Some(decoder), Some(value)) = (&mut self.decoder, record.value) {
+                match decoder.decode(value, record.headers).await? {
+                    Ok(json) => decoded = Some(json),
+                    Err(reason) => {
+                        warn(&format!(
+                            "{}-{} at offset {}: {reason}",
+                            self.topic, reading.partition, record.offset
+                        ));
+                        self.undecodable += 1;
+                        continue;
+                    }
+                }
+            }
+            let mut line = match (self.output, &decoded) {
+                (Output::Raw, Some(json)) => json.as_bytes(),
+                (Output::Raw, None) => record.value.unwrap_or_default(),
+                (Output::Json, _) => {
+                    let object = JsonRecord::new(
+                        &self.topic,
+                        reading.partition,
+                        &record,
+                        decoded.as_deref(),
+                    )?;
                     json.clear();
                     serde_json::to_writer(&mut json, &object)?;
                     &json
@@ -299,16 +352,30 @@ struct JsonRecord<'a> {
     timestamp: i64,
     key: Value,
     headers: Vec<[Value; 2]>,
-    value: Value,
+    value: Content<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Content<'a> {
+    Parsed(Value),
+    Decoded(&'a RawValue),
 }
 
 impl<'a> JsonRecord<'a> {
-    fn new(topic: &'a TopicName, partition: i32, record: &Record<'_>) -> Self {
+    fn new(
+        topic: &'a TopicName,
+        partition: i32,
+        record: &Record<'_>,
+        decoded: Option<&'a str>,
+    ) -> serde_json::Result<Self> {
         let headers = record.headers.iter();
-        let json = record
-            .value
-            .and_then(|bytes| str::from_utf8(bytes).ok()?.parse().ok());
-        Self {
+        let json = || str::from_utf8(record.value?).ok()?.parse().ok();
+        let value = match decoded {
+            Some(decoded) => Content::Decoded(serde_json::from_str(decoded)?),
+            None => Content::Parsed(json().unwrap_or_else(|| text(record.value))),
+        };
+        Ok(Self {
             topic: topic.as_str(),
             partition,
             offset: record.offset,
@@ -317,8 +384,8 @@ impl<'a> JsonRecord<'a> {
             headers: headers
                 .map(|(name, value)| [text(Some(name)), text(value)])
                 .collect(),
-            value: json.unwrap_or_else(|| text(record.value)),
-        }
+            value,
+        })
     }
 }
 

@@ -3,8 +3,12 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use broker_avro::framing::Framing;
+use broker_avro::schema::SchemaText;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig, ProducerConfig, ProducerRecord};
+use broker_registry::client::{Registry, RegistryConfig, Timeouts};
+use broker_registry::server::{DEFAULT_TOPIC, Server};
 use broker_server::Broker;
 use clap::Args;
 use loader_pipeline::error::Exit;
@@ -13,7 +17,9 @@ use loader_pipeline::verify::{VerifyOptions, verify};
 use loader_store::Patience;
 use tokio_util::sync::CancellationToken;
 
+use super::avro::Encoder;
 use super::broker::broker_failure;
+use super::topics::topic_name;
 use super::{load, out};
 use crate::config;
 use crate::failure::{Failure, Outcome};
@@ -24,6 +30,15 @@ const PARTITIONS: i32 = 6;
 /// The number of past hours over which event times are spread.
 const HOURS: i64 = 3;
 
+/// The events as Avro.
+const AVRO_SCHEMA: &str = r#"{"type": "record", "name": "PageView", "fields": [
+  {"name": "event", "type": "string"},
+  {"name": "user_id", "type": "long"},
+  {"name": "ts", "type": {"type": "long", "logicalType": "timestamp-millis"}},
+  {"name": "server", "type": ["null", "string"], "default": null},
+  {"name": "url", "type": ["null", "string"], "default": null}
+]}"#;
+
 /// Try logferry on this machine: start a broker, produce events, load them in two runs, and verify the
 /// result.
 ///
@@ -31,11 +46,18 @@ const HOURS: i64 = 3;
 #[derive(Debug, Args)]
 pub(super) struct Demo {
     /// Directory for all files; must be new, empty, or from an earlier demo.
-    #[arg(long, default_value = "logferry-demo")]
+    #[arg(
+        long,
+        default_value = "logferry-demo",
+        default_value_if("avro", "true", "logferry-demo-avro")
+    )]
     dir: PathBuf,
     /// Number of events to produce.
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(2..))]
     events: u64,
+    /// Produce Avro instead of JSON, with a schema registry.
+    #[arg(long)]
+    avro: bool,
 }
 
 impl Demo {
@@ -62,7 +84,10 @@ impl Demo {
         let stop = CancellationToken::new();
         let serving = broker.serve(listener, stop.clone());
         let work = async {
-            let done = self.work(&dir, &address).await;
+            let done = match self.avro {
+                true => self.work_with_registry(&dir, &address).await,
+                false => self.work(&dir, &address, None).await,
+            };
             stop.cancel();
             done
         };
@@ -77,17 +102,35 @@ impl Demo {
             return Ok(());
         };
         let names: Vec<_> = entries.flatten().map(|entry| entry.file_name()).collect();
-        if names.is_empty() || names.iter().any(|name| *name == *JOB_FILE) {
+        // One topic cannot hold both formats.
+        let job = std::fs::read_to_string(self.dir.join(JOB_FILE));
+        if names.is_empty() || job.is_ok_and(|job| job.contains("[source.registry]") == self.avro) {
             return Ok(());
         }
         Err(Failure::usage(format!(
-            "{} is not empty and does not belong to an earlier demo",
+            "{} is not empty and does not belong to an earlier demo with the same format",
             self.dir.display()
         ))
         .try_this("name another directory with --dir"))
     }
 
-    async fn work(&self, dir: &Path, address: &str) -> Result<(), Failure> {
+    async fn work_with_registry(&self, dir: &Path, address: &str) -> Result<(), Failure> {
+        let server = Server::bind("127.0.0.1:0").await?;
+        let listen = server.address().to_string();
+        out::line(&format!("registry     http://{listen}"))?;
+        let serving = server.serve(
+            ClientConfig::new(address),
+            topic_name(DEFAULT_TOPIC)?,
+            CancellationToken::new(),
+        );
+        tokio::select! {
+            served = serving => Ok(served?),
+            done = self.work(dir, address, Some(&listen)) => done,
+        }
+    }
+
+    /// `registry` is the address of the registry, for Avro.
+    async fn work(&self, dir: &Path, address: &str, registry: Option<&str>) -> Result<(), Failure> {
         let client = Client::connect(ClientConfig::new(address)).await?;
         let topic = TopicName::new(TOPIC).map_err(Failure::usage)?;
         let known = client.topics(Some(std::slice::from_ref(&topic))).await?;
@@ -95,13 +138,17 @@ impl Demo {
             client.create_topic(&topic, PARTITIONS, 1, &[]).await?;
         }
         let job_file = dir.join(JOB_FILE);
-        std::fs::write(&job_file, job_text(dir, address))?;
+        std::fs::write(&job_file, job_text(dir, address, registry))?;
         let job = config::read_job(&job_file)?;
         out::line(&format!("job          {}", job_file.display()))?;
+        let encoder = match &job.source.registry {
+            Some(registry) => Some(avro_encoder(registry).await?),
+            None => None,
+        };
         for part in 0..2 {
             let from = self.events * part / 2;
             let until = self.events * (part + 1) / 2;
-            produce(&client, &topic, from..until).await?;
+            produce(&client, &topic, from..until, encoder.as_ref()).await?;
             out::line(&format!("produced     {} events to {TOPIC}", until - from))?;
             let load = Load {
                 job: job.clone(),
@@ -141,11 +188,40 @@ impl Demo {
         for (path, length) in files(dir)? {
             out::line(&format!("  {path}  {length} bytes"))?;
         }
-        Ok(out::line(&hints(dir, &job_file, address))?)
+        Ok(out::line(&hints(dir, &job_file, address, registry))?)
     }
 }
 
-fn job_text(dir: &Path, address: &str) -> String {
+async fn avro_encoder(config: &RegistryConfig) -> Result<Encoder, Failure> {
+    let patience = ClientConfig::default().request_timeout;
+    let registry = Registry::new(
+        config.clone(),
+        Timeouts {
+            request: patience,
+            retries: patience,
+        },
+    );
+    let id = registry
+        .register(&format!("{TOPIC}-value"), AVRO_SCHEMA)
+        .await?;
+    let schema = SchemaText::new(AVRO_SCHEMA)
+        .parse()
+        .map_err(Failure::usage)?;
+    Encoder::new(schema, Framing::Confluent, Some(id))
+}
+
+fn job_text(dir: &Path, address: &str, registry: Option<&str>) -> String {
+    const COLUMNS: &str = r#"[schema]
+columns = [
+  { name = "event", type = "string", nullable = false },
+  { name = "user_id", type = "int64", nullable = false },
+  { name = "ts", type = "timestamp_ms", nullable = false },
+  { name = "server", type = "string" },
+  { name = "url", type = "string" },
+]"#;
+    let avro = |listen| {
+        format!("[source.registry]\nurl = \"http://{listen}\"\n\n[records]\nformat = \"avro\"")
+    };
     format!(
         "# Written by `logferry demo`. `logferry docs job-file` describes every key.\n\
          [source]\n\
@@ -153,34 +229,31 @@ fn job_text(dir: &Path, address: &str) -> String {
          topics = [\"{TOPIC}\"]\n\n\
          [output]\n\
          dataset = \"{}\"\n\n\
-         [schema]\n\
-         columns = [\n\
-         \x20 {{ name = \"event\", type = \"string\", nullable = false }},\n\
-         \x20 {{ name = \"user_id\", type = \"int64\", nullable = false }},\n\
-         \x20 {{ name = \"ts\", type = \"timestamp_ms\", nullable = false }},\n\
-         \x20 {{ name = \"server\", type = \"string\" }},\n\
-         \x20 {{ name = \"url\", type = \"string\" }},\n\
-         ]\n\n\
+         {}\n\n\
          [grouping]\n\
          event_time = [\"ts\"]\n",
-        dir.join("warehouse").join(TOPIC).display()
+        dir.join("warehouse").join(TOPIC).display(),
+        registry.map_or_else(|| COLUMNS.to_owned(), avro),
     )
 }
 
-fn hints(dir: &Path, job: &Path, address: &str) -> String {
+fn hints(dir: &Path, job: &Path, address: &str, registry: Option<&str>) -> String {
     let binary = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("logferry"));
-    let logferry = binary.display();
+    let (logferry, job) = (binary.display(), job.display());
+    let (mut setting, mut avro) = (String::new(), String::new());
+    if let Some(listen) = registry {
+        setting = format!("LOGFERRY__REGISTRY__LISTEN={listen} ");
+        avro = format!(" --registry http://{listen} --schema {TOPIC}-value");
+    }
     format!(
         "\nread it      duckdb -c \"select dt, hour, count(*) from '{}/*/*/*/*.parquet' group by all\"\n\
-         try next     {logferry} broker --data-dir {} --listen {address} &\n\
-         \x20            echo '{{\"event\":\"login\",\"user_id\":1,\"ts\":{}}}' | {logferry} produce --brokers {address} {TOPIC}\n\
-         \x20            {logferry} load {}\n\
-         \x20            {logferry} status {}",
+         try next     {setting}{logferry} broker --data-dir {} --listen {address} &\n\
+         \x20            echo '{{\"event\":\"login\",\"user_id\":1,\"ts\":{}}}' | {logferry} produce --brokers {address} {TOPIC}{avro}\n\
+         \x20            {logferry} load {job}\n\
+         \x20            {logferry} status {job}",
         dir.join("warehouse").join(TOPIC).display(),
         dir.join("broker").display(),
         jiff::Timestamp::now().as_millisecond(),
-        job.display(),
-        job.display()
     )
 }
 
@@ -188,6 +261,7 @@ async fn produce(
     client: &Client,
     topic: &TopicName,
     numbers: std::ops::Range<u64>,
+    encoder: Option<&Encoder>,
 ) -> Result<(), Failure> {
     let producer = client.producer(ProducerConfig::default())?;
     let now = jiff::Timestamp::now().as_millisecond();
@@ -203,7 +277,11 @@ async fn produce(
             now - HOURS * 3_600_000 * (total - at) / total,
             &mut value,
         );
-        let record = ProducerRecord::new(topic.clone(), value.clone().into_bytes());
+        let bytes = match encoder {
+            Some(encoder) => encoder.encode(&value).map_err(Failure::usage)?,
+            None => value.clone().into_bytes(),
+        };
+        let record = ProducerRecord::new(topic.clone(), bytes);
         deliveries.push(producer.send(record).await?);
     }
     producer.flush().await?;

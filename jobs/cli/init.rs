@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig};
 use clap::Args;
-use loader_pipeline::config::JobConfig;
+use loader_pipeline::config::{JobConfig, RecordFormat};
 use loader_pipeline::infer;
 use loader_pipeline::schema::TableSchema;
 use serde_json::{Value, json};
 
+use super::avro::registry_config;
 use super::columns::{as_toml, quoted};
 use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
@@ -20,8 +21,14 @@ use crate::words::{counted, shell_quoted};
 /// Write a commented job file for a topic, with columns inferred from its records.
 #[derive(Debug, Args)]
 pub(super) struct Init {
-    /// Topic with JSON records.
+    /// Topic.
     topic: TopicName,
+    /// Format of the records [default: avro with --registry, otherwise json].
+    #[arg(long, value_parser = ["json", "avro", "text", "raw"])]
+    format: Option<String>,
+    /// URL of the schema registry. Its other settings are in `[registry]` of the client's file.
+    #[arg(long, value_name = "URL")]
+    registry: Option<String>,
     /// Directory of the dataset, local or on HDFS [default: warehouse/TOPIC in this directory].
     #[arg(long, value_name = "LOCATION")]
     dataset: Option<String>,
@@ -42,13 +49,29 @@ impl Init {
                 .to_string(),
         };
         let config = self.brokers.config()?;
-        let job: JobConfig = serde_json::from_value(json!({
+        let implied = if self.registry.is_some() {
+            "avro"
+        } else {
+            "json"
+        };
+        let format = self.format.as_deref().unwrap_or(implied);
+        let registry = match (format, self.registry.as_deref()) {
+            ("avro", url) => Some(
+                registry_config(&self.brokers, url)?
+                    .ok_or_else(|| Failure::usage("--format avro needs --registry URL"))?,
+            ),
+            (_, Some(_)) => return Err(Failure::usage("--registry needs --format avro")),
+            (_, None) => None,
+        };
+        let mut job: JobConfig = serde_json::from_value(json!({
             "source": { "brokers": config.bootstrap, "topics": [topic] },
             "output": { "dataset": dataset },
+            "records": { "format": format },
         }))?;
+        job.source.registry = registry;
         let client = Client::connect(config.clone()).await?;
         let schema = infer::columns(&client, &job, std::slice::from_ref(&self.topic)).await?;
-        let text = job_text(&config, topic, &dataset, &schema);
+        let text = job_text(&config, &job, format, &schema);
 
         let file = self
             .output
@@ -72,7 +95,7 @@ impl Init {
     }
 }
 
-fn job_text(config: &ClientConfig, topic: &str, dataset: &str, schema: &TableSchema) -> String {
+fn job_text(config: &ClientConfig, job: &JobConfig, format: &str, schema: &TableSchema) -> String {
     let brokers: Vec<_> = config
         .bootstrap
         .iter()
@@ -86,13 +109,41 @@ fn job_text(config: &ClientConfig, topic: &str, dataset: &str, schema: &TableSch
     format!(
         include_str!("init.toml.in"),
         brokers = brokers.join(", "),
-        topic = quoted(topic),
-        security = table("source.tls", &json!(config.tls)) + &table("source.sasl", &json!(sasl)),
-        dataset = quoted(dataset),
-        schema = as_toml(schema),
+        topic = quoted(&job.source.topics.concat()),
+        security = table("source.tls", &json!(config.tls))
+            + &table("source.sasl", &json!(sasl))
+            + &registry_tables(job),
+        dataset = quoted(&job.output.dataset),
+        schema = schema_text(job.records.format, schema),
+        format = quoted(format),
     )
     .trim_end()
     .to_owned()
+}
+
+fn schema_text(format: RecordFormat, schema: &TableSchema) -> String {
+    const INFERRED: &str = r#"# These columns come from the first and the newest records of every partition. Check the types now,
+# because a published column can only be widened: times look like "string" or "int64" here and may be
+# "timestamp_ms"; amounts may be "decimal(12,2)". The rest column keeps all other fields as JSON.
+# Without this table, new fields become columns by themselves.
+"#;
+    const GOVERNED: &str = "# The columns follow the Avro schemas, and grow with them. To fix today's, remove the # below.\n#\n# ";
+    let table = as_toml(schema);
+    match format {
+        RecordFormat::Json => format!("{INFERRED}{table}"),
+        RecordFormat::Avro => format!("{GOVERNED}{}", table.replace('\n', "\n# ")),
+        RecordFormat::Text | RecordFormat::Raw => table,
+    }
+}
+
+fn registry_tables(job: &JobConfig) -> String {
+    let Some(mut registry) = job.source.registry.clone() else {
+        return String::new();
+    };
+    if registry.password.is_some() {
+        registry.password_env = Some("REGISTRY_PASSWORD".to_owned());
+    }
+    table("source.registry", &json!(registry)) + &table("source.registry.tls", &json!(registry.tls))
 }
 
 /// Returns an object of strings as a TOML table, and nothing for null.

@@ -1,5 +1,6 @@
 //! The command line, with one file per subcommand.
 
+mod avro;
 mod bench;
 mod broker;
 mod cat;
@@ -14,6 +15,7 @@ mod mirror;
 mod out;
 mod produce;
 mod prune;
+mod registry;
 mod rewind;
 mod status;
 mod topics;
@@ -52,6 +54,7 @@ struct Cli {
 enum Command {
     Demo(demo::Demo),
     Broker(broker::BrokerCommand),
+    Registry(registry::RegistryCommand),
     Init(init::Init),
     Load(Box<load::LoadCommand>),
     Verify(verify::Verify),
@@ -81,7 +84,7 @@ pub fn main() -> ExitCode {
         share_one_arena();
     }
     let is_service = match &cli.command {
-        Command::Broker(_) => true,
+        Command::Broker(_) | Command::Registry(_) => true,
         Command::Mirror(command) => command.is_service(),
         _ => false,
     };
@@ -165,6 +168,7 @@ async fn run(command: Command) -> Outcome {
     match command {
         Command::Demo(command) => command.run().await,
         Command::Broker(command) => command.run().await,
+        Command::Registry(command) => command.run().await,
         Command::Init(command) => command.run().await,
         Command::Load(command) => command.run().await,
         Command::Verify(command) => command.run().await,
@@ -196,7 +200,7 @@ struct Brokers {
         global = true
     )]
     brokers: String,
-    /// File with `[tls]` and `[sasl]` tables, for secured brokers.
+    /// File with `[tls]` and `[sasl]` tables for secured brokers, and `[registry]` for Avro.
     #[arg(
         long,
         env = "LOGFERRY_CLIENT_CONFIG",
@@ -222,6 +226,11 @@ impl Brokers {
         .await?)
     }
 
+    fn security(&self) -> Result<Security, Failure> {
+        let file = self.client_config.as_deref();
+        config::read_client(file.filter(|file| !file.as_os_str().is_empty()))
+    }
+
     fn config(&self) -> Result<ClientConfig, Failure> {
         // An empty variable counts as unset.
         let empty = self.brokers.is_empty() && config::is_set_empty("LOGFERRY_BROKERS");
@@ -230,9 +239,7 @@ impl Brokers {
         } else {
             &self.brokers
         };
-        let file = self.client_config.as_deref();
-        let file = file.filter(|file| !file.as_os_str().is_empty());
-        let Security { tls, sasl } = config::read_client(file)?;
+        let Security { tls, sasl, .. } = self.security()?;
         Ok(ClientConfig {
             tls,
             sasl,

@@ -18,7 +18,8 @@ use self::deliveries::Deliveries;
 use self::input::{BadLine, Input, Separator, json_object};
 use self::rules::TopicRules;
 use self::time::{Unit, time_ms};
-use super::topics::topic_name;
+use super::avro::{Encoder, SchemaSource};
+use super::topics::{existing, topic_name};
 use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
 use crate::words::counted;
@@ -61,6 +62,17 @@ pub(super) struct Produce {
     /// Codec of the batches: none, gzip, snappy, lz4 or zstd.
     #[arg(long, default_value = "none")]
     compression: Compression,
+    /// Encode each line, which is JSON, as Avro: with the schema in this file, which is registered first, or with
+    /// the latest schema of this subject.
+    #[arg(long, value_name = "FILE|SUBJECT", conflicts_with = "key_separator")]
+    schema: Option<String>,
+    /// The subject under which a schema file is registered [default: TOPIC-value].
+    #[arg(long, requires = "schema")]
+    subject: Option<String>,
+    #[command(flatten)]
+    schemas: SchemaSource,
+    #[arg(skip)]
+    encoder: Option<Encoder>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -104,6 +116,13 @@ impl Notes {
 
 impl Produce {
     pub(super) async fn run(mut self) -> Outcome {
+        match self.schema {
+            Some(_) => self.format = Format::Json,
+            None if self.schemas.is_given() => {
+                return Err(Failure::usage("--registry and --framing need --schema"));
+            }
+            None => {}
+        }
         if self.format == Format::Lines && (self.key.is_some() || self.timestamp.is_some()) {
             return Err(Failure::usage("--key and --timestamp need --format json"));
         }
@@ -112,6 +131,18 @@ impl Produce {
         let client = self.brokers.connect().await?;
         let mut input = Input::open(self.file.as_deref()).await?;
         input.skip(self.skip_lines).await?;
+        if let Some(name) = &self.schema {
+            // A misspelt topic must not leave a subject behind.
+            existing(&client, &topic).await?;
+            let encoder = Encoder::open(
+                &self.schemas,
+                &self.brokers,
+                name,
+                self.subject.as_deref(),
+                &topic,
+            );
+            self.encoder = Some(encoder.await?);
+        }
         let rules = TopicRules::ask(&client, &topic).await;
         let defaults = ProducerConfig::default();
         let mut deliveries = Deliveries::new(client.producer(ProducerConfig {
@@ -191,6 +222,24 @@ impl Produce {
         record.key = key.map(|key| key.to_vec().into());
         if self.format == Format::Lines {
             return Ok(record);
+        }
+        if let Some(encoder) = &self.encoder {
+            let bad = |why: String| {
+                BadLine::new(
+                    format!("does not fit the schema: {why}"),
+                    "correct the line or the schema",
+                )
+            };
+            let text = str::from_utf8(value).map_err(|_| bad("it is not UTF-8".to_owned()))?;
+            record.value = Some(
+                encoder
+                    .encode(text)
+                    .map_err(|misfit| bad(misfit.to_string()))?
+                    .into(),
+            );
+            if self.key.is_none() && self.timestamp.is_none() {
+                return Ok(record);
+            }
         }
         let object = json_object(value)?;
         let field = |name: &str| {

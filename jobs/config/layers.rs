@@ -36,7 +36,8 @@ impl Layers {
     pub(super) fn add_file(&mut self, path: Option<&Path>) -> Result<(), Failure> {
         let Some(path) = path else { return Ok(()) };
         let values = Value::from(file::read(path)?);
-        if !texts_at(&values, "sasl.password").is_empty() {
+        let has = |key| !texts_at(&values, key).is_empty();
+        if has("sasl.password") || has("registry.password") {
             file::warn_if_open(path);
         }
         self.0.push((Origin::File(path.to_owned()), values));

@@ -34,7 +34,12 @@ pub(super) fn extract<T: DeserializeOwned>(
 ) -> Result<T, Failure> {
     let mut values = layers.merged();
     let (example, manual) = help_for(subject);
-    warn_of_strange(example, &texts_at(&values, "sasl.password_env"));
+    let named = [
+        "sasl.password_env",
+        "registry.password_env",
+        "registry.token_env",
+    ];
+    warn_of_strange(example, &named.map(|key| texts_at(&values, key)).concat());
     lower_case_protocols(&mut values);
     let mut lines = hidden_mistakes::<T>(layers, &values);
     let mut left_out: Vec<String> = Vec::new();

@@ -7,11 +7,12 @@ use tracing::warn;
 /// Whole names that are read, after `LOGFERRY_`.
 const NAMES: [&str; 5] = ["BROKERS", "CLIENT_CONFIG", "LOG", "_BROKER", "_MIRROR"];
 /// Beginnings of names that are read, after `LOGFERRY_`.
-const PREFIXES: [&str; 6] = [
+const PREFIXES: [&str; 7] = [
     "_ADMIN__",
     "_BROKER__",
     "_CLIENT__",
     "_JOB__",
+    "_REGISTRY__",
     "_TARGET__",
     "TEST_",
 ];

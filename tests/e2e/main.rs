@@ -40,6 +40,7 @@
 //! | `security` | TLS and SASL through every command, without leaking secrets |
 //! | `signals` | the broker's handling of SIGHUP, SIGTERM and a second SIGTERM |
 //! | `campaign` | seeded sequences of faults at loads, connections, HDFS, brokers, clock and source, several at once (I1 to I7) |
+//! | `avro` | Avro, text and raw records; the registry and its clients; Java Avro as the reference |
 //! | `cases` | small inputs for faults that users of other loaders reported |
 //! | `flights` | 336,776 real records, every value compared |
 //!
@@ -53,6 +54,7 @@
     reason = "a test fails by panicking, in its helpers too"
 )]
 
+mod avro;
 mod bad_input;
 mod broker_kills;
 mod campaign;

@@ -70,11 +70,25 @@ fn a_dataset_of_version_2_opens_and_a_newer_one_is_refused_by_name() {
     assert_eq!(report["untaken"]["dropped_fields"]["user"]["count"], 1);
     assert_eq!(job.load().expect(0).rows(), 1);
     let mut newer = manifest(&job, 4);
-    newer["version"] = json!(3);
+    newer["version"] = json!(4);
     fs::write(
         format!("{}/run=000004/_manifest.json", job.dataset),
         newer.to_string(),
     )
     .unwrap();
-    job.load().expect(1).says(&["has version 3", "upgrade"]);
+    job.load().expect(1).says(&["has version 4", "upgrade"]);
+}
+
+#[test]
+fn a_dataset_of_version_3_opens_and_its_stored_schema_decodes_new_records() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let job = copy_of("dataset-3", &broker);
+    // The sample's registry is gone, and nothing listens on that port.
+    let avro = "[source.registry]\nurl = 'http://127.0.0.1:1'\n[records]\nformat = 'avro'\n[output]\nformat = 'avro'";
+    job.edit("[output]", avro);
+    assert_eq!(job.rows(), 1);
+    crate::avro::send(&broker, &[crate::avro::framed(1, &[4, 0])]);
+    assert_eq!(job.load().expect(0).rows(), 1);
+    assert_eq!((job.rows(), &manifest(&job, 2)["version"]), (2, &json!(3)));
 }

@@ -21,7 +21,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{Leader, Metadata};
 use crate::pool::{Pool, Purpose};
 use crate::tasks::Tasks;
-use crate::tls;
 
 /// A client of one cluster. Clones share connections and metadata. Everything closes once the last clone, and
 /// every range and producer created from it, has been dropped.
@@ -60,7 +59,7 @@ impl Client {
         Box::pin(async move {
             config.validate()?;
             let tls = match &config.tls {
-                Some(tls) => Some(tls::connector(tls).await?),
+                Some(tls) => Some(tls.connector().await?),
                 None => None,
             };
             let login = match &config.sasl {

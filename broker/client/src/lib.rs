@@ -5,6 +5,7 @@
 //!    │                                   ▼
 //!    ├─ list_offsets, admin, group ─► pool ─► connection (pipelined) ─► broker
 //!    ├─ fetch_range ─► RangeFetch: a task that prefetches on a dedicated connection
+//!    │                 └─► Stream: a blocking iterator over the records of several partitions
 //!    ├─ fetch_from ─► LeaderFetch: many partitions of one broker at once, as a follower reads them
 //!    ├─ mirror_append ─► a mirror's batches at their own offsets, many partitions at once, into a logferry broker
 //!    ├─ producer ─► Producer: a task per partition that batches, sends and retries
@@ -40,6 +41,8 @@ mod producer;
 mod range;
 mod remedy;
 mod sasl;
+mod secret;
+mod stream;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -69,4 +72,6 @@ pub use producer::{
 };
 pub use range::{FetchOptions, RangeFetch};
 pub use sasl::SaslConfig;
+pub use secret::SecretSource;
+pub use stream::{Message, Stream};
 pub use tls::{TlsConfig, TlsFault};

@@ -1,6 +1,5 @@
 //! Client authentication with SASL PLAIN or SCRAM.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -10,14 +9,13 @@ use broker_protocol::messages::{
 };
 use broker_protocol::sasl::scram::{Client, Hash};
 use broker_protocol::sasl::{Fault, Mechanism, Secret, plain};
-use broker_protocol::saved_text::without_bom;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use tracing::warn;
 
 use crate::connection::Connection;
 use crate::error::{Error, Result};
+use crate::secret::SecretSource;
 use crate::versions::ANY;
 
 /// The handshake version that is followed by tokens in `SaslAuthenticate` requests.
@@ -59,39 +57,16 @@ impl SaslConfig {
         if self.username.is_empty() {
             return Err(invalid("sasl.username", "is empty".to_owned()));
         }
-        let password = match (&self.password, &self.password_file, &self.password_env) {
-            (Some(password), None, None) => password.clone(),
-            (None, Some(path), None) => {
-                let unusable = |why: &dyn fmt::Display| {
-                    let path = path.display();
-                    invalid(
-                        "sasl.password_file",
-                        format!("refers to {path}, which cannot be read: {why}"),
-                    )
-                };
-                warn_if_open(path).await;
-                let text = tokio::fs::read(path)
-                    .await
-                    .map_err(|error| unusable(&error))?;
-                let text = String::from_utf8(text).map_err(|_| unusable(&"it is not UTF-8"))?;
-                Secret::new(without_bom(&text).trim_end_matches(['\r', '\n']))
-            }
-            (None, None, Some(name)) => {
-                let value = std::env::var(name);
-                Secret::new(value.map_err(|_| {
-                    let problem = format!("refers to {name}, which is not set or not UTF-8");
-                    invalid("sasl.password_env", problem)
-                })?)
-            }
-            (None, None, None) => {
-                let problem = "is not set; set it, password_file or password_env. A stored plan never contains \
-                               the password itself";
-                return Err(invalid("sasl.password", problem.to_owned()));
-            }
-            _ => {
-                let problem = "has more than one source: set only one of password, password_file and password_env";
-                return Err(invalid("sasl.password", problem.to_owned()));
-            }
+        let source = SecretSource {
+            keys: ["sasl.password", "sasl.password_file", "sasl.password_env"],
+            value: self.password.as_ref(),
+            file: self.password_file.as_deref(),
+            variable: self.password_env.as_deref(),
+        };
+        let Some(password) = source.read().await? else {
+            let problem = "is not set; set it, password_file or password_env. A stored plan never contains \
+                           the password itself";
+            return Err(invalid("sasl.password", problem.to_owned()));
         };
         if password.expose().is_empty() || password.expose().contains('\0') {
             let problem = "is empty or contains a NUL byte".to_owned();
@@ -102,16 +77,6 @@ impl SaslConfig {
             username: self.username.clone(),
             password,
         })
-    }
-}
-
-/// Warns if other users can access the password file. This is not an error, because it may be intentional.
-async fn warn_if_open(path: &std::path::Path) {
-    use std::os::unix::fs::PermissionsExt;
-    if let Ok(found) = tokio::fs::metadata(path).await
-        && found.permissions().mode() & 0o077 != 0
-    {
-        warn!(path = %path.display(), "file is accessible to other users; run chmod 600 on it");
     }
 }
 

@@ -158,15 +158,17 @@ impl TlsFault {
     }
 }
 
-/// Reads the files. Cancel safe.
-///
-/// # Errors
-/// [`Error::InvalidConfig`] names the setting whose file cannot be used.
-pub(crate) async fn connector(config: &TlsConfig) -> Result<TlsConnector> {
-    let config = config.clone();
-    let built = tokio::task::spawn_blocking(move || build(&config)).await;
-    let built = built.map_err(|_| invalid("tls", "could not be read".to_owned()))??;
-    Ok(TlsConnector::from(Arc::new(built)))
+impl TlsConfig {
+    /// Reads the files. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::InvalidConfig`] names the setting whose file cannot be used.
+    pub async fn connector(&self) -> Result<TlsConnector> {
+        let config = self.clone();
+        let built = tokio::task::spawn_blocking(move || build(&config)).await;
+        let built = built.map_err(|_| invalid("tls", "could not be read".to_owned()))??;
+        Ok(TlsConnector::from(Arc::new(built)))
+    }
 }
 
 fn build(config: &TlsConfig) -> Result<ClientConfig> {
@@ -305,7 +307,7 @@ mod tests {
                 "is required",
             ),
         ] {
-            let Err(Error::InvalidConfig { field, problem }) = connector(&config).await else {
+            let Err(Error::InvalidConfig { field, problem }) = config.connector().await else {
                 panic!("{config:?} is taken")
             };
             assert_eq!(field, setting);

@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arrow_array::{BinaryArray, RecordBatch};
-use broker_client::protocol::record::Records;
+use broker_client::protocol::record::{Record, Records};
 use broker_client::{BatchKind, Client, FetchOptions, FetchedBatch};
 use futures::future::BoxFuture;
 use rustix::time::ClockId;
 use serde::Serialize;
 
-use crate::decode::json::JsonDecoder;
+use crate::decode::{Decoder, Format, Refusal};
 use crate::encode::FileEncoder;
 use crate::encode::parquet::ParquetEncoder;
 use crate::error::Error;
@@ -26,9 +26,10 @@ use crate::manifest::Manifest;
 use crate::memory::TaskMemory;
 use crate::plan::Plan;
 use crate::progress::{Progress, Stage, cpu_time};
+use crate::schemas::Schemas;
 use crate::snapshot::isolation;
 use crate::task::records_of;
-use crate::transform::coordinates;
+use crate::transform::{TransformError, coordinates};
 
 /// The number of rows decoded per batch, as in a load.
 const ROWS: usize = 16 * 1024;
@@ -74,7 +75,7 @@ pub fn round(load: &Load) -> BoxFuture<'_, Result<Round, Error>> {
         let before = process_cpu();
         let sample = fetch(load, &plan).await?;
         round.fetch = process_cpu() - before;
-        let (decode, encode) = pure_limit(&plan, &sample)?;
+        let (decode, encode) = pure_limit(&plan, &sample).await?;
         (round.pure_decode, round.pure_encode) = (decode, encode);
         drop(sample);
 
@@ -138,11 +139,12 @@ async fn fetch(load: &Load, plan: &Plan) -> Result<Vec<Sample>, Error> {
 }
 
 /// Returns the CPU time to decode all samples, and to encode them into one file each.
-fn pure_limit(plan: &Plan, samples: &[Sample]) -> Result<(Duration, Duration), Error> {
+async fn pure_limit(plan: &Plan, samples: &[Sample]) -> Result<(Duration, Duration), Error> {
     let (mut decode, mut encode) = (Duration::ZERO, Duration::ZERO);
+    let mut decoder = decoder_for(plan, samples).await?;
     for sample in samples {
         let begin = cpu_time(ClockId::ThreadCPUTime);
-        let rows = decode_all(plan, sample)?;
+        let rows = decode_all(plan, &mut decoder, sample)?;
         let decoded = cpu_time(ClockId::ThreadCPUTime);
         encode_all(plan, &rows)?;
         decode += decoded - begin;
@@ -151,12 +153,42 @@ fn pure_limit(plan: &Plan, samples: &[Sample]) -> Result<(Duration, Duration), E
     Ok((decode, encode))
 }
 
-fn decode_all(plan: &Plan, sample: &Sample) -> Result<Vec<RecordBatch>, Error> {
-    let spec = plan.transform_spec();
-    let mut decoder = JsonDecoder::new(&spec.schema);
+/// Returns a decoder that has learnt the schema of every record.
+async fn decoder_for(plan: &Plan, samples: &[Sample]) -> Result<Decoder, Error> {
+    let mut decoder = Decoder::new(&plan.format, &plan.schema).map_err(TransformError::from)?;
+    let schemas = Schemas::new(&plan.source, None, None);
+    let is_avro = matches!(plan.format, Format::Avro { .. });
+    for sample in samples.iter().filter(|_| is_avro) {
+        for records in &sample.batches {
+            for record in records {
+                let Ok(Record {
+                    value: Some(value),
+                    headers,
+                    ..
+                }) = record
+                else {
+                    continue;
+                };
+                if let Err(Refusal::Needs(id)) = decoder.decode(value, headers) {
+                    decoder.learn(id, schemas.writer(&plan.format, id).await?);
+                }
+            }
+            decoder.finish().map_err(as_bug)?;
+        }
+    }
+    Ok(decoder)
+}
+
+fn decode_all(
+    plan: &Plan,
+    decoder: &mut Decoder,
+    sample: &Sample,
+) -> Result<Vec<RecordBatch>, Error> {
+    let mut spec = plan.transform_spec();
+    spec.schema.headers = false;
     let (mut offsets, mut timestamps) = (Vec::new(), Vec::new());
     let mut batches = Vec::new();
-    let mut end = |decoder: &mut JsonDecoder, offsets: &mut Vec<i64>, timestamps: &mut Vec<i64>| {
+    let mut end = |decoder: &mut Decoder, offsets: &mut Vec<i64>, timestamps: &mut Vec<i64>| {
         let mut columns = decoder.finish()?;
         if spec.schema.coordinates {
             let run = (&*sample.topic, sample.partition, offsets.len());
@@ -175,18 +207,18 @@ fn decode_all(plan: &Plan, sample: &Sample) -> Result<Vec<RecordBatch>, Error> {
         for record in records.into_iter().flatten() {
             if record
                 .value
-                .is_some_and(|value| decoder.decode(value).is_ok())
+                .is_some_and(|value| decoder.decode(value, record.headers).is_ok())
             {
                 offsets.push(record.offset);
                 timestamps.push(record.timestamp);
             }
         }
         if offsets.len() >= ROWS {
-            end(&mut decoder, &mut offsets, &mut timestamps).map_err(as_bug)?;
+            end(decoder, &mut offsets, &mut timestamps).map_err(as_bug)?;
         }
     }
     if !offsets.is_empty() {
-        end(&mut decoder, &mut offsets, &mut timestamps).map_err(as_bug)?;
+        end(decoder, &mut offsets, &mut timestamps).map_err(as_bug)?;
     }
     Ok(batches)
 }

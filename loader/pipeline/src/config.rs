@@ -2,18 +2,22 @@
 //!
 //! Every table rejects unknown keys. Sizes and durations are strings (`"256MiB"`, `"30s"`).
 
+mod records;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use broker_client::{SaslConfig, TlsConfig};
+use broker_registry::client::RegistryConfig;
 use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
+pub use self::records::{RecordFormat, RecordFraming, RecordsConfig, SubjectStrategy};
+use crate::encode::avro::AvroOptions;
 use crate::encode::parquet::ParquetOptions;
 use crate::partitioner::Grouping;
 use crate::quantity::Period;
 use crate::schema::TableSchema;
-use crate::transform::RecordPolicy;
 use crate::untaken::Kind;
 
 /// Each task occupies one of the runtime's 512 blocking threads, and local stores need some too.
@@ -36,9 +40,9 @@ pub struct JobConfig {
     /// The grouping of rows into directories.
     #[serde(default)]
     pub grouping: Grouping,
-    /// The policy for tombstones and bad records.
+    /// The format of the records, and the policy for tombstones and bad records.
     #[serde(default)]
-    pub records: RecordPolicy,
+    pub records: RecordsConfig,
     /// The rule for claiming an hour as complete. Without it no hour is claimed.
     #[serde(default)]
     pub completeness: Option<CompletenessConfig>,
@@ -62,6 +66,9 @@ pub struct SourceConfig {
     /// SASL credentials for the brokers. Without the table: no authentication (`security.protocol`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sasl: Option<SaslConfig>,
+    /// The source of Avro schemas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registry: Option<RegistryConfig>,
     /// Topics to load.
     pub topics: Vec<String>,
     /// The start of a topic's first load: `earliest` (default), `latest`, an RFC 3339 time, or `group:NAME`
@@ -173,6 +180,31 @@ pub struct OutputConfig {
     /// Parquet settings.
     #[serde(default)]
     pub parquet: ParquetOptions,
+    /// The format of the data files. Default `parquet`.
+    #[serde(default)]
+    pub format: FileFormat,
+    /// Settings of Avro files.
+    #[serde(default)]
+    pub avro: AvroOptions,
+}
+
+/// The format of a dataset's data files. Rejected records are always Parquet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FileFormat {
+    /// Parquet.
+    #[default]
+    Parquet,
+    /// Avro container files.
+    Avro,
+}
+
+impl FileFormat {
+    /// Returns true for the default.
+    #[must_use]
+    pub const fn is_parquet(&self) -> bool {
+        matches!(self, Self::Parquet)
+    }
 }
 
 /// `[completeness]`
@@ -247,7 +279,7 @@ impl JobConfig {
     /// # Errors
     /// Every problem, by key.
     pub fn validate(&self) -> Result<(), Vec<String>> {
-        let mut problems = Vec::new();
+        let mut problems = self.records.problems(self.source.registry.as_ref());
         let mut check = |fits: bool, problem: &str| {
             if !fits {
                 problems.push(problem.to_owned());
@@ -281,6 +313,10 @@ impl JobConfig {
             "`source.request_timeout` is 0",
         );
         check(!self.output.dataset.is_empty(), "`output.dataset` is empty");
+        check(
+            self.output.format == FileFormat::Avro || self.output.avro == AvroOptions::default(),
+            "`output.avro` needs `output.format = \"avro\"`",
+        );
         let percent = limits.max_rejected_percent;
         let is_share = (0.0..=100.0).contains(&percent);
         check(

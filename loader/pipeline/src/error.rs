@@ -209,6 +209,9 @@ pub enum Error {
     /// Reading from the source failed.
     #[error("cannot read from the source")]
     Source(#[from] broker_client::Error),
+    /// A schema cannot be looked up.
+    #[error("cannot look up an Avro schema")]
+    Registry(#[from] broker_registry::client::Error),
     /// A store operation failed.
     #[error("cannot use the store")]
     Store(#[from] loader_store::Error),
@@ -364,6 +367,8 @@ impl Error {
             Self::Stopped => Exit::Stopped,
             Self::PublishUnknown { .. } | Self::Spill { .. } => Exit::Unavailable,
             Self::Source(error) => source_exit(error),
+            Self::Registry(error) if error.is_usage() => Exit::Usage,
+            Self::Registry(_) => Exit::Unavailable,
             Self::Store(error) => store_exit(error),
             Self::Transform(error) => transform_exit(error),
             Self::Encode(_) => Exit::Failed,
@@ -450,6 +455,7 @@ impl Error {
             Self::PublishUnknown { .. } => {
                 "run again when the store is available: the next run determines the outcome and continues"
             }
+            Self::Registry(error) => error.remedy(),
             Self::Store(error) => error.remedy(),
             Self::Spill { .. } => {
                 "free space there, change `engine.spill_dir`, or raise `engine.memory`; the next load \

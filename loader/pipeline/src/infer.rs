@@ -1,35 +1,58 @@
-//! Inferred columns: samples from the first and the newest records of every partition.
+//! Determines the format and the columns of a run: from the job, the newest run, and samples of the records.
 
-use std::ops::Range;
+mod avro;
+mod json;
+mod sample;
 
+use std::collections::BTreeSet;
+
+use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
-use broker_client::{BatchKind, Client, FetchOptions};
 use futures::future::BoxFuture;
 
-use crate::config::JobConfig;
-use crate::error::{Error, Exit, chain};
-use crate::plan::Plan;
-use crate::quantity::in_bytes;
-use crate::schema::{Sampler, TableSchema};
-use crate::snapshot::{self, SourceSnapshot, isolation};
-use crate::task::decompressed_cap;
+use self::sample::Stretch;
+use crate::commit::dataset::Dataset;
+use crate::config::{JobConfig, RecordFormat};
+use crate::decode::Format;
+use crate::error::Error;
+use crate::plan::{PlannedPartition, PlannedSource};
+use crate::schema::{REST, TableSchema};
+use crate::schemas::Schemas;
+use crate::snapshot::{self, SourceSnapshot};
 
-/// Records sampled at each end, shared among the partitions.
-const RECORDS: usize = 10_000;
-/// Records sampled at each end of a partition, however many partitions there are.
-const LEAST_RECORDS: usize = 100;
-/// Bytes sampled at each end, shared among the partitions; each gets one batch at least.
-const BYTES: usize = 32 << 20;
-/// The last offsets of a partition, which are sampled even if the ones before them were large.
-const TIP: i64 = 3;
+/// The inputs for describing the records of one dataset.
+pub(crate) struct Survey<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) job: &'a JobConfig,
+    pub(crate) topics: &'a [TopicName],
+    pub(crate) source: &'a SourceSnapshot,
+    pub(crate) schemas: Schemas<'a>,
+    /// `None` until a run has pinned columns.
+    pub(crate) pinned: Option<Pinned<'a>>,
+}
 
-/// An offset range of a partition to sample.
-type Stretch<'a> = (&'a TopicName, i32, Range<i64>);
+/// The state that a later run grows from.
+#[derive(Clone, Copy)]
+pub(crate) struct Pinned<'a> {
+    pub(crate) dataset: &'a Dataset,
+    /// The columns of the newest run.
+    pub(crate) schema: &'a TableSchema,
+    /// The ranges of the new run.
+    pub(crate) partitions: &'a [PlannedPartition],
+}
 
-/// Infers the columns that the first run of `job` would have.
+/// The way in which a run turns records into rows.
+pub(crate) struct Description {
+    pub(crate) format: Format,
+    pub(crate) schema: TableSchema,
+    /// The columns that pass values they cannot hold to the rest column.
+    pub(crate) guessed: BTreeSet<String>,
+}
+
+/// Returns the columns that the first run of `job` would have.
 ///
 /// # Errors
-/// A topic does not exist, the source cannot be read, or no record is a JSON object.
+/// A topic does not exist, the source or the registry cannot be read, or no record has the job's format.
 pub fn columns<'a>(
     client: &'a Client,
     job: &'a JobConfig,
@@ -37,128 +60,105 @@ pub fn columns<'a>(
 ) -> BoxFuture<'a, Result<TableSchema, Error>> {
     Box::pin(async move {
         let source = snapshot::take(client, job, topics, None, None).await?;
-        first_columns(client, job, &source.without_missing()?).await
+        first_columns(client, job, topics, &source.without_missing()?).await
     })
 }
 
-/// Infers columns when no run has pinned any.
+/// Returns the columns for a dataset that does not exist yet.
 pub(crate) async fn first_columns(
     client: &Client,
     job: &JobConfig,
+    topics: &[TopicName],
     source: &SourceSnapshot,
 ) -> Result<TableSchema, Error> {
-    let stretches = source.logs().map(|(topic, partition, log)| {
-        // A job that starts at the end of a log can only learn from older records.
-        let start = log
-            .start_at
-            .filter(|start| (log.earliest..log.end).contains(start));
-        (
-            &topic.topic,
-            partition,
-            start.unwrap_or(log.earliest)..log.end,
-        )
-    });
-    let mut sampler = Sampler::default();
-    sample(client, job, stretches.collect(), &mut sampler).await?;
-    if sampler.used() == 0 {
-        return Err(Error::Refused {
-            problem: "the columns cannot be inferred: the first and newest records contain no JSON object".to_owned(),
-            remedy: "inspect the records with `logferry cat`; if there are none yet, produce some, or declare \
-                 the columns in `[schema]`".to_owned(),
-        });
-    }
-    Ok(TableSchema::default().grown(&sampler, job.path_keys()))
-}
-
-/// Adds columns for the new fields in the ranges of a plan. A failure only delays them: the rest column keeps
-/// these fields until a later run finds them.
-pub(crate) async fn grown_columns(client: &Client, job: &JobConfig, plan: &Plan) -> TableSchema {
-    let stretches = plan
-        .partitions
-        .iter()
-        .map(|p| (&p.topic, p.partition, p.start..p.end));
-    let mut sampler = Sampler::beside(&plan.schema.columns);
-    if let Err(error) = sample(client, job, stretches.collect(), &mut sampler).await {
-        tracing::warn!(error = %chain(&error), "cannot sample for new fields; the rest column keeps them");
-    }
-    plan.schema.grown(&sampler, job.path_keys())
-}
-
-async fn sample(
-    client: &Client,
-    job: &JobConfig,
-    mut stretches: Vec<Stretch<'_>>,
-    sampler: &mut Sampler,
-) -> Result<(), Error> {
-    stretches.retain(|(.., offsets)| !offsets.is_empty());
-    let shares = stretches.len().max(1);
-    let reader = SampleReader {
+    let survey = Survey {
         client,
         job,
-        records: (RECORDS / shares).max(LEAST_RECORDS),
-        bytes: BYTES / shares,
+        topics,
+        source,
+        schemas: Schemas::new(&PlannedSource::of(job, &source.cluster_id), None, None),
+        pinned: None,
     };
-    let newest = i64::try_from(reader.records).unwrap_or(TIP);
-    for (topic, partition, Range { start, end }) in stretches {
-        let mut position = start;
-        for from in [start, end - newest, end - TIP] {
-            match reader
-                .read((topic, partition, position.max(from)..end), sampler)
-                .await
-            {
-                Ok(reached) => position = reached,
-                // The task that reads the corrupt data reports it, unless the operator skips it.
-                Err(error) if error.exit() == Exit::Data => {}
-                Err(error) => return Err(error),
+    Ok(survey.describe().await?.schema)
+}
+
+impl Survey<'_> {
+    pub(crate) async fn describe(&self) -> Result<Description, Error> {
+        let Some(format) = self.job.records.whole_format() else {
+            return match self.job.records.format {
+                RecordFormat::Avro => self.avro().await,
+                _ => self.json().await,
+            };
+        };
+        let mut schema = self.base();
+        if schema.columns.is_empty() {
+            schema.columns.extend(format.only_column());
+        }
+        Ok(Description::exact(format, schema))
+    }
+
+    /// Returns the declared schema, or else the pinned one, or else one without columns.
+    fn base(&self) -> TableSchema {
+        let declared = self.job.schema.as_ref();
+        let known = declared.or_else(|| self.pinned.map(|pinned| pinned.schema));
+        let mut base = known.cloned().unwrap_or_default();
+        if self.job.records.headers.is_some() || !base.headers {
+            base.headers = self.job.records.has_headers();
+        }
+        base
+    }
+
+    /// Returns true if samples may add columns: neither this job nor another one has declared them.
+    fn may_grow(&self) -> bool {
+        let is_inferred = |pinned: Pinned<'_>| {
+            pinned.dataset.schema_inferred || pinned.schema.rest_column.as_deref() == Some(REST)
+        };
+        self.job.schema.is_none() && self.pinned.is_none_or(is_inferred)
+    }
+
+    /// Samples the new run's ranges, or for a first run the whole logs.
+    async fn sample(&self, sampler: &mut sample::Sampler<'_>) -> Result<(), Error> {
+        let whole = self.source.logs().map(|(topic, partition, log)| {
+            // A job that starts at the end of a log can only learn from older records.
+            let start = log
+                .start_at
+                .filter(|start| (log.earliest..log.end).contains(start));
+            (
+                &topic.topic,
+                partition,
+                start.unwrap_or(log.earliest)..log.end,
+            )
+        });
+        let stretches: Vec<Stretch<'_>> = match self.pinned {
+            Some(pinned) => pinned
+                .partitions
+                .iter()
+                .map(|p| (&p.topic, p.partition, p.start..p.end))
+                .collect(),
+            None => whole.collect(),
+        };
+        sample::sample(self.client, self.job, stretches, sampler).await
+    }
+
+    /// Samples; after the first run a failure only delays new columns, because the rest column keeps their fields.
+    async fn try_to_sample(&self, sampler: &mut sample::Sampler<'_>) -> Result<(), Error> {
+        match self.sample(sampler).await {
+            Err(error) if self.pinned.is_some() => {
+                let error = crate::error::chain(&error);
+                tracing::warn!(%error, "cannot sample for new fields; the rest column keeps them");
+                Ok(())
             }
+            sampled => sampled,
         }
     }
-    Ok(())
 }
 
-/// Reads a bounded sample.
-struct SampleReader<'a> {
-    client: &'a Client,
-    job: &'a JobConfig,
-    records: usize,
-    bytes: usize,
-}
-
-impl SampleReader<'_> {
-    /// Feeds the first batches of a stretch to `sampler`, and returns the offset after them.
-    async fn read(
-        &self,
-        (topic, partition, offsets): Stretch<'_>,
-        sampler: &mut Sampler,
-    ) -> Result<i64, Error> {
-        let source = &self.job.source;
-        let options = FetchOptions {
-            isolation: isolation(source.isolation),
-            prefetch_bytes: Some(512 << 10),
-        };
-        let cap = decompressed_cap(in_bytes(source.max_batch_bytes));
-        let mut fetch = self
-            .client
-            .fetch_range(topic.clone(), partition, offsets.clone(), options);
-        let (mut count, mut bytes) = (0, 0);
-        while count < self.records
-            && bytes <= self.bytes
-            && let Some(fetched) = fetch.next().await?
-        {
-            if fetched.kind == BatchKind::Data
-                && let Ok(records) = fetched.batch.records(cap)
-            {
-                bytes += records.size_in_bytes();
-                let wanted = records
-                    .iter()
-                    .map_while(Result::ok)
-                    .filter(|record| offsets.contains(&record.offset));
-                for value in wanted.filter_map(|record| record.value) {
-                    sampler.add(value);
-                    count += 1;
-                }
-            }
+impl Description {
+    const fn exact(format: Format, schema: TableSchema) -> Self {
+        Self {
+            format,
+            schema,
+            guessed: BTreeSet::new(),
         }
-        Ok(fetch.position())
     }
 }

@@ -127,6 +127,12 @@ impl Layout {
         self.hidden().join("complete")
     }
 
+    /// The directory of the Avro schemas that registries have supplied.
+    #[must_use]
+    pub fn schemas(&self) -> StorePath {
+        self.hidden().join("schemas")
+    }
+
     /// `<dataset>/run=000042`
     #[must_use]
     pub fn run(&self, number: RunNumber) -> StorePath {

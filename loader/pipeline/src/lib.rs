@@ -6,6 +6,7 @@
 //!   └─► commit: newest ─► staging ─► assemble ─► publish            verify, status: read manifests
 //! ```
 //! - [`config`] is the job file, [`plan`] describes a run in advance, and [`manifest`] records its result;
+//! - [`infer`] finds the columns, from samples and from the Avro schemas that `schemas` fetches;
 //! - [`commit`] is the contract: data and offsets become visible by one rename, only when the job succeeded;
 //! - [`rewind`] undoes runs, and [`skip`] skips unreadable offsets;
 //! - [`loader_rows`], whose modules are re-exported here, turns record batches into rows and rows into files.
@@ -37,6 +38,7 @@ pub mod plan;
 pub mod progress;
 pub mod report;
 pub mod rewind;
+mod schemas;
 pub mod sealed;
 pub mod skip;
 pub mod snapshot;

@@ -193,7 +193,7 @@ impl Load {
                 dataset,
                 accepted: accepted.clone(),
             };
-            self.plan(&driver, newest.as_ref()).await
+            self.plan(&driver, None, newest.as_ref()).await
         })
     }
 
@@ -291,7 +291,9 @@ impl Load {
         staging.clean_up(&self.job.name).await?;
         if let Some(TakenOver { plan, newest }) = taken {
             // The claim served as the acknowledged write between the two reads of the newest run.
-            let now = self.plan(driver, newest.as_ref()).await?;
+            let now = self
+                .plan(driver, Some(staging.paths()), newest.as_ref())
+                .await?;
             if plan.still_fits(&now) {
                 return Ok((plan, newest));
             }

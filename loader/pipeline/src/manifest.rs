@@ -7,6 +7,7 @@ use broker_client::protocol::ids::{TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::config::FileFormat;
 use crate::layout::RunNumber;
 use crate::partitioner::Grouping;
 use crate::schema::TableSchema;
@@ -306,18 +307,22 @@ pub struct Manifest {
     /// Set if this run is a rewind. Since version 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewind: Option<Rewound>,
+    /// The format of the data files. Since version 3.
+    #[serde(default, skip_serializing_if = "FileFormat::is_parquet")]
+    pub file_format: FileFormat,
 }
 
 impl Document for Manifest {
     const FORMAT: &'static str = "logferry-manifest";
-    const VERSION: u32 = 2;
+    const VERSION: u32 = 3;
 
     fn version(&self) -> u32 {
-        if self.untaken.is_empty() && self.rewind.is_none() {
-            sealed::version_for(&self.schema, &self.grouping)
-        } else {
-            2
-        }
+        let own = match self.file_format {
+            FileFormat::Avro => 3,
+            FileFormat::Parquet if self.untaken.is_empty() && self.rewind.is_none() => 1,
+            FileFormat::Parquet => 2,
+        };
+        own.max(sealed::version_for(&self.schema, &self.grouping))
     }
 }
 

@@ -12,12 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{SaslConfig, TlsConfig};
+use broker_registry::client::RegistryConfig;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::positions::break_after;
 pub use self::tasks::{Task, TaskRange};
 use crate::claims;
-use crate::config::{Isolation, JobConfig};
+use crate::config::{FileFormat, Isolation, JobConfig};
+use crate::decode::Format;
+use crate::encode::avro::AvroOptions;
 use crate::encode::parquet::ParquetOptions;
 use crate::error::Error;
 use crate::manifest::{AcceptedGap, HourClaim, LeftOut, Manifest, PartitionKey, RunRef};
@@ -77,21 +80,30 @@ pub struct Plan {
     /// Offsets that are not read, sorted. Since version 2.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skips: Vec<Skip>,
+    /// The format of the records. Since version 3.
+    #[serde(default, skip_serializing_if = "Format::is_json")]
+    pub format: Format,
+    /// Set if the data files are Avro instead of Parquet. Since version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub avro_files: Option<AvroOptions>,
 }
 
 impl Document for Plan {
     const FORMAT: &'static str = "logferry-plan";
-    const VERSION: u32 = 2;
+    const VERSION: u32 = 3;
 
     fn version(&self) -> u32 {
-        if self.guessed_columns.is_empty()
+        let own = if !self.format.is_json() || self.avro_files.is_some() {
+            3
+        } else if self.guessed_columns.is_empty()
             && self.skips.is_empty()
             && self.limits.max_untaken.is_empty()
         {
-            sealed::version_for(&self.schema, &self.grouping)
+            1
         } else {
             2
-        }
+        };
+        own.max(sealed::version_for(&self.schema, &self.grouping))
     }
 }
 
@@ -117,6 +129,26 @@ pub struct PlannedSource {
     pub request_timeout_ms: i64,
     /// Retry deadline in milliseconds.
     pub retry_deadline_ms: i64,
+    /// The source of Avro schemas, without its password. Since version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registry: Option<RegistryConfig>,
+}
+
+impl PlannedSource {
+    pub(crate) fn of(job: &JobConfig, cluster_id: &str) -> Self {
+        let source = &job.source;
+        Self {
+            brokers: source.brokers.clone(),
+            tls: source.tls.clone(),
+            sasl: source.sasl.clone(),
+            cluster_id: cluster_id.to_owned(),
+            isolation: source.isolation,
+            max_batch_bytes: source.max_batch_bytes.as_u64(),
+            request_timeout_ms: source.request_timeout.as_ms(),
+            retry_deadline_ms: source.retry_deadline.as_ms(),
+            registry: source.registry.clone(),
+        }
+    }
 }
 
 /// The limits that a run must meet to be published.
@@ -351,19 +383,10 @@ pub fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
         fingerprint: fingerprint(job)?,
         build: BUILD.to_owned(),
         planned_at_ms: request.now_ms,
-        source: PlannedSource {
-            brokers: job.source.brokers.clone(),
-            tls: job.source.tls.clone(),
-            sasl: job.source.sasl.clone(),
-            cluster_id: request.source.cluster_id.clone(),
-            isolation: job.source.isolation,
-            max_batch_bytes: job.source.max_batch_bytes.as_u64(),
-            request_timeout_ms: job.source.request_timeout.as_ms(),
-            retry_deadline_ms: job.source.retry_deadline.as_ms(),
-        },
+        source: PlannedSource::of(job, &request.source.cluster_id),
         schema: request.schema.clone(),
         grouping: job.grouping.clone(),
-        policy: job.records,
+        policy: job.records.policy(),
         parquet: job.output.parquet.clone(),
         limits: PlannedLimits {
             max_groups: job.limits.max_groups,
@@ -379,6 +402,8 @@ pub fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
         complete_before_ms: claims.complete_before_ms,
         guessed_columns: BTreeSet::new(),
         skips: Vec::new(),
+        format: Format::Json,
+        avro_files: (job.output.format == FileFormat::Avro).then_some(job.output.avro),
     })
 }
 

@@ -147,6 +147,7 @@ impl Rewind {
             complete_hours: Vec::new(),
             complete_before_ms: target.and_then(|run| run.complete_before_ms),
             untaken: Untaken::default(),
+            file_format: pins.file_format,
             rewind: Some(Rewound {
                 to: target.map_or(RunNumber(0), |run| run.number),
                 taken_back: history.runs(),

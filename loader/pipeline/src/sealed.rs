@@ -32,10 +32,23 @@ pub trait Document: Serialize + DeserializeOwned {
 
 /// The oldest version of the documents that can describe these columns and this grouping.
 pub(crate) fn version_for(schema: &TableSchema, grouping: &Grouping) -> u32 {
-    let mut leaves = schema
-        .columns
-        .iter()
-        .flat_map(|column| column.column_type.leaves());
+    use ColumnType as C;
+    let has = |wanted: &dyn Fn(&C) -> bool| {
+        schema
+            .columns
+            .iter()
+            .any(|column| column.column_type.contains(wanted))
+    };
+    let came_with_avro = |found: &C| {
+        let is_local = matches!(
+            found,
+            C::LocalTimestampMs | C::LocalTimestampUs | C::LocalTimestampNs
+        );
+        is_local || matches!(found, C::Float32 | C::TimeMs | C::TimeUs | C::Map(_))
+    };
+    if schema.headers || !schema.record_types.is_empty() || has(&came_with_avro) {
+        return 3;
+    }
     let in_nanoseconds = |source: &_| {
         matches!(
             source,
@@ -45,8 +58,8 @@ pub(crate) fn version_for(schema: &TableSchema, grouping: &Grouping) -> u32 {
             }
         )
     };
-    let is_new = leaves.any(|leaf| *leaf == ColumnType::TimestampNs)
-        || grouping.event_time.iter().any(in_nanoseconds);
+    let is_new =
+        has(&|found| *found == C::TimestampNs) || grouping.event_time.iter().any(in_nanoseconds);
     if is_new { 2 } else { 1 }
 }
 

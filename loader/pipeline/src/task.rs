@@ -8,6 +8,7 @@
 //! An attempt reads exactly its ranges from their stored starts. It deletes only its own abandoned files, and
 //! its only rename is to `done`. A later attempt finds that name taken and changes nothing.
 
+mod encoder;
 mod explain;
 mod files;
 mod held;
@@ -36,6 +37,7 @@ use crate::memory::TaskMemory;
 use crate::plan::{Plan, Task};
 use crate::progress::{Progress, Stage, StageClock};
 use crate::report::{AttemptReport, REPORT};
+use crate::schemas::Schemas;
 use crate::sealed;
 use crate::transform::{Counts, RecordTransform};
 
@@ -130,10 +132,11 @@ async fn write_files(
 ) -> Result<AttemptReport, Error> {
     let plan = &context.plan;
     let memory = &context.memory;
-    let mut transform = RecordTransform::new(Arc::new(plan.transform_spec()))?
+    let mut transform = RecordTransform::for_format(Arc::new(plan.transform_spec()), &plan.format)?
         .with_guessed(&plan.guessed_columns)
         .with_max_pending(2 * memory.pending_bytes);
     let mut files = TaskFiles::new(context, task, directory.clone(), &transform);
+    let schemas = Schemas::new(&plan.source, Some(&context.place), Some(&context.staging));
     let mut ranges = Vec::with_capacity(task.ranges.len());
     let mut clock = StageClock::start(&*context.progress);
     for range in &task.ranges {
@@ -153,7 +156,10 @@ async fn write_files(
                 wanted.clone(),
             )? {
                 clock.lap(Stage::Decode);
-                drain(&mut transform, &mut files, &mut clock).await?;
+                match transform.needed_schema() {
+                    Some(id) => transform.learn(id, schemas.writer(&plan.format, id).await?),
+                    None => drain(&mut transform, &mut files, &mut clock).await?,
+                }
                 wanted.start = left;
             }
             // A large batch is not kept while its rows are written.

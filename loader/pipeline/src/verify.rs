@@ -9,6 +9,7 @@
 //! ```
 //! It trusts nothing it can recompute, and reports every problem with its path.
 
+mod avro;
 mod blocks;
 mod chain;
 mod files;

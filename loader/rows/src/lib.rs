@@ -17,6 +17,7 @@
 
 pub mod decode;
 pub mod encode;
+mod headers;
 pub mod partitioner;
 pub mod quantity;
 pub mod rejected;

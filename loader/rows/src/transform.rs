@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! push(topic, partition, records, wanted)            drain()
-//!   ├─ value ─► JsonDecoder ─► row ─────────────────► Partitioner ─► rows in order of directories
+//!   ├─ value ─► Decoder ─► row ─────────────────────► Partitioner ─► rows in order of directories
 //!   ├─ bad, or a tombstone by policy ───────────────► rejected batch, in input order
-//!   └─ offset, timestamp, key ─► coordinate columns
+//!   └─ offset, timestamp, key, headers ─► their columns
 //! ```
 //! The output depends only on the records: however they are split into pushes and drains, the same rows reach
 //! each directory in the same order. Records are kept until the drain, which copies out the rejected ones.
@@ -22,6 +22,7 @@ use arrow_array::builder::StringBuilder;
 use arrow_array::{ArrayRef, Int32Array, Int64Array, RecordBatch, TimestampMillisecondArray};
 use arrow_buffer::ScalarBuffer;
 use arrow_schema::{ArrowError, SchemaRef};
+use broker_avro::framing::SchemaId;
 use broker_protocol::record::{Record, Records};
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +32,8 @@ pub use groups::{GroupRows, PartitionSpan};
 pub use policy::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
 
 use crate::decode::builder::{ColumnBuilder, take_with_room};
-use crate::decode::json::JsonDecoder;
+use crate::decode::{Decoder, Format, Refusal, WriterSchema};
+use crate::headers::HeadersBuilder;
 use crate::partitioner::{Assignment, Grouping, Partitioner};
 use crate::rejected::RejectedBuilder;
 use crate::schema::{ColumnType, TableSchema};
@@ -150,7 +152,8 @@ impl Chunk {
 pub struct RecordTransform {
     spec: Arc<TransformSpec>,
     schema: SchemaRef,
-    decoder: JsonDecoder,
+    decoder: Decoder,
+    needed: Option<SchemaId>,
     partitioner: Partitioner,
     max_pending_bytes: usize,
     sources: usize,
@@ -184,6 +187,7 @@ struct Rows {
     offsets: Vec<i64>,
     timestamps: Vec<i64>,
     keys: Option<ColumnBuilder>,
+    headers: Option<HeadersBuilder>,
 }
 
 /// A rejected record. Its content stays in its piece until the drain.
@@ -199,15 +203,24 @@ struct Reject {
 struct Pending {
     payloads: usize,
     decoded: usize,
+    headers: usize,
     rejects: usize,
 }
 
 impl RecordTransform {
-    /// Creates a transform from a specification.
+    /// Creates a transform for JSON records.
     ///
     /// # Errors
     /// Every problem of the schema, else of the grouping, else of the policy.
     pub fn new(spec: Arc<TransformSpec>) -> Result<Self, TransformError> {
+        Self::for_format(spec, &Format::Json)
+    }
+
+    /// Creates a transform for records of any format.
+    ///
+    /// # Errors
+    /// Same as [`Self::new`]. Also fails if the format cannot fill the columns.
+    pub fn for_format(spec: Arc<TransformSpec>, format: &Format) -> Result<Self, TransformError> {
         spec.schema.validate(spec.grouping.key_names())?;
         spec.policy.validate(&spec.schema)?;
         let partitioner = Partitioner::new(&spec.grouping, &spec.schema, spec.plan_time_ms)?;
@@ -217,7 +230,8 @@ impl RecordTransform {
             .then(|| ColumnBuilder::new(&ColumnType::Binary));
         Ok(Self {
             schema: spec.schema.to_arrow(),
-            decoder: JsonDecoder::new(&spec.schema).in_zone(partitioner.zone.clone()),
+            decoder: Decoder::new(format, &spec.schema)?.in_zone(partitioner.zone.clone()),
+            needed: None,
             partitioner,
             max_pending_bytes: MAX_PENDING_BYTES,
             sources: spec.grouping.event_time.len(),
@@ -228,6 +242,7 @@ impl RecordTransform {
                 offsets: Vec::new(),
                 timestamps: Vec::new(),
                 keys,
+                headers: spec.schema.headers.then(HeadersBuilder::default),
             },
             rejects: Vec::new(),
             pending: Pending::default(),
@@ -249,11 +264,7 @@ impl RecordTransform {
     /// to the rest column and does not make its record bad.
     #[must_use]
     pub fn with_guessed(mut self, names: &BTreeSet<String>) -> Self {
-        for (index, column) in self.spec.schema.columns.iter().enumerate() {
-            if names.contains(&column.name) {
-                self.decoder.mark_guessed(index);
-            }
-        }
+        self.decoder.mark_guessed(&self.spec.schema, names);
         self
     }
 
@@ -271,10 +282,21 @@ impl RecordTransform {
         &self.schema
     }
 
+    /// Returns the schema at which the last [`Self::push`] stopped, if that was its reason.
+    #[must_use]
+    pub const fn needed_schema(&self) -> Option<SchemaId> {
+        self.needed
+    }
+
+    /// Supplies the [needed schema](Self::needed_schema).
+    pub fn learn(&mut self, id: SchemaId, writer: WriterSchema) {
+        self.decoder.learn(id, writer);
+        self.needed = None;
+    }
+
     /// Takes the records of one batch whose offsets are in `wanted` (half open). Returns None when
-    /// it took them all, or the offset of the first one it did not take because the bound on
-    /// pending bytes was reached: drain, and push the same records again from there. After a drain
-    /// at least one record is taken.
+    /// it took them all, or the offset of the first one it did not take. In that case supply the
+    /// [needed schema](Self::needed_schema), or drain if none is needed, and push the same records again from there.
     ///
     /// # Errors
     /// [`TransformError`]; the transform is then unusable.
@@ -316,6 +338,10 @@ impl RecordTransform {
                 break;
             }
             self.take(&record, partition, &mut counts)?;
+            if self.needed.is_some() {
+                left_from = Some(record.offset);
+                break;
+            }
         }
         let rows = first_row..self.decoder.rows();
         if rows.is_empty() && self.rejects.len() == first_reject {
@@ -353,16 +379,20 @@ impl RecordTransform {
         let Some(value) = record.value else {
             return self.take_tombstone(record, partition, counts);
         };
-        match self.decoder.decode(value) {
+        match self.decoder.decode(value, record.headers) {
             Ok(unknown_fields) => {
                 counts.unknown_fields += unknown_fields;
                 self.decoder
                     .count_leftovers(|| record_name(&self.topic, partition, record.offset));
-                self.count_bytes(value.len());
+                self.count_bytes(value.len() + self.decoder.expansion());
                 self.end_row(record);
                 Ok(())
             }
-            Err(reject) => match self.spec.policy.bad_records {
+            Err(Refusal::Needs(id)) => {
+                self.needed = Some(id);
+                Ok(())
+            }
+            Err(Refusal::Bad(reject)) => match self.spec.policy.bad_records {
                 BadRecordPolicy::Reject => {
                     counts.rejected += 1;
                     self.set_aside(record.offset, reject.reason);
@@ -417,6 +447,9 @@ impl RecordTransform {
             keys.push_bytes(record.key);
             self.pending.decoded += record.key.map_or(0, <[u8]>::len);
         }
+        if let Some(headers) = &mut self.rows.headers {
+            self.pending.headers += headers.push(record.headers);
+        }
     }
 
     /// Estimates a row's size from its length, and periodically recounts exactly, because nested values may
@@ -454,9 +487,10 @@ impl RecordTransform {
         let Pending {
             payloads,
             decoded,
+            headers,
             rejects,
         } = self.pending;
-        payloads + decoded + rejects + self.rows.offsets.len() * 2 * size_of::<i64>()
+        payloads + decoded + headers + rejects + self.rows.offsets.len() * 2 * size_of::<i64>()
     }
 
     /// Groups and returns all pending rows.
@@ -492,6 +526,9 @@ impl RecordTransform {
             let runs = pieces.iter().map(Piece::run).collect::<Vec<_>>();
             columns.extend(coordinates(&runs, offsets.clone(), timestamps)?);
             columns.push(keys);
+        }
+        if let Some(headers) = &mut self.rows.headers {
+            columns.push(headers.finish()?);
         }
         let batch = RecordBatch::try_new_with_options(
             Arc::clone(&self.schema),

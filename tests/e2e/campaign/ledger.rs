@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use test_support::{Kafka, TransactionEnd};
 
 use super::plan::Batch;
+use super::registry::ShakyRegistry;
 use crate::harness::list;
 
 /// The first of January 2026.
@@ -40,6 +41,8 @@ type Coordinates = (i32, i64);
 pub(super) struct Ledger {
     pub(super) topic: String,
     pub(super) partitions: u64,
+    /// Set if the records are Avro.
+    pub(super) registry: Option<ShakyRegistry>,
     next: u64,
     /// Every acknowledged and committed record, by partition and offset.
     acknowledged: BTreeMap<Coordinates, String>,
@@ -54,10 +57,11 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    pub(super) fn new(topic: String, partitions: u64) -> Self {
+    pub(super) fn new(topic: String, partitions: u64, registry: Option<ShakyRegistry>) -> Self {
         Self {
             topic,
             partitions,
+            registry,
             next: 0,
             acknowledged: BTreeMap::new(),
             open: Vec::new(),
@@ -81,9 +85,18 @@ impl Ledger {
                 self.value(bad, padding)
             })
             .collect();
+        let writer = self
+            .registry
+            .as_ref()
+            .map(|registry| registry.new_writer(self.next));
+        let encode = |value: &String| match (&writer, serde_json::from_str(value)) {
+            (Some(write), Ok(object)) => write(&object),
+            _ => value.clone().into_bytes(),
+        };
+        let encoded: Vec<_> = values.iter().map(encode).collect();
         let (first, last) = match batch.transaction {
-            Some(end) => kafka.transaction_of(&self.topic, partition, &values, end),
-            None => kafka.produce_values(&self.topic, partition, &values, batch.compression),
+            Some(end) => kafka.transaction_of(&self.topic, partition, &encoded, end),
+            None => kafka.produce_values(&self.topic, partition, &encoded, batch.compression),
         }
         .unwrap();
         assert_eq!(last - first + 1, i64::try_from(values.len()).unwrap());

@@ -10,9 +10,11 @@
 //!
 //! Loads reach a three-node Kafka and an HDFS through proxies ([`world`]). The producer's acknowledgements
 //! define the expected data ([`ledger`]). The producer and the reader ([`watch`]) bypass the proxies.
+//! Every fourth seed has Avro records, with a new schema for each batch and a [`registry`] that keeps dying.
 
 mod ledger;
 mod plan;
+mod registry;
 mod step;
 mod watch;
 mod world;
@@ -81,6 +83,16 @@ fn a_load_with_a_wrong_clock_plans_by_it() {
 #[ignore = "a campaign; run: tests/long campaign [--seeds A..B]"]
 fn long_campaign() {
     campaign(crate::harness::seeds(0..50).map(Plan::of));
+}
+
+#[test]
+#[ignore = "a campaign; run: tests/long avro [--seeds A..B]"]
+fn long_avro() {
+    let with_avro = |seed| Plan {
+        is_avro: true,
+        ..Plan::of(seed)
+    };
+    campaign(crate::harness::seeds(0..34).map(with_avro));
 }
 
 /// Runs the seeds, continuing after a failure.

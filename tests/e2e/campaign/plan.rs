@@ -200,6 +200,7 @@ pub(super) struct Tuning {
 pub(super) struct Plan {
     pub(super) seed: u64,
     pub(super) on_hdfs: bool,
+    pub(super) is_avro: bool,
     pub(super) partitions: u64,
     /// The replication factor. With 1, killing the leader leaves a partition leaderless.
     pub(super) replication: i16,
@@ -248,6 +249,7 @@ impl Plan {
         Self {
             seed,
             on_hdfs,
+            is_avro: seed % 4 == 3,
             partitions: 1 + rng.below(3),
             replication: if rng.chance(30) { 1 } else { 3 },
             grouping: rng.pick(GROUPINGS),

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use super::ledger::Ledger;
 use super::plan::{Kind, Moment, Plan, Step};
+use super::registry::ShakyRegistry;
 use super::watch::{HdfsReader, Watch};
 use super::world::{Target, World, fake_clock};
 use crate::harness::{Job, Loaded, Reader, pause, spawn, wait};
@@ -68,7 +69,11 @@ impl<'a> Run<'a> {
             world,
             plan,
             job,
-            ledger: Ledger::new(topic, plan.partitions),
+            ledger: Ledger::new(
+                topic,
+                plan.partitions,
+                plan.is_avro.then(|| ShakyRegistry::start(plan.seed)),
+            ),
             folder,
             clock,
             runs: 0,
@@ -112,9 +117,19 @@ impl<'a> Run<'a> {
 
         let source_fails = !is_calm && step.any(Kind::is_at_source);
         let store_fails = !is_calm && step.any(Kind::needs_hdfs);
+        let avro = self
+            .ledger
+            .registry
+            .as_ref()
+            .map_or_else(String::new, |registry| {
+                format!(
+                    "format = 'avro'\n[source.registry]\nurl = '{}'\n",
+                    registry.url
+                )
+            });
         let text = format!(
             "name = 'campaign'\n[source]\nbrokers = [{}]\ntopics = ['{}']\n{}{}[output]\ndataset = '{}'\n\
-             [output.parquet]\n{}{COLUMNS}[grouping]\n{}[records]\nbad_records = 'reject'\n\
+             [output.parquet]\n{}{COLUMNS}[grouping]\n{}[records]\nbad_records = 'reject'\n{avro}\
              [limits]\nmax_rejected_percent = 100.0\n{}{}[engine]\n{}{}",
             self.world.brokers(),
             self.ledger.topic,

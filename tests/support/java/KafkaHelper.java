@@ -1,4 +1,4 @@
-import java.nio.charset.StandardCharsets;
+import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -156,9 +156,13 @@ public final class KafkaHelper {
                 producer.beginTransaction();
             }
             List<Future<RecordMetadata>> sent = new ArrayList<>();
-            for (String value : Files.readAllLines(Path.of(a.get(3)))) {
+            // The file holds each value after its length.
+            ByteBuffer values = ByteBuffer.wrap(Files.readAllBytes(Path.of(a.get(3))));
+            while (values.hasRemaining()) {
+                byte[] value = new byte[values.getInt()];
+                values.get(value);
                 sent.add(producer.send(new ProducerRecord<>(a.get(1), Integer.parseInt(a.get(2)), timestamp, null,
-                        value.getBytes(StandardCharsets.UTF_8))));
+                        value)));
             }
             producer.flush();
             if (end != null && !keep) {

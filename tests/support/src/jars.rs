@@ -47,6 +47,28 @@ pub const KAFKA_CLIENTS: Jars = Jars {
     ],
 };
 
+/// Java Avro, with the codecs of container files.
+pub const AVRO: Jars = Jars {
+    name: "avro",
+    version: "1.12.2",
+    artifacts: &[
+        "org.apache.avro:avro:$",
+        "org.xerial.snappy:snappy-java:1.1.10.7",
+        "com.github.luben:zstd-jni:1.5.6-10",
+    ],
+};
+
+/// Confluent's registry client 7.5.3 and a serializer on top of it, in Apache Flink's bundle. Maven's central
+/// repository lacks Confluent's own artifacts.
+pub const CONFLUENT_CLIENT: Jars = Jars {
+    name: "flink-confluent",
+    version: "2.1.0",
+    artifacts: &[
+        "org.apache.flink:flink-sql-avro-confluent-registry:$",
+        "org.apache.flink:flink-core:$",
+    ],
+};
+
 /// Apache Hadoop's HDFS: NameNode, DataNode, shell.
 pub const HADOOP: Jars = Jars {
     name: "hadoop",

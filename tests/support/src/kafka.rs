@@ -365,12 +365,12 @@ impl Kafka {
     /// first and last offset. The records are contiguous unless another producer writes to the partition.
     ///
     /// # Errors
-    /// If Kafka returns an error, or if there are no values, or one holds a line end.
+    /// If Kafka returns an error, or if there are no values.
     pub fn produce_values(
         &self,
         topic: &str,
         partition: i32,
-        values: &[String],
+        values: &[impl AsRef<[u8]>],
         compression: &str,
     ) -> Result<(i64, i64)> {
         self.send("produce", topic, partition, values, &[compression])
@@ -396,12 +396,12 @@ impl Kafka {
     /// Like [`Self::transaction`], with these values.
     ///
     /// # Errors
-    /// If Kafka returns an error, or if there are no values, or one holds a line end.
+    /// If Kafka returns an error, or if there are no values.
     pub fn transaction_of(
         &self,
         topic: &str,
         partition: i32,
-        values: &[String],
+        values: &[impl AsRef<[u8]>],
         end: TransactionEnd,
     ) -> Result<(i64, i64)> {
         self.send("transaction", topic, partition, values, &[end.word()])
@@ -422,16 +422,13 @@ impl Kafka {
         command: &str,
         topic: &str,
         partition: i32,
-        values: &[String],
+        values: &[impl AsRef<[u8]>],
         how: &[&str],
     ) -> Result<(i64, i64)> {
-        ensure!(
-            !values.iter().any(|value| value.contains(['\n', '\r'])),
-            "a value with a line end"
-        );
         let mut file = tempfile::NamedTempFile::new()?;
         for value in values {
-            writeln!(file, "{value}")?;
+            let value = value.as_ref();
+            file.write_all(&[&u32::try_from(value.len())?.to_be_bytes(), value].concat())?;
         }
         let (partition, path) = (partition.to_string(), file.path().display().to_string());
         let mut arguments = vec![command, topic, &partition, &path];

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::Place;
 use super::staging::Staging;
 use super::steps;
+use crate::config::FileFormat;
 use crate::error::Error;
 use crate::failpoint::failpoint;
 use crate::layout::{MANIFEST, RunNumber, SUCCESS};
@@ -197,6 +198,9 @@ pub fn compose(plan: &Plan, selection: &Selection, run: Uuid, base: Option<&Mani
         complete_before_ms: claims.1,
         untaken: selection.untaken(),
         rewind: None,
+        file_format: plan
+            .avro_files
+            .map_or(FileFormat::Parquet, |_| FileFormat::Avro),
     }
 }
 

@@ -35,7 +35,7 @@ pub struct Dataset {
 
 impl Document for Dataset {
     const FORMAT: &'static str = "logferry-dataset";
-    const VERSION: u32 = 2;
+    const VERSION: u32 = 3;
 
     fn version(&self) -> u32 {
         sealed::version_for(&self.schema, &self.grouping)

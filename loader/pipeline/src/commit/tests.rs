@@ -96,11 +96,7 @@ impl Bench {
 }
 
 fn no_columns() -> TableSchema {
-    TableSchema {
-        columns: Vec::new(),
-        rest_column: None,
-        coordinates: true,
-    }
+    TableSchema::default()
 }
 
 fn dataset(job: &str) -> Dataset {

@@ -1,7 +1,5 @@
 //! Plans a load: checks the job against the dataset and determines the columns.
 
-use std::collections::BTreeSet;
-
 use broker_client::Client;
 use uuid::Uuid;
 
@@ -10,12 +8,16 @@ use crate::commit::Place;
 use crate::commit::dataset::{Dataset, LAYOUT, make_directories};
 use crate::commit::newest::{newest, newest_number, read_manifest};
 use crate::commit::staging::Staging;
-use crate::error::Error;
+use crate::config::FileFormat;
+use crate::encode::avro::AvroEncoder;
+use crate::error::{Error, chain};
 use crate::failpoint::failpoint;
-use crate::layout::RunNumber;
+use crate::infer::{Pinned, Survey};
+use crate::layout::{RunNumber, StagingLayout};
 use crate::manifest::Manifest;
 use crate::plan::{Plan, PlanRequest, plan};
-use crate::schema::{Column, ColumnType, REST, TableSchema};
+use crate::schema::{TableSchema, check_change};
+use crate::schemas::Schemas;
 use crate::{claims, infer, skip, snapshot};
 
 /// The maximum planning attempts while other runs keep publishing first.
@@ -39,10 +41,7 @@ impl Load {
     pub(super) async fn new_dataset(&self, client: &Client) -> Result<Dataset, Error> {
         let snapshot = snapshot::take(client, &self.job, &self.topics, None, None).await?;
         let snapshot = snapshot.without_missing()?;
-        let schema = match &self.job.schema {
-            Some(schema) => schema.clone(),
-            None => infer::first_columns(client, &self.job, &snapshot).await?,
-        };
+        let schema = infer::first_columns(client, &self.job, &self.topics, &snapshot).await?;
         self.check(&schema)?;
         Ok(Dataset {
             uuid: Uuid::new_v4(),
@@ -71,6 +70,20 @@ impl Load {
         if let Err(problem) = self.job.output.parquet.validate() {
             problems.push(problem.to_string());
         }
+        if let Some(problem) = self
+            .job
+            .records
+            .whole_format()
+            .and_then(|format| format.check(schema).err())
+        {
+            problems.push(problem.to_string());
+        }
+        if self.job.output.format == FileFormat::Avro
+            && let Err(problem) =
+                AvroEncoder::new(&schema.to_arrow(), self.job.output.avro, [0; 16])
+        {
+            problems.push(chain(&problem));
+        }
         if self.job.completeness.is_some() && !claims::is_hourly(&self.job.grouping) {
             problems.push("`completeness` needs a grouping with one directory per hour".to_owned());
         }
@@ -81,25 +94,31 @@ impl Load {
         }
     }
 
+    /// Plans a run. With `staging`, the schemas that it fetches are stored with the dataset.
     pub(super) async fn plan(
         &self,
         driver: &Driver,
+        staging: Option<&StagingLayout>,
         newest: Option<&Manifest>,
     ) -> Result<Plan, Error> {
         let (job, client) = (&self.job, &driver.client);
         let pins = newest.filter(|manifest| manifest.pins());
-        let problems = driver
+        let mut problems = driver
             .dataset
             .contradictions_to(job, pins.map(|run| (&run.schema, &run.grouping)));
+        if pins.is_some_and(|run| run.file_format != job.output.format) {
+            let problem = "`output.format` differs from the dataset's files; use a new dataset, or start over with \
+                           `logferry rewind --to 0`";
+            problems.push(problem.to_owned());
+        }
         if !problems.is_empty() {
             return Err(Error::Config { problems });
         }
         let complete_at = claims::boundary_ms(&self.job, self.now_ms);
         let source = snapshot::take(client, job, &self.topics, newest, complete_at).await?;
-        let schema = job.schema.as_ref().or_else(|| pins.map(|run| &run.schema));
         let mut plan = plan(&PlanRequest {
             job,
-            schema: schema.unwrap_or(&driver.dataset.schema),
+            schema: &driver.dataset.schema,
             newest,
             source: &source,
             accept_gap: self.accept_gap,
@@ -110,22 +129,31 @@ impl Load {
                 .await?;
         }
         plan.skips = skip::checked(&driver.accepted.skips, &plan.partitions)?;
-        if schema.is_none() {
-            plan.schema = infer::first_columns(client, job, &source).await?;
-            plan.guessed_columns = guessed(&plan.schema, &plan.schema);
-        } else if job.schema.is_none() {
-            self.grow(driver, &mut plan).await;
+        let survey = Survey {
+            client,
+            job,
+            topics: &self.topics,
+            source: &source,
+            schemas: Schemas::new(&plan.source, Some(&driver.place), staging),
+            pinned: pins.map(|run| Pinned {
+                dataset: &driver.dataset,
+                schema: &run.schema,
+                partitions: &plan.partitions,
+            }),
+        };
+        let found = survey.describe().await?;
+        (plan.format, plan.schema, plan.guessed_columns) =
+            (found.format, found.schema, found.guessed);
+        if let Some(Err(refused)) = pins.map(|run| check_change(&run.schema, &plan.schema)) {
+            return Err(Error::Refused {
+                problem: format!("the reader schema does not fit the dataset's columns: {refused}"),
+                remedy: "set `records.subject_version` to an earlier version, or declare the columns in `[schema]`; \
+                         the newest `_manifest.json` lists the current ones"
+                    .to_owned(),
+            });
         }
         self.check(&plan.schema)?;
         Ok(plan)
-    }
-
-    /// Adds columns for new fields, unless another job file declared the dataset's columns.
-    async fn grow(&self, driver: &Driver, plan: &mut Plan) {
-        if driver.dataset.schema_inferred || plan.schema.rest_column.as_deref() == Some(REST) {
-            plan.schema = infer::grown_columns(&driver.client, &self.job, plan).await;
-            plan.guessed_columns = guessed(&plan.schema, &driver.dataset.schema);
-        }
     }
 
     /// Refuses a cluster that is new to the dataset if this job has loaded from another one: most
@@ -181,7 +209,9 @@ impl Load {
     ) -> Result<(Plan, Option<Manifest>), Error> {
         for _ in 0..MAX_PLANS {
             let newest = newest(&driver.place).await?;
-            let plan = self.plan(driver, newest.as_ref()).await?;
+            let plan = self
+                .plan(driver, Some(staging.paths()), newest.as_ref())
+                .await?;
             if !plan.is_worth_publishing() {
                 return Ok((plan, newest));
             }
@@ -196,22 +226,4 @@ impl Load {
             what: format!("other runs were published during all {MAX_PLANS} planning attempts"),
         })
     }
-}
-
-/// Returns the inferred columns that never make a record bad: columns added after `first`, and decimals,
-/// whose scale may be too small for a later value.
-fn guessed(schema: &TableSchema, first: &TableSchema) -> BTreeSet<String> {
-    let first: BTreeSet<_> = first.columns.iter().map(|column| &column.name).collect();
-    let has_decimal = |column: &Column| {
-        column
-            .column_type
-            .leaves()
-            .iter()
-            .any(|leaf| matches!(leaf, ColumnType::Decimal { .. }))
-    };
-    let guessed = schema
-        .columns
-        .iter()
-        .filter(|column| !first.contains(&column.name) || has_decimal(column));
-    guessed.map(|column| column.name.clone()).collect()
 }

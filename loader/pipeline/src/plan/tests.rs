@@ -74,8 +74,7 @@ fn request<'a>(
 fn schema() -> TableSchema {
     TableSchema {
         columns: Vec::new(),
-        rest_column: None,
-        coordinates: true,
+        ..TableSchema::default()
     }
 }
 
@@ -262,6 +261,24 @@ fn every_way_in_which_offsets_are_gone_stops_the_plan_and_can_be_accepted() {
             (expected, 20, resume)
         );
     }
+}
+
+#[test]
+fn a_partition_that_was_always_empty_is_not_truncated_by_a_new_epoch() {
+    let job = job("");
+    let manifest = loaded(&planned(&job, None, &source(&[Ok(log(0, 0))])), None);
+    let unknown = EpochEnd {
+        leader_epoch: -1,
+        end_offset: -1,
+    };
+    let source = source(&[Ok(LogOffsets {
+        previous_epoch: Some(unknown),
+        ..log(0, 5)
+    })]);
+    assert_eq!(
+        ranges(&planned(&job, Some(&manifest), &source)),
+        [(0, 0, 5)]
+    );
 }
 
 #[test]

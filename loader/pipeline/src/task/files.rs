@@ -13,16 +13,14 @@ use std::sync::Arc;
 use arrow_schema::SchemaRef;
 use broker_client::protocol::ids::TopicName;
 use loader_store::StorePath;
-use parquet::arrow::arrow_writer::PageStoreFactory;
 use tokio::task::JoinSet;
 
 use super::TaskContext;
+use super::encoder::Encoder;
 use super::held::{HeldBatch, HeldRows, WaitingRows};
 use super::sink::{Closed, Ending, Sink, Target};
 use super::spill::blame;
-use super::spool::{Limit, Spool};
 use crate::encode::RowGroupCut;
-use crate::encode::parquet::ParquetEncoder;
 use crate::error::Error;
 use crate::layout::REJECTED;
 use crate::manifest::{FileKind, FileRange, PublishedFile};
@@ -32,8 +30,6 @@ use crate::rejected::rejected_schema;
 use crate::sealed::spell_checksum;
 use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform};
 
-/// The extension of the only supported file format.
-const EXTENSION: &str = "parquet";
 /// The maximum number of files being closed concurrently. Each waits for the disk or for its replicas.
 const MOST_CLOSING: usize = 16;
 /// Reasons kept in the report.
@@ -51,7 +47,7 @@ pub(super) struct TaskFiles<'a> {
     context: &'a TaskContext,
     task: u32,
     directory: StorePath,
-    /// The final name of every file of this task. It depends only on the plan.
+    /// The final name of every file of this task, without its extension. It depends only on the plan.
     name: String,
     schema: SchemaRef,
     held: HeldRows,
@@ -78,10 +74,7 @@ impl<'a> TaskFiles<'a> {
             context,
             task: task.task,
             directory,
-            name: format!(
-                "part-{:05}-{partition}-{start:020}.{}",
-                task.task, EXTENSION
-            ),
+            name: format!("part-{:05}-{partition}-{start:020}", task.task),
             schema: Arc::clone(transform.schema()),
             held: HeldRows::new(&context.memory),
             target: Target {
@@ -216,18 +209,17 @@ impl<'a> TaskFiles<'a> {
             FileKind::Data => Arc::clone(&self.schema),
             FileKind::Rejected => rejected_schema(),
         };
+        let encoder = Encoder::new(&self.context.plan, kind, &schema)?;
+        let name = format!("{}.{}", self.name, encoder.extension());
         let path = match directory {
-            "" => self.name.clone(),
-            directory => format!("{directory}/{}", self.name),
+            "" => name,
+            directory => format!("{directory}/{name}"),
         };
         Ok(OpenFile {
             sink: Sink::new(self.directory.clone(), self.open.len()),
             path,
             kind,
-            encoder: Box::new(ParquetEncoder::with_output(
-                Arc::clone(&schema),
-                &self.context.plan.parquet,
-            )?),
+            encoder,
             schema,
             cut: self.context.plan.parquet.row_group_cut(),
             full: Vec::new(),
@@ -302,7 +294,7 @@ struct OpenFile {
     full: Vec<WaitingRows>,
     /// The row group being filled.
     waiting: WaitingRows,
-    encoder: Box<ParquetEncoder<Spool>>,
+    encoder: Encoder,
     sink: Sink,
     event_time_ms: Option<(i64, i64)>,
     spans: BTreeMap<(Arc<str>, i32), (i64, i64)>,
@@ -344,17 +336,10 @@ impl OpenFile {
         let failed = |error| blame(&memory.spill_dir, error);
         // Hold the permit until the reservation succeeds, so that the encoded bytes are always accounted for.
         let _permit = memory.encoder().await;
-        let mut rows = held.take(rows, &self.schema, memory).map_err(failed)?;
-        let limit = Limit {
-            bytes: memory.most_encoded(rows.read_bytes()),
-            directory: memory.spill_dir.clone(),
-        };
-        let pages: Arc<dyn PageStoreFactory> = Arc::new(limit.clone());
         let encoded = self
             .encoder
-            .write_leaves(&mut rows, &pages, Spool::new(limit))
+            .write(rows, &self.schema, held, memory)
             .map_err(failed)?;
-        drop(rows);
         Ok(match encoded.disk {
             Some(bytes) => memory.send_from_disk(bytes).await,
             None => memory.send(encoded.memory.into()).await,

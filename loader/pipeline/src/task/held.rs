@@ -144,14 +144,29 @@ impl HeldRows {
                 group.spill_by_leaf()?;
             }
             let bytes = piece.bytes_to_read();
-            let batch = match piece {
-                Piece::Memory { batch, rows } => batch.rows.slice(rows.start, rows.len()),
-                Piece::Disk(segment) => self.spill.read(segment, schema)?,
-            };
-            group.push(batch, bytes);
+            group.push(self.read(piece, schema)?, bytes);
             unread -= bytes;
         }
         Ok(group)
+    }
+
+    /// Takes a file's rows in order, one piece at a time. Blocks if they are on disk.
+    pub(super) fn batches(
+        &mut self,
+        waiting: WaitingRows,
+        schema: &SchemaRef,
+    ) -> impl Iterator<Item = Result<RecordBatch, EncodeError>> {
+        waiting
+            .pieces
+            .into_iter()
+            .map(move |piece| self.read(piece, schema))
+    }
+
+    fn read(&mut self, piece: Piece, schema: &SchemaRef) -> Result<RecordBatch, EncodeError> {
+        Ok(match piece {
+            Piece::Memory { batch, rows } => batch.rows.slice(rows.start, rows.len()),
+            Piece::Disk(segment) => self.spill.read(segment, schema)?,
+        })
     }
 }
 

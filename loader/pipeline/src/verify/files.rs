@@ -1,4 +1,4 @@
-//! Checks one file: its checksum, its footer and its coordinate columns.
+//! Checks one file: its checksum, its number of rows, its columns and its coordinate columns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,16 +10,20 @@ use arrow_schema::Schema;
 use loader_store::StorePath;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::file::reader::ChunkReader as _;
 use tokio::runtime::Handle;
 
 use super::Problem;
+use super::avro::AvroFile;
 use super::blocks::Blocks;
 use super::offsets::{FileOffsets, OffsetAudit};
 use crate::commit::Place;
+use crate::config::FileFormat;
+use crate::encode::avro::field_name;
 use crate::error::Error;
-use crate::manifest::{FileKind, PublishedFile};
+use crate::manifest::{FileKind, Manifest, PublishedFile};
 use crate::rejected::rejected_schema;
-use crate::schema::{OFFSET, PARTITION, TOPIC, TableSchema};
+use crate::schema::{OFFSET, PARTITION, TOPIC};
 use crate::sealed;
 
 /// Reads a file whose length matches the manifest, and passes its offsets to the audit, if any.
@@ -66,12 +70,18 @@ pub(super) async fn check_file(
 pub(super) struct Columns {
     data: Vec<String>,
     rejected: Vec<String>,
+    format: FileFormat,
 }
 
 impl Columns {
-    pub(super) fn of(schema: &TableSchema) -> Self {
+    pub(super) fn of(manifest: &Manifest) -> Self {
+        let mut data = names(&manifest.schema.to_arrow());
+        if manifest.file_format == FileFormat::Avro {
+            data = data.iter().map(|name| field_name(name)).collect();
+        }
         Self {
-            data: names(&schema.to_arrow()),
+            data,
+            format: manifest.file_format,
             rejected: names(&rejected_schema()),
         }
     }
@@ -81,7 +91,7 @@ fn names(schema: &Schema) -> Vec<String> {
     schema.fields().iter().map(|f| f.name().clone()).collect()
 }
 
-type Unreadable = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type Unreadable = Box<dyn std::error::Error + Send + Sync>;
 
 /// A file under inspection.
 struct Inspection {
@@ -111,33 +121,57 @@ impl Inspection {
             self.add(format!("has checksum {checksum}, the manifest says {says}"));
             return Ok(());
         }
-        let reader = ParquetRecordBatchReaderBuilder::try_new(blocks.clone())?;
-        let rows = u64::try_from(reader.metadata().file_metadata().num_rows())?;
+        let mut offsets = FileOffsets::new();
+        let (found, rows) = match (self.file.kind, self.columns.format) {
+            (FileKind::Data, FileFormat::Avro) => {
+                let file = AvroFile::open(blocks.get_read(0)?)?;
+                (
+                    file.columns(),
+                    file.count(self.audit.as_deref(), &mut offsets)?,
+                )
+            }
+            _ => self.read_parquet(blocks, &mut offsets)?,
+        };
         if rows != self.file.rows {
             let says = self.file.rows;
             self.add(format!(
                 "its footer counts {rows} rows, the manifest says {says}"
             ));
         }
-        let (expected, coordinates) = match self.file.kind {
-            FileKind::Data => (&self.columns.data, [TOPIC, PARTITION, OFFSET]),
-            FileKind::Rejected => (&self.columns.rejected, ["topic", "partition", "offset"]),
+        let expected = match self.file.kind {
+            FileKind::Data => &self.columns.data,
+            FileKind::Rejected => &self.columns.rejected,
         };
-        let found = names(reader.schema());
         if found != *expected {
             let (found, expected) = (found.join(", "), expected.join(", "));
             self.add(format!("has the columns {found}; expected {expected}"));
         }
-        let Some(audit) = self.audit.clone() else {
-            return Ok(());
-        };
-        let columns = ProjectionMask::columns(reader.parquet_schema(), coordinates);
-        let mut offsets = FileOffsets::new();
-        for batch in reader.with_projection(columns).build()? {
-            collect(&batch?, coordinates, self.file.kind, &audit, &mut offsets)?;
+        if self.audit.is_some() {
+            self.offsets(&offsets);
         }
-        self.offsets(&offsets);
         Ok(())
+    }
+
+    /// Returns the names of the columns and the number of rows, and gives the offsets to the audit.
+    fn read_parquet(
+        &self,
+        blocks: &Blocks,
+        offsets: &mut FileOffsets,
+    ) -> Result<(Vec<String>, u64), Unreadable> {
+        let reader = ParquetRecordBatchReaderBuilder::try_new(blocks.clone())?;
+        let rows = u64::try_from(reader.metadata().file_metadata().num_rows())?;
+        let found = names(reader.schema());
+        let coordinates = match self.file.kind {
+            FileKind::Data => [TOPIC, PARTITION, OFFSET],
+            FileKind::Rejected => ["topic", "partition", "offset"],
+        };
+        if let Some(audit) = &self.audit {
+            let columns = ProjectionMask::columns(reader.parquet_schema(), coordinates);
+            for batch in reader.with_projection(columns).build()? {
+                collect(&batch?, coordinates, self.file.kind, audit, offsets)?;
+            }
+        }
+        Ok((found, rows))
     }
 
     /// Compares the file's offsets with the manifest.

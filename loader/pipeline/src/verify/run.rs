@@ -187,7 +187,7 @@ impl Audit<'_> {
     ) -> Result<(), Error> {
         let offsets = manifest.schema.coordinates;
         let audit = Arc::new(OffsetAudit::new(manifest));
-        let columns = Arc::new(Columns::of(&manifest.schema));
+        let columns = Arc::new(Columns::of(manifest));
         let checks = present.into_iter().map(|(path, file)| {
             let audit = offsets.then(|| Arc::clone(&audit));
             check_file(self.place, path, file, Arc::clone(&columns), audit)

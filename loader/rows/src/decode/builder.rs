@@ -1,21 +1,24 @@
 //! Column builders that, unlike Arrow's, can be truncated to any earlier row.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow_array::types::{
-    Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type, TimestampMicrosecondType,
+    Date32Type, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type,
+    Time32MillisecondType, Time64MicrosecondType, TimestampMicrosecondType,
     TimestampMillisecondType, TimestampNanosecondType,
 };
 use arrow_array::{
-    ArrayRef, ArrowPrimitiveType, BinaryArray, BooleanArray, ListArray, PrimitiveArray,
+    ArrayRef, ArrowPrimitiveType, BinaryArray, BooleanArray, ListArray, MapArray, PrimitiveArray,
     StringArray, StructArray,
 };
 use arrow_buffer::{BooleanBufferBuilder, Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
 use arrow_schema::{ArrowError, Field, Fields};
+use broker_avro::logical::Unit;
 
 use super::object::ObjectBuilder;
 use super::{Fault, FaultKind};
-use crate::schema::{Column, ColumnType, ELEMENT, struct_fields};
+use crate::schema::{Column, ColumnType, map_entries, struct_fields};
 
 /// The maximum bytes that a column preallocates for its next chunk.
 const MOST_ROOM: usize = 4 << 20;
@@ -48,6 +51,11 @@ pub(crate) enum Values {
     Binary(Variable),
     List(Box<ListBuilder>),
     Struct(Box<StructBuilder>),
+    Float32(Vec<f32>),
+    TimeMs(Vec<i32>),
+    TimeUs(Vec<i64>),
+    LocalTimestamp(Vec<i64>, Unit),
+    Map(Box<MapBuilder>),
 }
 
 /// The elements of lists, and the end offset of each list.
@@ -59,6 +67,13 @@ pub(crate) struct ListBuilder {
     pub(super) cells: usize,
     pub(super) nullable: bool,
     pub(super) element: ColumnBuilder,
+}
+
+/// The entries of maps: lists of values, and a key for each value.
+#[derive(Debug)]
+pub(crate) struct MapBuilder {
+    pub(super) keys: Variable,
+    pub(super) list: ListBuilder,
 }
 
 /// A struct's columns and their Arrow fields.
@@ -194,7 +209,11 @@ fn end_of(offsets: &[i32]) -> i32 {
 
 impl ListBuilder {
     fn new(element: &Column, path: &str) -> Self {
-        let field = Field::new(ELEMENT, element.column_type.to_arrow(), element.nullable);
+        let field = Field::new(
+            &element.name,
+            element.column_type.to_arrow(),
+            element.nullable,
+        );
         Self {
             offsets: vec![0],
             field: Arc::new(field),
@@ -214,6 +233,10 @@ impl ListBuilder {
         Ok(())
     }
 
+    fn bytes(&self) -> usize {
+        self.offsets.len() * size_of::<i32>() + self.element.bytes()
+    }
+
     fn truncate(&mut self, len: usize) {
         self.offsets.truncate(len + 1);
         self.element
@@ -230,6 +253,52 @@ impl ListBuilder {
             nulls,
         )?))
     }
+}
+
+impl MapBuilder {
+    /// Returns true if the map that is not closed yet has a key twice.
+    pub(super) fn repeats_a_key(&self) -> bool {
+        let index = |offset: &i32| usize::try_from(*offset).unwrap_or(0);
+        let first = index(&end_of(&self.list.offsets));
+        let ends = self.keys.offsets.get(first..).unwrap_or_default();
+        let mut keys = ends
+            .array_windows()
+            .map(|[start, end]| self.keys.data.get(index(start)..index(end)));
+        if keys.len() > 16 {
+            let mut seen = HashSet::with_capacity(keys.len());
+            return keys.any(|key| !seen.insert(key));
+        }
+        std::iter::from_fn(|| {
+            keys.next()
+                .map(|key| keys.clone().any(|later| later == key))
+        })
+        .any(|is_repeated| is_repeated)
+    }
+
+    fn finish(&mut self, nulls: Option<NullBuffer>) -> Result<ArrayRef, ArrowError> {
+        let list = &mut self.list;
+        let offsets = offset_buffer(std::mem::replace(&mut list.offsets, vec![0]));
+        let columns = vec![self.keys.finish_strings(None)?, list.element.finish()?];
+        map_array(Field::clone(&list.field), columns, offsets, nulls)
+    }
+}
+
+/// Builds maps from their keys and values.
+pub(crate) fn map_array(
+    value: Field,
+    keys_and_values: Vec<ArrayRef>,
+    offsets: OffsetBuffer<i32>,
+    nulls: Option<NullBuffer>,
+) -> Result<ArrayRef, ArrowError> {
+    let field = map_entries(value);
+    let fields = match field.data_type() {
+        arrow_schema::DataType::Struct(fields) => fields.clone(),
+        _ => Fields::empty(),
+    };
+    let entries = StructArray::try_new(fields, keys_and_values, None)?;
+    Ok(Arc::new(MapArray::try_new(
+        field, offsets, entries, nulls, false,
+    )?))
 }
 
 fn cells(column_type: &ColumnType) -> usize {
@@ -271,6 +340,16 @@ impl ColumnBuilder {
                 object: ObjectBuilder::new(fields, format!("{path}.")),
             })),
             ColumnType::Json => Values::Json(Variable::new()),
+            ColumnType::Float32 => Values::Float32(Vec::new()),
+            ColumnType::TimeMs => Values::TimeMs(Vec::new()),
+            ColumnType::TimeUs => Values::TimeUs(Vec::new()),
+            ColumnType::LocalTimestampMs => Values::LocalTimestamp(Vec::new(), Unit::Millis),
+            ColumnType::LocalTimestampUs => Values::LocalTimestamp(Vec::new(), Unit::Micros),
+            ColumnType::LocalTimestampNs => Values::LocalTimestamp(Vec::new(), Unit::Nanos),
+            ColumnType::Map(value) => Values::Map(Box::new(MapBuilder {
+                keys: Variable::new(),
+                list: ListBuilder::new(value, path),
+            })),
         };
         Self {
             validity: Validity::default(),
@@ -294,10 +373,12 @@ impl ColumnBuilder {
         self.validity.push(false);
         match &mut self.values {
             Values::Boolean(values) => values.append(false),
-            Values::Int32(values) | Values::Date(values) => values.push(0),
+            Values::Int32(values) | Values::Date(values) | Values::TimeMs(values) => values.push(0),
             Values::Int64(values)
             | Values::TimestampMs(values)
             | Values::TimestampUs(values)
+            | Values::TimeUs(values)
+            | Values::LocalTimestamp(values, _)
             | Values::TimestampNs(values) => {
                 values.push(0);
             }
@@ -308,13 +389,16 @@ impl ColumnBuilder {
             }
             Values::List(list) => list.offsets.push(end_of(&list.offsets)),
             Values::Struct(nested) => nested.object.push_nulls(),
+            Values::Float32(values) => values.push(0.0),
+            Values::Map(map) => map.list.offsets.push(end_of(&map.list.offsets)),
         }
     }
 
-    /// Appends a row to a binary column.
+    /// Appends a row to a binary column, or to a string column if the caller has checked the text.
     #[inline]
     pub(crate) fn push_bytes(&mut self, value: Option<&[u8]>) {
-        if let (Some(value), Values::Binary(values)) = (value, &mut self.values)
+        if let (Some(value), Values::Binary(values) | Values::String(values)) =
+            (value, &mut self.values)
             && values.push(value).is_ok()
         {
             self.mark_valid();
@@ -328,10 +412,14 @@ impl ColumnBuilder {
         self.validity.truncate(len);
         match &mut self.values {
             Values::Boolean(values) => values.truncate(len),
-            Values::Int32(values) | Values::Date(values) => values.truncate(len),
+            Values::Int32(values) | Values::Date(values) | Values::TimeMs(values) => {
+                values.truncate(len);
+            }
             Values::Int64(values)
             | Values::TimestampMs(values)
             | Values::TimestampUs(values)
+            | Values::TimeUs(values)
+            | Values::LocalTimestamp(values, _)
             | Values::TimestampNs(values) => {
                 values.truncate(len);
             }
@@ -342,6 +430,11 @@ impl ColumnBuilder {
             }
             Values::List(list) => list.truncate(len),
             Values::Struct(nested) => nested.object.truncate(len),
+            Values::Float32(values) => values.truncate(len),
+            Values::Map(map) => {
+                map.list.truncate(len);
+                map.keys.truncate(map.list.element.len());
+            }
         }
     }
 
@@ -349,17 +442,23 @@ impl ColumnBuilder {
     pub(crate) fn bytes(&self) -> usize {
         let values = match &self.values {
             Values::Boolean(values) => values.len() / 8,
-            Values::Int32(values) | Values::Date(values) => size_of_val(values.as_slice()),
+            Values::Int32(values) | Values::Date(values) | Values::TimeMs(values) => {
+                size_of_val(values.as_slice())
+            }
             Values::Int64(values)
             | Values::TimestampMs(values)
             | Values::TimestampUs(values)
+            | Values::TimeUs(values)
+            | Values::LocalTimestamp(values, _)
             | Values::TimestampNs(values) => size_of_val(values.as_slice()),
             Values::Float64(values) => size_of_val(values.as_slice()),
             Values::Decimal { values, .. } => size_of_val(values.as_slice()),
             Values::String(values) | Values::Json(values) | Values::Binary(values) => {
                 values.bytes()
             }
-            Values::List(list) => list.offsets.len() * size_of::<i32>() + list.element.bytes(),
+            Values::List(list) => list.bytes(),
+            Values::Float32(values) => size_of_val(values.as_slice()),
+            Values::Map(map) => map.keys.bytes() + map.list.bytes(),
             Values::Struct(nested) => nested.object.bytes(),
         };
         values + self.validity.bits.as_ref().map_or(0, |bits| bits.len() / 8)
@@ -396,6 +495,15 @@ impl ColumnBuilder {
             Values::String(values) | Values::Json(values) => values.finish_strings(nulls)?,
             Values::Binary(values) => values.finish_binary(nulls)?,
             Values::List(list) => list.finish(nulls)?,
+            Values::Map(map) => map.finish(nulls)?,
+            Values::Float32(values) => Arc::new(primitive::<Float32Type>(values, nulls)?),
+            Values::TimeMs(values) => Arc::new(primitive::<Time32MillisecondType>(values, nulls)?),
+            Values::TimeUs(values) => Arc::new(primitive::<Time64MicrosecondType>(values, nulls)?),
+            Values::LocalTimestamp(values, unit) => match unit {
+                Unit::Millis => Arc::new(primitive::<TimestampMillisecondType>(values, nulls)?),
+                Unit::Micros => Arc::new(primitive::<TimestampMicrosecondType>(values, nulls)?),
+                Unit::Nanos => Arc::new(primitive::<TimestampNanosecondType>(values, nulls)?),
+            },
             Values::Struct(nested) => {
                 let columns = nested.object.finish()?;
                 let fields = nested.fields.clone();

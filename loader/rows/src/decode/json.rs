@@ -8,56 +8,25 @@
 
 use arrow_array::ArrayRef;
 use arrow_schema::ArrowError;
-use jiff::tz::TimeZone;
 
-use super::builder::{ColumnBuilder, Values};
 use super::object::{ObjectBuilder, Scratch};
+use super::rows::RowBuilder;
 use super::{Cursor, Fault, FaultKind, MAX_DEPTH, Reject};
-use crate::schema::{ColumnType, TableSchema};
-use crate::untaken::Untaken;
+use crate::schema::TableSchema;
 
 /// Decodes JSON values into the columns of one schema (without coordinates).
 #[derive(Debug)]
 pub struct JsonDecoder {
-    columns: ObjectBuilder,
-    rest: Option<ColumnBuilder>,
-    scratch: Scratch,
+    rows: RowBuilder,
 }
 
 impl JsonDecoder {
     /// A decoder for the schema's columns and its rest column.
     #[must_use]
     pub fn new(schema: &TableSchema) -> Self {
-        let rest = schema.rest_column.as_ref();
         Self {
-            columns: ObjectBuilder::new(&schema.columns, String::new()),
-            rest: rest.map(|_| ColumnBuilder::new(&ColumnType::String)),
-            scratch: Scratch::new(rest.is_some()),
+            rows: RowBuilder::new(schema),
         }
-    }
-
-    /// Sets the zone for times without one. The default is UTC.
-    pub(crate) fn in_zone(mut self, zone: TimeZone) -> Self {
-        self.scratch.zone = zone;
-        self
-    }
-
-    /// Lets the column at `index` pass values that it cannot hold to the rest column, if there is one.
-    pub(crate) fn mark_guessed(&mut self, index: usize) {
-        if self.rest.is_some() {
-            self.columns.mark_guessed(index);
-        }
-    }
-
-    /// Counts the leftovers of the record just decoded; `sample` names the record.
-    #[inline]
-    pub(crate) fn count_leftovers(&mut self, sample: impl Fn() -> String) {
-        self.scratch.counters.count(sample);
-    }
-
-    /// Adds all leftovers counted so far to an account.
-    pub(crate) fn report(&self, account: &mut Untaken) {
-        self.scratch.counters.report(account);
     }
 
     /// Appends exactly one row, or nothing. Returns the number of unknown fields, top-level or nested, kept
@@ -66,78 +35,24 @@ impl JsonDecoder {
     /// # Errors
     /// Returns the reason that the record is bad. Earlier rows are untouched.
     pub fn decode(&mut self, value: &[u8]) -> Result<u64, Reject> {
-        let rows = self.rows();
-        self.scratch.start_record();
-        match self.decode_record(value) {
-            Ok(()) => Ok(self.scratch.unknown_fields),
-            Err(fault) => {
-                self.truncate(rows);
-                Err(Reject {
-                    reason: describe(fault, value, &self.scratch.path),
-                })
-            }
-        }
-    }
-
-    fn decode_record(&mut self, value: &[u8]) -> Result<(), Fault> {
-        if value.is_empty() {
-            return Err(Fault {
-                at: 0,
-                kind: FaultKind::Empty,
-            });
-        }
-        let mut cursor = Cursor::new(value)?;
-        cursor.skip_space();
-        match cursor.peek() {
-            Some(b'{') => {}
-            Some(_) => return Err(cursor.fault(FaultKind::NotAnObject)),
-            None => return Err(cursor.fault(FaultKind::Blank)),
-        }
-        self.columns.decode(&mut cursor, &mut self.scratch, 0)?;
-        cursor.skip_space();
-        if cursor.peek().is_some() {
-            return Err(cursor.fault(FaultKind::Trailing));
-        }
-        let rest = &self.scratch.rest;
-        match &mut self.rest {
-            Some(column) if rest.text.is_empty() => column.push_null(),
-            Some(column) => {
-                if let Values::String(values) = &mut column.values {
-                    values.push(rest.text.as_bytes())?;
-                }
-                column.mark_valid();
-            }
-            None => {}
-        }
-        Ok(())
+        decode(&mut self.rows, value)
     }
 
     /// Appends a row of nulls, for a tombstone. Every column must be nullable.
     pub fn push_nulls(&mut self) {
-        self.columns.push_nulls();
-        if let Some(column) = &mut self.rest {
-            column.push_null();
-        }
-    }
-
-    /// Truncates to the first `rows` rows.
-    fn truncate(&mut self, rows: usize) {
-        self.columns.truncate(rows);
-        if let Some(column) = &mut self.rest {
-            column.truncate(rows);
-        }
+        self.rows.push_nulls();
     }
 
     /// Rows appended since the last [`Self::finish`].
     #[must_use]
     pub const fn rows(&self) -> usize {
-        self.columns.len()
+        self.rows.len()
     }
 
     /// Bytes of the values held.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.columns.bytes() + self.rest.as_ref().map_or(0, ColumnBuilder::bytes)
+        self.rows.bytes()
     }
 
     /// Returns all rows, one array per column with the rest column last, and resets the decoder.
@@ -145,12 +60,42 @@ impl JsonDecoder {
     /// # Errors
     /// Fails if Arrow rejects the buffers, which indicates a bug.
     pub fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
-        let mut arrays = self.columns.finish()?;
-        if let Some(column) = &mut self.rest {
-            arrays.push(column.finish()?);
-        }
-        Ok(arrays)
+        self.rows.finish()
     }
+}
+
+/// See [`JsonDecoder::decode`].
+pub(super) fn decode(rows: &mut RowBuilder, value: &[u8]) -> Result<u64, Reject> {
+    rows.append(|columns, scratch| {
+        let read = read_object(columns, scratch, value);
+        read.map_err(|fault| describe(fault, value, &scratch.path))
+    })
+}
+
+fn read_object(
+    columns: &mut ObjectBuilder,
+    scratch: &mut Scratch,
+    value: &[u8],
+) -> Result<(), Fault> {
+    if value.is_empty() {
+        return Err(Fault {
+            at: 0,
+            kind: FaultKind::Empty,
+        });
+    }
+    let mut cursor = Cursor::new(value)?;
+    cursor.skip_space();
+    match cursor.peek() {
+        Some(b'{') => {}
+        Some(_) => return Err(cursor.fault(FaultKind::NotAnObject)),
+        None => return Err(cursor.fault(FaultKind::Blank)),
+    }
+    columns.decode(&mut cursor, scratch, 0)?;
+    cursor.skip_space();
+    if cursor.peek().is_some() {
+        return Err(cursor.fault(FaultKind::Trailing));
+    }
+    Ok(())
 }
 
 /// Formats the reason. `path` holds the keys from the fault outwards.
@@ -209,7 +154,8 @@ fn describe(fault: Fault, value: &[u8], path: &[String]) -> String {
     }
 }
 
-fn path_text(path: &[String]) -> String {
+/// Names a column, with a space after it.
+pub(super) fn path_text(path: &[String]) -> String {
     let mut text = String::new();
     for key in path.iter().rev() {
         if !text.is_empty() && key != "[]" {

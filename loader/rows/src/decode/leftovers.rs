@@ -11,6 +11,15 @@ use crate::untaken::{Kind, MAX_NAMES, OTHERS, Tally, Untaken};
 /// Longest key that is counted under its own name, in bytes.
 const MAX_KEY_BYTES: usize = 255;
 
+/// Returns the kind under which fields without a column are counted.
+pub(super) const fn leftover_kind(is_kept: bool) -> Kind {
+    if is_kept {
+        Kind::RestFields
+    } else {
+        Kind::DroppedFields
+    }
+}
+
 /// The JSON text of one record's leftovers. It stays empty without a rest column.
 #[derive(Debug, Default)]
 pub(super) struct Rest {

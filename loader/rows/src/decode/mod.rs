@@ -1,21 +1,40 @@
 //! Record values to Arrow columns.
 //!
 //! ```text
-//! value bytes ─► Decoder (JSON)
-//!                  ├─ one row appended to the builders, or
-//!                  └─ Reject, with the builders unchanged
+//! record ─► Decoder (JSON, Avro, text or raw)
+//!             ├─ one row appended to the builders, or
+//!             └─ Refusal, with the builders unchanged: the record is bad, or its schema is needed
 //! ```
 //! A decoder is strict by construction: it reads each value in one pass along the target schema,
 //! keeps no document tree and allocates nothing per record once its buffers have grown.
 
+mod avro;
 pub(crate) mod builder;
 mod cursor;
 mod decimal;
+mod format;
 pub mod json;
 mod leftovers;
 mod object;
+mod rows;
 pub(crate) mod time;
 mod value;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use arrow_array::ArrayRef;
+use arrow_schema::ArrowError;
+use broker_avro::framing::SchemaId;
+use broker_avro::schema::Schema;
+use broker_protocol::record::Headers;
+use jiff::tz::TimeZone;
+
+use self::avro::AvroDecoder;
+pub use self::format::{Format, UnusableFormat};
+use self::rows::RowBuilder;
+use crate::schema::TableSchema;
+use crate::untaken::Untaken;
 
 pub(crate) use cursor::{Cursor, Fault, FaultKind, MAX_DEPTH};
 pub(crate) use decimal::parse_decimal;
@@ -25,4 +44,138 @@ pub(crate) use decimal::parse_decimal;
 pub struct Reject {
     /// One line, lower case, no offset or topic (the caller knows them).
     pub reason: String,
+}
+
+/// The reason that a record did not become a row.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Refusal {
+    /// The record is bad.
+    Bad(Reject),
+    /// The decoder must [learn](Decoder::learn) this schema first.
+    Needs(SchemaId),
+}
+
+/// A writer schema, or the reason that every record with its id is bad.
+pub type WriterSchema = Result<Arc<Schema>, String>;
+
+/// Decodes the values of one task into the columns of one schema (without coordinates).
+#[derive(Debug)]
+pub struct Decoder {
+    rows: RowBuilder,
+    reading: Reading,
+}
+
+#[derive(Debug)]
+enum Reading {
+    Json,
+    Avro(Box<AvroDecoder>),
+    Text,
+    Raw,
+}
+
+impl Decoder {
+    /// Creates a decoder for the schema's columns and its rest column.
+    ///
+    /// # Errors
+    /// The format cannot fill these columns.
+    pub fn new(format: &Format, schema: &TableSchema) -> Result<Self, UnusableFormat> {
+        format.check(schema)?;
+        let reading = match format {
+            Format::Json => Reading::Json,
+            Format::Text => Reading::Text,
+            Format::Raw => Reading::Raw,
+            Format::Avro { framing, .. } => Reading::Avro(Box::new(AvroDecoder::new(
+                *framing,
+                format.reader()?,
+                schema,
+            ))),
+        };
+        let rows = RowBuilder::new(schema);
+        Ok(Self { rows, reading })
+    }
+
+    /// Sets the zone for times without one. The default is UTC.
+    pub(crate) fn in_zone(mut self, zone: TimeZone) -> Self {
+        self.rows.scratch.zone = zone;
+        self
+    }
+
+    /// Lets these columns pass values that they cannot hold to the rest column, if there is one.
+    pub(crate) fn mark_guessed(&mut self, schema: &TableSchema, names: &BTreeSet<String>) {
+        for (index, column) in schema.columns.iter().enumerate() {
+            if names.contains(&column.name) {
+                self.rows.mark_guessed(index);
+            }
+        }
+    }
+
+    /// Appends exactly one row, or nothing. Returns the number of fields without a column, kept or dropped.
+    ///
+    /// # Errors
+    /// See [`Refusal`]. Earlier rows are untouched.
+    #[inline]
+    pub fn decode(&mut self, value: &[u8], headers: Headers<'_>) -> Result<u64, Refusal> {
+        let rows = &mut self.rows;
+        let decoded = match &self.reading {
+            Reading::Json => json::decode(rows, value),
+            Reading::Avro(avro) => return avro.decode(rows, value, headers),
+            Reading::Raw => rows.append_whole(value),
+            Reading::Text => match simdutf8::compat::from_utf8(value) {
+                Ok(_) => rows.append_whole(value),
+                Err(error) => Err(Reject {
+                    reason: format!("not UTF-8 at byte {}", error.valid_up_to()),
+                }),
+            },
+        };
+        decoded.map_err(Refusal::Bad)
+    }
+
+    /// Answers [`Refusal::Needs`].
+    pub fn learn(&mut self, id: SchemaId, writer: WriterSchema) {
+        if let Reading::Avro(avro) = &mut self.reading {
+            avro.learn(id, writer, &mut self.rows.scratch);
+        }
+    }
+
+    /// Counts the leftovers of the record just decoded; `sample` names the record.
+    #[inline]
+    pub(crate) fn count_leftovers(&mut self, sample: impl Fn() -> String) {
+        self.rows.scratch.counters.count(sample);
+    }
+
+    /// Estimates the bytes by which the row just decoded may exceed its record.
+    #[inline]
+    pub(crate) const fn expansion(&self) -> usize {
+        self.rows.scratch.list_cells * object::CELL_BYTES + self.rows.scratch.rest.len()
+    }
+
+    /// Adds all leftovers counted so far to an account.
+    pub(crate) fn report(&self, account: &mut Untaken) {
+        self.rows.scratch.counters.report(account);
+    }
+
+    /// Appends a row of nulls, for a tombstone. Every column must be nullable.
+    pub fn push_nulls(&mut self) {
+        self.rows.push_nulls();
+    }
+
+    /// Rows appended since the last [`Self::finish`].
+    #[must_use]
+    pub const fn rows(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Bytes of the values held.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.rows.bytes()
+    }
+
+    /// Returns all rows, one array per column with the rest column last, and resets the decoder.
+    ///
+    /// # Errors
+    /// Fails if Arrow rejects the buffers, which indicates a bug.
+    pub fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
+        self.rows.finish()
+    }
 }

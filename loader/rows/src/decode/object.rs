@@ -7,16 +7,23 @@ use arrow_schema::ArrowError;
 use jiff::tz::TimeZone;
 
 use super::builder::ColumnBuilder;
-use super::leftovers::{Counters, Rest};
+use super::leftovers::{Counters, Rest, leftover_kind};
 use super::value::decode_value;
 use super::{Cursor, Fault, FaultKind};
 use crate::schema::Column;
 use crate::untaken::Kind;
 
+/// The maximum total cells in the lists of one record. It limits the expansion of a small record such as
+/// `[{},{},…]` in a wide struct: 16 Mi cells are at most 256 MiB.
+const MAX_LIST_CELLS: usize = 16 << 20;
+
+/// The size of the largest cell.
+pub(super) const CELL_BYTES: usize = 16;
+
 /// The columns of one object, at the top or inside a struct.
 #[derive(Debug)]
 pub(crate) struct ObjectBuilder {
-    fields: Vec<FieldBuilder>,
+    pub(super) fields: Vec<FieldBuilder>,
     lookup: HashMap<Box<str>, Key>,
     /// The path of the object with a dot; empty at the top.
     prefix: String,
@@ -27,14 +34,14 @@ pub(crate) struct ObjectBuilder {
 }
 
 #[derive(Debug)]
-struct FieldBuilder {
-    key: Box<str>,
+pub(super) struct FieldBuilder {
+    pub(super) key: Box<str>,
     /// The quoted key, as it appears in a record without escapes.
     quoted: Box<[u8]>,
     path: String,
     nullable: bool,
-    is_guessed: bool,
-    column: ColumnBuilder,
+    pub(super) is_guessed: bool,
+    pub(super) column: ColumnBuilder,
 }
 
 /// The meaning of a key in one object.
@@ -62,6 +69,14 @@ pub(super) struct Scratch {
     pub(super) zone: TimeZone,
 }
 
+/// The leftovers of a record up to some value.
+#[derive(Clone, Copy)]
+pub(super) struct Mark {
+    rest: usize,
+    hits: usize,
+    unknown_fields: u64,
+}
+
 /// Unknown keys of one object, to find duplicates without allocating while they are few.
 struct SeenKeys<'a> {
     few: [&'a str; 16],
@@ -84,6 +99,31 @@ impl Scratch {
             counters: Counters::default(),
             zone: TimeZone::UTC,
         }
+    }
+
+    /// Counts cells that the record's own size does not account for. Returns false if there are too many.
+    #[inline]
+    pub(super) const fn add_cells(&mut self, cells: usize) -> bool {
+        self.list_cells += cells;
+        self.list_cells <= MAX_LIST_CELLS
+    }
+
+    #[inline]
+    pub(super) const fn mark(&self) -> Mark {
+        Mark {
+            rest: self.rest.len(),
+            hits: self.counters.hits.len(),
+            unknown_fields: self.unknown_fields,
+        }
+    }
+
+    /// Forgets the leftovers and the fault since `mark`.
+    pub(super) fn rewind_to(&mut self, mark: Mark) {
+        self.path.clear();
+        self.rest.text.truncate(mark.rest);
+        self.counters.hits.truncate(mark.hits);
+        self.unknown_fields = mark.unknown_fields;
+        self.rounded = 0;
     }
 
     pub(super) fn start_record(&mut self) {
@@ -230,11 +270,7 @@ impl ObjectBuilder {
     /// Finds a counter for a key that this object does not know.
     #[cold]
     fn new_key(&mut self, key: &str, is_kept: bool, counters: &mut Counters) -> Key {
-        let kind = if is_kept {
-            Kind::RestFields
-        } else {
-            Kind::DroppedFields
-        };
+        let kind = leftover_kind(is_kept);
         if !counters.has_room_for(key) {
             return Key::Unknown(counters.others(kind));
         }
@@ -303,6 +339,12 @@ impl ObjectBuilder {
         Ok(())
     }
 
+    /// Ends a row whose values were appended to every field.
+    #[inline]
+    pub(super) const fn end_row(&mut self) {
+        self.len += 1;
+    }
+
     /// Appends a row of nulls, even to required columns. Either the enclosing row is null, or the caller has
     /// checked that no column is required.
     pub(crate) fn push_nulls(&mut self) {
@@ -369,16 +411,12 @@ impl FieldBuilder {
         depth: usize,
     ) -> Result<(), Fault> {
         let (start, rows) = (cursor.clone(), self.column.len());
-        let (rest, hits) = (scratch.rest.len(), scratch.counters.hits.len());
-        let unknown_fields = scratch.unknown_fields;
+        let mark = scratch.mark();
         if decode_value(&mut self.column, true, cursor, scratch, depth).is_ok() {
             return Ok(());
         }
-        scratch.path.clear();
-        scratch.rest.text.truncate(rest);
-        scratch.counters.hits.truncate(hits);
-        scratch.unknown_fields = unknown_fields + 1;
-        scratch.rounded = 0;
+        scratch.rewind_to(mark);
+        scratch.unknown_fields += 1;
         self.column.truncate(rows);
         self.column.push_null();
         *cursor = start;
@@ -389,7 +427,7 @@ impl FieldBuilder {
     }
 
     #[cold]
-    fn count(&self, kind: Kind, times: usize, counters: &mut Counters) {
+    pub(super) fn count(&self, kind: Kind, times: usize, counters: &mut Counters) {
         let counter = counters.number(kind, self.path.clone());
         counters.hits.extend(std::iter::repeat_n(counter, times));
     }

@@ -3,15 +3,13 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::builder::{ColumnBuilder, ListBuilder, Values, Variable};
+use broker_avro::logical::{Logical, Unit};
+
+use super::builder::{ColumnBuilder, ListBuilder, MapBuilder, Values, Variable};
 use super::decimal::{DecimalFault, parse_decimal};
 use super::object::Scratch;
 use super::time::{Instant, parse_date, parse_time};
 use super::{Cursor, Fault, FaultKind};
-
-/// The maximum total cells in the lists of one record. It limits the expansion of a small record such as
-/// `[{},{},…]` in a wide struct: 16 Mi cells are at most 256 MiB.
-const MAX_LIST_CELLS: usize = 16 << 20;
 
 /// Reads one value into a column. `depth` is the depth of the enclosing value.
 #[inline(always)]
@@ -69,6 +67,16 @@ pub(super) fn decode_value(
             }
             nested.object.decode(cursor, scratch, depth)?;
         }
+        Values::Float32(values) => values.push(float32(cursor, scratch, at)?),
+        Values::TimeMs(values) => {
+            let ticks = civil(cursor, scratch, Logical::Time(Unit::Millis))?;
+            values.push(i32::try_from(ticks).unwrap_or(i32::MAX));
+        }
+        Values::TimeUs(values) => values.push(civil(cursor, scratch, Logical::Time(Unit::Micros))?),
+        Values::LocalTimestamp(values, unit) => {
+            values.push(civil(cursor, scratch, Logical::LocalTimestamp(*unit))?);
+        }
+        Values::Map(map) => decode_map(map, cursor, scratch, depth)?,
     }
     column.mark_valid();
     Ok(())
@@ -90,8 +98,7 @@ fn decode_list(
     if !cursor.accept(b']') {
         let mut passed = 0;
         loop {
-            scratch.list_cells += list.cells;
-            if scratch.list_cells > MAX_LIST_CELLS {
+            if !scratch.add_cells(list.cells) {
                 return Err(cursor.fault(FaultKind::TooLarge));
             }
             let leftover = scratch.rest.len();
@@ -110,6 +117,91 @@ fn decode_list(
     }
     scratch.rest.close(rest_start, ']');
     list.close_list()
+}
+
+fn decode_map(
+    map: &mut MapBuilder,
+    cursor: &mut Cursor<'_>,
+    scratch: &mut Scratch,
+    depth: usize,
+) -> Result<(), Fault> {
+    let at = cursor.at();
+    if cursor.peek() != Some(b'{') {
+        return Err(cursor.mismatch(at, "an object"));
+    }
+    cursor.enter(depth)?;
+    cursor.skip_space();
+    let rest_start = scratch.rest.len();
+    let mut has_more = !cursor.accept(b'}');
+    while has_more {
+        if !scratch.add_cells(map.list.cells + 1) {
+            return Err(cursor.fault(FaultKind::TooLarge));
+        }
+        if cursor.peek() != Some(b'"') {
+            return Err(cursor.fault(FaultKind::Expected("a key in quotes")));
+        }
+        let key_at = cursor.at();
+        map.keys
+            .push(string(cursor, scratch, key_at, "a key")?.as_bytes())?;
+        let key_text = cursor.since(key_at);
+        cursor.skip_space();
+        cursor.expect(b':', "`:`")?;
+        cursor.skip_space();
+        let (list, leftover) = (&mut map.list, scratch.rest.len());
+        decode_value(&mut list.element, list.nullable, cursor, scratch, depth + 1)
+            .inspect_err(|_| scratch.path.push("[]".to_owned()))?;
+        if scratch.rest.len() > leftover {
+            scratch.rest.make_member(rest_start, leftover, key_text);
+        }
+        has_more = cursor.more(b'}', "`,` or `}`")?;
+    }
+    if map.repeats_a_key() {
+        let kind = FaultKind::NotA("a map with distinct keys");
+        return Err(Fault { at, kind });
+    }
+    scratch.rest.close(rest_start, '}');
+    map.list.close_list()
+}
+
+/// Reads a time of day or a local timestamp.
+fn civil(cursor: &mut Cursor<'_>, scratch: &mut Scratch, logical: Logical) -> Result<i64, Fault> {
+    let at = cursor.at();
+    let (wanted, range) = match logical {
+        Logical::Time(unit) => ("a time of day in the column's unit", 0..=unit.per_day() - 1),
+        _ => (
+            "a date and time without an offset, in the column's unit",
+            i64::MIN..=i64::MAX,
+        ),
+    };
+    let ticks = match cursor.peek() {
+        Some(b'"') => logical.parse_time(string(cursor, scratch, at, wanted)?),
+        _ => Some(cursor.integer(wanted)?),
+    };
+    let kind = FaultKind::NotA(wanted);
+    ticks
+        .filter(|ticks| range.contains(ticks))
+        .ok_or(Fault { at, kind })
+}
+
+fn float32(cursor: &mut Cursor<'_>, scratch: &mut Scratch, at: usize) -> Result<f32, Fault> {
+    const FLOAT32: &str = "a float32";
+    if !matches!(cursor.peek(), Some(b'-' | b'0'..=b'9')) {
+        return Err(cursor.mismatch(at, FLOAT32));
+    }
+    let number = cursor.number()?;
+    let value = number
+        .text
+        .parse()
+        .ok()
+        .filter(|value: &f32| value.is_finite());
+    let kind = FaultKind::OutOfRange(FLOAT32);
+    let value = value.ok_or(Fault { at, kind })?;
+    // A float holds every integer of 7 digits.
+    if number.integer && number.text.len() > 7 && format!("{value:.0}") != number.text {
+        scratch.rounded += 1;
+        scratch.rest.push(number.text);
+    }
+    Ok(value)
 }
 
 fn int32(cursor: &mut Cursor<'_>, at: usize) -> Result<i32, Fault> {

@@ -2,7 +2,8 @@
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::{
-    Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type, TimestampMicrosecondType,
+    Date32Type, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type,
+    Time32MillisecondType, Time64MicrosecondType, TimestampMicrosecondType,
     TimestampMillisecondType, TimestampNanosecondType, TimestampSecondType,
 };
 use arrow_array::{Array, ArrayRef, ArrowPrimitiveType};
@@ -82,6 +83,13 @@ impl Distinct {
             DataType::Int32 => self.add_numbers::<Int32Type>(array),
             DataType::Int64 => self.add_numbers::<Int64Type>(array),
             DataType::Float64 => self.add_numbers::<Float64Type>(array),
+            DataType::Float32 => self.add_numbers::<Float32Type>(array),
+            DataType::Time32(TimeUnit::Millisecond) => {
+                self.add_numbers::<Time32MillisecondType>(array);
+            }
+            DataType::Time64(TimeUnit::Microsecond) => {
+                self.add_numbers::<Time64MicrosecondType>(array);
+            }
             DataType::Date32 => self.add_numbers::<Date32Type>(array),
             DataType::Decimal128(_, _) => self.add_numbers::<Decimal128Type>(array),
             DataType::Timestamp(unit, _) => match unit {

@@ -1,7 +1,7 @@
 //! The rows of a row group, one leaf column at a time.
 //!
-//! A leaf is a column of the file: a plain column, or one plain field of a nested column together with the lists
-//! and structs around it. An encoder that asks for one leaf after the other never needs the whole row group.
+//! A leaf is a column of the file: a plain column, or one plain field of a nested column together with the lists,
+//! maps and structs around it. An encoder that asks for one leaf after the other never needs the whole row group.
 
 use std::sync::Arc;
 
@@ -12,6 +12,8 @@ use arrow_select::concat::concat;
 
 use super::row_groups::column_bytes;
 use super::{EncodeError, RowGroupCut};
+use crate::decode::builder::map_array;
+use crate::schema::map_entries;
 
 /// The maximum number of rows of a step: as many as the Parquet writer puts into a page.
 const STEP_ROWS: usize = 20_000;
@@ -27,6 +29,9 @@ pub struct Leaf {
     pub field: FieldRef,
     /// The position of the column, then of the child in each struct.
     path: Vec<usize>,
+    /// The leading columns of `field` that an earlier leaf has too. Arrow has no map without keys, so each
+    /// leaf of a map's values brings them along.
+    pub(super) repeated_keys: usize,
 }
 
 /// The rows of one row group in pieces of any size, wherever they are kept.
@@ -55,14 +60,11 @@ impl Leaf {
     /// The leaves of a schema in file order.
     #[must_use]
     pub fn all(schema: &Schema) -> Vec<Self> {
-        let leaves = leaves_among(schema.fields()).into_iter().enumerate();
+        let mut leaves = leaves_among(schema.fields());
+        for (number, leaf) in leaves.iter_mut().enumerate() {
+            leaf.number = number;
+        }
         leaves
-            .map(|(number, (field, path))| Self {
-                number,
-                field,
-                path,
-            })
-            .collect()
     }
 
     /// The leaf's values in a batch, without a copy.
@@ -115,30 +117,58 @@ fn joined(mut parts: Vec<ArrayRef>) -> Result<ArrayRef, ArrowError> {
     concat(&parts.iter().map(|part| &**part).collect::<Vec<_>>())
 }
 
-fn leaves_among(fields: &Fields) -> Vec<(FieldRef, Vec<usize>)> {
+fn leaves_among(fields: &Fields) -> Vec<Leaf> {
     let mut leaves = Vec::new();
     for (position, field) in fields.iter().enumerate() {
-        for (leaf, mut path) in leaves_of(field) {
-            path.insert(0, position);
-            leaves.push((leaf, path));
+        for mut leaf in leaves_of(field) {
+            leaf.path.insert(0, position);
+            leaves.push(leaf);
         }
     }
     leaves
 }
 
-fn leaves_of(field: &FieldRef) -> Vec<(FieldRef, Vec<usize>)> {
-    let (inner, wrap): (_, fn(FieldRef) -> DataType) = match field.data_type() {
-        DataType::List(element) => (leaves_of(element), DataType::List),
-        DataType::Struct(children) => (leaves_among(children), |child| {
-            DataType::Struct([child].into())
-        }),
-        _ => return vec![(Arc::clone(field), Vec::new())],
+fn leaves_of(field: &FieldRef) -> Vec<Leaf> {
+    let (mut leaves, wrap): (_, fn(FieldRef) -> DataType) =
+        match (field.data_type(), map_value(field)) {
+            (DataType::List(element), _) => (leaves_of(element), DataType::List),
+            (DataType::Struct(children), _) => (leaves_among(children), |child| {
+                DataType::Struct([child].into())
+            }),
+            (_, Some(value)) => {
+                let mut leaves = leaves_of(value);
+                for later in leaves.iter_mut().skip(1) {
+                    later.repeated_keys += 1;
+                }
+                (leaves, |value| {
+                    DataType::Map(map_entries(Field::clone(&value)), false)
+                })
+            }
+            _ => {
+                return vec![Leaf {
+                    number: 0,
+                    field: Arc::clone(field),
+                    path: Vec::new(),
+                    repeated_keys: 0,
+                }];
+            }
+        };
+    for leaf in &mut leaves {
+        let around = wrap(Arc::clone(&leaf.field));
+        leaf.field = Arc::new(Field::clone(field).with_data_type(around));
+    }
+    leaves
+}
+
+/// Returns the field of a map's values.
+pub(super) fn map_value(field: &Field) -> Option<&FieldRef> {
+    let DataType::Map(entries, _) = field.data_type() else {
+        return None;
     };
-    let around = |child| Arc::new(Field::clone(field).with_data_type(wrap(child)));
-    inner
-        .into_iter()
-        .map(|(child, path)| (around(child), path))
-        .collect()
+    match entries.data_type() {
+        DataType::Struct(key_and_value) => key_and_value.last(),
+        _ => None,
+    }
 }
 
 /// Reduces the column at the head of `path` to `field`.
@@ -156,6 +186,10 @@ fn reduce(array: &ArrayRef, field: &Field, path: &[usize]) -> Result<ArrayRef, A
         return Ok(Arc::clone(array));
     }
     let nulls = array.nulls().cloned();
+    if let (Some(value), Some(map)) = (map_value(field), array.as_map_opt()) {
+        let columns = vec![Arc::clone(map.keys()), reduce(map.values(), value, path)?];
+        return map_array(Field::clone(value), columns, map.offsets().clone(), nulls);
+    }
     match (
         field.data_type(),
         array.as_list_opt::<i32>(),

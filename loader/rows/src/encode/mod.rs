@@ -6,8 +6,9 @@
 //! A file's bytes depend only on its rows, not on their batching: [`RowGroupCut`] ends the row groups, each
 //! is encoded [`Leaf`] by leaf in steps determined by its values, and an encoder writes no time or build
 //! information. Between row groups an encoder holds only the footer's entries. Pending data stays in plain
-//! rows, which can spill to disk, unlike encoder state.
+//! rows, which can spill to disk, unlike encoder state. [`avro`] writes container files instead of Parquet.
 
+pub mod avro;
 mod dictionary;
 mod leaves;
 pub mod parquet;
@@ -60,6 +61,9 @@ pub enum EncodeError {
     /// The Parquet writer failed.
     #[error("the Parquet writer failed")]
     Parquet(#[from] ::parquet::errors::ParquetError),
+    /// Two columns or fields get the same name in an Avro file.
+    #[error("the columns cannot be written as Avro")]
+    Avro(#[from] broker_avro::schema::InvalidSchema),
     /// A level or size out of its range.
     #[error("invalid Parquet option: {problem}")]
     Options {

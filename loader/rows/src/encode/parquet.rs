@@ -192,10 +192,10 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         let properties = Arc::clone(file.properties());
         let mut group = file.next_row_group()?;
         for leaf in &leaves {
-            let mut writers = writers_of(leaf, &properties, pages)?;
+            let mut writers = writers_of(leaf, &properties, pages)?.split_off(leaf.repeated_keys);
             leaf.in_steps(rows, |step| {
-                for (values, writer) in compute_leaves(&leaf.field, step)?.iter().zip(&mut writers)
-                {
+                let columns = compute_leaves(&leaf.field, step)?;
+                for (values, writer) in columns.iter().skip(leaf.repeated_keys).zip(&mut writers) {
                     writer.write(values)?;
                 }
                 Ok(())

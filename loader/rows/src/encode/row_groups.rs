@@ -122,6 +122,12 @@ pub(super) fn column_bytes(array: &ArrayRef, start: usize, end: usize) -> usize 
             let (first, count) = extent(list.value_offsets(), start, end);
             rows * 4 + column_bytes(list.values(), first, first + count)
         }
+        DataType::Map(..) => {
+            let map = array.as_map();
+            let (first, count) = extent(map.value_offsets(), start, end);
+            let of = |entries| column_bytes(entries, first, first + count);
+            rows * 4 + of(map.keys()) + of(map.values())
+        }
         DataType::Struct(_) => {
             let columns = array.as_struct().columns().iter();
             rows + columns

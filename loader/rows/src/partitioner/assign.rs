@@ -381,15 +381,7 @@ impl<'a> KeyValues<'a> {
             ColumnType::Int64 => Self::Int64(array.as_primitive::<Int64Type>()),
             ColumnType::Date => Self::Date(array.as_primitive::<Date32Type>()),
             ColumnType::String => Self::Text(array.as_string::<i32>()),
-            ColumnType::Float64
-            | ColumnType::TimestampMs
-            | ColumnType::TimestampUs
-            | ColumnType::TimestampNs
-            | ColumnType::Binary
-            | ColumnType::Decimal { .. }
-            | ColumnType::List(_)
-            | ColumnType::Struct(_)
-            | ColumnType::Json => Self::Nothing,
+            _ => Self::Nothing,
         }
     }
 

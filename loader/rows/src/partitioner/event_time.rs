@@ -28,6 +28,8 @@ pub(super) enum Found {
 pub(super) struct TimeValues<'a> {
     values: Values<'a>,
     nulls: Option<&'a NullBuffer>,
+    /// True if the values are readings of a clock in the grouping's zone.
+    is_local: bool,
 }
 
 enum Values<'a> {
@@ -46,6 +48,7 @@ impl<'a> TimeValues<'a> {
         Self {
             values: Values::Int64(timestamps, TimeUnit::Milliseconds),
             nulls: None,
+            is_local: false,
         }
     }
 
@@ -81,6 +84,7 @@ impl<'a> TimeValues<'a> {
         Self {
             values,
             nulls: column.nulls(),
+            is_local: matches!(column.data_type(), DataType::Timestamp(_, None)),
         }
     }
 
@@ -101,7 +105,12 @@ impl<'a> TimeValues<'a> {
             Values::Text(all) => Some(text(all.value(row), zone)),
             Values::Nothing => None,
         };
-        found.unwrap_or(Found::Nothing)
+        match found {
+            Some(Found::Time(ms)) if self.is_local => {
+                local(ms, zone).map_or(Found::Beyond, Found::Time)
+            }
+            found => found.unwrap_or(Found::Nothing),
+        }
     }
 }
 
@@ -143,4 +152,9 @@ fn text(value: &str, zone: &TimeZone) -> Found {
     parse_time(value, zone).map_or(Found::Unreadable, |time| {
         Found::Time(time.seconds * 1_000 + i64::from(time.nanos / 1_000_000))
     })
+}
+
+fn local(ms: i64, zone: &TimeZone) -> Option<i64> {
+    let reading = TimeZone::UTC.to_datetime(jiff::Timestamp::from_millisecond(ms).ok()?);
+    Some(zone.to_timestamp(reading).ok()?.as_millisecond())
 }

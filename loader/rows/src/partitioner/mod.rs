@@ -326,6 +326,9 @@ impl EventTimeSource {
                     ColumnType::TimestampMs
                         | ColumnType::TimestampUs
                         | ColumnType::TimestampNs
+                        | ColumnType::LocalTimestampMs
+                        | ColumnType::LocalTimestampUs
+                        | ColumnType::LocalTimestampNs
                         | ColumnType::Date
                         | ColumnType::String
                 )

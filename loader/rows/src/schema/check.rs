@@ -6,10 +6,10 @@ use std::fmt;
 use thiserror::Error;
 
 use super::text::MAX_TYPE_DEPTH;
-use super::{COORDINATES, Column, ColumnType, TableSchema};
+use super::{COORDINATES, Column, ColumnType, HEADERS, TableSchema};
 
 /// The maximum number of columns in a schema, including struct fields.
-const MAX_COLUMNS: usize = 20_000;
+pub(super) const MAX_COLUMNS: usize = 20_000;
 
 /// A problem with a schema or a schema change.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -188,11 +188,13 @@ pub(super) fn validate<'k>(
         problems.push(SchemaProblem::NoColumns);
     }
     let keys: HashSet<String> = partition_keys.into_iter().map(str::to_lowercase).collect();
+    let headers = schema.headers.then(|| HEADERS.to_owned());
     let names = schema
         .columns
         .iter()
         .map(|column| &column.name)
-        .chain(&schema.rest_column);
+        .chain(&schema.rest_column)
+        .chain(&headers);
     let mut seen: HashMap<String, ()> = HashMap::new();
     for (index, name) in names.enumerate() {
         let lower = name.to_lowercase();
@@ -245,15 +247,15 @@ fn validate_type(
         return;
     }
     match column_type {
-        ColumnType::Decimal { precision, scale } => {
-            if !(1..=38).contains(precision) || scale > precision {
-                problems.push(SchemaProblem::Decimal {
-                    column: path.to_owned(),
-                    found: column_type.clone(),
-                });
-            }
+        ColumnType::Decimal { precision, scale }
+            if !(1..=38).contains(precision) || scale > precision =>
+        {
+            problems.push(SchemaProblem::Decimal {
+                column: path.to_owned(),
+                found: column_type.clone(),
+            });
         }
-        ColumnType::List(element) => {
+        ColumnType::List(element) | ColumnType::Map(element) => {
             validate_type(
                 &format!("{path}[]"),
                 &element.column_type,
@@ -283,22 +285,12 @@ fn validate_type(
                 validate_type(&inner, &field.column_type, depth + 1, problems);
             }
         }
-        ColumnType::Boolean
-        | ColumnType::Int32
-        | ColumnType::Int64
-        | ColumnType::Float64
-        | ColumnType::String
-        | ColumnType::Binary
-        | ColumnType::Date
-        | ColumnType::TimestampMs
-        | ColumnType::TimestampUs
-        | ColumnType::TimestampNs
-        | ColumnType::Json => {}
+        _ => {}
     }
 }
 
 /// Compares the schemas of two runs by column name, ignoring order. A column may be added if it is nullable,
-/// dropped, made nullable, or widened: int32 to int64 or float64, an integer to a decimal that holds it, a
+/// dropped, made nullable, or widened: int32 to int64 or float64, float32 to float64, an integer to a decimal that holds it, a
 /// decimal to more digits before the point, and the same inside lists and structs. int64 to float64 is
 /// inexact and not a widening. A column's JSON key may change freely, because files do not record it.
 ///
@@ -318,6 +310,7 @@ pub fn check_change(
         };
         names
             .iter()
+            .chain(schema.headers.then_some(&HEADERS))
             .map(|name| (*name).to_owned())
             .collect::<Vec<_>>()
     };
@@ -379,7 +372,8 @@ impl Comparison {
         }
         match (&old.column_type, &new.column_type) {
             (from, to) if from == to => {}
-            (ColumnType::List(from), ColumnType::List(to)) => {
+            (ColumnType::List(from), ColumnType::List(to))
+            | (ColumnType::Map(from), ColumnType::Map(to)) => {
                 self.column(format!("{path}[]"), from, to);
             }
             (ColumnType::Struct(from), ColumnType::Struct(to)) => {
@@ -399,10 +393,10 @@ impl Comparison {
     }
 }
 
-fn widens(from: &ColumnType, to: &ColumnType) -> bool {
-    use ColumnType::{Decimal, Float64, Int32, Int64};
+pub(super) fn widens(from: &ColumnType, to: &ColumnType) -> bool {
+    use ColumnType::{Decimal, Float32, Float64, Int32, Int64};
     match (from, to) {
-        (Int32, Int64 | Float64) => true,
+        (Int32, Int64 | Float64) | (Float32, Float64) => true,
         (Int32, Decimal { precision, scale }) => precision.saturating_sub(*scale) >= 10,
         (Int64, Decimal { precision, scale }) => precision.saturating_sub(*scale) >= 19,
         (

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::{COORDINATES, Column, ColumnType, Sampler, TableSchema};
+use super::{COORDINATES, Column, ColumnType, HEADERS, Sampler, TableSchema};
 
 /// The rest column of an inferred schema.
 pub const REST: &str = "_rest";
@@ -23,24 +23,20 @@ impl TableSchema {
         sampler: &Sampler,
         partition_keys: impl IntoIterator<Item = &'k str>,
     ) -> Self {
-        let own = self
-            .columns
-            .iter()
-            .map(|column| &column.name)
-            .chain(&self.rest_column);
-        let mut names = Names(own.map(|name| name.to_lowercase()).collect());
-        names.0.extend(
-            partition_keys
-                .into_iter()
-                .chain(COORDINATES)
-                .map(str::to_lowercase),
-        );
+        self.grown_by(sampler.columns(), partition_keys)
+    }
+
+    pub(super) fn grown_by<'k>(
+        &self,
+        mut new: Vec<Column>,
+        partition_keys: impl IntoIterator<Item = &'k str>,
+    ) -> Self {
+        let mut names = Names::of(self, partition_keys);
         let mut grown = self.clone();
         grown
             .rest_column
             .get_or_insert_with(|| names.take_like(REST));
 
-        let mut new = sampler.columns();
         new.truncate(MAX_INFERRED_COLUMNS.saturating_sub(self.columns.len()));
         names.give_to(&mut new);
         let mut room = MAX_INFERRED_WIDTH.saturating_sub(self.width());
@@ -56,9 +52,22 @@ impl TableSchema {
 }
 
 /// The names in use, in lower case.
-struct Names(HashSet<String>);
+pub(super) struct Names(HashSet<String>);
 
 impl Names {
+    pub(super) fn of<'k>(
+        schema: &TableSchema,
+        partition_keys: impl IntoIterator<Item = &'k str>,
+    ) -> Self {
+        let columns = schema.columns.iter().map(|column| &column.name);
+        let own = columns.chain(&schema.rest_column);
+        let mut names: HashSet<_> = own.map(|name| name.to_lowercase()).collect();
+        let reserved = partition_keys.into_iter().chain(COORDINATES);
+        let reserved = reserved.chain(schema.headers.then_some(HEADERS));
+        names.extend(reserved.map(str::to_lowercase));
+        Self(names)
+    }
+
     fn take(&mut self, name: &str) -> bool {
         !name.is_empty() && self.0.insert(name.to_lowercase())
     }
@@ -75,14 +84,15 @@ impl Names {
     }
 
     /// Renames the columns whose names are taken, after all others have taken theirs.
-    fn give_to(&mut self, columns: &mut [Column]) {
+    pub(super) fn give_to(&mut self, columns: &mut [Column]) {
         let clashing: Vec<_> = columns
             .iter_mut()
             .filter(|column| !self.take(&column.name))
             .collect();
         for column in clashing {
             let name = self.take_like(&column.name);
-            column.field = Some(std::mem::replace(&mut column.name, name));
+            let wanted = std::mem::replace(&mut column.name, name);
+            column.field.get_or_insert(wanted);
         }
     }
 }

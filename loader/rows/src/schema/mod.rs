@@ -1,12 +1,13 @@
 //! The target schema of a dataset, which maps a record to columns.
 //!
 //! ```text
-//! job file (TOML) or inference ─► TableSchema ─► pinned in the plan and the manifest (JSON)
-//!                                     ├─► Arrow schema of every data batch and file
-//!                                     └─► the decoder's builders
+//! job file, inference or Avro schemas ─► TableSchema ─► pinned in the plan and the manifest (JSON)
+//!                                            ├─► Arrow schema of every data batch and file
+//!                                            └─► the decoder's builders
 //! ```
 //! Types come from here, never from the data: inference only adds columns.
 
+pub mod avro;
 mod check;
 mod grow;
 mod infer;
@@ -32,6 +33,10 @@ pub const OFFSET: &str = "_offset";
 pub const TIMESTAMP: &str = "_timestamp";
 /// The record's key as bytes; null if the record has none.
 pub const KEY: &str = "_key";
+/// The record's headers: a list of names and values.
+pub const HEADERS: &str = "_headers";
+/// The field that stands for a whole value that has no fields: text, raw bytes, or an Avro value other than a record.
+pub const VALUE: &str = "value";
 /// The coordinate columns, in the order in which they follow the job's columns.
 pub const COORDINATES: [&str; 5] = [TOPIC, PARTITION, OFFSET, TIMESTAMP, KEY];
 
@@ -50,6 +55,12 @@ pub struct TableSchema {
     /// offsets.
     #[serde(default = "yes")]
     pub coordinates: bool,
+    /// Append the column [`HEADERS`]. Default false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub headers: bool,
+    /// The Avro record types that become rows; a record of another type is bad. Empty means any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub record_types: Vec<String>,
 }
 
 /// One column.
@@ -109,6 +120,21 @@ pub enum ColumnType {
     Struct(Vec<Column>),
     /// `json`: any value, its text verbatim. JSON null is null.
     Json,
+    /// `float32`: any JSON number whose nearest float is finite.
+    Float32,
+    /// `time_ms`: an integer of milliseconds since midnight, or `HH:MM:SS.fff`.
+    TimeMs,
+    /// `time_us`: the same in microseconds.
+    TimeUs,
+    /// `local_timestamp_ms`, without a zone: an integer of milliseconds since 1970, or ISO 8601 text without an
+    /// offset.
+    LocalTimestampMs,
+    /// `local_timestamp_us`: the same in microseconds.
+    LocalTimestampUs,
+    /// `local_timestamp_ns`: the same in nanoseconds.
+    LocalTimestampNs,
+    /// `map<T>`: a JSON object with any keys. The keys are strings, and the value is always named `value`.
+    Map(Box<Column>),
 }
 
 /// Name of a list's element in Arrow and Parquet.
@@ -124,12 +150,14 @@ impl Default for TableSchema {
             columns: Vec::new(),
             rest_column: None,
             coordinates: true,
+            headers: false,
+            record_types: Vec::new(),
         }
     }
 }
 
 impl TableSchema {
-    /// The Arrow schema of data batches and files: columns, rest column, coordinates.
+    /// The Arrow schema of data batches and files: columns, rest column, coordinates, headers.
     #[must_use]
     pub fn to_arrow(&self) -> SchemaRef {
         let mut fields: Vec<Field> = self.columns.iter().map(Column::to_arrow).collect();
@@ -146,6 +174,9 @@ impl TableSchema {
                 true,
             ));
             fields.push(Field::new(KEY, DataType::Binary, true));
+        }
+        if self.headers {
+            fields.push(crate::headers::field(HEADERS));
         }
         Arc::new(Schema::new(fields))
     }
@@ -207,7 +238,9 @@ impl ColumnType {
     /// The primitive types inside this one, in order: one for each column that a file stores.
     #[must_use]
     pub fn leaves(&self) -> Vec<&Self> {
+        static MAP_KEY: ColumnType = ColumnType::String;
         match self {
+            Self::Map(value) => [vec![&MAP_KEY], value.column_type.leaves()].concat(),
             Self::List(element) => element.column_type.leaves(),
             Self::Struct(fields) => fields
                 .iter()
@@ -215,6 +248,17 @@ impl ColumnType {
                 .collect(),
             primitive => vec![primitive],
         }
+    }
+
+    /// Returns true if `wanted` holds for this type or one inside it.
+    #[must_use]
+    pub fn contains(&self, wanted: &dyn Fn(&Self) -> bool) -> bool {
+        wanted(self)
+            || match self {
+                Self::List(inner) | Self::Map(inner) => inner.column_type.contains(wanted),
+                Self::Struct(fields) => fields.iter().any(|f| f.column_type.contains(wanted)),
+                _ => false,
+            }
     }
 
     /// The Arrow type.
@@ -236,6 +280,13 @@ impl ColumnType {
             }
             Self::List(element) => DataType::List(Arc::new(element.to_arrow())),
             Self::Struct(fields) => DataType::Struct(struct_fields(fields)),
+            Self::Float32 => DataType::Float32,
+            Self::TimeMs => DataType::Time32(TimeUnit::Millisecond),
+            Self::TimeUs => DataType::Time64(TimeUnit::Microsecond),
+            Self::LocalTimestampMs => DataType::Timestamp(TimeUnit::Millisecond, None),
+            Self::LocalTimestampUs => DataType::Timestamp(TimeUnit::Microsecond, None),
+            Self::LocalTimestampNs => DataType::Timestamp(TimeUnit::Nanosecond, None),
+            Self::Map(value) => DataType::Map(map_entries(value.to_arrow()), false),
         }
     }
 }
@@ -243,6 +294,12 @@ impl ColumnType {
 /// The Arrow fields of a struct's columns.
 pub(crate) fn struct_fields(fields: &[Column]) -> Fields {
     fields.iter().map(Column::to_arrow).collect()
+}
+
+/// The entries of a map with this value field, under the names that Parquet requires.
+pub(crate) fn map_entries(value: Field) -> Arc<Field> {
+    let key = Field::new("key", DataType::Utf8, false);
+    Arc::new(Field::new_struct("key_value", vec![key, value], false))
 }
 
 fn timestamp(unit: TimeUnit) -> DataType {

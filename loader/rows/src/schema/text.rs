@@ -1,7 +1,7 @@
 //! The text form of column types: `struct<id: int64 not null, tags: list<string>>`.
 //!
 //! ```text
-//! type   = word | "decimal(" p "," s ")" | "list<" type [not null] ">"
+//! type   = word | "decimal(" p "," s ")" | ("list<" | "map<") type [not null] ">"
 //!        | "struct<" name ":" type [not null] { "," … } ">"
 //! name   = plain word | "`" any text, a backtick doubled "`"
 //! ```
@@ -12,7 +12,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 
-use super::{Column, ColumnType, ELEMENT};
+use super::{Column, ColumnType, ELEMENT, VALUE};
 
 /// The maximum nesting depth of a type.
 pub(super) const MAX_TYPE_DEPTH: usize = 32;
@@ -66,24 +66,33 @@ impl<'a> Parser<'a> {
             "timestamp_ns" => ColumnType::TimestampNs,
             "json" => ColumnType::Json,
             "decimal" => self.decimal()?,
-            "list" => {
-                self.expect("<")?;
-                let (column_type, nullable) = self.with_nullability(depth)?;
-                self.expect(">")?;
-                let element = Column {
-                    nullable,
-                    ..Column::new(ELEMENT, column_type)
-                };
-                ColumnType::List(Box::new(element))
-            }
+            "float32" => ColumnType::Float32,
+            "time_ms" => ColumnType::TimeMs,
+            "time_us" => ColumnType::TimeUs,
+            "local_timestamp_ms" => ColumnType::LocalTimestampMs,
+            "local_timestamp_us" => ColumnType::LocalTimestampUs,
+            "local_timestamp_ns" => ColumnType::LocalTimestampNs,
+            "list" => ColumnType::List(self.item(ELEMENT, depth)?),
+            "map" => ColumnType::Map(self.item(VALUE, depth)?),
             "struct" => ColumnType::Struct(self.struct_fields(depth)?),
             _ => {
                 return Err(format!(
                     "`{word}` is not one of boolean, int32, int64, float64, string, binary, date, \
-                     timestamp_ms, timestamp_us, timestamp_ns, decimal(p,s), list<T>, struct<name: T>, json"
+                     timestamp_ms, timestamp_us, timestamp_ns, decimal(p,s), list<T>, struct<name: T>, json, \
+                     float32, time_ms, time_us, local_timestamp_ms, local_timestamp_us, local_timestamp_ns, map<T>"
                 ));
             }
         })
+    }
+
+    fn item(&mut self, name: &str, depth: usize) -> Result<Box<Column>, String> {
+        self.expect("<")?;
+        let (column_type, nullable) = self.with_nullability(depth)?;
+        self.expect(">")?;
+        Ok(Box::new(Column {
+            nullable,
+            ..Column::new(name, column_type)
+        }))
     }
 
     fn decimal(&mut self) -> Result<ColumnType, String> {
@@ -195,6 +204,13 @@ impl fmt::Display for ColumnType {
             Self::TimestampUs => f.write_str("timestamp_us"),
             Self::TimestampNs => f.write_str("timestamp_ns"),
             Self::Json => f.write_str("json"),
+            Self::Float32 => f.write_str("float32"),
+            Self::TimeMs => f.write_str("time_ms"),
+            Self::TimeUs => f.write_str("time_us"),
+            Self::LocalTimestampMs => f.write_str("local_timestamp_ms"),
+            Self::LocalTimestampUs => f.write_str("local_timestamp_us"),
+            Self::LocalTimestampNs => f.write_str("local_timestamp_ns"),
+            Self::Map(value) => write!(f, "map<{}{}>", value.column_type, not_null(value)),
             Self::Decimal { precision, scale } => write!(f, "decimal({precision},{scale})"),
             Self::List(element) => {
                 write!(f, "list<{}{}>", element.column_type, not_null(element))

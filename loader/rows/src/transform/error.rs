@@ -7,6 +7,7 @@ use broker_protocol::record;
 use thiserror::Error;
 
 use super::PolicyProblem;
+use crate::decode::UnusableFormat;
 use crate::partitioner::GroupingProblems;
 use crate::schema::SchemaProblems;
 
@@ -59,6 +60,9 @@ pub enum TransformError {
     /// The schema cannot be used.
     #[error("invalid schema")]
     Schema(#[from] SchemaProblems),
+    /// The format does not fit the schema.
+    #[error("invalid record format")]
+    Format(#[from] UnusableFormat),
     /// The grouping cannot be used.
     #[error("invalid grouping")]
     Grouping(#[from] GroupingProblems),

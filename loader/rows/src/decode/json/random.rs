@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use super::tests::{Cell, cell, every_type, text};
 use super::*;
+use crate::schema::ColumnType;
 
 #[derive(Debug, Clone)]
 enum Doc {

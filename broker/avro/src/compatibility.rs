@@ -1,0 +1,150 @@
+//! Schema resolution: the rules by which a reader's schema takes the values of a writer's.
+
+use std::collections::{HashMap, HashSet};
+
+use crate::MAX_DEPTH;
+use crate::schema::{Field, Kind, Schema, TypeId};
+
+/// The pairs of types that one comparison may visit. Two large unions have many.
+const MAX_PAIRS: usize = 1_000_000;
+
+/// Returns true if the reader's type can take the writer's, ignoring the types inside them. Neither is a union.
+#[must_use]
+pub fn matches(reader: &Kind, writer: &Kind) -> bool {
+    match (reader, writer) {
+        (Kind::Long | Kind::Float | Kind::Double, Kind::Int)
+        | (Kind::Float | Kind::Double, Kind::Long)
+        | (Kind::Double, Kind::Float)
+        | (Kind::Bytes, Kind::String)
+        | (Kind::String, Kind::Bytes) => true,
+        (Kind::Fixed(_, read), Kind::Fixed(_, written)) if read != written => false,
+        _ if reader.word() != writer.word() => false,
+        _ => reader.name().zip(writer.name()).is_none_or(|(own, other)| {
+            own.short() == other.short() || own.aliases.contains(&other.full)
+        }),
+    }
+}
+
+/// Chooses the reader's type for a writer's type that is not a union: the same type if `candidates` has it,
+/// otherwise the first that [`matches`].
+#[must_use]
+pub fn choose(reader: &Schema, candidates: &[TypeId], writer: &Kind) -> Option<TypeId> {
+    let kinds = candidates.iter().map(|id| (*id, &reader.get(*id).kind));
+    let rank = |kind: &Kind| {
+        let is_alias =
+            |name: &crate::schema::Name| name.aliases.iter().any(|a| a == writer.label());
+        kind.label() != writer.label() && !kind.name().is_some_and(is_alias)
+    };
+    let matching = kinds.filter(|(_, kind)| matches(kind, writer));
+    matching
+        .min_by_key(|(_, kind)| rank(kind))
+        .map(|(id, _)| id)
+}
+
+/// Finds the position of the writer's field for each field of the reader: by its name, or else by an alias.
+#[must_use]
+pub fn pair_fields(reader: &[Field], writer: &[Field]) -> Vec<Option<usize>> {
+    let positions = writer.iter().enumerate();
+    let mut free: HashMap<&String, usize> =
+        positions.map(|(at, field)| (&field.name, at)).collect();
+    let mut pairs: Vec<_> = reader
+        .iter()
+        .map(|field| free.remove(&field.name))
+        .collect();
+    for (pair, field) in pairs.iter_mut().zip(reader) {
+        if pair.is_none() {
+            *pair = field.aliases.iter().find_map(|alias| free.remove(alias));
+        }
+    }
+    pairs
+}
+
+/// Checks that `reader` can read every value of `writer`. Like Java's `SchemaCompatibility`, it ignores logical
+/// types.
+///
+/// # Errors
+/// Describes the first obstacle.
+pub fn check(reader: &Schema, writer: &Schema) -> Result<(), String> {
+    let mut comparison = Comparison {
+        reader,
+        writer,
+        verdicts: HashMap::new(),
+    };
+    comparison.types(reader.root(), writer.root(), 0)
+}
+
+struct Comparison<'a> {
+    reader: &'a Schema,
+    writer: &'a Schema,
+    /// A pair that is still being compared counts as compatible, which ends a recursion.
+    verdicts: HashMap<(TypeId, TypeId), Result<(), String>>,
+}
+
+impl Comparison<'_> {
+    fn types(&mut self, read: TypeId, written: TypeId, depth: usize) -> Result<(), String> {
+        if let Some(verdict) = self.verdicts.get(&(read, written)) {
+            return verdict.clone();
+        }
+        if depth > 2 * MAX_DEPTH || self.verdicts.len() > MAX_PAIRS {
+            return Err("the schemas are too complex to compare".to_owned());
+        }
+        self.verdicts.insert((read, written), Ok(()));
+        let verdict = self.compare(read, written, depth + 1);
+        self.verdicts.insert((read, written), verdict.clone());
+        verdict
+    }
+
+    fn compare(&mut self, read: TypeId, written: TypeId, depth: usize) -> Result<(), String> {
+        let (reader, writer) = (self.reader, self.writer);
+        let (own, other) = (reader.get(read), writer.get(written));
+        let mismatch = || format!("{own} cannot read {other}");
+        match (&own.kind, &other.kind) {
+            (_, Kind::Union(branches)) => branches
+                .iter()
+                .try_for_each(|branch| self.types(read, *branch, depth)),
+            (Kind::Union(branches), kind) => {
+                let mut verdict = Err(mismatch());
+                for branch in branches {
+                    if verdict.is_err() && matches(&reader.get(*branch).kind, kind) {
+                        verdict = self.types(*branch, written, depth);
+                    }
+                }
+                verdict
+            }
+            (own, other) if !matches(own, other) => Err(mismatch()),
+            (Kind::Array(own), Kind::Array(other)) | (Kind::Map(own), Kind::Map(other)) => {
+                self.types(*own, *other, depth)
+            }
+            (Kind::Enum(name, own), Kind::Enum(_, other)) if own.default.is_none() => {
+                let known: HashSet<_> = own.all.iter().collect();
+                match other.all.iter().find(|symbol| !known.contains(symbol)) {
+                    Some(symbol) => Err(format!(
+                        "enum {} has neither the symbol `{symbol}` nor a default",
+                        name.full
+                    )),
+                    None => Ok(()),
+                }
+            }
+            (Kind::Record(_, own), Kind::Record(_, other)) => self.fields(own, other, depth),
+            _ => Ok(()),
+        }
+    }
+
+    fn fields(&mut self, own: &[Field], other: &[Field], depth: usize) -> Result<(), String> {
+        for (field, pair) in own.iter().zip(pair_fields(own, other)) {
+            let name = &field.name;
+            match pair.and_then(|at| other.get(at)) {
+                Some(written) => self
+                    .types(field.type_id, written.type_id, depth)
+                    .map_err(|why| format!("field `{name}`: {why}"))?,
+                None if field.default.is_some() => {}
+                None => {
+                    return Err(format!(
+                        "field `{name}` has no default, and the writer lacks it"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

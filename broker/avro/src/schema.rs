@@ -1,0 +1,284 @@
+//! A parsed schema: a table of types that refer to each other by number, so a type may contain itself.
+
+mod canonical;
+mod parse;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use thiserror::Error;
+
+pub use self::canonical::normalised;
+use crate::from_json;
+use crate::logical::Logical;
+
+/// The size limit of a schema's text, together with its references.
+pub const MAX_SCHEMA_BYTES: usize = 4 << 20;
+
+/// A schema as JSON, with the schemas that it refers to.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SchemaText {
+    /// The schema itself.
+    pub text: String,
+    /// The schemas that define the names it uses, each after its own references.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub references: Vec<String>,
+}
+
+/// The reason that a text is not an Avro schema.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct InvalidSchema(String);
+
+/// A parsed schema.
+#[derive(Debug, Clone)]
+pub struct Schema {
+    types: Vec<Type>,
+    root: TypeId,
+}
+
+/// The number of a type within its schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct TypeId(usize);
+
+/// One type.
+#[derive(Debug, Clone)]
+pub struct Type {
+    /// The encoding.
+    pub kind: Kind,
+    /// The meaning. As the specification requires, an unknown or invalid logical type counts as none.
+    pub logical: Option<Logical>,
+}
+
+/// The types of the specification.
+#[derive(Debug, Clone)]
+#[expect(missing_docs, reason = "the specification defines each")]
+pub enum Kind {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(TypeId),
+    Map(TypeId),
+    Union(Vec<TypeId>),
+    Record(Name, Vec<Field>),
+    Enum(Name, Symbols),
+    Fixed(Name, usize),
+}
+
+/// The name of a record, an enum or a fixed.
+#[derive(Debug, Clone)]
+pub struct Name {
+    /// The name with its namespace.
+    pub full: String,
+    /// Earlier full names.
+    pub aliases: Vec<String>,
+}
+
+/// A field of a record.
+#[derive(Debug, Clone)]
+pub struct Field {
+    /// Its name.
+    pub name: String,
+    /// Earlier names.
+    pub aliases: Vec<String>,
+    /// Its type.
+    pub type_id: TypeId,
+    /// The value that a reader uses if the writer lacks the field.
+    pub default: Option<Value>,
+}
+
+/// The symbols of an enum.
+#[derive(Debug, Clone)]
+pub struct Symbols {
+    /// The symbols, in the order of their numbers.
+    pub all: Vec<String>,
+    /// The symbol that a reader uses for one that it does not know.
+    pub default: Option<String>,
+}
+
+impl SchemaText {
+    /// A schema without references.
+    pub fn new(text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            references: Vec::new(),
+        }
+    }
+
+    /// The size of all texts.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.text.len() + self.references.iter().map(String::len).sum::<usize>()
+    }
+
+    /// Parses the schema as far as reading its bytes requires. Old registries hold schemas with invalid names and
+    /// defaults, and their records must stay readable; [`Schema::validate`] checks the rest.
+    ///
+    /// # Errors
+    /// Names the first mistake and its field.
+    pub fn parse(&self) -> Result<Schema, InvalidSchema> {
+        parse::parse(self)
+    }
+}
+
+impl Schema {
+    /// The outermost type.
+    #[must_use]
+    pub const fn root(&self) -> TypeId {
+        self.root
+    }
+
+    /// Returns a type of this schema.
+    #[must_use]
+    #[inline]
+    pub fn get(&self, id: TypeId) -> &Type {
+        static NULL: Type = Type::plain(Kind::Null);
+        self.types.get(id.0).unwrap_or(&NULL)
+    }
+
+    /// Returns the branches of a union; any other type is its own only branch.
+    #[must_use]
+    pub fn branches<'a>(&'a self, id: &'a TypeId) -> &'a [TypeId] {
+        match &self.get(*id).kind {
+            Kind::Union(branches) => branches,
+            _ => std::slice::from_ref(id),
+        }
+    }
+
+    /// Returns the branches other than null.
+    #[must_use]
+    pub fn value_branches(&self, id: TypeId) -> Vec<TypeId> {
+        let has_value = |branch: &TypeId| !matches!(self.get(*branch).kind, Kind::Null);
+        let branches = self.branches(&id).iter().copied();
+        branches.filter(has_value).collect()
+    }
+
+    /// Checks the rules that [`SchemaText::parse`] leaves out: the spelling of names, and the type of each default.
+    ///
+    /// # Errors
+    /// Names the first mistake.
+    pub fn validate(&self) -> Result<(), InvalidSchema> {
+        for kind in self.types.iter().map(|found| &found.kind) {
+            if let Some(name) = kind.name() {
+                check_spelling(name.short())?;
+            }
+            match kind {
+                Kind::Record(_, fields) => fields.iter().try_for_each(|field| {
+                    check_spelling(&field.name)?;
+                    self.default_of(field).map(drop)
+                })?,
+                Kind::Enum(_, symbols) => {
+                    for symbol in &symbols.all {
+                        check_spelling(symbol)?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the default of a field in the binary encoding of the field's type.
+    ///
+    /// # Errors
+    /// The default has the wrong type.
+    pub fn default_of(&self, field: &Field) -> Result<Option<Vec<u8>>, InvalidSchema> {
+        let Some(default) = &field.default else {
+            return Ok(None);
+        };
+        let encoded = from_json::encode_default(self, field.type_id, default);
+        encoded.map(Some).map_err(|misfit| {
+            let name = &field.name;
+            InvalidSchema(format!(
+                "the default of field `{name}` is invalid: {misfit}"
+            ))
+        })
+    }
+}
+
+fn check_spelling(name: &str) -> Result<(), InvalidSchema> {
+    if name.starts_with(|c: char| c.is_alphabetic() || c == '_')
+        && name.chars().all(|c| c.is_alphanumeric() || c == '_')
+    {
+        return Ok(());
+    }
+    Err(InvalidSchema(format!(
+        "`{name}` is not a valid name: use letters, digits and `_`, and no digit first"
+    )))
+}
+
+impl Type {
+    const fn plain(kind: Kind) -> Self {
+        Self {
+            kind,
+            logical: None,
+        }
+    }
+}
+
+impl std::fmt::Display for Type {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match (self.logical, self.kind.name()) {
+            (Some(logical), _) => write!(f, "{logical}"),
+            (None, Some(name)) => write!(f, "{} {}", self.kind.word(), name.full),
+            (None, None) => f.write_str(self.kind.word()),
+        }
+    }
+}
+
+impl Kind {
+    /// The specification's word for the type.
+    #[must_use]
+    pub const fn word(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Boolean => "boolean",
+            Self::Int => "int",
+            Self::Long => "long",
+            Self::Float => "float",
+            Self::Double => "double",
+            Self::Bytes => "bytes",
+            Self::String => "string",
+            Self::Array(_) => "array",
+            Self::Map(_) => "map",
+            Self::Union(_) => "union",
+            Self::Record(..) => "record",
+            Self::Enum(..) => "enum",
+            Self::Fixed(..) => "fixed",
+        }
+    }
+
+    /// The name of a named type.
+    #[must_use]
+    pub const fn name(&self) -> Option<&Name> {
+        match self {
+            Self::Record(name, _) | Self::Enum(name, _) | Self::Fixed(name, _) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// The text that identifies the type within a union: its full name, or else its word.
+    #[must_use]
+    pub fn label(&self) -> &str {
+        self.name().map_or_else(|| self.word(), |name| &name.full)
+    }
+}
+
+impl Name {
+    /// The name without its namespace.
+    #[must_use]
+    pub fn short(&self) -> &str {
+        short_name(&self.full)
+    }
+}
+
+/// Removes the namespace from a full name.
+#[must_use]
+pub fn short_name(full: &str) -> &str {
+    full.rsplit('.').next().unwrap_or(full)
+}

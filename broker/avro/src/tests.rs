@@ -1,0 +1,273 @@
+//! Tests of the parts that the comparison with Java Avro in `tests/e2e/avro` does not reach.
+
+use serde_json::json;
+
+use crate::binary::{Malformed, Reader, put_long};
+use crate::framing::{Framing, SchemaId};
+use crate::logical::Decimal;
+use crate::schema::{Schema, SchemaText, normalised};
+use crate::{compatibility, from_json, to_json};
+
+fn parse(schema: impl Into<serde_json::Value>) -> Schema {
+    SchemaText::new(schema.into().to_string()).parse().unwrap()
+}
+
+fn encode(schema: &Schema, json: &str) -> Result<Vec<u8>, String> {
+    let mut datum = Vec::new();
+    from_json::encode(schema, json, &mut datum).map_err(|misfit| misfit.to_string())?;
+    Ok(datum)
+}
+
+#[test]
+fn longs_keep_all_bits_and_an_eleventh_byte_is_refused() {
+    for value in [0, -1, 63, 64, -65, i64::MAX, i64::MIN] {
+        let mut bytes = Vec::new();
+        put_long(&mut bytes, value);
+        assert_eq!(Reader::new(&bytes).long(), Ok(value));
+        assert_eq!(
+            Reader::new(&bytes[..bytes.len() - 1]).long(),
+            Err(Malformed::Truncated)
+        );
+    }
+    let bit_65 = [[0xff; 9].as_slice(), &[2]].concat();
+    assert_eq!(Reader::new(&bit_65).long(), Err(Malformed::Overlong));
+    assert_eq!(Reader::new(&[0x80; 11]).long(), Err(Malformed::Overlong));
+}
+
+#[test]
+fn json_survives_the_way_through_a_datum() {
+    let logical = |base: &str, name: &str| json!({ "type": base, "logicalType": name });
+    let fixed = |size, name| json!({"type": "fixed", "name": "F", "size": size, "logicalType": name, "precision": 4});
+    let decimal = json!({"type": "bytes", "logicalType": "decimal", "precision": 50, "scale": 2});
+    let strings = json!({"type": "map", "values": "string"});
+    for (schema, text) in [
+        (json!("string"), r#""a\"\né""#),
+        (json!("bytes"), r#""AP8=""#),
+        (json!("float"), "0.1"),
+        (json!("double"), r#""-Infinity""#),
+        (json!(["null", "int", "long"]), r#"{"long":5}"#),
+        (json!(["null", strings]), r#"{"map":"x"}"#),
+        (
+            json!({"type": "array", "items": ["null", "int"]}),
+            "[1,null]",
+        ),
+        (logical("int", "date"), r#""1969-12-31""#),
+        (logical("int", "time-millis"), r#""23:59:59.999""#),
+        (
+            logical("long", "timestamp-micros"),
+            r#""1969-12-31T23:59:59.999999Z""#,
+        ),
+        (logical("long", "timestamp-millis"), "9223372036854775807"),
+        (
+            logical("long", "local-timestamp-nanos"),
+            r#""2026-01-02T03:04:05.000000006""#,
+        ),
+        (
+            decimal,
+            r#""-123456789012345678901234567890123456789012345678.01""#,
+        ),
+        (fixed(8, "decimal"), r#""-5""#),
+        (
+            fixed(12, "duration"),
+            r#"{"months":1,"days":2,"millis":4294967295}"#,
+        ),
+        (
+            fixed(16, "uuid"),
+            r#""00010203-0405-0607-0809-0a0b0c0d0e0f""#,
+        ),
+    ] {
+        let schema = parse(schema);
+        let datum = encode(&schema, text).unwrap();
+        assert_eq!(to_json::datum(&schema, &datum).unwrap(), text);
+    }
+}
+
+#[test]
+fn json_that_does_not_fit_is_named() {
+    let schema = parse(json!({"type": "record", "name": "R", "fields": [
+        {"name": "n", "type": "int"},
+        {"name": "at", "type": ["null", {"type": "long", "logicalType": "timestamp-millis"}], "default": null},
+    ]}));
+    assert_eq!(encode(&schema, r#" {"n": 1} "#), Ok(vec![2, 0]));
+    assert_eq!(
+        encode(&schema, r#"{"at": {"long": 1}, "n": 1}"#),
+        Ok(vec![2, 2, 2])
+    );
+    for (text, problem) in [
+        ("{}", "`n` is missing"),
+        (r#"{"n": 1.0}"#, "`n` is not a valid int: 1.0"),
+        (r#"{"n": 2147483648}"#, "`n` is not a valid int"),
+        (r#"{"n": 1, "n": 2}"#, "`n` appears twice"),
+        (r#"{"n": 1, "m": 2}"#, "`m` is not a field"),
+        (
+            r#"{"n": 1, "at": "2026-01-01T00:00:00.0001Z"}"#,
+            "`at` is not a valid timestamp-millis",
+        ),
+        (r#"{"n": 1} x"#, "is not JSON"),
+    ] {
+        let found = encode(&schema, text).unwrap_err();
+        assert!(found.contains(problem), "{text}: {found}");
+    }
+}
+
+#[test]
+fn decimals_are_exact_or_refused() {
+    let decimal = Decimal {
+        precision: 4,
+        scale: 2,
+    };
+    let through = |text| decimal.text(&decimal.parse(text)?);
+    for (text, expected) in [
+        ("1.5", "1.50"),
+        ("-0.010", "-0.01"),
+        ("9999e-2", "99.99"),
+        ("0e9", "0.00"),
+    ] {
+        assert_eq!(through(text).as_deref(), Some(expected));
+    }
+    for wrong in ["100", "0.001", "", ".", "1e", "1e2000000000", "0x1", "--1"] {
+        assert_eq!(decimal.parse(wrong), None, "{wrong}");
+    }
+    assert_eq!(decimal.text(&[0x27, 0x10]), None);
+}
+
+#[test]
+fn mistakes_in_a_schema_are_named() {
+    let record = |field| json!({"type": "record", "name": "R", "fields": [field]}).to_string();
+    for (text, problem) in [
+        ("<html>".to_owned(), "not JSON"),
+        (
+            record(json!({"name": "a", "type": "integer"})),
+            "field `a`: the type `integer` is not defined",
+        ),
+        (
+            record(json!({"name": "a", "type": ["int", "int"]})),
+            "`int` twice",
+        ),
+        (
+            record(json!({"name": "a", "type": "int", "default": "1"})),
+            "default of field `a`",
+        ),
+        (
+            record(json!({"name": "a", "type": "R", "default": {}})),
+            "nested too deeply",
+        ),
+        (
+            record(json!({"name": "a-b", "type": "int"})),
+            "`a-b` is not a valid name",
+        ),
+        (
+            record(json!({"name": "a", "type": "int", "doc": "x".repeat(5_000_000)})),
+            "the limit is 4 MiB",
+        ),
+    ] {
+        let checked = SchemaText::new(text)
+            .parse()
+            .and_then(|schema| schema.validate());
+        let found = checked.unwrap_err().to_string();
+        assert!(found.contains(problem), "{found}");
+    }
+}
+
+/// Each record contains the one before it `fields` times.
+fn chain(length: usize, fields: usize) -> SchemaText {
+    let link = |n: usize| {
+        let inner = if n == 0 {
+            "null".to_owned()
+        } else {
+            format!("R{}", n - 1)
+        };
+        let fields: Vec<_> = (0..fields)
+            .map(|f| json!({"name": format!("f{f}"), "type": inner}))
+            .collect();
+        json!({"type": "record", "name": format!("R{n}"), "fields": fields}).to_string()
+    };
+    SchemaText {
+        text: link(length),
+        references: (0..length).map(link).collect(),
+    }
+}
+
+#[test]
+fn small_inputs_cannot_take_endless_time_or_stack() {
+    assert!(
+        chain(10_000, 1)
+            .parse()
+            .unwrap_err()
+            .to_string()
+            .contains("128 deep")
+    );
+    let doubling = chain(100, 2).parse().unwrap();
+    assert_eq!(to_json::datum(&doubling, &[]), Err(Malformed::TooMany));
+    assert_eq!(compatibility::check(&doubling, &doubling), Ok(()));
+
+    let list = parse(
+        json!({"type": "record", "name": "L", "fields": [{"name": "next", "type": ["null", "L"]}]}),
+    );
+    assert_eq!(
+        to_json::datum(&list, &[2; 100_000]),
+        Err(Malformed::TooDeep)
+    );
+    let nulls = parse(json!({"type": "array", "items": "null"}));
+    let mut endless = Vec::new();
+    put_long(&mut endless, i64::MAX);
+    let skipped = to_json::skip(&nulls, nulls.root(), &mut Reader::new(&endless));
+    assert_eq!(skipped, Err(Malformed::TooMany));
+}
+
+#[test]
+fn normalisation_ignores_spelling_and_keeps_meaning() {
+    let one = r#"{"fields": [{"type": {"type": "int"}, "name": "n", "default": 1},
+        {"name": "next", "type": ["null", "R"]}], "name": "a.R", "type": "record"}"#;
+    let other = r#"{"type":"record","name":"R","namespace":"a","fields":[{"name":"n","type":"int","default":1},{"name":"next","type":["null","a.R"]}]}"#;
+    assert_eq!(normalised(one).unwrap(), other);
+    assert_eq!(normalised(other).unwrap(), other);
+}
+
+#[test]
+fn each_framing_finds_its_id_and_names_a_foreign_value() {
+    let split = |framing: Framing, value: &[u8], header: Option<(&str, &[u8])>| {
+        let headers = header.map(|(name, content)| (name.as_bytes(), Some(content)));
+        let (id, datum) = framing.split(value, headers)?;
+        Ok::<_, String>((id, datum.to_vec()))
+    };
+    for (framing, id, length) in [
+        (Framing::Confluent, SchemaId::Number(258), 5),
+        (Framing::Apicurio2, SchemaId::Global(1 << 40), 9),
+        (Framing::Apicurio3, SchemaId::Number(7), 5),
+        (Framing::SingleObject, SchemaId::Fingerprint(9), 10),
+    ] {
+        let prefix = framing.prefix_of(id).unwrap();
+        assert_eq!(prefix.len(), length);
+        assert_eq!(
+            split(framing, &[&prefix[..], b"x"].concat(), None),
+            Ok((id, b"x".to_vec()))
+        );
+        assert!(split(framing, &prefix[..length - 1], None).is_err());
+        assert!(
+            split(framing, b" {}", None)
+                .unwrap_err()
+                .contains("looks like JSON")
+        );
+    }
+    let guid = SchemaId::Guid(uuid::Uuid::from_bytes([1; 16]));
+    let found = split(
+        Framing::Confluent,
+        b"\0",
+        Some(("__value_schema_id", &[1; 17])),
+    );
+    assert_eq!(found, Ok((guid, vec![0])));
+    assert!(
+        split(
+            Framing::Confluent,
+            &[0; 9],
+            Some(("__value_schema_id", &[1; 3]))
+        )
+        .is_err()
+    );
+    let header = Some(("apicurio.value.globalId", &[0, 0, 0, 0, 0, 0, 0, 3][..]));
+    assert_eq!(
+        split(Framing::Apicurio2, b"", header),
+        Ok((SchemaId::Global(3), vec![]))
+    );
+}

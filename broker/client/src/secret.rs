@@ -1,0 +1,76 @@
+//! Reads a password or a token from the place that the settings name.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use broker_protocol::sasl::Secret;
+use broker_protocol::saved_text::without_bom;
+
+use crate::error::{Error, Result};
+
+/// The three settings that may hold a secret, of which at most one is set.
+#[derive(Debug, Clone, Copy)]
+pub struct SecretSource<'a> {
+    /// The names of the settings, in the order of the fields below.
+    pub keys: [&'static str; 3],
+    /// The secret itself.
+    pub value: Option<&'a Secret>,
+    /// A file that contains only the secret. A trailing newline is ignored.
+    pub file: Option<&'a Path>,
+    /// The name of an environment variable.
+    pub variable: Option<&'a str>,
+}
+
+impl SecretSource<'_> {
+    /// Returns the secret, or `None` if no setting is set. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::InvalidConfig`], which never contains the secret.
+    pub async fn read(self) -> Result<Option<Secret>> {
+        let [value_key, file_key, variable_key] = self.keys;
+        let (field, problem) = match (self.value, self.file, self.variable) {
+            (value, None, None) => return Ok(value.cloned()),
+            (None, Some(path), None) => match read_file(path).await {
+                Ok(secret) => return Ok(Some(secret)),
+                Err(why) => (
+                    file_key,
+                    format!("refers to {}, which cannot be read: {why}", path.display()),
+                ),
+            },
+            (None, None, Some(name)) => match std::env::var(name) {
+                Ok(value) => return Ok(Some(Secret::new(value))),
+                Err(_) => (
+                    variable_key,
+                    format!("refers to {name}, which is not set or not UTF-8"),
+                ),
+            },
+            _ => {
+                let [value, file, variable] =
+                    self.keys.map(|key| key.rsplit('.').next().unwrap_or(key));
+                (
+                    value_key,
+                    format!(
+                        "has more than one source: set only one of {value}, {file} and {variable}"
+                    ),
+                )
+            }
+        };
+        Err(Error::InvalidConfig { field, problem })
+    }
+}
+
+async fn read_file(path: &Path) -> std::result::Result<Secret, String> {
+    // Open permissions are not an error, because they may be intentional.
+    if let Ok(found) = tokio::fs::metadata(path).await
+        && found.permissions().mode() & 0o077 != 0
+    {
+        tracing::warn!(path = %path.display(), "file is accessible to other users; run chmod 600 on it");
+    }
+    let bytes = tokio::fs::read(path)
+        .await
+        .map_err(|error| error.to_string())?;
+    let text = String::from_utf8(bytes).map_err(|_| "it is not UTF-8")?;
+    Ok(Secret::new(
+        without_bom(&text).trim_end_matches(['\r', '\n']),
+    ))
+}

@@ -1,0 +1,289 @@
+//! One JSON request to a registry, with TLS, authentication and retries.
+//!
+//! Each request has its own connection, because a task asks once per schema. Redirects are not followed, so
+//! credentials go only to the configured address.
+
+use std::time::Duration;
+
+use backon::{BackoffBuilder as _, ExponentialBuilder};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_client::protocol::causes::in_full;
+use broker_client::{Secret, SecretSource};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use hyper::header::{self, HeaderValue};
+use hyper::{Method, Request, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+use tokio_rustls::rustls::{self, pki_types::ServerName};
+
+use super::{Error, RegistryConfig, RegistryKind, Timeouts};
+use crate::{MAX_BODY_BYTES, MEDIA_TYPE};
+
+#[derive(Clone, Copy)]
+pub(super) struct Http<'a> {
+    pub(super) config: &'a RegistryConfig,
+    pub(super) timeouts: Timeouts,
+}
+
+trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Connection for T {}
+
+impl Http<'_> {
+    /// Sends a GET, or a POST if there is a body. Returns `None` if the registry itself says "not found".
+    pub(super) async fn json<T: DeserializeOwned>(
+        self,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Option<T>, Error> {
+        let (url, status, answer) = self.with_retries(path, body).await?;
+        let foreign = || Error::Foreign {
+            url: url.clone(),
+            found: format!("{status}, with {}", describe(&answer)),
+        };
+        if status.is_success() {
+            return serde_json::from_slice(&answer)
+                .map(Some)
+                .map_err(|_| foreign());
+        }
+        if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            let status = status.to_string();
+            return Err(Error::Denied { url, status });
+        }
+        let problem: Value = serde_json::from_slice(&answer).map_err(|_| foreign())?;
+        let message = problem.get("message").and_then(Value::as_str);
+        match (status, message) {
+            (StatusCode::NOT_FOUND, _) if self.says_not_found(&problem) => Ok(None),
+            (StatusCode::NOT_FOUND, _) | (_, None) => Err(foreign()),
+            (_, Some(message)) => {
+                let message = message.chars().take(1_000).collect();
+                Err(Error::Refused { url, message })
+            }
+        }
+    }
+
+    /// Tells a missing schema from a missing page. Both products answer a wrong path with 404 and JSON.
+    fn says_not_found(self, problem: &Value) -> bool {
+        if self.config.kind == RegistryKind::Confluent {
+            let code = problem.get("error_code").and_then(Value::as_u64);
+            return matches!(code, Some(40401..=40403));
+        }
+        let name = problem.get("name").and_then(Value::as_str);
+        name.is_some_and(|name| name.ends_with("NotFoundException") && name != "NotFoundException")
+    }
+
+    /// Tries the addresses in turn, and pauses after each round.
+    async fn with_retries(
+        self,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<(String, StatusCode, Bytes), Error> {
+        let bases = self
+            .config
+            .urls()
+            .map_err(|problem| Error::Config(format!("the registry {problem}")))?;
+        let deadline = Instant::now() + self.timeouts.retries;
+        let mut pauses = ExponentialBuilder::default()
+            .with_min_delay(Duration::from_millis(100))
+            .with_max_delay(Duration::from_secs(2))
+            .with_jitter()
+            .without_max_times()
+            .build();
+        let mut last = Error::Config("the registry has no `url`".to_owned());
+        while !bases.is_empty() {
+            for base in &bases {
+                let url = format!("{}{path}", base.to_string().trim_end_matches('/'));
+                let sent = timeout(self.timeouts.request, self.send(base, path, body, &url)).await;
+                last = match sent {
+                    Ok(Ok((status, _))) if may_pass(status) => unavailable(&url, status),
+                    Ok(Ok((status, answer))) => return Ok((url, status, answer)),
+                    Ok(Err(error @ Error::Unavailable { .. })) => error,
+                    Ok(Err(error)) => return Err(error),
+                    Err(_) => unavailable(
+                        &url,
+                        format!("no answer within {:?}", self.timeouts.request),
+                    ),
+                };
+            }
+            let pause = pauses.next().unwrap_or_default();
+            if Instant::now() + pause >= deadline {
+                break;
+            }
+            tracing::debug!(error = %last, "retrying");
+            tokio::time::sleep(pause).await;
+        }
+        Err(last)
+    }
+
+    async fn send(
+        self,
+        base: &Uri,
+        path: &str,
+        body: Option<&Value>,
+        url: &str,
+    ) -> Result<(StatusCode, Bytes), Error> {
+        let mut request = Request::builder()
+            .method(if body.is_some() {
+                Method::POST
+            } else {
+                Method::GET
+            })
+            .uri(format!("{}{path}", base.path().trim_end_matches('/')))
+            .header(
+                header::HOST,
+                base.authority().map_or("", |host| host.as_str()),
+            )
+            .header(
+                header::USER_AGENT,
+                concat!("logferry/", env!("CARGO_PKG_VERSION")),
+            )
+            .header(header::ACCEPT, "*/*");
+        if body.is_some() {
+            request = request.header(header::CONTENT_TYPE, MEDIA_TYPE);
+        }
+        if let Some(credentials) = self.authorization().await? {
+            request = request.header(header::AUTHORIZATION, credentials);
+        }
+        let body = Full::new(Bytes::from(body.map(Value::to_string).unwrap_or_default()));
+        let request = request
+            .body(body)
+            .map_err(|error| Error::Config(error.to_string()))?;
+        let broken = |error: hyper::Error| unavailable(url, in_full(&error));
+        let stream = TokioIo::new(self.connect(base, url).await?);
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream)
+            .await
+            .map_err(broken)?;
+        let exchange = async {
+            let response = sender.send_request(request).await.map_err(broken)?;
+            let status = response.status();
+            match Limited::new(response.into_body(), MAX_BODY_BYTES)
+                .collect()
+                .await
+            {
+                Ok(answer) => Ok((status, answer.to_bytes())),
+                Err(error) if error.is::<LengthLimitError>() => Err(Error::TooLarge {
+                    url: url.to_owned(),
+                }),
+                Err(error) => Err(unavailable(url, in_full(&*error))),
+            }
+        };
+        // The exchange reports a failure of the connection.
+        let driving = async {
+            drop(connection.await);
+            std::future::pending().await
+        };
+        tokio::select! {
+            answer = exchange => answer,
+            never = driving => never,
+        }
+    }
+
+    async fn connect(self, base: &Uri, url: &str) -> Result<Box<dyn Connection>, Error> {
+        let is_secure = base.scheme_str() == Some("https");
+        let host = base.host().unwrap_or_default().trim_matches(['[', ']']);
+        let port = base.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
+        let stream = TcpStream::connect((host, port))
+            .await
+            .map_err(|error| unavailable(url, error))?;
+        if !is_secure {
+            return Ok(Box::new(stream));
+        }
+        let connector = self
+            .config
+            .tls
+            .clone()
+            .unwrap_or_default()
+            .connector()
+            .await
+            .map_err(in_settings)?;
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|error| Error::Config(error.to_string()))?;
+        match connector.connect(name, stream).await {
+            Ok(stream) => Ok(Box::new(stream)),
+            Err(error)
+                if error
+                    .get_ref()
+                    .is_some_and(|cause| cause.is::<rustls::Error>()) =>
+            {
+                Err(Error::Tls {
+                    url: url.to_owned(),
+                    problem: error.to_string(),
+                })
+            }
+            Err(error) => Err(unavailable(url, error)),
+        }
+    }
+
+    async fn authorization(self) -> Result<Option<HeaderValue>, Error> {
+        let config = self.config;
+        let source = match config.username {
+            Some(_) => SecretSource {
+                keys: ["password", "password_file", "password_env"],
+                value: config.password.as_ref(),
+                file: config.password_file.as_deref(),
+                variable: config.password_env.as_deref(),
+            },
+            None => SecretSource {
+                keys: ["token", "token_file", "token_env"],
+                value: None,
+                file: config.token_file.as_deref(),
+                variable: config.token_env.as_deref(),
+            },
+        };
+        let secret = source.read().await.map_err(in_settings)?;
+        let text = match (&config.username, secret.as_ref().map(Secret::expose)) {
+            (None, None) => return Ok(None),
+            (None, Some(token)) => format!("Bearer {}", token.trim()),
+            (Some(user), Some(password)) => {
+                format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
+            }
+            (Some(_), None) => {
+                return Err(Error::Config(
+                    "`username` needs password, password_file or password_env; a stored plan never contains the \
+                     password itself"
+                        .to_owned(),
+                ));
+            }
+        };
+        let mut value = HeaderValue::try_from(text)
+            .map_err(|_| Error::Config("the token is not one line of text".to_owned()))?;
+        value.set_sensitive(true);
+        Ok(Some(value))
+    }
+}
+
+fn may_pass(status: StatusCode) -> bool {
+    status.is_server_error()
+        || matches!(
+            status,
+            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS
+        )
+}
+
+fn unavailable(url: &str, problem: impl std::fmt::Display) -> Error {
+    Error::Unavailable {
+        url: url.to_owned(),
+        problem: problem.to_string(),
+    }
+}
+
+fn in_settings(error: broker_client::Error) -> Error {
+    Error::Config(match error {
+        broker_client::Error::InvalidConfig { field, problem } => format!("`{field}` {problem}"),
+        other => other.to_string(),
+    })
+}
+
+const fn describe(body: &[u8]) -> &'static str {
+    match body.trim_ascii_start() {
+        [] => "an empty body",
+        [b'<', ..] => "HTML instead of JSON",
+        [b'{' | b'[', ..] => "JSON of another shape",
+        _ => "a body that is not JSON",
+    }
+}

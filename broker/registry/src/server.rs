@@ -1,0 +1,111 @@
+//! A registry with Confluent's REST interface, whose only storage is a topic in Confluent's record format.
+//!
+//! ```text
+//! request ─► http ─► api: catalog and request ─► answer, and the records that a change needs
+//!                      ▲                                        │
+//!                   catalog ◄── journal: read ◄── topic ◄── journal: append
+//! ```
+//! The catalog changes only by reading the topic, so a restart gives the same state. A change is answered once it
+//! has been read back.
+
+mod api;
+mod catalog;
+mod content;
+mod http;
+mod journal;
+mod records;
+#[cfg(test)]
+mod tests;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use broker_client::protocol::ids::TopicName;
+use broker_client::{Client, ClientConfig};
+use futures::future::BoxFuture;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use self::journal::Journal;
+
+/// The default address.
+pub const DEFAULT_LISTEN: &str = "127.0.0.1:8081";
+/// The default topic.
+pub const DEFAULT_TOPIC: &str = "_schemas";
+
+/// The reason that a registry cannot start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The address is in use or not local.
+    #[error("the registry cannot listen on {address}")]
+    Listen {
+        /// The address.
+        address: String,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The topic could lose or reorder schemas.
+    #[error("the registry cannot use topic {topic}: {problem}")]
+    Topic {
+        /// The topic.
+        topic: TopicName,
+        /// Its fault.
+        problem: String,
+    },
+    /// The brokers failed.
+    #[error(transparent)]
+    Brokers(#[from] broker_client::Error),
+}
+
+/// A registry that has its address, and does not answer yet.
+#[derive(Debug)]
+pub struct Server {
+    listener: TcpListener,
+    address: SocketAddr,
+}
+
+impl Server {
+    /// Binds the address; port 0 picks a free port.
+    ///
+    /// # Errors
+    /// [`Error::Listen`].
+    pub async fn bind(address: &str) -> Result<Self, Error> {
+        let failed = |source| Error::Listen {
+            address: address.to_owned(),
+            source,
+        };
+        let listener = TcpListener::bind(address).await.map_err(failed)?;
+        let address = listener.local_addr().map_err(failed)?;
+        Ok(Self { listener, address })
+    }
+
+    /// The bound address.
+    #[must_use]
+    pub const fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Creates or reads the topic, then answers requests until `stop`. Requests wait until the topic is read.
+    ///
+    /// # Errors
+    /// The topic cannot be read at the start. Later trouble with the brokers fails only single requests.
+    #[must_use]
+    pub fn serve(
+        self,
+        brokers: ClientConfig,
+        topic: TopicName,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(async move {
+            let serving = async {
+                let journal =
+                    Arc::new(Journal::open(Client::connect(brokers).await?, topic).await?);
+                tracing::info!(address = %self.address, "serving the schema registry");
+                tokio::join!(journal.follow(), http::serve(self.listener, &journal));
+                Ok(())
+            };
+            stop.run_until_cancelled(serving).await.unwrap_or(Ok(()))
+        })
+    }
+}

@@ -1,0 +1,213 @@
+//! Confluent's REST interface as a pure function: from a request and the catalog to an answer and its records.
+
+mod delete;
+mod read;
+mod register;
+mod settings;
+
+use bytes::Bytes;
+use hyper::{Method, StatusCode, Uri};
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+
+use self::settings::Setting;
+use super::catalog::{Catalog, Version};
+use super::records::Change;
+
+/// A request with its path and query decoded.
+#[derive(Debug)]
+pub(super) struct Request {
+    method: Method,
+    path: Vec<String>,
+    query: Vec<(String, String)>,
+    body: Bytes,
+}
+
+/// The body of a response, and the records that must be stored before it is sent.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) body: Value,
+    pub(super) changes: Vec<Change>,
+}
+
+/// An error response. The code is Confluent's, and begins with the HTTP status.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub(super) code: u32,
+    pub(super) message: String,
+}
+
+type Answered = Result<Answer, Refusal>;
+
+/// A request in front of the catalog.
+#[derive(Clone, Copy)]
+struct Call<'a> {
+    catalog: &'a Catalog,
+    request: &'a Request,
+}
+
+pub(super) fn answer(catalog: &Catalog, request: &Request) -> Answered {
+    let call = Call { catalog, request };
+    let path: Vec<_> = request.path.iter().map(String::as_str).collect();
+    match (request.method.as_str(), path.as_slice()) {
+        ("GET", []) => Ok(json!({}).into()),
+        ("GET", ["contexts"]) => Ok(json!(["."]).into()),
+        ("GET", ["schemas"]) => Ok(call.schemas().into()),
+        ("GET", ["schemas", "types"]) => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
+        ("GET", ["schemas", "ids", id, part @ ..]) => call.by_id(id, part).map(Answer::from),
+        ("GET", ["schemas", "guids", guid]) => call.by_guid(guid).map(Answer::from),
+        ("GET", ["subjects"]) => Ok(call.subjects().into()),
+        ("GET", ["subjects", subject, "versions"]) => call.numbers(subject).map(Answer::from),
+        ("GET", ["subjects", subject, "versions", version, part @ ..]) => {
+            call.by_version(subject, version, part).map(Answer::from)
+        }
+        ("POST", ["subjects", subject]) => call.look_up(subject).map(Answer::from),
+        ("POST", ["subjects", subject, "versions"]) => call.register(subject),
+        (
+            "POST",
+            [
+                "compatibility",
+                "subjects",
+                subject,
+                "versions",
+                version @ ..,
+            ],
+        ) if version.len() < 2 => call
+            .test(subject, version.first().copied())
+            .map(Answer::from),
+        ("DELETE", ["subjects", subject]) => call.delete_subject(subject),
+        ("DELETE", ["subjects", subject, "versions", version]) => {
+            call.delete_version(subject, version)
+        }
+        (_, ["config"]) => call.setting(Setting::Config, None),
+        (_, ["config", subject]) => call.setting(Setting::Config, Some(subject)),
+        (_, ["mode"]) => call.setting(Setting::Mode, None),
+        (_, ["mode", subject]) => call.setting(Setting::Mode, Some(subject)),
+        _ => Err(Refusal::no_page()),
+    }
+}
+
+impl Request {
+    pub(super) fn new(method: Method, uri: &Uri, body: Bytes) -> Result<Self, Refusal> {
+        let decode = |text: &str| match percent_decode_str(text).decode_utf8() {
+            Ok(text) => Ok(text.into_owned()),
+            Err(_) => Err(Refusal::new(400, "the URL is not UTF-8")),
+        };
+        let pair = |pair: &str| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            Ok((decode(name)?, decode(&value.replace('+', " "))?))
+        };
+        let segments = uri.path().split('/').filter(|segment| !segment.is_empty());
+        Ok(Self {
+            method,
+            path: segments.map(decode).collect::<Result<_, _>>()?,
+            query: uri
+                .query()
+                .unwrap_or_default()
+                .split('&')
+                .map(pair)
+                .collect::<Result<_, Refusal>>()?,
+            body,
+        })
+    }
+
+    /// Returns true unless the request may change something.
+    pub(super) fn only_reads(&self) -> bool {
+        let is_lookup = self.method == Method::POST && self.path.len() == 2;
+        self.method == Method::GET || is_lookup
+    }
+
+    fn parameter(&self, name: &str) -> Option<&str> {
+        let found = self.query.iter().find(|(own, _)| own == name);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    fn flag(&self, name: &str) -> bool {
+        self.parameter(name)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    fn json(&self) -> Result<Value, Refusal> {
+        let body = broker_client::protocol::saved_text::bytes_without_bom(&self.body);
+        serde_json::from_slice(body)
+            .map_err(|error| Refusal::new(400, format!("the body is not JSON: {error}")))
+    }
+}
+
+impl<'a> Call<'a> {
+    /// The versions of a subject that has some.
+    fn versions(self, subject: &str, with_deleted: bool) -> Result<Vec<&'a Version>, Refusal> {
+        let versions = self.catalog.versions(subject, with_deleted);
+        if versions.is_empty() {
+            return Err(Refusal::new(
+                40401,
+                format!("Subject '{subject}' not found."),
+            ));
+        }
+        Ok(versions)
+    }
+
+    /// Finds a version by its number, `latest` or `-1`.
+    fn version(
+        self,
+        subject: &str,
+        wanted: &str,
+        with_deleted: bool,
+    ) -> Result<&'a Version, Refusal> {
+        let number = match wanted.trim().parse::<i32>() {
+            Ok(number @ 1..) => Some(number),
+            Ok(-1) => None,
+            _ if wanted.eq_ignore_ascii_case("latest") => None,
+            _ => {
+                return Err(Refusal::new(
+                    42202,
+                    format!("`{wanted}` is not a version: use 1 or more, or latest"),
+                ));
+            }
+        };
+        let mut versions = self.versions(subject, with_deleted)?.into_iter();
+        versions
+            .rfind(|version| number.is_none_or(|number| number == version.number))
+            .ok_or_else(|| Refusal::new(40402, format!("Version {wanted} not found.")))
+    }
+}
+
+impl From<Value> for Answer {
+    fn from(body: Value) -> Self {
+        Self {
+            body,
+            changes: Vec::new(),
+        }
+    }
+}
+
+impl Refusal {
+    pub(super) fn new(code: u32, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { code, message }
+    }
+
+    pub(super) fn store(problem: &str) -> Self {
+        Self::new(50001, format!("Error in the backend data store: {problem}"))
+    }
+
+    fn no_page() -> Self {
+        Self::new(404, "HTTP 404 Not Found")
+    }
+
+    pub(super) const fn is_not_found(&self) -> bool {
+        self.code / 100 == 404
+    }
+
+    pub(super) fn status(&self) -> StatusCode {
+        let status = if self.code < 1_000 {
+            self.code
+        } else {
+            self.code / 100
+        };
+        let status = u16::try_from(status)
+            .ok()
+            .and_then(|status| status.try_into().ok());
+        status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
+}

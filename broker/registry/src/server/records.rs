@@ -1,0 +1,67 @@
+//! The records of the topic, in Confluent's format: a JSON key that names a thing, and its JSON value.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+/// The thing that a record is about. `None` stands for all subjects.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Deserialize)]
+#[serde(tag = "keytype", rename_all = "SCREAMING_SNAKE_CASE")]
+pub(super) enum Key {
+    Schema {
+        subject: String,
+        version: i32,
+    },
+    Config {
+        subject: Option<String>,
+    },
+    Mode {
+        subject: Option<String>,
+    },
+    /// Soft-deletes the versions up to the one in the value.
+    DeleteSubject {
+        subject: String,
+    },
+    /// Forgets the soft-deleted versions.
+    ClearSubject {
+        subject: Option<String>,
+    },
+    /// Confluent ignores the value. Ours holds the highest id, which compaction could otherwise remove.
+    Noop {
+        subject: Option<String>,
+    },
+    #[serde(other)]
+    Other,
+}
+
+/// A record; a value of `None` is a tombstone.
+pub(super) type Change = (Key, Option<Value>);
+
+impl Key {
+    pub(super) fn schema(subject: &str, version: i32) -> Self {
+        let subject = subject.to_owned();
+        Self::Schema { subject, version }
+    }
+
+    /// Spells the key as Confluent does, because compaction compares bytes.
+    pub(super) fn to_json(&self) -> Value {
+        let (keytype, subject) = match self {
+            Self::Schema { subject, version } => {
+                return json!({ "keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1 });
+            }
+            Self::Config { subject } => ("CONFIG", subject.as_ref()),
+            Self::Mode { subject } => ("MODE", subject.as_ref()),
+            Self::DeleteSubject { subject } => ("DELETE_SUBJECT", Some(subject)),
+            Self::ClearSubject { subject } => ("CLEAR_SUBJECT", subject.as_ref()),
+            Self::Noop { .. } | Self::Other => ("NOOP", None),
+        };
+        match subject {
+            Some(subject) => json!({ "keytype": keytype, "subject": subject, "magic": 0 }),
+            None => json!({ "keytype": keytype, "magic": 0 }),
+        }
+    }
+}
+
+/// Returns true for a subject in one of Confluent's contexts, each of which has its own ids.
+pub(super) fn is_in_context(subject: &str) -> bool {
+    subject.starts_with(":.")
+}

@@ -1,0 +1,212 @@
+//! The interface against a catalog in memory. Real clients and brokers are in `tests/e2e/avro`.
+
+use serde_json::{Value, json};
+
+use super::api::{self, Request};
+use super::catalog::Catalog;
+use super::records::Change;
+
+#[derive(Default)]
+struct Registry {
+    catalog: Catalog,
+    log: Vec<Change>,
+}
+
+impl Registry {
+    /// Returns the body, or the error code.
+    fn call(&mut self, line: &str, body: &Value) -> Result<Value, u32> {
+        let (method, uri) = line.split_once(' ').unwrap();
+        let request = Request::new(
+            method.parse().unwrap(),
+            &uri.parse().unwrap(),
+            body.to_string().into(),
+        );
+        let answer =
+            api::answer(&self.catalog, &request.unwrap()).map_err(|refusal| refusal.code)?;
+        for (key, value) in answer.changes {
+            self.catalog.apply(key.clone(), value.clone()).unwrap();
+            self.log.push((key, value));
+        }
+        Ok(answer.body)
+    }
+
+    fn ask(&mut self, line: &str) -> Result<Value, u32> {
+        self.call(line, &Value::Null)
+    }
+
+    fn register(&mut self, subject: &str, body: &Value) -> Result<Value, u32> {
+        Ok(self.call(&format!("POST /subjects/{subject}/versions"), body)?["id"].clone())
+    }
+
+    /// Restarts from the last record of each key, without tombstones.
+    fn compacted(&self) -> Self {
+        let mut restarted = Self::default();
+        for (at, (key, value)) in self.log.iter().enumerate() {
+            if value.is_some() && self.log[at + 1..].iter().all(|(later, _)| later != key) {
+                restarted.catalog.apply(key.clone(), value.clone()).unwrap();
+            }
+        }
+        restarted
+    }
+}
+
+/// A record of int fields; a name that ends in `?` has a default.
+fn record(fields: &[&str]) -> Value {
+    let field = |name: &&str| match name.strip_suffix('?') {
+        Some(name) => json!({"name": name, "type": "int", "default": 0}),
+        None => json!({"name": name, "type": "int"}),
+    };
+    let fields: Value = fields.iter().map(field).collect();
+    json!({"schema": json!({"type": "record", "name": "R", "fields": fields}).to_string(), "unknown": [1]})
+}
+
+#[test]
+fn each_level_allows_its_own_changes() {
+    // After the versions {a}, {a?, b?}: drop `a`, require `b`, require a new `c`, add an optional `c`.
+    let changes = [
+        record(&["b?"]),
+        record(&["a?", "b"]),
+        record(&["a?", "c"]),
+        record(&["a?", "c?"]),
+    ];
+    for (level, expected) in [
+        ("NONE", [true, true, true, true]),
+        ("BACKWARD", [true, true, false, true]),
+        ("BACKWARD_TRANSITIVE", [true, false, false, true]),
+        ("FORWARD", [true, true, true, true]),
+        ("FORWARD_TRANSITIVE", [false, true, true, true]),
+        ("FULL", [true, true, false, true]),
+        ("FULL_TRANSITIVE", [false, false, false, true]),
+    ] {
+        for (change, is_allowed) in changes.iter().zip(expected) {
+            let mut registry = Registry::default();
+            registry
+                .call("PUT /config/s", &json!({"compatibility": level}))
+                .unwrap();
+            registry.register("s", &record(&["a"])).unwrap();
+            registry.register("s", &record(&["a?", "b?"])).unwrap();
+            let verdict = registry.call("POST /compatibility/subjects/s/versions", change);
+            assert_eq!(
+                verdict,
+                Ok(json!({"is_compatible": is_allowed})),
+                "{level} {change}"
+            );
+            assert_eq!(
+                registry.register("s", change),
+                if is_allowed { Ok(json!(3)) } else { Err(409) }
+            );
+        }
+    }
+}
+
+#[test]
+fn deleting_takes_two_steps_and_never_frees_an_id() {
+    let mut registry = Registry::default();
+    registry.register("s", &record(&["a"])).unwrap();
+    registry.register("s", &record(&["a", "b?"])).unwrap();
+    assert_eq!(
+        registry.ask("DELETE /subjects/s/versions/2?permanent=true"),
+        Err(40407)
+    );
+    assert_eq!(
+        registry.ask("DELETE /subjects/s/versions/latest"),
+        Ok(json!(2))
+    );
+    assert_eq!(registry.ask("DELETE /subjects/s/versions/2"), Err(40406));
+    assert_eq!(registry.ask("GET /subjects/s/versions/2"), Err(40402));
+    assert!(registry.ask("GET /schemas/ids/2").is_ok());
+    assert_eq!(
+        registry.ask("DELETE /subjects/s?permanent=true"),
+        Err(40405)
+    );
+    assert_eq!(registry.ask("DELETE /subjects/s"), Ok(json!([1])));
+    assert_eq!(registry.compacted().ask("GET /subjects"), Ok(json!([])));
+    assert_eq!(registry.ask("GET /subjects?deleted=true"), Ok(json!(["s"])));
+    assert_eq!(
+        registry.ask("DELETE /subjects/s?permanent=true"),
+        Ok(json!([1, 2]))
+    );
+    assert_eq!(registry.ask("GET /schemas/ids/2"), Err(40403));
+    assert_eq!(
+        registry.compacted().register("s", &record(&["c"])),
+        Ok(json!(3))
+    );
+}
+
+#[test]
+fn a_reference_must_exist_and_protects_its_target() {
+    let mut registry = Registry::default();
+    let user = json!({"schema": r#"["null", "R"]"#, "references": [{"name": "R", "subject": "r", "version": -1}]});
+    assert_eq!(registry.register("user", &user), Err(42201));
+    registry.register("r", &record(&["a"])).unwrap();
+    assert_eq!(registry.register("user", &user), Ok(json!(2)));
+    assert_eq!(
+        registry.ask("GET /subjects/r/versions/1/referencedby"),
+        Ok(json!([2]))
+    );
+    assert_eq!(registry.ask("DELETE /subjects/r"), Err(42206));
+    registry.ask("DELETE /subjects/user").unwrap();
+    registry.ask("DELETE /subjects/r").unwrap();
+    assert_eq!(
+        registry.ask("DELETE /subjects/r?permanent=true"),
+        Err(42206)
+    );
+}
+
+#[test]
+fn modes_guard_changes_and_an_import_keeps_its_id() {
+    let mut registry = Registry::default();
+    let imported = json!({"schema": r#""int""#, "id": 70, "version": 5});
+    assert_eq!(registry.register("s", &imported), Err(42205));
+    registry
+        .call("PUT /mode", &json!({"mode": "import"}))
+        .unwrap();
+    assert_eq!(registry.register("s", &imported), Ok(json!(70)));
+    assert_eq!(
+        registry.register("t", &json!({"schema": r#""long""#, "id": 70})),
+        Err(42205)
+    );
+    registry
+        .call("PUT /mode", &json!({"mode": "READONLY"}))
+        .unwrap();
+    assert_eq!(registry.register("t", &record(&["a"])), Err(42205));
+    assert_eq!(registry.ask("DELETE /subjects/s"), Err(42205));
+    registry
+        .call("PUT /mode/t", &json!({"mode": "READWRITE"}))
+        .unwrap();
+    assert_eq!(registry.register("t", &record(&["a"])), Ok(json!(71)));
+    assert_eq!(registry.ask("GET /subjects/s/versions"), Ok(json!([5])));
+}
+
+#[test]
+fn spelling_does_not_make_a_new_schema_and_other_languages_must_be_equal() {
+    let mut registry = Registry::default();
+    assert_eq!(
+        registry.register("a%2Fb", &json!({"schema": r#"{ "type": "int" }"#})),
+        Ok(json!(1))
+    );
+    assert_eq!(
+        registry.register("other", &json!({"schema": r#""int""#})),
+        Ok(json!(1))
+    );
+    assert_eq!(
+        registry.ask("GET /schemas/ids/1/subjects"),
+        Ok(json!(["a/b", "other"]))
+    );
+    let of = |text: &str| json!({"schemaType": "JSON", "schema": text});
+    assert_eq!(
+        registry.register("j", &of(r#"{"a": 1, "b": 2}"#)),
+        Ok(json!(2))
+    );
+    assert_eq!(
+        registry.register("j", &of(r#"{"b":2,"a":1}"#)),
+        Ok(json!(2))
+    );
+    assert_eq!(registry.register("j", &of("{}")), Err(409));
+    let wrong_default =
+        r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":""}]}"#;
+    assert_eq!(
+        registry.register("d", &json!({"schema": wrong_default})),
+        Err(42201)
+    );
+}

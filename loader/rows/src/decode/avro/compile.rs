@@ -1,0 +1,447 @@
+//! Compiles a writer schema, an optional reader schema and the columns into a [`Program`].
+//!
+//! The walk follows the columns, so it ends even if a schema is recursive. A mismatch becomes [`Op::Refuse`], which
+//! affects only the records that take that branch.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use broker_avro::binary::put_bytes;
+use broker_avro::compatibility::{choose, pair_fields};
+use broker_avro::logical::{Logical, Unit};
+use broker_avro::schema::{Field, Kind, Schema, Symbols, Type, TypeId};
+use broker_avro::to_json::quote;
+
+use super::program::{Destination, Fill, Op, Program, RecordOp, Rescale, Step, Target, Written};
+use crate::decode::leftovers::leftover_kind;
+use crate::decode::object::Scratch;
+use crate::schema::avro::{TYPE_FIELD, duration_type, is_among, member_names, root_records};
+use crate::schema::{Column, ColumnType, TableSchema, VALUE};
+
+/// The limit on the work for one program. Unions inside unions' records multiply it.
+const MAX_OPS: usize = 1_000_000;
+
+pub(super) struct Compiler<'a> {
+    writer: Arc<Schema>,
+    reader: Option<Arc<Schema>>,
+    scratch: &'a mut Scratch,
+    ops: usize,
+}
+
+/// The writer's type of a value, and the reader's if there is a reader.
+#[derive(Clone, Copy)]
+struct Pair {
+    written: TypeId,
+    read: Option<TypeId>,
+}
+
+impl<'a> Compiler<'a> {
+    pub(super) const fn new(
+        writer: Arc<Schema>,
+        reader: Option<Arc<Schema>>,
+        scratch: &'a mut Scratch,
+    ) -> Self {
+        Self {
+            writer,
+            reader,
+            scratch,
+            ops: 0,
+        }
+    }
+
+    /// The size of everything compiled so far.
+    pub(super) const fn ops(&self) -> usize {
+        self.ops
+    }
+
+    /// Returns the program, or the reason that no record of the writer schema can become a row.
+    pub(super) fn program(&mut self, table: &TableSchema) -> Result<Program, String> {
+        let writer = Arc::clone(&self.writer);
+        let root = writer.root();
+        let program = match (root_records(&writer), &writer.get(root).kind) {
+            (None, _) => Program::Record(self.whole_value(table)?),
+            (Some(_), Kind::Union(branches)) => {
+                let row = |branch: &TypeId| self.row(*branch, table).map_err(Arc::from);
+                Program::Choice(branches.iter().map(row).collect())
+            }
+            (Some(_), _) => Program::Record(self.row(root, table)?),
+        };
+        if self.ops > MAX_OPS {
+            return Err("the schema is too complex".to_owned());
+        }
+        Ok(program)
+    }
+
+    fn row(&mut self, written: TypeId, table: &TableSchema) -> Result<RecordOp, String> {
+        let read = self.reader.as_ref().map(|reader| reader.root());
+        let pair = self.resolve(Pair { written, read })?;
+        check_type(self.seen(pair).kind.label(), table)?;
+        self.record(pair, &table.columns, "")
+    }
+
+    /// Treats a value that is not a record as a record with the one field `value`.
+    fn whole_value(&mut self, table: &TableSchema) -> Result<RecordOp, String> {
+        let only = |schema: &Schema| {
+            [Field {
+                name: VALUE.to_owned(),
+                aliases: Vec::new(),
+                type_id: schema.root(),
+                default: None,
+            }]
+        };
+        let read = self.reader.as_deref().map(only);
+        let seen = Arc::clone(self.reader.as_ref().unwrap_or(&self.writer));
+        if self.reader.is_some() && root_records(&seen).is_some() {
+            return Err("the reader schema is a record, and this schema is not".to_owned());
+        }
+        let label = seen.get(seen.root()).kind.label();
+        check_type(label, table)?;
+        let read = read.as_ref().map(<[Field; 1]>::as_slice);
+        self.fields(label, &only(&self.writer), read, &table.columns, "")
+    }
+
+    /// Narrows the reader's type to the branch that takes the writer's, which is not a union.
+    fn resolve(&mut self, pair: Pair) -> Result<Pair, String> {
+        let (Some(reader), Some(read)) = (&self.reader, pair.read) else {
+            return Ok(pair);
+        };
+        let (written, branches) = (self.writer.get(pair.written), reader.branches(&read));
+        self.ops += branches.len() / 16;
+        match choose(reader, branches, &written.kind) {
+            None => Err(format!(
+                "the reader's {} cannot read {written}",
+                reader.get(read)
+            )),
+            read => Ok(Pair { read, ..pair }),
+        }
+    }
+
+    /// The type as the columns see it: the reader's, or else the writer's.
+    fn seen(&self, pair: Pair) -> &Type {
+        self.read(pair)
+            .unwrap_or_else(|| self.writer.get(pair.written))
+    }
+
+    fn read(&self, pair: Pair) -> Option<&Type> {
+        Some(self.reader.as_ref()?.get(pair.read?))
+    }
+
+    fn written(&self, id: TypeId) -> Written {
+        let schema = Arc::clone(&self.writer);
+        Written { schema, id }
+    }
+
+    fn value(&mut self, pair: Pair, column: &Column, path: &str) -> Op {
+        self.try_value(pair, column, path)
+            .unwrap_or_else(|why| Op::Refuse(why.into()))
+    }
+
+    fn try_value(&mut self, pair: Pair, column: &Column, path: &str) -> Result<Op, String> {
+        self.ops += 1;
+        if self.ops > MAX_OPS {
+            return Err(String::new());
+        }
+        let writer = Arc::clone(&self.writer);
+        let written = writer.get(pair.written);
+        if let Kind::Union(branches) = &written.kind {
+            // JSON names the branch only if it prints the whole union.
+            let is_whole = column.column_type == ColumnType::Json
+                && column.nullable
+                && writer.value_branches(pair.written).len() > 1;
+            if is_whole {
+                return Ok(Op::Json(self.written(pair.written)));
+            }
+            let branch = |id: &TypeId| {
+                self.value(
+                    Pair {
+                        written: *id,
+                        ..pair
+                    },
+                    column,
+                    path,
+                )
+            };
+            return Ok(Op::Union(branches.iter().map(branch).collect()));
+        }
+        let pair = self.resolve(pair)?;
+        let inner = |written: &TypeId, read: Option<&Type>| Pair {
+            written: *written,
+            read: read.and_then(|read| match read.kind {
+                Kind::Array(inner) | Kind::Map(inner) => Some(inner),
+                _ => None,
+            }),
+        };
+        if let Some((index, member)) = self
+            .member(pair, column)
+            .filter(|_| !matches!(written.kind, Kind::Null))
+        {
+            let op = self.value(pair, member, &format!("{path}.{}", member.name));
+            return Ok(Op::Member(Box::new(Target { index, op })));
+        }
+        Ok(match (&written.kind, &column.column_type) {
+            (Kind::Null, _) if column.nullable => Op::Null,
+            (Kind::Null, _) => {
+                return Err("the column is required, but the value is null".to_owned());
+            }
+            (_, ColumnType::Json) => Op::Json(self.written(pair.written)),
+            (Kind::Array(items), ColumnType::List(element)) => {
+                let items = inner(items, self.read(pair));
+                Op::Array(Box::new(self.value(items, element, &format!("{path}[]"))))
+            }
+            (Kind::Map(values), ColumnType::Map(value)) => {
+                let values = inner(values, self.read(pair));
+                Op::Map(Box::new(self.value(values, value, &format!("{path}[]"))))
+            }
+            (Kind::Record(..), ColumnType::Struct(fields)) => {
+                Op::Record(self.record(pair, fields, &format!("{path}."))?)
+            }
+            (Kind::Enum(_, symbols), ColumnType::String) => self.symbols(symbols, pair),
+            (kind, wanted) => scalar(
+                kind,
+                written.logical.or_else(|| self.seen(pair).logical),
+                wanted,
+            )
+            .ok_or_else(|| format!("a column of type {wanted} cannot hold {written}"))?,
+        })
+    }
+
+    /// Finds the field for a value in a struct that stands for a union.
+    fn member<'c>(&mut self, pair: Pair, column: &'c Column) -> Option<(usize, &'c Column)> {
+        let ColumnType::Struct(members) = &column.column_type else {
+            return None;
+        };
+        self.ops += members.len() / 16;
+        let kind = &self.seen(pair).kind;
+        let (short, long) = member_names(kind);
+        let named = |name: &str| {
+            members
+                .iter()
+                .enumerate()
+                .find(|(_, member)| member.name == name)
+        };
+        let (index, member) = named(&long).or_else(|| named(short))?;
+        // A record with a field of its own name is the struct itself.
+        let is_own_field = matches!(kind, Kind::Record(_, fields)
+            if fields.iter().any(|field| field.name == member.name));
+        let is_union = !is_own_field && members.iter().all(|member| member.nullable);
+        is_union.then_some((index, member))
+    }
+
+    fn symbols(&mut self, written: &Symbols, pair: Pair) -> Op {
+        self.ops += written.all.len();
+        let Some(Kind::Enum(name, read)) = self.read(pair).map(|read| &read.kind) else {
+            return Op::Enum(
+                written
+                    .all
+                    .iter()
+                    .map(|symbol| Ok(symbol.as_str().into()))
+                    .collect(),
+            );
+        };
+        let known: std::collections::HashSet<_> = read.all.iter().collect();
+        let text = |symbol: &String| match known.get(symbol).copied().or(read.default.as_ref()) {
+            Some(symbol) => Ok(symbol.as_str().into()),
+            None => {
+                let name = &name.full;
+                Err(format!(
+                    "the reader's enum {name} has neither the symbol `{symbol}` nor a default"
+                )
+                .into())
+            }
+        };
+        Op::Enum(written.all.iter().map(text).collect())
+    }
+
+    fn record(&mut self, pair: Pair, columns: &[Column], prefix: &str) -> Result<RecordOp, String> {
+        fn fields_of(found: &Type) -> &[Field] {
+            match &found.kind {
+                Kind::Record(_, fields) => fields,
+                _ => &[],
+            }
+        }
+        let (writer, reader) = (Arc::clone(&self.writer), self.reader.clone());
+        let written = writer.get(pair.written);
+        let read = reader
+            .as_ref()
+            .zip(pair.read)
+            .map(|(reader, id)| reader.get(id));
+        let label = read.unwrap_or(written).kind.label();
+        self.fields(
+            label,
+            fields_of(written),
+            read.map(fields_of),
+            columns,
+            prefix,
+        )
+    }
+
+    /// Compiles the fields of the record type `label`.
+    fn fields(
+        &mut self,
+        label: &str,
+        written: &[Field],
+        read: Option<&[Field]>,
+        columns: &[Column],
+        prefix: &str,
+    ) -> Result<RecordOp, String> {
+        self.ops += written.len() + columns.len();
+        let seen = read.unwrap_or(written);
+        let (mut sources, mut destinations) = (HashMap::new(), HashMap::new());
+        for (field, position) in seen.iter().zip(pair_fields(seen, written)) {
+            if position.is_none() && field.default.is_none() {
+                let name = &field.name;
+                return Err(format!(
+                    "the record lacks `{name}`, and the reader has no default for it"
+                ));
+            }
+            let is_null = |reader: &Schema| reader.value_branches(field.type_id).is_empty();
+            if read.is_some() && self.reader.as_deref().is_some_and(is_null) {
+                destinations.extend(position.map(|position| (position, Destination::OnlyNull)));
+            }
+            sources.insert(field.name.as_str(), (field, position));
+        }
+        let mut absent = Vec::new();
+        for (index, column) in columns.iter().enumerate() {
+            let key = column.json_key();
+            let path = format!("{prefix}{key}");
+            match sources.get(key) {
+                Some((field, Some(position))) => {
+                    let read = read.map(|_| field.type_id);
+                    if let Some(written) = written.get(*position).map(|field| field.type_id) {
+                        let op = self.value(Pair { written, read }, column, &path);
+                        destinations.insert(*position, Destination::Column(Target { index, op }));
+                    }
+                }
+                Some((field, None)) => absent.push((index, self.default(field, column, &path)?)),
+                None if key == TYPE_FIELD && column.column_type == ColumnType::String => {
+                    let mut name = Vec::new();
+                    put_bytes(&mut name, label.as_bytes());
+                    absent.push((index, Fill::Constant(name.into(), Op::String)));
+                }
+                None if column.nullable => absent.push((index, Fill::Null)),
+                None => {
+                    return Err(format!(
+                        "column `{path}` is required, but the record lacks it"
+                    ));
+                }
+            }
+        }
+        let step = |(position, field)| self.step(field, destinations.remove(&position), prefix);
+        let steps = written.iter().enumerate().map(step).collect();
+        Ok(RecordOp { steps, absent })
+    }
+
+    fn step(&mut self, field: &Field, destination: Option<Destination>, prefix: &str) -> Step {
+        let mut quoted = String::new();
+        quote(&field.name, &mut quoted);
+        let (counters, kind) = (
+            &mut self.scratch.counters,
+            leftover_kind(self.scratch.rest.is_kept),
+        );
+        let destination = match destination {
+            Some(destination) => destination,
+            None if counters.has_room_for(&field.name) => {
+                Destination::Leftover(counters.number(kind, format!("{prefix}{}", field.name)))
+            }
+            None => Destination::Leftover(counters.others(kind)),
+        };
+        Step {
+            quoted: quoted.into(),
+            written: self.written(field.type_id),
+            destination,
+        }
+    }
+
+    /// Compiles the default of a reader's field, which is a value that the reader's own schema wrote.
+    fn default(&mut self, field: &Field, column: &Column, path: &str) -> Result<Fill, String> {
+        let Some(reader) = self.reader.clone() else {
+            return Ok(Fill::Null);
+        };
+        let bytes = reader
+            .default_of(field)
+            .map_err(|invalid| invalid.to_string())?;
+        let mut compiler = Compiler::new(reader, None, self.scratch);
+        compiler.ops = self.ops + bytes.as_ref().map_or(0, Vec::len) / 64;
+        let (written, read) = (field.type_id, None);
+        let op = compiler.value(Pair { written, read }, column, path);
+        self.ops = compiler.ops;
+        Ok(Fill::Constant(bytes.unwrap_or_default().into(), op))
+    }
+}
+
+fn check_type(label: &str, table: &TableSchema) -> Result<(), String> {
+    if is_among(&table.record_types, label) {
+        return Ok(());
+    }
+    let known = table.record_types.join("`, `");
+    Err(format!(
+        "the record's type is `{label}`, but the dataset holds `{known}` (see `records.types`)"
+    ))
+}
+
+/// Returns the operation for a type without types inside it, if the column can hold its values.
+fn scalar(kind: &Kind, logical: Option<Logical>, column: &ColumnType) -> Option<Op> {
+    use ColumnType as C;
+    let length = match kind {
+        Kind::Fixed(_, size) => Some(*size),
+        _ => None,
+    };
+    Some(match (kind, logical, column) {
+        (Kind::Boolean, _, C::Boolean) => Op::Boolean,
+        (Kind::Int | Kind::Long, _, _) => Op::Integer {
+            is_int: matches!(kind, Kind::Int),
+            rescale: rescale(logical, column)?,
+        },
+        (Kind::Float, _, C::Float32 | C::Float64) => Op::Float,
+        (Kind::Double, _, C::Float32 | C::Float64) => Op::Double,
+        (
+            Kind::Bytes | Kind::Fixed(..),
+            Some(Logical::Decimal(digits)),
+            C::Decimal { .. } | C::String,
+        ) => Op::Decimal(length, digits),
+        (Kind::Fixed(..), Some(Logical::Uuid), C::String) => Op::Uuid,
+        (_, Some(Logical::Duration), C::Struct(_)) if *column == duration_type() => Op::Duration,
+        (Kind::String, Some(Logical::Decimal(_)), _) => return None,
+        (Kind::String, _, C::String | C::Binary) => Op::String,
+        (Kind::Bytes, _, C::String) | (Kind::Bytes | Kind::Fixed(..), _, C::Binary) => {
+            Op::Bytes(length)
+        }
+        _ => return None,
+    })
+}
+
+/// Returns the conversion of an integer with this meaning for a column. A plain integer counts in the column's unit.
+fn rescale(logical: Option<Logical>, column: &ColumnType) -> Option<Rescale> {
+    use ColumnType as C;
+    use Logical::{LocalTimestamp, Time, Timestamp};
+    let wanted = match column {
+        C::Int32 | C::Int64 => return Some(Rescale::None),
+        C::Float32 | C::Float64 | C::Decimal { .. } => None,
+        C::Date => Some(Logical::Date),
+        C::TimeMs => Some(Time(Unit::Millis)),
+        C::TimeUs => Some(Time(Unit::Micros)),
+        C::TimestampMs => Some(Timestamp(Unit::Millis)),
+        C::TimestampUs => Some(Timestamp(Unit::Micros)),
+        C::TimestampNs => Some(Timestamp(Unit::Nanos)),
+        C::LocalTimestampMs => Some(LocalTimestamp(Unit::Millis)),
+        C::LocalTimestampUs => Some(LocalTimestamp(Unit::Micros)),
+        C::LocalTimestampNs => Some(LocalTimestamp(Unit::Nanos)),
+        _ => return None,
+    };
+    if logical.is_none() || wanted.is_none() || logical == wanted {
+        return Some(Rescale::None);
+    }
+    match (logical?, wanted?) {
+        (Time(from), Time(to))
+        | (Timestamp(from), Timestamp(to))
+        | (LocalTimestamp(from), LocalTimestamp(to)) => {
+            let (from, to) = (from.per_second(), to.per_second());
+            Some(if to > from {
+                Rescale::Multiply(to / from)
+            } else {
+                Rescale::Divide(from / to)
+            })
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,509 @@
+//! Runs a [`Program`] on one datum. After a problem some builders may have grown, and the caller truncates them.
+
+use std::sync::Arc;
+
+use broker_avro::binary::{Malformed, Reader};
+use broker_avro::logical::{Decimal, Unit, duration_parts};
+use broker_avro::schema::Kind as AvroKind;
+use broker_avro::to_json;
+use uuid::Uuid;
+
+use super::program::{Destination, Fill, Length, Op, Program, RecordOp, Rescale, Target, Written};
+use crate::decode::Fault;
+use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, Values};
+use crate::decode::object::{CELL_BYTES, FieldBuilder, ObjectBuilder, Scratch};
+use crate::untaken::Kind;
+
+/// The reason that a datum does not become a row.
+#[derive(Debug)]
+pub(super) enum Problem {
+    /// The bytes are not a value of the writer schema.
+    Malformed(Malformed),
+    /// The value is sound, but its column cannot hold it.
+    Misfit(Arc<str>),
+}
+
+type Done = Result<(), Problem>;
+
+impl From<Malformed> for Problem {
+    fn from(malformed: Malformed) -> Self {
+        Self::Malformed(malformed)
+    }
+}
+
+impl From<Fault> for Problem {
+    fn from(_: Fault) -> Self {
+        misfit("the column would grow beyond what one array may hold")
+    }
+}
+
+#[cold]
+fn misfit(why: &str) -> Problem {
+    Problem::Misfit(why.into())
+}
+
+/// The compiler chooses each operation for its column, so this indicates a bug.
+#[cold]
+fn other_column() -> Problem {
+    misfit("the column has another type than the decoder expects")
+}
+
+#[inline]
+pub(super) fn row(
+    program: &Program,
+    columns: &mut ObjectBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
+    let op = match program {
+        Program::Record(op) => op,
+        Program::Choice(choices) => chosen(choices, from)?,
+    };
+    record(op, columns, from, scratch)?;
+    Ok(from.end()?)
+}
+
+fn chosen<'c, T>(
+    choices: &'c [Result<T, Arc<str>>],
+    from: &mut Reader<'_>,
+) -> Result<&'c T, Problem> {
+    let choice = from.choice(choices)?.as_ref();
+    choice.map_err(|why| Problem::Misfit(Arc::clone(why)))
+}
+
+fn record(
+    op: &RecordOp,
+    object: &mut ObjectBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
+    let rest_start = scratch.rest.len();
+    for step in &op.steps {
+        let leftover = scratch.rest.len();
+        let done = match &step.destination {
+            Destination::Column(Target { index, op }) => {
+                let field = object.fields.get_mut(*index).ok_or_else(other_column)?;
+                member(op, &step.written, field, from, scratch)
+            }
+            Destination::Leftover(counter) => leave(&step.written, *counter, from, scratch),
+            Destination::OnlyNull if took_null(&step.written, from)? => Ok(()),
+            Destination::OnlyNull => Err(misfit("the reader allows only null")),
+        };
+        done.inspect_err(|_| scratch.path.push(step.quoted.trim_matches('"').to_owned()))?;
+        if scratch.rest.len() > leftover {
+            scratch.rest.make_member(rest_start, leftover, &step.quoted);
+        }
+    }
+    scratch.rest.close(rest_start, '}');
+    for (index, fill) in &op.absent {
+        let field = object.fields.get_mut(*index).ok_or_else(other_column)?;
+        match fill {
+            Fill::Null => field.column.push_null(),
+            Fill::Constant(bytes, op) => constant(bytes, op, &mut field.column, scratch)
+                .inspect_err(|_| scratch.path.push(field.key.to_string()))?,
+        }
+    }
+    object.end_row();
+    Ok(())
+}
+
+/// Reads a field into its column. A guessed column passes a value that it cannot hold to the rest.
+#[inline(always)]
+fn member(
+    op: &Op,
+    written: &Written,
+    field: &mut FieldBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
+    let (start, rows) = (from.clone(), field.column.len());
+    let mark = scratch.mark();
+    match value(op, &mut field.column, from, scratch) {
+        Ok(()) if scratch.rounded == 0 => {}
+        Ok(()) => {
+            let rounded = std::mem::take(&mut scratch.rounded);
+            field.count(Kind::RoundedIntegers, rounded, &mut scratch.counters);
+        }
+        Err(Problem::Misfit(_)) if field.is_guessed => {
+            scratch.rewind_to(mark);
+            scratch.unknown_fields += 1;
+            field.column.truncate(rows);
+            field.column.push_null();
+            field.count(Kind::MisfitValues, 1, &mut scratch.counters);
+            *from = start;
+            to_json::print(&written.schema, written.id, from, &mut scratch.rest.text)?;
+        }
+        Err(problem) => return Err(problem),
+    }
+    Ok(())
+}
+
+/// Reads a field that no column takes. A null carries no information, and is neither kept nor counted.
+fn leave(written: &Written, counter: usize, from: &mut Reader<'_>, scratch: &mut Scratch) -> Done {
+    let Written { schema, id } = written;
+    if took_null(written, from)? {
+        return Ok(());
+    }
+    scratch.unknown_fields += 1;
+    scratch.counters.hits.push(counter);
+    if scratch.rest.is_kept {
+        Ok(to_json::print(schema, *id, from, &mut scratch.rest.text)?)
+    } else {
+        Ok(to_json::skip(schema, *id, from)?)
+    }
+}
+
+/// Moves past the next value if it is null.
+fn took_null(Written { schema, id }: &Written, from: &mut Reader<'_>) -> Result<bool, Malformed> {
+    let mut after = from.clone();
+    let id = match &schema.get(*id).kind {
+        AvroKind::Union(branches) => after.choice(branches)?,
+        _ => id,
+    };
+    let is_null = matches!(schema.get(*id).kind, AvroKind::Null);
+    if is_null {
+        *from = after;
+    }
+    Ok(is_null)
+}
+
+fn constant(bytes: &[u8], op: &Op, column: &mut ColumnBuilder, scratch: &mut Scratch) -> Done {
+    add_cells(bytes.len() / CELL_BYTES, scratch)?;
+    // The record never held this value, so nothing of it is left over.
+    let mark = scratch.mark();
+    nested(op, column, &mut Reader::new(bytes), scratch)?;
+    scratch.rewind_to(mark);
+    Ok(())
+}
+
+fn add_cells(cells: usize, scratch: &mut Scratch) -> Result<(), Malformed> {
+    scratch
+        .add_cells(cells)
+        .then_some(())
+        .ok_or(Malformed::TooMany)
+}
+
+/// [`value`] as a call, for recursion.
+#[inline(never)]
+fn nested(
+    op: &Op,
+    column: &mut ColumnBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
+    value(op, column, from, scratch)
+}
+
+#[inline(always)]
+fn value(
+    op: &Op,
+    column: &mut ColumnBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
+    let op = match op {
+        Op::Union(branches) => from.choice(branches)?,
+        op => op,
+    };
+    match (op, &mut column.values) {
+        (Op::String, Values::String(values) | Values::Binary(values)) => {
+            let bytes = from.bytes()?;
+            if !bytes.is_ascii() {
+                simdutf8::basic::from_utf8(bytes).map_err(|_| Malformed::Utf8)?;
+            }
+            values.push(bytes)?;
+        }
+        (Op::Integer { is_int, rescale }, values) => {
+            let number = if *is_int {
+                from.int()?.into()
+            } else {
+                from.long()?
+            };
+            match (rescale, values) {
+                (Rescale::None, Values::Int64(values) | Values::TimestampMs(values)) => {
+                    values.push(number);
+                }
+                (_, values) => integer(rescaled(number, *rescale)?, values, scratch)?,
+            }
+        }
+        (Op::Boolean, Values::Boolean(values)) => values.append(from.boolean()?),
+        (Op::Double, Values::Float64(values)) => values.push(from.double()?),
+        (Op::Null, _) => {
+            column.push_null();
+            return Ok(());
+        }
+        (Op::Json(written), _) => return json(written, column, from, scratch),
+        (op, values) => uncommon(op, values, from, scratch)?,
+    }
+    column.mark_valid();
+    Ok(())
+}
+
+fn uncommon(op: &Op, values: &mut Values, from: &mut Reader<'_>, scratch: &mut Scratch) -> Done {
+    match (op, values) {
+        (Op::Record(op), Values::Struct(inner)) => record(op, &mut inner.object, from, scratch)?,
+        (Op::Member(target), Values::Struct(inner)) => {
+            branch(target, &mut inner.object, from, scratch)?;
+        }
+        (Op::Array(op), Values::List(list)) => array(op, list, from, scratch)?,
+        (Op::Map(op), Values::Map(entries)) => map(op, entries, from, scratch)?,
+        (Op::Enum(symbols), Values::String(values)) => {
+            let symbol = chosen(symbols, from)?;
+            add_cells(symbol.len() / CELL_BYTES, scratch)?;
+            values.push(symbol.as_bytes())?;
+        }
+        (Op::Float, Values::Float32(values)) => values.push(from.float()?),
+        (Op::Float, Values::Float64(values)) => values.push(from.float()?.into()),
+        (Op::Double, Values::Float32(values)) => values.push(narrowed(from.double()?)?),
+        (Op::Bytes(length), Values::Binary(values)) => values.push(bytes(*length, from)?)?,
+        (Op::Bytes(length), Values::String(values)) => {
+            let text = simdutf8::basic::from_utf8(bytes(*length, from)?);
+            values.push(
+                text.map_err(|_| misfit("the bytes are not UTF-8"))?
+                    .as_bytes(),
+            )?;
+        }
+        (
+            Op::Decimal(length, written),
+            Values::Decimal {
+                values,
+                precision,
+                scale,
+            },
+        ) => {
+            let unscaled = unscaled(bytes(*length, from)?, *written)?;
+            values.push(decimal(unscaled, written.scale, (*precision, *scale))?);
+        }
+        (Op::Decimal(length, written), Values::String(values)) => {
+            let text = written
+                .text(bytes(*length, from)?)
+                .ok_or(Malformed::Decimal)?;
+            add_cells(text.len() / CELL_BYTES, scratch)?;
+            values.push(text.as_bytes())?;
+        }
+        (Op::Uuid, Values::String(values)) => {
+            let uuid = Uuid::from_bytes(from.array()?).hyphenated();
+            values.push(uuid.encode_lower(&mut Uuid::encode_buffer()).as_bytes())?;
+        }
+        (Op::Duration, Values::Struct(inner)) => {
+            for (field, part) in inner
+                .object
+                .fields
+                .iter_mut()
+                .zip(duration_parts(from.fixed(12)?))
+            {
+                integer(part.into(), &mut field.column.values, scratch)?;
+                field.column.mark_valid();
+            }
+            inner.object.end_row();
+        }
+        (Op::Refuse(why), _) => return Err(Problem::Misfit(Arc::clone(why))),
+        _ => return Err(other_column()),
+    }
+    Ok(())
+}
+
+fn bytes<'a>(length: Length, from: &mut Reader<'a>) -> Result<&'a [u8], Malformed> {
+    match length {
+        Some(size) => from.fixed(size),
+        None => from.bytes(),
+    }
+}
+
+fn json(
+    written: &Written,
+    column: &mut ColumnBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
+    let mut text = std::mem::take(&mut scratch.unescaped);
+    text.clear();
+    to_json::print(&written.schema, written.id, from, &mut text)?;
+    add_cells(text.len() / CELL_BYTES, scratch)?;
+    let Values::Json(values) = &mut column.values else {
+        return Err(other_column());
+    };
+    if text == "null" {
+        column.push_null();
+    } else {
+        values.push(text.as_bytes())?;
+        column.mark_valid();
+    }
+    scratch.unescaped = text;
+    Ok(())
+}
+
+fn branch(
+    target: &Target,
+    members: &mut ObjectBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
+    for (index, field) in members.fields.iter_mut().enumerate() {
+        if index != target.index {
+            field.column.push_null();
+            continue;
+        }
+        let start = scratch.rest.len();
+        nested(&target.op, &mut field.column, from, scratch)
+            .inspect_err(|_| scratch.path.push(field.key.to_string()))?;
+        name_leftover(start, start, &field.key, scratch);
+        scratch.rest.close(start, '}');
+    }
+    members.end_row();
+    Ok(())
+}
+
+/// Makes the rest from `value` on, if there is any, a member of the object that begins at `object`.
+fn name_leftover(object: usize, value: usize, key: &str, scratch: &mut Scratch) {
+    if scratch.rest.len() > value {
+        let mut quoted = String::new();
+        to_json::quote(key, &mut quoted);
+        scratch.rest.make_member(object, value, &quoted);
+    }
+}
+
+fn array(op: &Op, list: &mut ListBuilder, from: &mut Reader<'_>, scratch: &mut Scratch) -> Done {
+    let (rest_start, mut passed) = (scratch.rest.len(), 0);
+    from.items(|from| {
+        add_cells(list.cells, scratch)?;
+        let leftover = scratch.rest.len();
+        value(op, &mut list.element, from, scratch)
+            .inspect_err(|_| scratch.path.push("[]".to_owned()))?;
+        if scratch.rest.len() > leftover {
+            scratch
+                .rest
+                .make_element(rest_start, leftover, std::mem::take(&mut passed));
+        } else {
+            passed += 1;
+        }
+        Done::Ok(())
+    })?;
+    scratch.rest.close(rest_start, ']');
+    Ok(list.close_list()?)
+}
+
+fn map(op: &Op, entries: &mut MapBuilder, from: &mut Reader<'_>, scratch: &mut Scratch) -> Done {
+    let rest_start = scratch.rest.len();
+    from.items(|from| {
+        add_cells(entries.list.cells + 1, scratch)?;
+        let (key, leftover) = (from.string()?, scratch.rest.len());
+        entries.keys.push(key.as_bytes())?;
+        nested(op, &mut entries.list.element, from, scratch)
+            .inspect_err(|_| scratch.path.push("[]".to_owned()))?;
+        name_leftover(rest_start, leftover, key, scratch);
+        Done::Ok(())
+    })?;
+    if entries.repeats_a_key() {
+        return Err(misfit("the map has a key twice"));
+    }
+    scratch.rest.close(rest_start, '}');
+    Ok(entries.list.close_list()?)
+}
+
+fn rescaled(ticks: i64, rescale: Rescale) -> Result<i64, Problem> {
+    match rescale {
+        Rescale::None => Ok(ticks),
+        Rescale::Multiply(factor) => ticks.checked_mul(factor).ok_or_else(|| out_of_range(ticks)),
+        Rescale::Divide(factor) if ticks % factor == 0 => Ok(ticks / factor),
+        Rescale::Divide(_) => Err(misfit(&format!(
+            "the time {ticks} is finer than the column's unit"
+        ))),
+    }
+}
+
+#[cold]
+fn out_of_range(number: impl std::fmt::Display) -> Problem {
+    misfit(&format!("{number} is out of the column's range"))
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "the casts back to integers detect rounding"
+)]
+fn integer(number: i64, values: &mut Values, scratch: &mut Scratch) -> Done {
+    let narrow = || i32::try_from(number).map_err(|_| out_of_range(number));
+    let in_day = |unit: Unit| (0..unit.per_day()).contains(&number);
+    let mut note_rounding = |kept: i128| {
+        if kept != i128::from(number) {
+            scratch.rounded += 1;
+            scratch.rest.push(&number.to_string());
+        }
+    };
+    match values {
+        Values::Int32(values) | Values::Date(values) => values.push(narrow()?),
+        Values::Int64(values)
+        | Values::TimestampMs(values)
+        | Values::TimestampUs(values)
+        | Values::TimestampNs(values)
+        | Values::LocalTimestamp(values, _) => values.push(number),
+        Values::TimeMs(values) if in_day(Unit::Millis) => values.push(narrow()?),
+        Values::TimeUs(values) if in_day(Unit::Micros) => values.push(number),
+        Values::TimeMs(_) | Values::TimeUs(_) => return Err(out_of_range(number)),
+        Values::Float32(values) => {
+            values.push(number as f32);
+            note_rounding(number as f32 as i128);
+        }
+        Values::Float64(values) => {
+            values.push(number as f64);
+            note_rounding(number as f64 as i128);
+        }
+        Values::Decimal {
+            values,
+            precision,
+            scale,
+        } => {
+            values.push(decimal(number.into(), 0, (*precision, *scale))?);
+        }
+        _ => return Err(other_column()),
+    }
+    Ok(())
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "the result is compared with the original"
+)]
+fn narrowed(wide: f64) -> Result<f32, Problem> {
+    let narrow = wide as f32;
+    if f64::from(narrow) == wide || wide.is_nan() {
+        return Ok(narrow);
+    }
+    Err(misfit(&format!("a float32 cannot hold {wide:?} exactly")))
+}
+
+/// Reads a two's complement of any length, and checks it against the writer's precision.
+fn unscaled(bytes: &[u8], written: Decimal) -> Result<i128, Problem> {
+    let sign = bytes.first().ok_or(Malformed::Decimal)?.cast_signed() >> 7;
+    let push = |value: i128, byte: &u8| Some(value.checked_mul(256)? | i128::from(*byte));
+    match (
+        bytes.iter().try_fold(i128::from(sign), push),
+        10_u128.checked_pow(written.precision),
+    ) {
+        (Some(value), limit) if limit.is_none_or(|limit| value.unsigned_abs() < limit) => Ok(value),
+        (None, None) => Err(misfit("the decimal has more than 38 digits")),
+        _ => Err(Malformed::Decimal.into()),
+    }
+}
+
+/// Converts an unscaled value exactly to a column's precision and scale.
+fn decimal(
+    unscaled: i128,
+    written_scale: u32,
+    (precision, scale): (u8, u8),
+) -> Result<i128, Problem> {
+    let factor = 10_i128.checked_pow(written_scale.abs_diff(scale.into()));
+    let value = match factor {
+        _ if unscaled == 0 => Some(0),
+        Some(factor) if u32::from(scale) >= written_scale => unscaled.checked_mul(factor),
+        Some(factor) if unscaled % factor == 0 => Some(unscaled / factor),
+        _ => None,
+    };
+    value
+        .filter(|value| value.unsigned_abs() < 10_u128.saturating_pow(precision.into()))
+        .ok_or_else(|| {
+            misfit(&format!(
+                "the value does not fit a decimal({precision},{scale}) exactly"
+            ))
+        })
+}

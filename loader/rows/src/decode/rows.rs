@@ -1,0 +1,109 @@
+//! The rows that a decoder has appended: each record adds one whole row or nothing.
+
+use arrow_array::ArrayRef;
+use arrow_schema::ArrowError;
+
+use super::Reject;
+use super::builder::{ColumnBuilder, Values};
+use super::object::{ObjectBuilder, Scratch};
+use crate::schema::{ColumnType, TableSchema};
+
+/// The builders of a schema's columns and of its rest column.
+#[derive(Debug)]
+pub(super) struct RowBuilder {
+    columns: ObjectBuilder,
+    rest: Option<ColumnBuilder>,
+    pub(super) scratch: Scratch,
+}
+
+impl RowBuilder {
+    pub(super) fn new(schema: &TableSchema) -> Self {
+        let rest = schema.rest_column.as_ref();
+        Self {
+            columns: ObjectBuilder::new(&schema.columns, String::new()),
+            rest: rest.map(|_| ColumnBuilder::new(&ColumnType::String)),
+            scratch: Scratch::new(rest.is_some()),
+        }
+    }
+
+    /// Lets the column at `index` pass values that it cannot hold to the rest column, if there is one.
+    pub(super) fn mark_guessed(&mut self, index: usize) {
+        if self.rest.is_some() {
+            self.columns.mark_guessed(index);
+        }
+    }
+
+    /// Appends the row that `read` fills, and returns its number of unknown fields. If `read` gives a reason
+    /// instead, removes whatever it has filled.
+    #[inline]
+    pub(super) fn append(
+        &mut self,
+        read: impl FnOnce(&mut ObjectBuilder, &mut Scratch) -> Result<(), String>,
+    ) -> Result<u64, Reject> {
+        let rows = self.len();
+        self.scratch.start_record();
+        match read(&mut self.columns, &mut self.scratch).and_then(|()| self.push_rest()) {
+            Ok(()) => Ok(self.scratch.unknown_fields),
+            Err(reason) => {
+                self.columns.truncate(rows);
+                if let Some(column) = &mut self.rest {
+                    column.truncate(rows);
+                }
+                Err(Reject { reason })
+            }
+        }
+    }
+
+    #[inline]
+    fn push_rest(&mut self) -> Result<(), String> {
+        let text = &self.scratch.rest.text;
+        match &mut self.rest {
+            Some(column) if text.is_empty() => column.push_null(),
+            Some(column) => {
+                if let Values::String(values) = &mut column.values {
+                    let pushed = values.push(text.as_bytes());
+                    pushed
+                        .map_err(|_| "the rest column would grow beyond what one array may hold")?;
+                }
+                column.mark_valid();
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Appends a row whose only column, if it has one, holds `value`.
+    pub(super) fn append_whole(&mut self, value: &[u8]) -> Result<u64, Reject> {
+        self.append(|columns, _| {
+            for field in &mut columns.fields {
+                field.column.push_bytes(Some(value));
+            }
+            columns.end_row();
+            Ok(())
+        })
+    }
+
+    pub(super) fn push_nulls(&mut self) {
+        self.columns.push_nulls();
+        if let Some(column) = &mut self.rest {
+            column.push_null();
+        }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.columns.len()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.columns.bytes() + self.rest.as_ref().map_or(0, ColumnBuilder::bytes)
+    }
+
+    /// Returns one array per column, with the rest column last, and resets the builders.
+    pub(super) fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
+        let mut arrays = self.columns.finish()?;
+        if let Some(column) = &mut self.rest {
+            arrays.push(column.finish()?);
+        }
+        Ok(arrays)
+    }
+}
