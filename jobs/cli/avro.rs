@@ -9,7 +9,7 @@ use broker_avro::{from_json, to_json};
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Headers;
-use broker_registry::client::{Registry, RegistryConfig, Timeouts, read_schema_file};
+use broker_registry::client::{Registry, RegistryConfig, Timeouts, parsed, read_schema_file};
 use clap::{Args, ValueEnum};
 
 use super::Brokers;
@@ -24,9 +24,10 @@ pub(super) struct SchemaSource {
     /// URL of the schema registry. Its other settings are in `[registry]` of the client's file.
     #[arg(long, value_name = "URL")]
     registry: Option<String>,
-    /// The way in which a record names its Avro schema. `single-object` and `bare` need no registry.
-    #[arg(long, default_value = "registry")]
-    framing: FramingArgument,
+    /// The way in which a record names its Avro schema. `single-object` and `bare` need no registry
+    /// [default: registry].
+    #[arg(long)]
+    framing: Option<FramingArgument>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -38,13 +39,13 @@ enum FramingArgument {
 
 impl SchemaSource {
     /// Returns true if one of the arguments was given.
-    pub(super) fn is_given(&self) -> bool {
-        self.registry.is_some() || self.framing != FramingArgument::Registry
+    pub(super) const fn is_given(&self) -> bool {
+        self.registry.is_some() || self.framing.is_some()
     }
 
     fn open(&self, brokers: &Brokers) -> Result<(Framing, Option<Registry>), Failure> {
         let config = registry_config(brokers, self.registry.as_deref())?;
-        let framing = match (self.framing, &config) {
+        let framing = match (self.framing.unwrap_or(FramingArgument::Registry), &config) {
             (FramingArgument::Bare, _) => Framing::Bare,
             (FramingArgument::SingleObject, _) => Framing::SingleObject,
             (FramingArgument::Registry, Some(config)) => config.kind.framing(),
@@ -113,7 +114,7 @@ impl Encoder {
                     Some(latest.id),
                 )
             }
-            Some(registry) if source.framing == FramingArgument::Registry => {
+            Some(registry) if !matches!(framing, Framing::Bare | Framing::SingleObject) => {
                 let (text, schema) = read_schema_file(path).await?;
                 let subject = subject.map_or_else(|| format!("{topic}-value"), str::to_owned);
                 (schema, Some(registry.register(&subject, &text.text).await?))
@@ -208,12 +209,8 @@ impl Decoder {
             if self.known.len() >= MAX_KNOWN {
                 self.known.clear();
             }
-            let found = registry.lookup(id).await?;
-            let parsed = found.and_then(|text| {
-                text.parse()
-                    .map_err(|why| format!("{id} is invalid: {why}"))
-            });
-            self.known.insert(id, parsed);
+            self.known
+                .insert(id, parsed(id, registry.lookup(id).await?));
         }
         Ok(match self.known.get(&id) {
             Some(schema) => schema.as_ref().map_err(Clone::clone).and_then(print),

@@ -83,6 +83,10 @@ async fn serve(
     } = config;
     let listeners = Listeners::bind(&config).await.map_err(broker_failure)?;
     let address = listeners.local_addr()?;
+    let registry = match registry {
+        Some(section) => Some((Server::bind(&section.listen).await?, section)),
+        None => None,
+    };
     let broker = Broker::open(config).map_err(broker_failure)?;
     let mut readiness = broker.readiness();
     let reloader = broker.reloader();
@@ -111,11 +115,11 @@ async fn serve(
         served
     };
     let registering = async {
-        let Some(registry) = registry else {
+        let Some((server, section)) = registry else {
             return Ok(());
         };
         // A broker without the registry that its file asks for would fail its producers one by one.
-        let served = serve_registry(registry, address, stop_mirrors.clone()).await;
+        let served = serve_registry(server, section, address, stop_mirrors.clone()).await;
         served.inspect_err(|_| stop.cancel())
     };
     let serving = async {
@@ -131,6 +135,7 @@ async fn serve(
 
 /// Runs the registry as a client of the broker at `address`.
 async fn serve_registry(
+    server: Server,
     registry: RegistrySection,
     mut address: SocketAddr,
     stop: CancellationToken,
@@ -145,11 +150,11 @@ async fn serve_registry(
         _ => {}
     }
     let RegistrySection {
-        listen,
         topic,
         mut brokers,
         tls,
         sasl,
+        ..
     } = registry;
     if brokers.is_empty() {
         brokers.push(address.to_string());
@@ -160,10 +165,7 @@ async fn serve_registry(
         sasl,
         ..ClientConfig::default()
     };
-    Ok(Server::bind(&listen)
-        .await?
-        .serve(client, topic_name(&topic)?, stop)
-        .await?)
+    Ok(server.serve(client, topic_name(&topic)?, stop).await?)
 }
 
 /// Converts a broker's error into a failure of the command.

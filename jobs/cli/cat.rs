@@ -279,6 +279,7 @@ impl Printer {
             if self.left == Some(0) {
                 return Ok(false);
             }
+            self.left = self.left.map(|left| left - 1);
             let mut decoded = None;
             if let (Some(decoder), Some(value)) = (&mut self.decoder, record.value) {
                 match decoder.decode(value, record.headers).await? {
@@ -316,7 +317,6 @@ impl Printer {
             if !self.out.write_line(line)? {
                 return Ok(false);
             }
-            self.left = self.left.map(|left| left - 1);
         }
         Ok(true)
     }

@@ -12,6 +12,7 @@ use broker_client::protocol::record::Compression;
 use broker_client::protocol::saved_text::bytes_without_bom;
 use broker_client::{ProducerConfig, ProducerRecord};
 use clap::{Args, ValueEnum};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use self::deliveries::Deliveries;
@@ -231,12 +232,12 @@ impl Produce {
                 )
             };
             let text = str::from_utf8(value).map_err(|_| bad("it is not UTF-8".to_owned()))?;
-            record.value = Some(
-                encoder
-                    .encode(text)
-                    .map_err(|misfit| bad(misfit.to_string()))?
-                    .into(),
-            );
+            let encoded = encoder.encode(text);
+            if encoded.is_err() && serde_json::from_str::<IgnoredAny>(text).is_err() {
+                // This has advice for arrays and pretty-printed JSON.
+                json_object(value)?;
+            }
+            record.value = Some(encoded.map_err(|misfit| bad(misfit.to_string()))?.into());
             if self.key.is_none() && self.timestamp.is_none() {
                 return Ok(record);
             }

@@ -51,6 +51,8 @@ pub struct Reader<'a> {
     rest: &'a [u8],
     /// The values that the datum may still hold.
     allowance: usize,
+    /// The size of the whole datum.
+    pub(crate) size: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -60,6 +62,7 @@ impl<'a> Reader<'a> {
     pub const fn new(datum: &'a [u8]) -> Self {
         Self {
             rest: datum,
+            size: datum.len(),
             allowance: datum
                 .len()
                 .saturating_mul(VALUES_PER_BYTE)

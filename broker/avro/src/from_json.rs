@@ -148,6 +148,22 @@ impl<'a> Encoder<'a> {
         if is_optional {
             // `to_json` names no branch here, so an object with one key is most likely the value itself.
             tries.reverse();
+        } else if !self.in_default {
+            // A float takes any number, and rounds it.
+            let rounds = |id| {
+                (
+                    matches!(kind(id), Kind::Float),
+                    matches!(kind(id), Kind::Double),
+                )
+            };
+            let plain = tries
+                .iter()
+                .position(|(.., text)| *text == json)
+                .unwrap_or(tries.len());
+            tries
+                .split_at_mut(plain)
+                .1
+                .sort_by_key(|(_, id, _)| rounds(*id));
         }
         let start = out.len();
         let mut first = None;
@@ -202,6 +218,9 @@ impl<'a> Encoder<'a> {
                 .ok()
                 .or_else(|| logical?.parse_time(&text(json)?))
         };
+        if let Some(Logical::Time(unit)) = logical {
+            integer().filter(|ticks| (0..unit.per_day()).contains(ticks))?;
+        }
         match &wanted.kind {
             Kind::Null if json == "null" => {}
             Kind::Boolean => out.push(json.parse::<bool>().ok()?.into()),

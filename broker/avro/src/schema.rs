@@ -8,8 +8,9 @@ use serde_json::Value;
 use thiserror::Error;
 
 pub use self::canonical::normalised;
-use crate::from_json;
+use crate::binary::Reader;
 use crate::logical::Logical;
+use crate::{from_json, to_json};
 
 /// The size limit of a schema's text, together with its references.
 pub const MAX_SCHEMA_BYTES: usize = 4 << 20;
@@ -183,6 +184,28 @@ impl Schema {
         Ok(())
     }
 
+    /// Like [`Self::validate`], but also checks each default against its logical type. Other implementations accept
+    /// `"0.00"` for a decimal, and read the bytes of that text as the number.
+    ///
+    /// # Errors
+    /// Names the first mistake.
+    pub fn validate_as_reader(&self) -> Result<(), InvalidSchema> {
+        self.validate()?;
+        let fields = self.types.iter().flat_map(|found| found.kind.fields());
+        for field in fields {
+            if let Some(bytes) = self.default_of(field)? {
+                let printed = to_json::print(
+                    self,
+                    field.type_id,
+                    &mut Reader::new(&bytes),
+                    &mut String::new(),
+                );
+                printed.map_err(|why| invalid_default(field, &why))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the default of a field in the binary encoding of the field's type.
     ///
     /// # Errors
@@ -192,13 +215,17 @@ impl Schema {
             return Ok(None);
         };
         let encoded = from_json::encode_default(self, field.type_id, default);
-        encoded.map(Some).map_err(|misfit| {
-            let name = &field.name;
-            InvalidSchema(format!(
-                "the default of field `{name}` is invalid: {misfit}"
-            ))
-        })
+        encoded
+            .map(Some)
+            .map_err(|misfit| invalid_default(field, &misfit))
     }
+}
+
+fn invalid_default(field: &Field, why: &dyn std::fmt::Display) -> InvalidSchema {
+    InvalidSchema(format!(
+        "the default of field `{}` is invalid: {why}",
+        field.name
+    ))
 }
 
 fn check_spelling(name: &str) -> Result<(), InvalidSchema> {
@@ -259,6 +286,15 @@ impl Kind {
         match self {
             Self::Record(name, _) | Self::Enum(name, _) | Self::Fixed(name, _) => Some(name),
             _ => None,
+        }
+    }
+
+    /// The fields of a record; none for any other type.
+    #[must_use]
+    pub fn fields(&self) -> &[Field] {
+        match self {
+            Self::Record(_, fields) => fields,
+            _ => &[],
         }
     }
 

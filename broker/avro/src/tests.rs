@@ -111,6 +111,21 @@ fn json_that_does_not_fit_is_named() {
 }
 
 #[test]
+fn a_plain_number_takes_the_branch_that_rounds_least() {
+    let schema = parse(json!(["float", "double", "long"]));
+    for (text, printed) in [
+        ("16777217", r#"{"long":16777217}"#),
+        ("0.1", r#"{"double":0.1}"#),
+        (r#"{"float":1}"#, r#"{"float":1.0}"#),
+    ] {
+        assert_eq!(
+            to_json::datum(&schema, &encode(&schema, text).unwrap()).unwrap(),
+            printed
+        );
+    }
+}
+
+#[test]
 fn decimals_are_exact_or_refused() {
     let decimal = Decimal {
         precision: 4,
@@ -197,6 +212,11 @@ fn small_inputs_cannot_take_endless_time_or_stack() {
             .to_string()
             .contains("128 deep")
     );
+    for (space, problem) in [(500_000, "the limit is 1024"), (1_000, "more than 16 MiB")] {
+        let repeating = json!({"type": "fixed", "size": 1, "name": "F", "namespace": "n".repeat(space), "aliases": vec!["a"; 100_000]});
+        let refused = SchemaText::new(repeating.to_string()).parse().unwrap_err();
+        assert!(refused.to_string().contains(problem), "{refused}");
+    }
     let doubling = chain(100, 2).parse().unwrap();
     assert_eq!(to_json::datum(&doubling, &[]), Err(Malformed::TooMany));
     assert_eq!(compatibility::check(&doubling, &doubling), Ok(()));
@@ -216,10 +236,25 @@ fn small_inputs_cannot_take_endless_time_or_stack() {
 }
 
 #[test]
+fn a_small_value_is_printed_after_a_large_one() {
+    let (schema, mut text) = (parse(json!("string")), String::new());
+    let datum = [
+        encode(&schema, &json!("x".repeat(9 << 20)).to_string()).unwrap(),
+        vec![0],
+    ]
+    .concat();
+    let mut from = Reader::new(&datum);
+    for _ in 0..2 {
+        to_json::print(&schema, schema.root(), &mut from, &mut text).unwrap();
+    }
+    assert!(text.ends_with(r#"x""""#));
+}
+
+#[test]
 fn normalisation_ignores_spelling_and_keeps_meaning() {
     let one = r#"{"fields": [{"type": {"type": "int"}, "name": "n", "default": 1},
-        {"name": "next", "type": ["null", "R"]}], "name": "a.R", "type": "record"}"#;
-    let other = r#"{"type":"record","name":"R","namespace":"a","fields":[{"name":"n","type":"int","default":1},{"name":"next","type":["null","a.R"]}]}"#;
+        {"name": "next", "type": ["null", "a.R"]}], "name": "a.R", "type": "record"}"#;
+    let other = r#"{"type":"record","name":"R","namespace":"a","fields":[{"name":"n","type":"int","default":1},{"name":"next","type":["null","R"]}]}"#;
     assert_eq!(normalised(one).unwrap(), other);
     assert_eq!(normalised(other).unwrap(), other);
 }

@@ -14,7 +14,7 @@ use crate::binary::{Malformed, Reader};
 use crate::logical::{DURATION_PARTS, Logical, duration_parts};
 use crate::schema::{Kind, Schema, Type, TypeId};
 
-/// The text that a value may expand to, beyond [`TEXT_PER_BYTE`]. Field names are repeated for every item.
+/// The text that a datum may expand to, beyond [`TEXT_PER_BYTE`]. Field names are repeated for every item.
 const FREE_TEXT_BYTES: usize = 8 << 20;
 const TEXT_PER_BYTE: usize = 32;
 
@@ -74,7 +74,7 @@ pub fn print(
     from: &mut Reader<'_>,
     out: &mut String,
 ) -> Result<(), Malformed> {
-    let room = from.rest().len().saturating_mul(TEXT_PER_BYTE);
+    let room = from.size.saturating_mul(TEXT_PER_BYTE);
     let limit = room.saturating_add(FREE_TEXT_BYTES);
     Printer { schema, out, limit }.value(id, from, 0)
 }

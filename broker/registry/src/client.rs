@@ -11,7 +11,7 @@ mod http;
 use std::collections::HashSet;
 
 use broker_avro::framing::SchemaId;
-use broker_avro::schema::{MAX_SCHEMA_BYTES, SchemaText};
+use broker_avro::schema::{MAX_SCHEMA_BYTES, Schema, SchemaText};
 use futures::future::BoxFuture;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -25,6 +25,16 @@ use crate::{MAX_REFERENCES, Reference};
 
 /// An Avro schema, or the reason that there is none.
 pub type Lookup = Result<SchemaText, String>;
+
+/// Parses the result of looking `id` up.
+///
+/// # Errors
+/// Returns the reason that records with this id cannot be decoded.
+pub fn parsed(id: SchemaId, lookup: Lookup) -> Result<Schema, String> {
+    lookup?
+        .parse()
+        .map_err(|why| format!("{id} is invalid: {why}"))
+}
 
 /// One version of a subject.
 #[derive(Debug, Clone)]

@@ -317,6 +317,11 @@ impl JobConfig {
             self.output.format == FileFormat::Avro || self.output.avro == AvroOptions::default(),
             "`output.avro` needs `output.format = \"avro\"`",
         );
+        check(
+            self.records.headers != Some(false)
+                || !self.schema.as_ref().is_some_and(|schema| schema.headers),
+            "`records.headers` and `schema.headers` contradict each other",
+        );
         let percent = limits.max_rejected_percent;
         let is_share = (0.0..=100.0).contains(&percent);
         check(

@@ -49,7 +49,7 @@ pub(crate) struct Description {
     pub(crate) guessed: BTreeSet<String>,
 }
 
-/// Returns the columns that the first run of `job` would have.
+/// Infers the columns that the first run of `job` would have if it declared none.
 ///
 /// # Errors
 /// A topic does not exist, the source or the registry cannot be read, or no record has the job's format.
@@ -60,7 +60,11 @@ pub fn columns<'a>(
 ) -> BoxFuture<'a, Result<TableSchema, Error>> {
     Box::pin(async move {
         let source = snapshot::take(client, job, topics, None, None).await?;
-        first_columns(client, job, topics, &source.without_missing()?).await
+        let job = JobConfig {
+            schema: None,
+            ..job.clone()
+        };
+        first_columns(client, &job, topics, &source.without_missing()?).await
     })
 }
 

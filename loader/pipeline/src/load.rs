@@ -289,12 +289,14 @@ impl Load {
         taken: Option<TakenOver>,
     ) -> Result<(Plan, Option<Manifest>), Error> {
         staging.clean_up(&self.job.name).await?;
-        if let Some(TakenOver { plan, newest }) = taken {
+        if let Some(TakenOver { mut plan, newest }) = taken {
             // The claim served as the acknowledged write between the two reads of the newest run.
             let now = self
                 .plan(driver, Some(staging.paths()), newest.as_ref())
                 .await?;
             if plan.still_fits(&now) {
+                // A stored plan lacks the registry's password.
+                plan.source.registry = now.source.registry;
                 return Ok((plan, newest));
             }
             tracing::info!("the source has changed since the dead run was planned, replanning");

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use broker_avro::framing::SchemaId;
 use broker_avro::schema::SchemaText;
-use broker_registry::client::{Error as RegistryError, Lookup, Registry, Timeouts};
+use broker_registry::client::{Error as RegistryError, Lookup, Registry, Timeouts, parsed};
 use loader_store::StorePath;
 use serde::{Deserialize, Serialize};
 
@@ -79,11 +79,7 @@ impl<'a> Schemas<'a> {
         {
             return Ok(Ok(Arc::new(reader)));
         }
-        let parse = |text: SchemaText| {
-            text.parse()
-                .map_err(|error| format!("{id} is invalid: {error}"))
-        };
-        Ok(self.lookup(id).await?.and_then(parse).map(Arc::new))
+        Ok(parsed(id, self.lookup(id).await?).map(Arc::new))
     }
 
     async fn lookup(&self, id: SchemaId) -> Result<Lookup, Error> {
@@ -117,11 +113,16 @@ impl<'a> Schemas<'a> {
             let (None, Some(stored)) = (registry.file(id).await?, self.stored(&name).await?) else {
                 continue;
             };
-            let Ok(fetched) = impatient.fetch(id).await else {
-                return Ok(());
+            let fetched = match impatient.fetch(id).await {
+                Ok(fetched) => parsed(id, fetched),
+                Err(error) => {
+                    tracing::warn!(%error, "using the stored schemas without the registry");
+                    return Ok(());
+                }
             };
-            let form = |text: &SchemaText| text.parse().map(|schema| schema.canonical_form());
-            if fetched.is_ok_and(|fetched| form(&fetched) != form(&stored)) {
+            if let (Ok(fetched), Ok(stored)) = (fetched, stored.parse())
+                && !fetched.decodes_like(&stored)
+            {
                 let path = self
                     .directory()
                     .map(|directory| place.store.uri(&directory.join(&name)));

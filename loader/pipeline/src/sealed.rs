@@ -44,7 +44,11 @@ pub(crate) fn version_for(schema: &TableSchema, grouping: &Grouping) -> u32 {
             found,
             C::LocalTimestampMs | C::LocalTimestampUs | C::LocalTimestampNs
         );
-        is_local || matches!(found, C::Float32 | C::TimeMs | C::TimeUs | C::Map(_))
+        is_local
+            || matches!(
+                found,
+                C::Float32 | C::TimeMs | C::TimeUs | C::Map(_) | C::Union(_)
+            )
     };
     if schema.headers || !schema.record_types.is_empty() || has(&came_with_avro) {
         return 3;

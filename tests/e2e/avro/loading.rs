@@ -190,6 +190,101 @@ fn fields_that_the_columns_cannot_take_are_kept_in_the_rest_column() {
 }
 
 #[test]
+fn a_value_never_takes_the_column_of_another_branch_or_meaning() {
+    let world = Governed::start();
+    let [a, b, c] = ["A", "B", "C"].map(|name| record(name, &json!({"id": "int"})));
+    // This record has a field of its own name.
+    let card = record("card", &json!({"card": "string"}));
+    let cents = json!({"type": "bytes", "logicalType": "decimal", "precision": 5, "scale": 2});
+    let one = record(
+        "E",
+        &json!({"plain": a, "either": ["A", card], "d": "bytes"}),
+    );
+    let two = record(
+        "E",
+        &json!({"plain": [a, b], "either": ["A", card, c], "d": cents}),
+    );
+    let job = world.job("");
+    send(
+        &world.broker,
+        &[world.writer("a", &one)(
+            json!({"plain": {"id": 1}, "either": {"card": {"card": "x"}}, "d": ""}),
+        )],
+    );
+    job.load().expect(0);
+    let later = json!({"plain": {"B": {"id": 2}}, "either": {"C": {"id": 3}}, "d": "1.25"});
+    send(&world.broker, &[world.writer("b", &two)(later.clone())]);
+    job.load().expect(0);
+    assert_eq!(
+        job.select("plain.id, either.card.card, _rest"),
+        json!([[1, "x", null], [null, null, later.to_string()]])
+    );
+}
+
+#[test]
+fn a_field_keeps_its_column_when_a_new_field_wants_the_name() {
+    let world = Governed::start();
+    let job = world.job("subject = 't-value'");
+    send(
+        &world.broker,
+        &[world
+            .writer("t-value", &record("E", &json!({"hour": "int"})))(
+            json!({"hour": 1}),
+        )],
+    );
+    job.load().expect(0);
+    let two = record(
+        "E",
+        &json!({"hour_2": {"type": "int", "default": 0}, "hour": "int"}),
+    );
+    send(
+        &world.broker,
+        &[world.writer("t-value", &two)(
+            json!({"hour": 2, "hour_2": 9}),
+        )],
+    );
+    job.load().expect(0);
+    assert_eq!(job.select("hour_2, hour_2_2"), json!([[1, null], [2, 9]]));
+}
+
+#[test]
+fn a_value_that_is_not_a_record_loads_and_widens() {
+    let world = Governed::start();
+    let job = world.job("");
+    for (schema, value) in [("int", 1), ("long", 5_000_000_000_i64)] {
+        send(
+            &world.broker,
+            &[world.writer("t-value", &json!(schema))(json!(value))],
+        );
+        job.load().expect(0);
+    }
+    assert_eq!(job.select("value"), json!([[1], [5_000_000_000_i64]]));
+}
+
+#[test]
+fn a_reader_schema_that_would_reject_good_records_is_refused_before_the_run() {
+    let world = Governed::start();
+    let cents = json!({"type": "bytes", "logicalType": "decimal", "precision": 4, "scale": 2});
+    for (reader, says) in [
+        (
+            record("E", &json!({"e": {"type": cents, "default": "0.00"}})),
+            "the default of field `e` is invalid",
+        ),
+        (
+            json!([
+                record("V", &json!({"id": "long"})),
+                record("C", &json!({"id": "string"}))
+            ]),
+            "the field `id` different types",
+        ),
+    ] {
+        let job = world.job("schema_file = 'READER'");
+        job.edit("READER", &save(&job, "reader.avsc", &reader));
+        job.load().expect(2).says(&[says]);
+    }
+}
+
+#[test]
 fn a_reader_schema_drops_fields_by_name_and_an_inexact_change_is_refused() {
     let world = Governed::start();
     let one = world.writer("t-value", &event());
@@ -520,7 +615,7 @@ fn the_avro_demo_runs_twice_in_one_directory() {
 #[test]
 fn container_files_of_one_plan_are_the_same_bytes_whatever_the_memory() {
     let values: Vec<_> = (0..3_000)
-        .map(|n| json!({"n": n, "user-agent": format!("{n:020000}")}))
+        .map(|n| json!({"n": n, "user-agent": format!("{n:020000}"), "user_x2Dagent": n}))
         .collect();
     let broker = OurBroker::holding(&values);
     let job = Job::smallest(&broker.address, "t");

@@ -174,6 +174,25 @@ fn tls_passwords_and_tokens_work_and_no_secret_is_stored() {
 }
 
 #[test]
+fn a_resumed_run_has_the_password_that_its_stored_plan_lacks() {
+    let broker = holding_one();
+    let rules =
+        json!({ "authorization": "Basic YWRhOnMzY3JldA==", "/schemas/ids/1": [found(&event())] });
+    let stub = Stub::start(&rules, &[]);
+    let job = avro_job(
+        &broker,
+        &format!("{}\nusername = 'ada'\npassword = 's3cret'", stub.url()),
+        "",
+    );
+    job.prints("load", &["--create", "--plan-only"]);
+    // A file in its place lets no schema be stored or found, so the task must ask.
+    let stored = Path::new(&job.dataset).join(".logferry/schemas");
+    std::fs::remove_dir_all(&stored).unwrap();
+    std::fs::write(stored, "").unwrap();
+    assert_eq!(job.load().expect(0).rows(), 1);
+}
+
+#[test]
 fn known_schemas_need_no_registry() {
     let mut world = Governed::start();
     let write = world.writer("t-value", &event());
@@ -219,7 +238,7 @@ fn an_id_that_a_rebuilt_registry_gives_to_another_schema_stops_the_load() {
         &[world.writer("t-value", &event())(json!({"n": 1}))],
     );
     job.load().expect(0);
-    let other = json!({ "id": 1, "schema": record("Event", &json!({"m": "long"})).to_string() });
+    let other = json!({ "id": 1, "schema": record("Event", &json!({"n": {"type": "long", "logicalType": "timestamp-micros"}})).to_string() });
     for (line, body) in [
         ("DELETE /subjects/t-value", Value::Null),
         ("DELETE /subjects/t-value?permanent=true", Value::Null),

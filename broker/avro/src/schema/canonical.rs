@@ -4,14 +4,31 @@ use std::collections::HashSet;
 
 use serde_json::{Map, Value, json};
 
-use super::parse::{self, full_name, namespace, primitive, qualified};
+use super::parse::{self, primitive};
 use super::{InvalidSchema, Kind, Schema, TypeId};
+use crate::logical::Logical;
+
+/// The types that a walk through a schema has met.
+#[derive(Default)]
+struct Walk {
+    seen: HashSet<TypeId>,
+    logical_types: Vec<Option<Logical>>,
+}
 
 impl Schema {
     /// Returns the specification's Parsing Canonical Form. Schemas with the same form have the same encoding.
     #[must_use]
     pub fn canonical_form(&self) -> String {
-        self.canonical(self.root, &mut HashSet::new()).to_string()
+        self.canonical(self.root, &mut Walk::default()).to_string()
+    }
+
+    /// Returns true if both schemas give the same bytes the same values: their canonical forms and their logical
+    /// types are equal.
+    #[must_use]
+    pub fn decodes_like(&self, other: &Self) -> bool {
+        let (mut own, mut others) = (Walk::default(), Walk::default());
+        self.canonical(self.root, &mut own) == other.canonical(other.root, &mut others)
+            && own.logical_types == others.logical_types
     }
 
     /// Returns the CRC-64-AVRO of the canonical form, which identifies the schema in the single-object encoding.
@@ -23,12 +40,13 @@ impl Schema {
         self.canonical_form().bytes().fold(EMPTY, add)
     }
 
-    fn canonical(&self, id: TypeId, seen: &mut HashSet<TypeId>) -> Value {
+    fn canonical(&self, id: TypeId, walk: &mut Walk) -> Value {
         let kind = &self.get(id).kind;
-        if !seen.insert(id) {
+        if !walk.seen.insert(id) {
             return kind.label().into();
         }
-        let mut inner = |id: TypeId| self.canonical(id, seen);
+        walk.logical_types.push(self.get(id).logical);
+        let mut inner = |id: TypeId| self.canonical(id, walk);
         match kind {
             Kind::Array(items) => json!({ "type": "array", "items": inner(*items) }),
             Kind::Map(values) => json!({ "type": "map", "values": inner(*values) }),
@@ -56,42 +74,43 @@ impl Schema {
 /// The text is not JSON.
 pub fn normalised(text: &str) -> Result<String, InvalidSchema> {
     let value = parse::json(text).map_err(InvalidSchema)?;
-    Ok(normal_type(value, "", &mut HashSet::new()).to_string())
+    Ok(normal_type(value, "").to_string())
 }
 
-/// `defined` holds the full names so far.
-fn normal_type(value: Value, space: &str, defined: &mut HashSet<String>) -> Value {
+fn normal_type(value: Value, space: &str) -> Value {
     let mut object = match value {
-        Value::String(name) if primitive(&name).is_none() => {
-            let full = qualified(&name, space);
-            let is_global = !defined.contains(&full) && defined.contains(&name);
-            return if is_global { name } else { full }.into();
+        Value::String(name) => {
+            return match name.rsplit_once('.') {
+                Some((own, short)) if own == space && primitive(short).is_none() => short.into(),
+                _ => name.into(),
+            };
         }
         Value::Array(branches) => {
-            let normal = |branch| normal_type(branch, space, defined);
-            return branches.into_iter().map(normal).collect();
+            return branches
+                .into_iter()
+                .map(|branch| normal_type(branch, space))
+                .collect();
         }
         Value::Object(object) => object,
         other => return other,
     };
     if let (1, Some(only)) = (object.len(), object.get("type")) {
-        return normal_type(only.clone(), space, defined);
+        return normal_type(only.clone(), space);
     }
     let word = object.get("type").and_then(Value::as_str);
     let is_named = matches!(word, Some("record" | "error" | "enum" | "fixed"));
-    let full = full_name(&object, space).ok().filter(|_| is_named);
-    if let Some(full) = &full {
-        object.insert("name".to_owned(), super::short_name(full).into());
-        match namespace(full) {
-            own if own == space => object.remove("namespace"),
-            own => object.insert("namespace".to_owned(), own.into()),
-        };
-        defined.insert(full.clone());
+    let own_space = if is_named {
+        split_name(&mut object)
+    } else {
+        None
+    };
+    if let Some(own) = own_space.as_deref().filter(|own| *own != space) {
+        object.insert("namespace".to_owned(), own.into());
     }
-    let space = full.as_deref().map_or(space, namespace);
+    let space = own_space.as_deref().unwrap_or(space);
     for key in ["items", "values"] {
         if let Some(inner) = object.get_mut(key) {
-            *inner = normal_type(inner.take(), space, defined);
+            *inner = normal_type(inner.take(), space);
         }
     }
     let fields = object.get_mut("fields").and_then(Value::as_array_mut);
@@ -101,11 +120,23 @@ fn normal_type(value: Value, space: &str, defined: &mut HashSet<String>) -> Valu
         .filter_map(Value::as_object_mut)
     {
         if let Some(inner) = field.get_mut("type") {
-            *inner = normal_type(inner.take(), space, defined);
+            *inner = normal_type(inner.take(), space);
         }
         *field = in_order(std::mem::take(field), &["name", "type", "doc", "default"]);
     }
     in_order(object, &["type", "name", "namespace", "doc"]).into()
+}
+
+/// Takes the namespace out of a definition, from its name or from its own key.
+fn split_name(object: &mut Map<String, Value>) -> Option<String> {
+    let stated = object.remove("namespace");
+    let name = object.get_mut("name")?;
+    let Some((space, short)) = name.as_str()?.rsplit_once('.') else {
+        return stated?.as_str().map(str::to_owned);
+    };
+    let space = space.to_owned();
+    *name = short.into();
+    Some(space)
 }
 
 /// Puts the keys of `first` in that order, and all others after them by name.

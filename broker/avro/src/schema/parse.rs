@@ -10,6 +10,11 @@ use super::{
 use crate::MAX_DEPTH;
 use crate::logical::Logical;
 
+/// The length limit of a name with its namespace, and of a symbol.
+const MAX_NAME_BYTES: usize = 1_024;
+/// The limit on all full names together. Each one repeats its namespace.
+const MAX_ALL_NAMES_BYTES: usize = 16 << 20;
+
 type Object = Map<String, Value>;
 
 pub(super) fn parse(source: &SchemaText) -> Result<Schema, InvalidSchema> {
@@ -60,6 +65,7 @@ struct Parser {
     /// The named types, each with the number of the document that defined it last.
     named: HashMap<String, (TypeId, usize)>,
     document: usize,
+    name_bytes: usize,
 }
 
 impl Parser {
@@ -130,13 +136,20 @@ impl Parser {
 
     /// Gives the object's name to the type that is added next. A schema may repeat a type of its references.
     fn define(&mut self, object: &Object, space: &str) -> Result<Name, String> {
-        let full = full_name(object, space)?;
+        let own_space = object.get("namespace").and_then(Value::as_str);
+        let full = qualified(text(object, "name")?, own_space.unwrap_or(space));
+        let aliases = texts(object, "aliases")?;
+        self.name_bytes += check_length(&full)?.len() * (1 + aliases.len());
+        if self.name_bytes > MAX_ALL_NAMES_BYTES {
+            return Err(
+                "the names and aliases have more than 16 MiB with their namespaces".to_owned(),
+            );
+        }
         let next = (TypeId(self.types.len()), self.document);
         let earlier = self.named.insert(full.clone(), next);
         if earlier.is_some_and(|(_, by)| by == self.document) || primitive(&full).is_some() {
             return Err(format!("the type `{full}` is defined twice"));
         }
-        let aliases = texts(object, "aliases")?;
         let qualify = |alias: &String| qualified(alias, namespace(&full));
         Ok(Name {
             aliases: aliases.iter().map(qualify).collect(),
@@ -205,13 +218,7 @@ pub(super) fn primitive(word: &str) -> Option<Kind> {
     })
 }
 
-/// Returns the full name that an object defines inside the namespace `space`.
-pub(super) fn full_name(object: &Object, space: &str) -> Result<String, String> {
-    let own = object.get("namespace").and_then(Value::as_str);
-    Ok(qualified(text(object, "name")?, own.unwrap_or(space)))
-}
-
-pub(super) fn qualified(name: &str, space: &str) -> String {
+fn qualified(name: &str, space: &str) -> String {
     if name.contains('.') || space.is_empty() {
         name.trim_start_matches('.').to_owned()
     } else {
@@ -219,7 +226,7 @@ pub(super) fn qualified(name: &str, space: &str) -> String {
     }
 }
 
-pub(super) fn namespace(full: &str) -> &str {
+fn namespace(full: &str) -> &str {
     full.rsplit_once('.').map_or("", |(space, _)| space)
 }
 
@@ -231,15 +238,28 @@ fn text<'a>(object: &'a Object, key: &str) -> Result<&'a str, String> {
     let text = required(object, key)?.as_str();
     text.filter(|text| !text.is_empty())
         .ok_or_else(|| format!("`{key}` must be a name in quotes"))
+        .and_then(check_length)
+}
+
+fn check_length(name: &str) -> Result<&str, String> {
+    match name.len() {
+        ..=MAX_NAME_BYTES => Ok(name),
+        bytes => Err(format!(
+            "a name has {bytes} bytes, but the limit is {MAX_NAME_BYTES}"
+        )),
+    }
 }
 
 fn texts(object: &Object, key: &str) -> Result<Vec<String>, String> {
     let Some(value) = object.get(key) else {
         return Ok(Vec::new());
     };
-    let owned = |item: &Value| item.as_str().map(str::to_owned);
-    let all = value
+    let wrong = || format!("`{key}` must be a list of names");
+    let owned = |item: &Value| Ok(check_length(item.as_str().ok_or_else(wrong)?)?.to_owned());
+    value
         .as_array()
-        .and_then(|all| all.iter().map(owned).collect());
-    all.ok_or_else(|| format!("`{key}` must be a list of names"))
+        .ok_or_else(wrong)?
+        .iter()
+        .map(owned)
+        .collect()
 }

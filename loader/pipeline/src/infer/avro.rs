@@ -11,7 +11,7 @@ use super::{Description, Survey};
 use crate::decode::Format;
 use crate::error::Error;
 use crate::schema::TableSchema;
-use crate::schema::avro::{AvroColumns, NoColumns, is_among, record_types};
+use crate::schema::avro::{AvroColumns, is_among, record_types};
 
 /// The limit on the schemas that a plan looks at. The tasks fetch any others.
 const MAX_SAMPLED_IDS: usize = 1_000;
@@ -50,6 +50,11 @@ impl Survey<'_> {
                 columns
                     .add(&reader, &base.record_types)
                     .map_err(no_columns)?;
+                if let Some(field) = columns.conflict() {
+                    return Err(no_columns(format!(
+                        "its record types give the field `{field}` different types"
+                    )));
+                }
                 Ok(Description::exact(
                     format,
                     columns.replacing(&base, self.job.path_keys()),
@@ -96,6 +101,13 @@ impl Survey<'_> {
         for schema in found {
             names.extend(schema.parse().iter().flat_map(record_types));
             references.extend(schema.references.into_iter().chain([schema.text]));
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(twice) = names.iter().find(|name| !seen.insert(*name)) {
+            return Err(Error::Refused {
+                problem: format!("the subjects {:?} have different schemas for `{twice}`", records.subjects(self.topics)),
+                remedy: "name one with `records.subject`, or give each topic its own dataset with `{topic}`".to_owned(),
+            });
         }
         let text = serde_json::Value::from(names).to_string();
         Ok(Some(SchemaText { text, references }))
@@ -202,11 +214,7 @@ impl Survey<'_> {
     }
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "it is an argument of `map_err`"
-)]
-fn no_columns(why: NoColumns) -> Error {
+fn no_columns(why: impl std::fmt::Display) -> Error {
     Error::Refused {
         problem: format!("the Avro schema cannot become a table: {why}"),
         remedy: "declare the columns in `[schema]`; one of type \"json\" holds any value"

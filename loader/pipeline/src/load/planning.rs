@@ -8,9 +8,7 @@ use crate::commit::Place;
 use crate::commit::dataset::{Dataset, LAYOUT, make_directories};
 use crate::commit::newest::{newest, newest_number, read_manifest};
 use crate::commit::staging::Staging;
-use crate::config::FileFormat;
-use crate::encode::avro::AvroEncoder;
-use crate::error::{Error, chain};
+use crate::error::Error;
 use crate::failpoint::failpoint;
 use crate::infer::{Pinned, Survey};
 use crate::layout::{RunNumber, StagingLayout};
@@ -78,12 +76,6 @@ impl Load {
         {
             problems.push(problem.to_string());
         }
-        if self.job.output.format == FileFormat::Avro
-            && let Err(problem) =
-                AvroEncoder::new(&schema.to_arrow(), self.job.output.avro, [0; 16])
-        {
-            problems.push(chain(&problem));
-        }
         if self.job.completeness.is_some() && !claims::is_hourly(&self.job.grouping) {
             problems.push("`completeness` needs a grouping with one directory per hour".to_owned());
         }
@@ -144,13 +136,8 @@ impl Load {
         let found = survey.describe().await?;
         (plan.format, plan.schema, plan.guessed_columns) =
             (found.format, found.schema, found.guessed);
-        if let Some(Err(refused)) = pins.map(|run| check_change(&run.schema, &plan.schema)) {
-            return Err(Error::Refused {
-                problem: format!("the reader schema does not fit the dataset's columns: {refused}"),
-                remedy: "set `records.subject_version` to an earlier version, or declare the columns in `[schema]`; \
-                         the newest `_manifest.json` lists the current ones"
-                    .to_owned(),
-            });
+        if let Some(run) = pins {
+            refuse_misfit(&run.schema, &plan.schema)?;
         }
         self.check(&plan.schema)?;
         Ok(plan)
@@ -226,4 +213,14 @@ impl Load {
             what: format!("other runs were published during all {MAX_PLANS} planning attempts"),
         })
     }
+}
+
+/// Refuses columns from a reader schema that earlier runs contradict. Declared columns were checked before.
+fn refuse_misfit(pinned: &TableSchema, planned: &TableSchema) -> Result<(), Error> {
+    check_change(pinned, planned).map(drop).map_err(|refused| Error::Refused {
+        problem: format!("the reader schema does not fit the dataset's columns: {refused}"),
+        remedy: "set `records.subject_version` to an earlier version, or declare the columns in `[schema]`; the \
+                 newest `_manifest.json` lists the current ones"
+            .to_owned(),
+    })
 }

@@ -28,7 +28,7 @@ impl Encoder {
     ) -> Result<Self, EncodeError> {
         Ok(match (plan.avro_files, kind) {
             (Some(options), FileKind::Data) => {
-                Self::Avro(AvroEncoder::new(schema, options, marker(plan))?)
+                Self::Avro(AvroEncoder::new(schema, options, marker(plan)))
             }
             _ => Self::Parquet(Box::new(ParquetEncoder::with_output(
                 Arc::clone(schema),

@@ -4,7 +4,7 @@ use std::io::{BufReader, Read};
 
 use broker_avro::binary::Reader;
 use broker_avro::container::FileReader;
-use broker_avro::schema::{Field, Kind, Schema};
+use broker_avro::schema::{Field, Schema};
 use broker_avro::to_json;
 
 use super::files::Unreadable;
@@ -57,10 +57,7 @@ impl<R: Read> AvroFile<R> {
 }
 
 fn fields(schema: &Schema) -> &[Field] {
-    match &schema.get(schema.root()).kind {
-        Kind::Record(_, fields) => fields,
-        _ => &[],
-    }
+    schema.get(schema.root()).kind.fields()
 }
 
 /// Reads one row, and returns its topic and partition, and its offset.

@@ -19,7 +19,7 @@ use super::blocks::Blocks;
 use super::offsets::{FileOffsets, OffsetAudit};
 use crate::commit::Place;
 use crate::config::FileFormat;
-use crate::encode::avro::field_name;
+use crate::encode::avro::field_names;
 use crate::error::Error;
 use crate::manifest::{FileKind, Manifest, PublishedFile};
 use crate::rejected::rejected_schema;
@@ -75,10 +75,11 @@ pub(super) struct Columns {
 
 impl Columns {
     pub(super) fn of(manifest: &Manifest) -> Self {
-        let mut data = names(&manifest.schema.to_arrow());
-        if manifest.file_format == FileFormat::Avro {
-            data = data.iter().map(|name| field_name(name)).collect();
-        }
+        let schema = manifest.schema.to_arrow();
+        let data = match manifest.file_format {
+            FileFormat::Parquet => names(&schema),
+            FileFormat::Avro => field_names(schema.fields()),
+        };
         Self {
             data,
             format: manifest.file_format,
@@ -122,29 +123,16 @@ impl Inspection {
             return Ok(());
         }
         let mut offsets = FileOffsets::new();
-        let (found, rows) = match (self.file.kind, self.columns.format) {
+        match (self.file.kind, self.columns.format) {
             (FileKind::Data, FileFormat::Avro) => {
                 let file = AvroFile::open(blocks.get_read(0)?)?;
-                (
-                    file.columns(),
+                self.check_columns(&file.columns());
+                self.check_rows(
+                    "its blocks count",
                     file.count(self.audit.as_deref(), &mut offsets)?,
-                )
+                );
             }
             _ => self.read_parquet(blocks, &mut offsets)?,
-        };
-        if rows != self.file.rows {
-            let says = self.file.rows;
-            self.add(format!(
-                "its footer counts {rows} rows, the manifest says {says}"
-            ));
-        }
-        let expected = match self.file.kind {
-            FileKind::Data => &self.columns.data,
-            FileKind::Rejected => &self.columns.rejected,
-        };
-        if found != *expected {
-            let (found, expected) = (found.join(", "), expected.join(", "));
-            self.add(format!("has the columns {found}; expected {expected}"));
         }
         if self.audit.is_some() {
             self.offsets(&offsets);
@@ -152,15 +140,34 @@ impl Inspection {
         Ok(())
     }
 
-    /// Returns the names of the columns and the number of rows, and gives the offsets to the audit.
+    fn check_rows(&mut self, counts: &str, rows: u64) {
+        let says = self.file.rows;
+        if rows != says {
+            self.add(format!("{counts} {rows} rows, the manifest says {says}"));
+        }
+    }
+
+    fn check_columns(&mut self, found: &[String]) {
+        let expected = match self.file.kind {
+            FileKind::Data => &self.columns.data,
+            FileKind::Rejected => &self.columns.rejected,
+        };
+        if found != expected {
+            let (found, expected) = (found.join(", "), expected.join(", "));
+            self.add(format!("has the columns {found}; expected {expected}"));
+        }
+    }
+
+    /// Checks the footer, and gives the offsets to the audit.
     fn read_parquet(
-        &self,
+        &mut self,
         blocks: &Blocks,
         offsets: &mut FileOffsets,
-    ) -> Result<(Vec<String>, u64), Unreadable> {
+    ) -> Result<(), Unreadable> {
         let reader = ParquetRecordBatchReaderBuilder::try_new(blocks.clone())?;
         let rows = u64::try_from(reader.metadata().file_metadata().num_rows())?;
-        let found = names(reader.schema());
+        self.check_rows("its footer counts", rows);
+        self.check_columns(&names(reader.schema()));
         let coordinates = match self.file.kind {
             FileKind::Data => [TOPIC, PARTITION, OFFSET],
             FileKind::Rejected => ["topic", "partition", "offset"],
@@ -171,7 +178,7 @@ impl Inspection {
                 collect(&batch?, coordinates, self.file.kind, audit, offsets)?;
             }
         }
-        Ok((found, rows))
+        Ok(())
     }
 
     /// Compares the file's offsets with the manifest.

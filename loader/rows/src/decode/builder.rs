@@ -302,7 +302,7 @@ pub(crate) fn map_array(
 }
 
 fn cells(column_type: &ColumnType) -> usize {
-    if let ColumnType::Struct(fields) = column_type {
+    if let ColumnType::Struct(fields) | ColumnType::Union(fields) = column_type {
         return 1 + fields
             .iter()
             .map(|field| cells(&field.column_type))
@@ -335,10 +335,12 @@ impl ColumnBuilder {
                 scale: *scale,
             },
             ColumnType::List(element) => Values::List(Box::new(ListBuilder::new(element, path))),
-            ColumnType::Struct(fields) => Values::Struct(Box::new(StructBuilder {
-                fields: struct_fields(fields),
-                object: ObjectBuilder::new(fields, format!("{path}.")),
-            })),
+            ColumnType::Struct(fields) | ColumnType::Union(fields) => {
+                Values::Struct(Box::new(StructBuilder {
+                    fields: struct_fields(fields),
+                    object: ObjectBuilder::new(fields, format!("{path}.")),
+                }))
+            }
             ColumnType::Json => Values::Json(Variable::new()),
             ColumnType::Float32 => Values::Float32(Vec::new()),
             ColumnType::TimeMs => Values::TimeMs(Vec::new()),

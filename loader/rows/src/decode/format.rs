@@ -32,7 +32,9 @@ pub enum Format {
 #[non_exhaustive]
 pub enum UnusableFormat {
     /// Text and raw values have no fields.
-    #[error("this `records.format` fills only the column {{ name = \"value\", type = \"{0}\" }}")]
+    #[error(
+        "this `records.format` fills only the column {{ name = \"value\", type = \"{0}\" }}; to replace a dataset's columns, declare it in `[schema]`"
+    )]
     Columns(ColumnType),
     /// The reader schema is invalid.
     #[error("the reader schema is invalid: {0}")]
@@ -69,7 +71,7 @@ impl Format {
         };
         let parsed = text
             .parse()
-            .and_then(|schema| schema.validate().map(|()| schema));
+            .and_then(|schema| schema.validate_as_reader().map(|()| schema));
         parsed.map(Some).map_err(UnusableFormat::Reader)
     }
 

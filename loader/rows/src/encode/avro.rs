@@ -2,6 +2,7 @@
 //!
 //! A block ends with the row that fills it, and at the end of a row group.
 
+use std::collections::HashSet;
 use std::io::Write;
 
 use arrow_array::cast::AsArray as _;
@@ -11,11 +12,10 @@ use arrow_array::types::{
     TimestampMillisecondType, TimestampNanosecondType,
 };
 use arrow_array::{Array, ArrowPrimitiveType, RecordBatch};
-use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, TimeUnit};
+use arrow_schema::{ArrowError, DataType, Field, FieldRef, Fields, Schema, TimeUnit};
 use broker_avro::binary::{put_bytes, put_items, put_long};
 pub use broker_avro::container::Codec;
 use broker_avro::container::{self, Marker};
-use broker_avro::schema::SchemaText;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -48,20 +48,17 @@ pub struct AvroEncoder {
 impl AvroEncoder {
     /// Creates an encoder for rows with this schema. Readers that split a file search for `marker`, so it must be
     /// a value that producers cannot predict.
-    ///
-    /// # Errors
-    /// Two columns get the same name.
-    pub fn new(schema: &Schema, options: AvroOptions, marker: Marker) -> Result<Self, EncodeError> {
-        let text = SchemaText::new(record_type(schema.fields(), &mut 0).to_string());
-        text.parse()?;
-        Ok(Self {
-            header: container::header(&text.text, options.compression, &marker),
+    #[must_use]
+    pub fn new(schema: &Schema, options: AvroOptions, marker: Marker) -> Self {
+        let text = record_type(schema.fields(), &mut 0).to_string();
+        Self {
+            header: container::header(&text, options.compression, &marker),
             codec: options.compression,
             marker,
             block: Vec::new(),
             rows_in_block: 0,
             rows: 0,
-        })
+        }
     }
 
     /// Encodes rows, and writes the blocks that they fill.
@@ -107,15 +104,24 @@ impl AvroEncoder {
     }
 }
 
-/// Returns a column's name in an Avro file. A character that Avro forbids becomes `_x` and its code point.
+/// Returns the names of fields in an Avro file. A character that Avro forbids becomes `_x` and its code point, and a
+/// name that an earlier field has by then gets underscores.
 #[must_use]
-pub fn field_name(column: &str) -> String {
+pub fn field_names(fields: &Fields) -> Vec<String> {
     let spell = |(at, c): (usize, char)| match c {
         '0'..='9' if at == 0 => format!("_{c}"),
         '0'..='9' | 'a'..='z' | 'A'..='Z' | '_' => c.to_string(),
         _ => format!("_x{:X}", u32::from(c)),
     };
-    column.char_indices().map(spell).collect()
+    let mut taken = HashSet::new();
+    let unique = |field: &FieldRef| {
+        let mut name: String = field.name().char_indices().map(spell).collect();
+        while !taken.insert(name.clone()) {
+            name.push('_');
+        }
+        name
+    };
+    fields.iter().map(unique).collect()
 }
 
 /// `records` counts the record types so far, which need distinct names.
@@ -126,8 +132,8 @@ fn record_type(fields: &Fields, records: &mut usize) -> Value {
         format!("struct_{records}")
     };
     *records += 1;
-    let describe = |field: &Field, records: &mut usize| {
-        let (name, of_field) = (field_name(field.name()), field_type(field, records));
+    let describe = |(field, name): (&FieldRef, String)| {
+        let of_field = field_type(field, records);
         if field.is_nullable() {
             json!({ "name": name, "type": of_field, "default": null })
         } else {
@@ -136,7 +142,8 @@ fn record_type(fields: &Fields, records: &mut usize) -> Value {
     };
     let fields: Value = fields
         .iter()
-        .map(|field| describe(field, records))
+        .zip(field_names(fields))
+        .map(describe)
         .collect();
     json!({ "type": "record", "name": name, "fields": fields })
 }

@@ -61,9 +61,6 @@ pub enum EncodeError {
     /// The Parquet writer failed.
     #[error("the Parquet writer failed")]
     Parquet(#[from] ::parquet::errors::ParquetError),
-    /// Two columns or fields get the same name in an Avro file.
-    #[error("the columns cannot be written as Avro")]
-    Avro(#[from] broker_avro::schema::InvalidSchema),
     /// A level or size out of its range.
     #[error("invalid Parquet option: {problem}")]
     Options {

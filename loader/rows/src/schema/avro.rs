@@ -38,12 +38,15 @@ pub(crate) fn root_records(schema: &Schema) -> Option<Vec<TypeId>> {
     branches.iter().all(is_record).then_some(branches)
 }
 
-/// Returns the full names of the types of the rows that a schema describes.
+/// Returns the full names of the types of the rows that a schema describes. All values that are not records have
+/// the type [`VALUE`].
 #[must_use]
 pub fn record_types(schema: &Schema) -> Vec<String> {
-    let roots = root_records(schema).unwrap_or_else(|| vec![schema.root()]);
     let label = |id: TypeId| schema.get(id).kind.label().to_owned();
-    roots.into_iter().map(label).collect()
+    match root_records(schema) {
+        Some(records) => records.into_iter().map(label).collect(),
+        None => vec![VALUE.to_owned()],
+    }
 }
 
 /// Returns true if `types` allows rows of this type. As in Avro's own resolution, namespaces do not count.
@@ -64,7 +67,10 @@ pub(crate) fn duration_type() -> ColumnType {
 
 /// The fields of several schemas, united by name.
 #[derive(Debug, Default)]
-pub struct AvroColumns(Vec<Column>);
+pub struct AvroColumns {
+    columns: Vec<Column>,
+    merger: Merger,
+}
 
 impl AvroColumns {
     /// Adds the fields of the schema's records that are among `types`. If a field's types conflict, this schema's
@@ -86,7 +92,7 @@ impl AvroColumns {
                     found.push(mapper.fields(id, 0)?);
                 }
             }
-            None if is_wanted(&schema.root()) => {
+            None if is_among(types, VALUE) => {
                 found.push(
                     mapper
                         .column(VALUE, schema.root(), 0)?
@@ -97,22 +103,28 @@ impl AvroColumns {
             None => {}
         }
         for columns in found {
-            let new = merge(&mut self.0, columns, false);
-            self.0.extend(new);
+            let new = self.merger.columns(&mut self.columns, columns);
+            self.columns.extend(new);
         }
         Ok(())
+    }
+
+    /// Returns the first field whose types no single column holds.
+    #[must_use]
+    pub fn conflict(&self) -> Option<&str> {
+        self.merger.conflict.as_deref()
     }
 
     fn with_type_column(mut self, base: &TableSchema) -> Vec<Column> {
         if base.record_types.len() > 1 {
             let mut column = Column::new(TYPE, ColumnType::String);
             column.field = Some(TYPE_FIELD.to_owned());
-            self.0.insert(0, column);
+            self.columns.insert(0, column);
         }
-        self.0
+        self.columns
     }
 
-    /// Returns `base` with exactly these columns.
+    /// Returns `base` with exactly these columns, and no rest column. A field that `base` has keeps the name of its column.
     #[must_use]
     pub fn replacing<'k>(
         self,
@@ -120,12 +132,26 @@ impl AvroColumns {
         partition_keys: impl IntoIterator<Item = &'k str>,
     ) -> TableSchema {
         let mut columns = self.with_type_column(base);
-        let empty = TableSchema {
-            columns: Vec::new(),
+        let known: HashMap<_, _> = base
+            .columns
+            .iter()
+            .map(|column| (column.json_key(), column))
+            .collect();
+        let mut new = Vec::new();
+        for column in &mut columns {
+            match known.get(column.json_key()) {
+                Some(known) => {
+                    (column.name, column.field) = (known.name.clone(), known.field.clone());
+                }
+                None => new.push(column),
+            }
+        }
+        Names::of(base, partition_keys).give_to(new);
+        TableSchema {
+            columns,
+            rest_column: None,
             ..base.clone()
-        };
-        Names::of(&empty, partition_keys).give_to(&mut columns);
-        TableSchema { columns, ..empty }
+        }
     }
 
     /// Returns `pinned` with a rest column, with new columns for new fields, and with its columns widened where
@@ -137,58 +163,79 @@ impl AvroColumns {
         partition_keys: impl IntoIterator<Item = &'k str>,
     ) -> TableSchema {
         let mut widened = pinned.clone();
-        let new = merge(&mut widened.columns, self.with_type_column(pinned), true);
+        let mut merger = Merger {
+            is_pinned: true,
+            conflict: None,
+        };
+        let new = merger.columns(&mut widened.columns, self.with_type_column(pinned));
         widened.grown_by(new, partition_keys)
     }
 }
 
-/// Merges each of `new` into the column that reads the same field, and returns the ones that have none.
-fn merge(old: &mut [Column], new: Vec<Column>, is_pinned: bool) -> Vec<Column> {
-    let by_key = |column: &'_ Column| column.json_key().to_owned();
-    let mut old: HashMap<_, _> = old
-        .iter_mut()
-        .map(|column| (by_key(column), column))
-        .collect();
-    let mut others = Vec::new();
-    for column in new {
-        match old.get_mut(column.json_key()) {
-            Some(known) => merge_type(&mut known.column_type, column.column_type, is_pinned),
-            None => others.push(column),
-        }
-    }
-    others
+/// Unites the types of fields with one name.
+#[derive(Debug, Default)]
+struct Merger {
+    /// True if a run has published the old types, which can then only be widened.
+    is_pinned: bool,
+    conflict: Option<String>,
 }
 
-fn merge_type(old: &mut ColumnType, new: ColumnType, is_pinned: bool) {
-    match (&mut *old, new) {
-        (ColumnType::List(old), ColumnType::List(new))
-        | (ColumnType::Map(old), ColumnType::Map(new)) => {
-            merge_type(&mut old.column_type, new.column_type, is_pinned);
-        }
-        (ColumnType::Struct(fields), ColumnType::Struct(new)) => {
-            let new = merge(fields, new, is_pinned);
-            if !is_pinned {
-                fields.extend(new);
-                *old = struct_of(std::mem::take(fields));
+impl Merger {
+    /// Merges each of `new` into the column that reads the same field, and returns the ones that have none.
+    fn columns(&mut self, old: &mut [Column], new: Vec<Column>) -> Vec<Column> {
+        let by_key = |column: &'_ Column| column.json_key().to_owned();
+        let mut old: HashMap<_, _> = old
+            .iter_mut()
+            .map(|column| (by_key(column), column))
+            .collect();
+        let mut others = Vec::new();
+        for column in new {
+            match old.get_mut(column.json_key()) {
+                Some(known) => self.types(&column.name, &mut known.column_type, column.column_type),
+                None => others.push(column),
             }
         }
-        (old, new) if widens(old, &new) || !(is_pinned || widens(&new, old)) => *old = new,
-        _ => {}
+        others
+    }
+
+    fn types(&mut self, name: &str, old: &mut ColumnType, new: ColumnType) {
+        use ColumnType::{List, Map, Struct, Union};
+        match (&mut *old, new) {
+            (List(old), List(new)) | (Map(old), Map(new)) => {
+                self.types(name, &mut old.column_type, new.column_type);
+            }
+            (Struct(fields), Struct(new)) | (Union(fields), Union(new)) => {
+                let new = self.columns(fields, new);
+                if !self.is_pinned {
+                    fields.extend(new);
+                    *old = or_json(old.clone());
+                }
+            }
+            (old, new) if widens(old, &new) => *old = new,
+            (old, new) if *old == new || widens(&new, old) => {}
+            (old, new) => {
+                self.conflict.get_or_insert_with(|| name.to_owned());
+                if !self.is_pinned && !matches!(old, Union(_)) {
+                    *old = new;
+                }
+            }
+        }
     }
 }
 
-/// Returns a struct, or `json` if Parquet or Hive could not hold that struct.
-fn struct_of(fields: Vec<Column>) -> ColumnType {
-    let mut names = HashSet::new();
-    if !fields.is_empty()
-        && fields
-            .iter()
-            .all(|field| names.insert(field.name.to_lowercase()))
-    {
-        ColumnType::Struct(fields)
-    } else {
-        ColumnType::Json
+/// Replaces a struct or a union that Parquet or Hive could not hold with `json`.
+fn or_json(column_type: ColumnType) -> ColumnType {
+    if let ColumnType::Struct(fields) | ColumnType::Union(fields) = &column_type {
+        let mut names = HashSet::new();
+        if fields.is_empty()
+            || !fields
+                .iter()
+                .all(|field| names.insert(field.name.to_lowercase()))
+        {
+            return ColumnType::Json;
+        }
     }
+    column_type
 }
 
 struct Mapper<'a> {
@@ -232,7 +279,6 @@ impl Mapper<'_> {
         Ok(Some(Column::new(name, column_type)))
     }
 
-    /// Maps a union to a struct in which one field has a value.
     fn members(&mut self, branches: &[TypeId], depth: usize) -> Result<ColumnType, NoColumns> {
         let names = |id: &TypeId| member_names(&self.schema.get(*id).kind);
         let names: Vec<_> = branches.iter().map(names).collect();
@@ -245,7 +291,7 @@ impl Mapper<'_> {
             let is_shared = uses.get(&short.to_lowercase()) > Some(&1);
             members.extend(self.column(if is_shared { long } else { short }, *id, depth)?);
         }
-        Ok(struct_of(members))
+        Ok(or_json(ColumnType::Union(members)))
     }
 
     fn plain(&mut self, id: TypeId, depth: usize) -> Result<ColumnType, NoColumns> {
@@ -264,7 +310,7 @@ impl Mapper<'_> {
             Kind::Bytes | Kind::Fixed(..) => ColumnType::Binary,
             Kind::Array(items) => item(ELEMENT, items)?.map_or(ColumnType::Json, ColumnType::List),
             Kind::Map(values) => item(VALUE, values)?.map_or(ColumnType::Json, ColumnType::Map),
-            Kind::Record(..) => struct_of(self.fields(id, depth)?),
+            Kind::Record(..) => or_json(ColumnType::Struct(self.fields(id, depth)?)),
             Kind::Null | Kind::Union(_) => ColumnType::Json,
         })
     }

@@ -263,7 +263,7 @@ fn validate_type(
                 problems,
             );
         }
-        ColumnType::Struct(fields) => {
+        ColumnType::Struct(fields) | ColumnType::Union(fields) => {
             if fields.is_empty() {
                 problems.push(SchemaProblem::EmptyStruct {
                     column: path.to_owned(),
@@ -376,7 +376,8 @@ impl Comparison {
             | (ColumnType::Map(from), ColumnType::Map(to)) => {
                 self.column(format!("{path}[]"), from, to);
             }
-            (ColumnType::Struct(from), ColumnType::Struct(to)) => {
+            (ColumnType::Struct(from), ColumnType::Struct(to))
+            | (ColumnType::Union(from), ColumnType::Union(to)) => {
                 self.columns(&format!("{path}."), from, to);
             }
             (from, to) if widens(from, to) => self.changes.push(SchemaChange::Widened {

@@ -84,9 +84,9 @@ impl Names {
     }
 
     /// Renames the columns whose names are taken, after all others have taken theirs.
-    pub(super) fn give_to(&mut self, columns: &mut [Column]) {
+    pub(super) fn give_to<'c>(&mut self, columns: impl IntoIterator<Item = &'c mut Column>) {
         let clashing: Vec<_> = columns
-            .iter_mut()
+            .into_iter()
             .filter(|column| !self.take(&column.name))
             .collect();
         for column in clashing {

@@ -135,6 +135,8 @@ pub enum ColumnType {
     LocalTimestampNs,
     /// `map<T>`: a JSON object with any keys. The keys are strings, and the value is always named `value`.
     Map(Box<Column>),
+    /// `union<a: T, …>`: a struct with a field for each branch of an Avro union, named after the branch's type.
+    Union(Vec<Column>),
 }
 
 /// Name of a list's element in Arrow and Parquet.
@@ -242,7 +244,7 @@ impl ColumnType {
         match self {
             Self::Map(value) => [vec![&MAP_KEY], value.column_type.leaves()].concat(),
             Self::List(element) => element.column_type.leaves(),
-            Self::Struct(fields) => fields
+            Self::Struct(fields) | Self::Union(fields) => fields
                 .iter()
                 .flat_map(|field| field.column_type.leaves())
                 .collect(),
@@ -256,7 +258,9 @@ impl ColumnType {
         wanted(self)
             || match self {
                 Self::List(inner) | Self::Map(inner) => inner.column_type.contains(wanted),
-                Self::Struct(fields) => fields.iter().any(|f| f.column_type.contains(wanted)),
+                Self::Struct(fields) | Self::Union(fields) => {
+                    fields.iter().any(|f| f.column_type.contains(wanted))
+                }
                 _ => false,
             }
     }
@@ -279,7 +283,7 @@ impl ColumnType {
                 DataType::Decimal128(*precision, i8::try_from(*scale).unwrap_or(i8::MAX))
             }
             Self::List(element) => DataType::List(Arc::new(element.to_arrow())),
-            Self::Struct(fields) => DataType::Struct(struct_fields(fields)),
+            Self::Struct(fields) | Self::Union(fields) => DataType::Struct(struct_fields(fields)),
             Self::Float32 => DataType::Float32,
             Self::TimeMs => DataType::Time32(TimeUnit::Millisecond),
             Self::TimeUs => DataType::Time64(TimeUnit::Microsecond),

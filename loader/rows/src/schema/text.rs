@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! type   = word | "decimal(" p "," s ")" | ("list<" | "map<") type [not null] ">"
-//!        | "struct<" name ":" type [not null] { "," … } ">"
+//!        | ("struct<" | "union<") name ":" type [not null] { "," … } ">"
 //! name   = plain word | "`" any text, a backtick doubled "`"
 //! ```
 
@@ -74,12 +74,14 @@ impl<'a> Parser<'a> {
             "local_timestamp_ns" => ColumnType::LocalTimestampNs,
             "list" => ColumnType::List(self.item(ELEMENT, depth)?),
             "map" => ColumnType::Map(self.item(VALUE, depth)?),
+            "union" => ColumnType::Union(self.struct_fields(depth)?),
             "struct" => ColumnType::Struct(self.struct_fields(depth)?),
             _ => {
                 return Err(format!(
                     "`{word}` is not one of boolean, int32, int64, float64, string, binary, date, \
                      timestamp_ms, timestamp_us, timestamp_ns, decimal(p,s), list<T>, struct<name: T>, json, \
-                     float32, time_ms, time_us, local_timestamp_ms, local_timestamp_us, local_timestamp_ns, map<T>"
+                     float32, time_ms, time_us, local_timestamp_ms, local_timestamp_us, local_timestamp_ns, map<T>, \
+                     union<name: T>"
                 ));
             }
         })
@@ -215,8 +217,9 @@ impl fmt::Display for ColumnType {
             Self::List(element) => {
                 write!(f, "list<{}{}>", element.column_type, not_null(element))
             }
-            Self::Struct(fields) => {
-                f.write_str("struct<")?;
+            Self::Struct(fields) | Self::Union(fields) => {
+                let is_union = matches!(self, Self::Union(_));
+                f.write_str(if is_union { "union<" } else { "struct<" })?;
                 for (position, field) in fields.iter().enumerate() {
                     let comma = if position == 0 { "" } else { ", " };
                     let (name, nulls) = (quoted(&field.name), not_null(field));

@@ -90,14 +90,12 @@ impl<'a> Compiler<'a> {
             }]
         };
         let read = self.reader.as_deref().map(only);
-        let seen = Arc::clone(self.reader.as_ref().unwrap_or(&self.writer));
-        if self.reader.is_some() && root_records(&seen).is_some() {
+        if self.reader.as_deref().and_then(root_records).is_some() {
             return Err("the reader schema is a record, and this schema is not".to_owned());
         }
-        let label = seen.get(seen.root()).kind.label();
-        check_type(label, table)?;
+        check_type(VALUE, table)?;
         let read = read.as_ref().map(<[Field; 1]>::as_slice);
-        self.fields(label, &only(&self.writer), read, &table.columns, "")
+        self.fields(VALUE, &only(&self.writer), read, &table.columns, "")
     }
 
     /// Narrows the reader's type to the branch that takes the writer's, which is not a union.
@@ -143,6 +141,9 @@ impl<'a> Compiler<'a> {
         }
         let writer = Arc::clone(&self.writer);
         let written = writer.get(pair.written);
+        if matches!(column.column_type, ColumnType::Struct(_)) && self.has_several_records(pair) {
+            return Ok(self.only_nulls(pair, column));
+        }
         if let Kind::Union(branches) = &written.kind {
             // JSON names the branch only if it prints the whole union.
             let is_whole = column.column_type == ColumnType::Json
@@ -171,19 +172,13 @@ impl<'a> Compiler<'a> {
                 _ => None,
             }),
         };
-        if let Some((index, member)) = self
-            .member(pair, column)
-            .filter(|_| !matches!(written.kind, Kind::Null))
-        {
-            let op = self.value(pair, member, &format!("{path}.{}", member.name));
-            return Ok(Op::Member(Box::new(Target { index, op })));
-        }
         Ok(match (&written.kind, &column.column_type) {
             (Kind::Null, _) if column.nullable => Op::Null,
             (Kind::Null, _) => {
                 return Err("the column is required, but the value is null".to_owned());
             }
             (_, ColumnType::Json) => Op::Json(self.written(pair.written)),
+            (_, ColumnType::Union(members)) => self.member(pair, members, path)?,
             (Kind::Array(items), ColumnType::List(element)) => {
                 let items = inner(items, self.read(pair));
                 Op::Array(Box::new(self.value(items, element, &format!("{path}[]"))))
@@ -195,6 +190,11 @@ impl<'a> Compiler<'a> {
             (Kind::Record(..), ColumnType::Struct(fields)) => {
                 Op::Record(self.record(pair, fields, &format!("{path}."))?)
             }
+            (_, ColumnType::Binary)
+                if matches!(self.seen(pair).logical, Some(Logical::Decimal(_))) =>
+            {
+                return Err("a binary column would lose the scale of a decimal".to_owned());
+            }
             (Kind::Enum(_, symbols), ColumnType::String) => self.symbols(symbols, pair),
             (kind, wanted) => scalar(
                 kind,
@@ -205,30 +205,65 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    /// Finds the field for a value in a struct that stands for a union.
-    fn member<'c>(&mut self, pair: Pair, column: &'c Column) -> Option<(usize, &'c Column)> {
-        let ColumnType::Struct(members) = &column.column_type else {
-            return None;
+    /// Refuses the records of a union for a struct column, which could not tell them apart.
+    fn only_nulls(&self, pair: Pair, column: &Column) -> Op {
+        let why: Arc<str> =
+            "a struct column cannot tell the records of a union apart; declare a union<…>".into();
+        let branch = |id: &TypeId| match self.writer.get(*id).kind {
+            Kind::Null if column.nullable => Op::Null,
+            _ => Op::Refuse(Arc::clone(&why)),
         };
+        match &self.writer.get(pair.written).kind {
+            Kind::Union(branches) => Op::Union(branches.iter().map(branch).collect()),
+            _ => branch(&pair.written),
+        }
+    }
+
+    /// Compiles a value into the field of a union column that is named after its type.
+    fn member(&mut self, pair: Pair, members: &[Column], path: &str) -> Result<Op, String> {
         self.ops += members.len() / 16;
-        let kind = &self.seen(pair).kind;
-        let (short, long) = member_names(kind);
+        let (short, long) = member_names(&self.seen(pair).kind);
         let named = |name: &str| {
             members
                 .iter()
                 .enumerate()
                 .find(|(_, member)| member.name == name)
         };
-        let (index, member) = named(&long).or_else(|| named(short))?;
-        // A record with a field of its own name is the struct itself.
-        let is_own_field = matches!(kind, Kind::Record(_, fields)
-            if fields.iter().any(|field| field.name == member.name));
-        let is_union = !is_own_field && members.iter().all(|member| member.nullable);
-        is_union.then_some((index, member))
+        let found = named(&long).or_else(|| named(short));
+        let (index, member) =
+            found.ok_or_else(|| format!("the union column has no field `{short}`"))?;
+        if members
+            .iter()
+            .any(|other| !other.nullable && other.name != member.name)
+        {
+            return Err("the union column requires another field".to_owned());
+        }
+        let op = self.value(pair, member, &format!("{path}.{}", member.name));
+        Ok(Op::Member(Box::new(Target { index, op })))
+    }
+
+    /// Returns true if the value, as the columns see it, may be one of several records.
+    fn has_several_records(&self, pair: Pair) -> bool {
+        let (schema, id) = self
+            .reader
+            .as_ref()
+            .zip(pair.read)
+            .unwrap_or((&self.writer, pair.written));
+        let is_record = |id: &&TypeId| matches!(schema.get(**id).kind, Kind::Record(..));
+        schema
+            .branches(&id)
+            .iter()
+            .filter(is_record)
+            .nth(1)
+            .is_some()
     }
 
     fn symbols(&mut self, written: &Symbols, pair: Pair) -> Op {
-        self.ops += written.all.len();
+        self.ops += written
+            .all
+            .iter()
+            .map(|symbol| weight(symbol))
+            .sum::<usize>();
         let Some(Kind::Enum(name, read)) = self.read(pair).map(|read| &read.kind) else {
             return Op::Enum(
                 written
@@ -253,12 +288,6 @@ impl<'a> Compiler<'a> {
     }
 
     fn record(&mut self, pair: Pair, columns: &[Column], prefix: &str) -> Result<RecordOp, String> {
-        fn fields_of(found: &Type) -> &[Field] {
-            match &found.kind {
-                Kind::Record(_, fields) => fields,
-                _ => &[],
-            }
-        }
         let (writer, reader) = (Arc::clone(&self.writer), self.reader.clone());
         let written = writer.get(pair.written);
         let read = reader
@@ -268,8 +297,8 @@ impl<'a> Compiler<'a> {
         let label = read.unwrap_or(written).kind.label();
         self.fields(
             label,
-            fields_of(written),
-            read.map(fields_of),
+            written.kind.fields(),
+            read.map(|read| read.kind.fields()),
             columns,
             prefix,
         )
@@ -284,7 +313,11 @@ impl<'a> Compiler<'a> {
         columns: &[Column],
         prefix: &str,
     ) -> Result<RecordOp, String> {
-        self.ops += written.len() + columns.len();
+        self.ops += columns.len()
+            + written
+                .iter()
+                .map(|field| weight(&field.name))
+                .sum::<usize>();
         let seen = read.unwrap_or(written);
         let (mut sources, mut destinations) = (HashMap::new(), HashMap::new());
         for (field, position) in seen.iter().zip(pair_fields(seen, written)) {
@@ -367,6 +400,11 @@ impl<'a> Compiler<'a> {
         self.ops = compiler.ops;
         Ok(Fill::Constant(bytes.unwrap_or_default().into(), op))
     }
+}
+
+/// The number of operations that take as much memory as a copy of `name`.
+const fn weight(name: &str) -> usize {
+    1 + name.len() / 64
 }
 
 fn check_type(label: &str, table: &TableSchema) -> Result<(), String> {

@@ -32,7 +32,7 @@ pub(super) enum Op {
     /// The text of each symbol, or the reason that it has none.
     Enum(Vec<Result<Box<str>, Arc<str>>>),
     Union(Vec<Self>),
-    /// Fills one field of the struct that stands for a union.
+    /// Fills one field of a union column.
     Member(Box<Target>),
     Array(Box<Self>),
     Map(Box<Self>),

@@ -171,7 +171,10 @@ fn constant(bytes: &[u8], op: &Op, column: &mut ColumnBuilder, scratch: &mut Scr
     add_cells(bytes.len() / CELL_BYTES, scratch)?;
     // The record never held this value, so nothing of it is left over.
     let mark = scratch.mark();
-    nested(op, column, &mut Reader::new(bytes), scratch)?;
+    nested(op, column, &mut Reader::new(bytes), scratch).map_err(|problem| match problem {
+        Problem::Malformed(why) => misfit(&format!("the reader's default: {why}")),
+        Problem::Misfit(why) => misfit(&format!("the reader's default: {why}")),
+    })?;
     scratch.rewind_to(mark);
     Ok(())
 }
