@@ -8,7 +8,7 @@ use broker_avro::schema::Schema;
 use broker_avro::{from_json, to_json};
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::record::Headers;
+use broker_client::protocol::record::{Headers, Records};
 use broker_registry::client::{Registry, RegistryConfig, Timeouts, parsed, read_schema_file};
 use clap::{Args, ValueEnum};
 
@@ -185,36 +185,35 @@ impl Decoder {
         })
     }
 
-    /// Returns a record's value as JSON, or the reason that it is not Avro.
-    pub(super) async fn decode(
-        &mut self,
-        value: &[u8],
-        headers: Headers<'_>,
-    ) -> Result<Result<String, String>, Failure> {
-        let (id, datum) = match self.framing.split(value, headers) {
-            Ok(split) => split,
-            Err(reason) => return Ok(Err(reason)),
+    /// Looks up the schemas that the records name.
+    pub(super) async fn learn(&mut self, records: &Records) -> Result<(), Failure> {
+        let Some(registry) = &self.registry else {
+            return Ok(());
         };
-        let print = |schema| {
-            to_json::datum(schema, datum).map_err(|why| format!("not a datum of {id}: {why}"))
-        };
-        if let Some((_, schema)) = self.file.as_ref().filter(|(own, _)| *own == id) {
-            return Ok(print(schema));
+        if self.known.len() >= MAX_KNOWN {
+            self.known.clear();
         }
-        if let Some(registry) = self
-            .registry
-            .as_ref()
-            .filter(|_| !self.known.contains_key(&id))
-        {
-            if self.known.len() >= MAX_KNOWN {
-                self.known.clear();
+        for record in records.iter().flatten() {
+            if let Some(Ok((id, _))) = record
+                .value
+                .map(|value| self.framing.split(value, record.headers))
+                && !self.known.contains_key(&id)
+            {
+                self.known
+                    .insert(id, parsed(id, registry.lookup(id).await?));
             }
-            self.known
-                .insert(id, parsed(id, registry.lookup(id).await?));
         }
-        Ok(match self.known.get(&id) {
-            Some(schema) => schema.as_ref().map_err(Clone::clone).and_then(print),
-            None => Err(format!("the schema file is not {id}")),
-        })
+        Ok(())
+    }
+
+    /// Returns a record's value as JSON, or the reason that it is not Avro.
+    pub(super) fn decode(&self, value: &[u8], headers: Headers<'_>) -> Result<String, String> {
+        let (id, datum) = self.framing.split(value, headers)?;
+        let schema = match (&self.file, self.known.get(&id)) {
+            (Some((own, schema)), _) if *own == id => schema,
+            (_, Some(known)) => known.as_ref()?,
+            (_, None) => return Err(format!("the schema file is not {id}")),
+        };
+        to_json::datum(schema, datum).map_err(|why| format!("not a datum of {id}: {why}"))
     }
 }

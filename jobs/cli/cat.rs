@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::record::Record;
+use broker_client::protocol::record::{self, Record, RecordBatch};
 use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel, OffsetSpec, RangeFetch};
 use clap::{Args, ValueEnum};
 use futures::StreamExt;
@@ -256,69 +256,79 @@ struct Printer {
 
 impl Printer {
     /// Prints a batch. Returns false once the count is reached or the reader has closed the pipe.
-    async fn print(
-        &mut self,
-        reading: &Reading,
-        batch: &broker_client::protocol::record::RecordBatch,
-    ) -> Result<bool, Failure> {
-        let damaged = |source: broker_client::protocol::record::Error| {
+    async fn print(&mut self, reading: &Reading, batch: &RecordBatch) -> Result<bool, Failure> {
+        let topic = self.topic.clone();
+        let damaged = |source: record::Error| {
             Failure::from(broker_client::Error::CorruptBatch {
-                topic: self.topic.clone(),
+                topic: topic.clone(),
                 partition: reading.partition,
                 offset: batch.header().base_offset,
                 source: source.into(),
             })
         };
         let records = batch.records(MAX_DECOMPRESSED).map_err(damaged)?;
-        let mut json = Vec::new();
+        if let Some(decoder) = &mut self.decoder {
+            decoder.learn(&records).await?;
+        }
+        let is_plain = self.output == Output::Raw && self.decoder.is_none() && !self.is_terminal;
         for record in &records {
             let record = record.map_err(damaged)?;
             if !reading.range.contains(&record.offset) {
                 continue;
             }
-            if self.left == Some(0) {
-                return Ok(false);
+            match &mut self.left {
+                Some(0) => return Ok(false),
+                Some(left) => *left -= 1,
+                None => {}
             }
-            self.left = self.left.map(|left| left - 1);
-            let mut decoded = None;
-            if let (Some(decoder), Some(value)) = (&mut self.decoder, record.value) {
-                match decoder.decode(value, record.headers).await? {
-                    Ok(json) => decoded = Some(json),
-                    Err(reason) => {
-                        warn(&format!(
-                            "{}-{} at offset {}: {reason}",
-                            self.topic, reading.partition, record.offset
-                        ));
-                        self.undecodable += 1;
-                        continue;
-                    }
-                }
-            }
-            let mut line = match (self.output, &decoded) {
-                (Output::Raw, Some(json)) => json.as_bytes(),
-                (Output::Raw, None) => record.value.unwrap_or_default(),
-                (Output::Json, _) => {
-                    let object = JsonRecord::new(
-                        &self.topic,
-                        reading.partition,
-                        &record,
-                        decoded.as_deref(),
-                    )?;
-                    json.clear();
-                    serde_json::to_writer(&mut json, &object)?;
-                    &json
-                }
+            let is_read = match is_plain {
+                true => self.out.write_line(record.value.unwrap_or_default())?,
+                false => self.print_converted(reading.partition, &record)?,
             };
-            let escaped;
-            if self.is_terminal {
-                escaped = for_terminal(line, self.output);
-                line = escaped.as_bytes();
-            }
-            if !self.out.write_line(line)? {
+            if !is_read {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// Prints a record that needs decoding, JSON or escapes. Returns false if the reader has closed the pipe.
+    fn print_converted(&mut self, partition: i32, record: &Record<'_>) -> Result<bool, Failure> {
+        let avro = self.decoder.as_ref().zip(record.value);
+        let decoded = match avro
+            .map(|(decoder, value)| decoder.decode(value, record.headers))
+            .transpose()
+        {
+            Ok(decoded) => decoded,
+            Err(reason) => {
+                warn(&format!(
+                    "{}-{partition} at offset {}: {reason}",
+                    self.topic, record.offset
+                ));
+                self.undecodable += 1;
+                return Ok(true);
+            }
+        };
+        let json;
+        let line = match (self.output, &decoded) {
+            (Output::Raw, Some(decoded)) => decoded.as_bytes(),
+            (Output::Raw, None) => record.value.unwrap_or_default(),
+            (Output::Json, _) => {
+                json = serde_json::to_vec(&JsonRecord::new(
+                    &self.topic,
+                    partition,
+                    record,
+                    decoded.as_deref(),
+                )?)?;
+                &json
+            }
+        };
+        Ok(match self.is_terminal {
+            true => self
+                .out
+                .write_line(for_terminal(line, self.output).as_bytes())?,
+            false => self.out.write_line(line)?,
+        })
     }
 }
 

@@ -9,6 +9,8 @@ use crate::MAX_DEPTH;
 const FREE_VALUES: usize = 1 << 16;
 const VALUES_PER_BYTE: usize = 64;
 
+const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
+
 /// The reason that bytes are not a value of their schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -51,8 +53,7 @@ pub struct Reader<'a> {
     rest: &'a [u8],
     /// The values that the datum may still hold.
     allowance: usize,
-    /// The size of the whole datum.
-    pub(crate) size: usize,
+    pub(crate) datum: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
@@ -62,7 +63,7 @@ impl<'a> Reader<'a> {
     pub const fn new(datum: &'a [u8]) -> Self {
         Self {
             rest: datum,
-            size: datum.len(),
+            datum,
             allowance: datum
                 .len()
                 .saturating_mul(VALUES_PER_BYTE)
@@ -75,6 +76,11 @@ impl<'a> Reader<'a> {
     #[inline]
     pub const fn rest(&self) -> &'a [u8] {
         self.rest
+    }
+
+    /// Goes back to the place at which `left` bytes were not read yet.
+    pub fn rewind_to(&mut self, left: usize) {
+        self.rest = self.datum.split_at(self.datum.len().saturating_sub(left)).1;
     }
 }
 
@@ -116,8 +122,26 @@ impl<'a> Reader<'a> {
         Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
     }
 
+    /// Reads up to eight bytes without a branch for each.
     #[inline]
     fn varint(&mut self) -> Result<u64, Malformed> {
+        let word = self
+            .rest
+            .first_chunk()
+            .map_or(u64::MAX, |bytes| u64::from_le_bytes(*bytes));
+        let ends = !word & HIGH_BITS;
+        if ends == 0 {
+            return self.long_varint();
+        }
+        self.fixed(ends.trailing_zeros() as usize / 8 + 1)?;
+        // Keep the bytes up to the first end, then close the gaps of their high bits in three steps.
+        let bits = word & (ends ^ (ends - 1)) & !HIGH_BITS;
+        let bits = (bits & 0x007f_007f_007f_007f) | (bits & 0x7f00_7f00_7f00_7f00) >> 1;
+        let bits = (bits & 0x0000_3fff_0000_3fff) | (bits & 0x3fff_0000_3fff_0000) >> 2;
+        Ok((bits & 0x0fff_ffff) | (bits & 0x0fff_ffff_0000_0000) >> 4)
+    }
+
+    fn long_varint(&mut self) -> Result<u64, Malformed> {
         let mut bytes = self.rest.iter();
         let mut value = 0;
         for shift in (0..10).map(|position| position * 7) {
@@ -189,6 +213,25 @@ impl<'a> Reader<'a> {
     #[inline]
     pub fn string(&mut self) -> Result<&'a str, Malformed> {
         simdutf8::basic::from_utf8(self.bytes()?).map_err(|_| Malformed::Utf8)
+    }
+
+    /// Reads a string as its checked bytes, which is quicker than [`Self::string`] for short ASCII.
+    #[inline(always)]
+    pub fn string_bytes(&mut self) -> Result<&'a [u8], Malformed> {
+        let bytes = self.bytes()?;
+        let word = |bytes: &[u8; 8]| u64::from_ne_bytes(*bytes);
+        let all_bits = match bytes.last_chunk() {
+            Some(last) => bytes
+                .as_chunks()
+                .0
+                .iter()
+                .fold(word(last), |all, next| all | word(next)),
+            None => bytes.iter().fold(0, |all, next| all | u64::from(*next)),
+        };
+        if all_bits & HIGH_BITS != 0 {
+            simdutf8::basic::from_utf8(bytes).map_err(|_| Malformed::Utf8)?;
+        }
+        Ok(bytes)
     }
 
     /// Reads the number of a union branch or an enum symbol, and returns that choice.

@@ -20,10 +20,20 @@ fn encode(schema: &Schema, json: &str) -> Result<Vec<u8>, String> {
 
 #[test]
 fn longs_keep_all_bits_and_an_eleventh_byte_is_refused() {
-    for value in [0, -1, 63, 64, -65, i64::MAX, i64::MIN] {
+    let patterns = (0..64).flat_map(|shift| {
+        [
+            i64::MAX >> shift,
+            i64::MIN >> shift,
+            0x5a3c_96e1_7b2d_48f5 >> shift,
+        ]
+    });
+    for value in patterns {
         let mut bytes = Vec::new();
         put_long(&mut bytes, value);
         assert_eq!(Reader::new(&bytes).long(), Ok(value));
+        let followed = [bytes.as_slice(), &[0x55; 9]].concat();
+        let mut from = Reader::new(&followed);
+        assert_eq!((from.long(), from.rest().len()), (Ok(value), 9));
         assert_eq!(
             Reader::new(&bytes[..bytes.len() - 1]).long(),
             Err(Malformed::Truncated)
@@ -32,6 +42,15 @@ fn longs_keep_all_bits_and_an_eleventh_byte_is_refused() {
     let bit_65 = [[0xff; 9].as_slice(), &[2]].concat();
     assert_eq!(Reader::new(&bit_65).long(), Err(Malformed::Overlong));
     assert_eq!(Reader::new(&[0x80; 11]).long(), Err(Malformed::Overlong));
+}
+
+#[test]
+fn a_byte_that_is_not_utf8_is_found_at_every_place() {
+    for (length, at) in (1..40_u8).flat_map(|length| (0..length).map(move |at| (length, at))) {
+        let mut bytes = vec![b'a'; usize::from(length) + 1];
+        (bytes[0], bytes[usize::from(at) + 1]) = (2_u8 * length, 0x80);
+        assert_eq!(Reader::new(&bytes).string_bytes(), Err(Malformed::Utf8));
+    }
 }
 
 #[test]

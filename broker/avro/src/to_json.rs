@@ -49,7 +49,7 @@ fn skip_at(
         Kind::Float => from.float().map(drop),
         Kind::Double => from.double().map(drop),
         Kind::Bytes => from.bytes().map(drop),
-        Kind::String => from.string().map(drop),
+        Kind::String => from.string_bytes().map(drop),
         Kind::Fixed(_, size) => from.fixed(*size).map(drop),
         Kind::Enum(_, symbols) => from.choice(&symbols.all).map(drop),
         Kind::Union(branches) => skip_at(schema, *from.choice(branches)?, from, depth),
@@ -74,7 +74,7 @@ pub fn print(
     from: &mut Reader<'_>,
     out: &mut String,
 ) -> Result<(), Malformed> {
-    let room = from.size.saturating_mul(TEXT_PER_BYTE);
+    let room = from.datum.len().saturating_mul(TEXT_PER_BYTE);
     let limit = room.saturating_add(FREE_TEXT_BYTES);
     Printer { schema, out, limit }.value(id, from, 0)
 }

@@ -98,9 +98,17 @@ pub(crate) struct Variable {
 }
 
 impl Validity {
-    #[inline]
+    #[inline(always)]
     fn push(&mut self, valid: bool) {
-        if !valid && self.bits.is_none() {
+        if valid && self.bits.is_none() {
+            self.len += 1;
+        } else {
+            self.push_bit(valid);
+        }
+    }
+
+    fn push_bit(&mut self, valid: bool) {
+        if self.bits.is_none() {
             let mut bits = BooleanBufferBuilder::new(self.len + 1);
             bits.append_n(self.len, true);
             self.bits = Some(bits);
@@ -140,6 +148,7 @@ impl Variable {
     }
 
     /// Ends a value whose bytes were appended to [`Self::data_mut`].
+    #[inline]
     pub(crate) fn close_value(&mut self) -> Result<(), Fault> {
         let end = i32::try_from(self.data.len()).map_err(|_| Fault {
             at: 0,

@@ -116,7 +116,7 @@ fn member(
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
 ) -> Done {
-    let (start, rows) = (from.clone(), field.column.len());
+    let (left, rows) = (from.rest().len(), field.column.len());
     let mark = scratch.mark();
     match value(op, &mut field.column, from, scratch) {
         Ok(()) if scratch.rounded == 0 => {}
@@ -130,7 +130,7 @@ fn member(
             field.column.truncate(rows);
             field.column.push_null();
             field.count(Kind::MisfitValues, 1, &mut scratch.counters);
-            *from = start;
+            from.rewind_to(left);
             to_json::print(&written.schema, written.id, from, &mut scratch.rest.text)?;
         }
         Err(problem) => return Err(problem),
@@ -210,11 +210,7 @@ fn value(
     };
     match (op, &mut column.values) {
         (Op::String, Values::String(values) | Values::Binary(values)) => {
-            let bytes = from.bytes()?;
-            if !bytes.is_ascii() {
-                simdutf8::basic::from_utf8(bytes).map_err(|_| Malformed::Utf8)?;
-            }
-            values.push(bytes)?;
+            values.push(from.string_bytes()?)?;
         }
         (Op::Integer { is_int, rescale }, values) => {
             let number = if *is_int {
