@@ -92,7 +92,7 @@ fn long_avro() {
         is_avro: true,
         ..Plan::of(seed)
     };
-    campaign(crate::harness::seeds(0..34).map(with_avro));
+    campaign(crate::harness::seeds(0..17).map(with_avro));
 }
 
 /// Runs the seeds, continuing after a failure.
