@@ -127,7 +127,7 @@ fn schema_text(format: RecordFormat, schema: &TableSchema) -> String {
 # "timestamp_ms"; amounts may be "decimal(12,2)". The rest column keeps all other fields as JSON.
 # Without this table, new fields become columns by themselves.
 "#;
-    const GOVERNED: &str = "# The columns follow the Avro schemas, and grow with them. To fix today's, remove the # below.\n#\n# ";
+    const GOVERNED: &str = "# The columns follow the Avro schemas. A new top-level field becomes a column; a new nested field goes to the\n# rest column, unless `subject` in [records] names the schema. To fix today's columns, remove the # below.\n#\n# ";
     let table = as_toml(schema);
     match format {
         RecordFormat::Json => format!("{INFERRED}{table}"),

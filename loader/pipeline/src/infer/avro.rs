@@ -197,8 +197,8 @@ impl Survey<'_> {
                     "the columns cannot be determined from the first and newest records: {}",
                     reason.as_deref().unwrap_or("there are none")
                 ),
-                remedy: "check `[records]` and `[source.registry]`; if there are no records yet, name the schema \
-                         with `records.subject` or `records.schema_file`"
+                remedy: "check the registry's address and the framing; if there are no records yet, produce some, \
+                         or name the schema in the job file with `records.subject` or `records.schema_file`"
                     .to_owned(),
             });
         }

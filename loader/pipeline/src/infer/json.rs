@@ -21,8 +21,8 @@ impl Survey<'_> {
         if self.pinned.is_none() && sampler.used() == 0 {
             return Err(Error::Refused {
                 problem: "the columns cannot be inferred: the first and newest records contain no JSON object".to_owned(),
-                remedy: "inspect the records with `logferry cat`; if they are Avro or text, set `records.format`; if \
-                         there are none yet, produce some, or declare the columns in `[schema]`".to_owned(),
+                remedy: "inspect the records with `logferry cat`; if they are Avro or text, set `records.format`, or \
+                         --format for `init`; if there are none yet, produce some, or declare the columns in `[schema]`".to_owned(),
             });
         }
         let schema = base.grown(&sampler, self.job.path_keys());
