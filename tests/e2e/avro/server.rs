@@ -1,6 +1,7 @@
 //! `logferry registry` and its topic.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -174,6 +175,28 @@ fn two_registries_on_one_topic_never_give_one_id_to_two_schemas() {
             );
         }
     }
+}
+
+#[test]
+fn a_late_write_cannot_replace_a_schema_even_after_compaction() {
+    let world = Governed::start();
+    register(&world.registry, "s", &json!("int"));
+    let late = json!({"subject": "s", "version": 1, "id": 1, "schema": "\"long\""});
+    let key = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
+    send_records(
+        &world.broker.address,
+        vec![plain("_schemas", late.to_string().as_bytes()).with_key(key)],
+    );
+    let ends_with_the_first = || {
+        let records =
+            output_of(logferry().args(["cat", "_schemas", "--brokers", &world.broker.address]));
+        records.lines().count() == 3 && records.lines().last() == records.lines().next()
+    };
+    test_support::wait_until(Duration::from_secs(30), ends_with_the_first).unwrap();
+    assert_eq!(
+        http(&world.registry, "GET /schemas/ids/1/schema", &Value::Null).1,
+        "int"
+    );
 }
 
 #[test]

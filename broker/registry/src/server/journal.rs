@@ -1,6 +1,6 @@
 //! The topic: reads it into the catalog, and appends changes to it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -44,6 +44,8 @@ struct Tail {
     position: i64,
     /// The bytes of each key that was read. A change reuses them, so that compaction removes the old record.
     spellings: HashMap<Key, Bytes>,
+    /// The keys whose last record the catalog has ignored.
+    overruled: HashSet<Key>,
 }
 
 impl Journal {
@@ -55,7 +57,11 @@ impl Journal {
             catalog: Arc::default(),
             tail: Mutex::default(),
         };
-        journal.catch_up(&mut *journal.tail.lock().await).await?;
+        let mut tail = journal.tail.lock().await;
+        journal.catch_up(&mut tail).await?;
+        // Starting on another registry's topic changes nothing in it.
+        tail.overruled.clear();
+        drop(tail);
         Ok(journal)
     }
 
@@ -64,7 +70,7 @@ impl Journal {
         let mut was_failing = false;
         loop {
             tokio::time::sleep(FOLLOW_EVERY).await;
-            let read = self.catch_up(&mut *self.tail.lock().await).await;
+            let read = self.settle(&mut *self.tail.lock().await).await;
             if let (Err(error), false) = (&read, was_failing) {
                 tracing::warn!(error = %in_full(error), "cannot read the schemas' topic; known schemas are still served");
             }
@@ -87,16 +93,13 @@ impl Journal {
 
     async fn answer_at_the_end(&self, request: &Arc<Request>) -> Result<Value, Refusal> {
         let mut tail = self.tail.lock().await;
-        self.catch_up(&mut tail).await?;
         for _ in 0..ATTEMPTS {
+            self.settle(&mut tail).await?;
             let Answer { body, changes } = self.decide(request).await?;
             self.append(&mut tail, &changes).await?;
-            let repairs = self.lost(changes);
-            if repairs.is_empty() {
+            if !changes.iter().any(|change| self.is_lost(change)) {
                 return Ok(body);
             }
-            // Compaction keeps the last record of a key, so the winner's state must be the last.
-            self.append(&mut tail, &repairs).await?;
         }
         Err(Refusal::store("other registries keep writing to the topic"))
     }
@@ -118,16 +121,26 @@ impl Journal {
         })
     }
 
-    /// Returns the current state of the schema records that the catalog ignored.
-    fn lost(&self, changes: Vec<Change>) -> Vec<Change> {
-        let catalog = self.catalog.read().unwrap_or_else(PoisonError::into_inner);
-        let current = |(key, written): Change| {
-            let current = catalog.value(&key).cloned();
-            let is_lost =
-                matches!(key, Key::Schema { .. }) && written.is_some() && written != current;
-            is_lost.then_some((key, current))
-        };
-        changes.into_iter().filter_map(current).collect()
+    /// Returns true for a schema record that the catalog ignored.
+    fn is_lost(&self, (key, written): &Change) -> bool {
+        matches!(key, Key::Schema { .. }) && written.is_some() && *written != self.value(key)
+    }
+
+    fn value(&self, key: &Key) -> Option<Value> {
+        self.catalog
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .value(key)
+            .cloned()
+    }
+
+    /// Catches up, and repeats each record that a later one failed to replace, because compaction keeps the last.
+    /// It never writes a tombstone for that, which could hit a version that another registry has just added.
+    async fn settle(&self, tail: &mut Tail) -> Result<(), Error> {
+        self.catch_up(tail).await?;
+        let winner = |key: &Key| Some((key.clone(), Some(self.value(key)?)));
+        let winners: Vec<_> = tail.overruled.iter().filter_map(winner).collect();
+        self.append(tail, &winners).await
     }
 
     /// Appends records and reads them back.
@@ -198,10 +211,16 @@ impl Journal {
             .insert(key.clone(), Bytes::copy_from_slice(spelling));
         let value = record.value.map(serde_json::from_slice).transpose();
         let value = value.map_err(|error| format!("its value: {error}"))?;
-        self.catalog
+        let applied = self
+            .catalog
             .write()
             .unwrap_or_else(PoisonError::into_inner)
-            .apply(key, value)
+            .apply(key.clone(), value);
+        match applied {
+            Ok(()) => tail.overruled.remove(&key),
+            Err(_) => tail.overruled.insert(key),
+        };
+        applied
     }
 
     fn unusable(&self, problem: &str) -> Error {
