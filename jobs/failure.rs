@@ -114,6 +114,7 @@ impl From<broker_client::Error> for Failure {
             | broker_client::Error::RecordTooLarge { .. } => Exit::Data,
             broker_client::Error::OffsetOutOfRange { .. } => Exit::OffsetsGone,
             broker_client::Error::OutcomeUnknown { .. } => Exit::Failed,
+            broker_client::Error::Kerberos { source } if source.is_in_settings() => Exit::Usage,
             broker_client::Error::Kafka { code, .. } if !code.retriable() => Exit::Usage,
             _ => Exit::Unavailable,
         };

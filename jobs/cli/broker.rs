@@ -242,11 +242,9 @@ mod tests {
     async fn can_authenticate(address: &str, name: &str, mechanism: Mechanism) -> bool {
         let config = ClientConfig {
             sasl: Some(broker_client::SaslConfig {
-                mechanism,
                 username: name.to_owned(),
                 password: Some(Secret::new(name)),
-                password_file: None,
-                password_env: None,
+                ..broker_client::SaslConfig::new(mechanism)
             }),
             retry_deadline: Duration::from_secs(1),
             ..ClientConfig::new(address)

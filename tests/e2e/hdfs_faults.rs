@@ -177,6 +177,7 @@ impl<'a> Bench<'a> {
             None => Cluster::Shared(test_support::hdfs()),
             Some(datanodes) => {
                 let options = HdfsOptions {
+                    ha: false,
                     proxied: false,
                     datanodes,
                     // Detect a dead DataNode after 3 s instead of 12. An allocated but unwritten block counts

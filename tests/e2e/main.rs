@@ -32,6 +32,8 @@
 //! | `full_disk` | a broker is killed on a full disk: it restarts, and space can be freed |
 //! | `store_faults` | full disk, read-only, quota, safe mode, permissions |
 //! | `hdfs_faults` | each fault of `NameNode` and `DataNode`s at each step of the commit protocol |
+//! | `failover` | a name service whose first NameNode is a standby, an observer, dead or silent |
+//! | `kerberos` | keytabs, tickets and tokens on HDFS, and each mistake with them; Kafka by GSSAPI and OAUTHBEARER |
 //! | `damage` | `verify` identifies every kind of damage to a dataset |
 //! | `foreign_clients` | kcat, the Java producer and Kafka's log dump, unmodified, against our broker |
 //! | `broker_kills` | `kill -9` of our broker under idempotent load: nothing acknowledged is lost, duplicated or out of order |
@@ -64,12 +66,14 @@ mod contention;
 mod daily_use;
 mod damage;
 mod determinism;
+mod failover;
 mod first_path;
 mod flights;
 mod foreign_clients;
 mod full_disk;
 mod harness;
 mod hdfs_faults;
+mod kerberos;
 mod kills;
 mod log_dump;
 mod log_lines;

@@ -8,9 +8,10 @@ use std::time::Duration;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::record;
-use broker_protocol::sasl::{self, Mechanism};
+use broker_protocol::sasl;
 
 use crate::remedy;
+use crate::sasl::SaslMechanism;
 use crate::tls::TlsFault;
 
 /// Result of this crate.
@@ -78,11 +79,25 @@ pub enum Error {
         /// The broker.
         address: Arc<str>,
         /// The configured mechanism.
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
         /// The configured username.
         username: Box<str>,
         /// The broker's error message.
         message: Box<str>,
+    },
+    /// The client has no Kerberos ticket for the broker.
+    #[error("cannot log in to Kafka with GSSAPI")]
+    Kerberos {
+        /// The cause.
+        source: Arc<broker_kerberos::Error>,
+    },
+    /// The file or command that gave an OAuth token earlier gives none now.
+    #[error("cannot renew the OAuth token: {field} {problem}")]
+    NoToken {
+        /// The setting that names the file or command.
+        field: &'static str,
+        /// The problem.
+        problem: String,
     },
     /// The broker does not know the SASL mechanism.
     #[error("{address} does not offer {mechanism} (offered: {offered})")]
@@ -90,7 +105,7 @@ pub enum Error {
         /// The broker.
         address: Arc<str>,
         /// The configured mechanism.
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
         /// The mechanisms that the broker offers.
         offered: Box<str>,
     },
@@ -100,7 +115,7 @@ pub enum Error {
         /// The broker.
         address: Arc<str>,
         /// The configured mechanism.
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
         /// The cause.
         source: sasl::Fault,
     },
@@ -330,12 +345,15 @@ impl Error {
             | Self::NoAnswer { .. }
             | Self::Timeout { .. }
             | Self::NoLeader { .. }
+            | Self::NoToken { .. }
             | Self::Tls {
                 fault: TlsFault::Closed,
                 ..
             } => ErrorKind::Retriable,
             Self::Kafka { code, .. } if code.retriable() => ErrorKind::Retriable,
+            Self::Kerberos { source } if source.may_pass() => ErrorKind::Retriable,
             Self::Kafka { .. }
+            | Self::Kerberos { .. }
             | Self::InvalidConfig { .. }
             | Self::Tls { .. }
             | Self::WantsTls { .. }
@@ -393,9 +411,9 @@ impl Error {
             Self::WantsTls { .. } => {
                 "set tls, or use the address of the broker's plaintext listener"
             }
-            Self::NotAuthenticated { .. } => {
-                "check the username, the password and that the broker has this user for this mechanism"
-            }
+            Self::NotAuthenticated { mechanism, .. } => mechanism.remedy(),
+            Self::Kerberos { source } => source.remedy(),
+            Self::NoToken { .. } => "check the program that provides the token",
             Self::MechanismNotOffered { .. } => "set sasl.mechanism to one that the broker offers",
             Self::Sasl { .. } => {
                 "check that the address belongs to your broker: another server may be impersonating it"

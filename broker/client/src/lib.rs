@@ -71,7 +71,7 @@ pub use producer::{
     Delivery, DeliveryHandle, Producer, ProducerRecord, TransactionalWriter, Written,
 };
 pub use range::{FetchOptions, RangeFetch};
-pub use sasl::SaslConfig;
+pub use sasl::{SaslConfig, SaslMechanism};
 pub use secret::SecretSource;
 pub use stream::{Message, Stream};
 pub use tls::{TlsConfig, TlsFault};

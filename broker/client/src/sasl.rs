@@ -1,87 +1,75 @@
-//! Client authentication with SASL PLAIN or SCRAM.
+//! Client authentication with SASL PLAIN, SCRAM, GSSAPI or OAUTHBEARER.
 
-use std::path::PathBuf;
+mod bearer;
+mod config;
+
 use std::sync::Arc;
 
+use broker_kerberos::SaslClient;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use broker_protocol::sasl::scram::{Client, Hash};
-use broker_protocol::sasl::{Fault, Mechanism, Secret, plain};
+use broker_protocol::sasl::{Fault, Secret, plain};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use self::bearer::Tokens;
+pub use self::config::{SaslConfig, SaslMechanism};
+use crate::config::split_address;
 use crate::connection::Connection;
 use crate::error::{Error, Result};
-use crate::secret::SecretSource;
 use crate::versions::ANY;
 
 /// The handshake version that is followed by tokens in `SaslAuthenticate` requests.
 const WITH_AUTHENTICATE: std::ops::RangeInclusive<i16> = 1..=1;
 
-/// SASL credentials. Exactly one of `password`, `password_file` and `password_env` must be set.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct SaslConfig {
-    /// `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512` (`sasl.mechanism`).
-    pub mechanism: Mechanism,
-    /// Name of the user (`username` of `sasl.jaas.config`).
-    pub username: String,
-    /// The password itself. It is never written out, not even to a stored plan.
-    #[serde(default, skip_serializing)]
-    pub password: Option<Secret>,
-    /// A file that contains only the password. A trailing newline is ignored.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub password_file: Option<PathBuf>,
-    /// Name of the environment variable that holds the password.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub password_env: Option<String>,
-}
-
-/// A [`SaslConfig`] whose password was read.
-#[derive(Debug, Clone)]
+/// A [`SaslConfig`] whose credentials were found.
+#[derive(Debug)]
 pub(crate) struct Login {
-    mechanism: Mechanism,
+    mechanism: SaslMechanism,
     username: String,
-    password: Secret,
+    credentials: Credentials,
 }
 
-impl SaslConfig {
-    /// Reads the password. Cancel safe.
-    ///
-    /// # Errors
-    /// [`Error::InvalidConfig`], which never contains the password.
-    pub(crate) async fn login(&self) -> Result<Login> {
-        if self.username.is_empty() {
-            return Err(invalid("sasl.username", "is empty".to_owned()));
-        }
-        let source = SecretSource {
-            keys: ["sasl.password", "sasl.password_file", "sasl.password_env"],
-            value: self.password.as_ref(),
-            file: self.password_file.as_deref(),
-            variable: self.password_env.as_deref(),
-        };
-        let Some(password) = source.read().await? else {
-            let problem = "is not set; set it, password_file or password_env. A stored plan never contains \
-                           the password itself";
-            return Err(invalid("sasl.password", problem.to_owned()));
-        };
-        if password.expose().is_empty() || password.expose().contains('\0') {
-            let problem = "is empty or contains a NUL byte".to_owned();
-            return Err(invalid("sasl.password", problem));
-        }
-        Ok(Login {
-            mechanism: self.mechanism,
-            username: self.username.clone(),
-            password,
-        })
-    }
+#[derive(Debug)]
+enum Credentials {
+    /// With the hash of SCRAM, or without one for PLAIN.
+    Password(Secret, Option<Hash>),
+    Kerberos {
+        login: broker_kerberos::Login,
+        service: String,
+    },
+    Bearer(Tokens),
 }
 
-fn invalid(field: &'static str, problem: String) -> Error {
-    Error::InvalidConfig { field, problem }
+/// Makes a Kerberos call, which may wait for the KDC, off the runtime's threads.
+async fn blocking<T: Send + 'static>(
+    call: impl FnOnce() -> Result<T, broker_kerberos::Error> + Send + 'static,
+) -> Result<T> {
+    let outcome = tokio::task::spawn_blocking(call)
+        .await
+        .map_err(|_| Error::Closed)?;
+    outcome.map_err(|source| Error::Kerberos {
+        source: Arc::new(source),
+    })
+}
+
+/// Ends an exchange at the deadline, also while it waits for the KDC or a token.
+async fn in_time(
+    connection: &Connection,
+    operation: &'static str,
+    deadline: Instant,
+    exchange: impl Future<Output = Result<()>> + Send,
+) -> Result<()> {
+    let after = deadline.saturating_duration_since(Instant::now());
+    let outcome = tokio::time::timeout_at(deadline, exchange).await;
+    outcome.map_err(|_| Error::NoAnswer {
+        address: Arc::clone(connection.address()),
+        operation,
+        after,
+    })?
 }
 
 impl Login {
@@ -112,17 +100,83 @@ impl Login {
         if !code.is_ok() {
             return Err(self.refused(connection, code.to_string().into()));
         }
-        match mechanism.scram() {
-            None => {
-                let token = plain::encode(&self.username, &self.password);
-                self.exchange(connection, left(), &token).await?;
+        match &self.credentials {
+            Credentials::Password(password, None) => {
+                let token = plain::encode(&self.username, password);
+                self.exchange(connection, left(), &token).await.map(drop)
             }
-            Some(hash) => self.scram(connection, hash, deadline).await?,
+            Credentials::Password(password, Some(hash)) => {
+                self.scram(connection, password, *hash, deadline).await
+            }
+            Credentials::Kerberos { login, service } => {
+                let exchange = self.gssapi(connection, login.clone(), service.clone(), deadline);
+                in_time(connection, "GSSAPI", deadline, exchange).await
+            }
+            Credentials::Bearer(tokens) => {
+                in_time(
+                    connection,
+                    "OAUTHBEARER",
+                    deadline,
+                    self.bearer(connection, tokens, deadline),
+                )
+                .await
+            }
+        }
+    }
+
+    async fn gssapi(
+        &self,
+        connection: &Connection,
+        login: broker_kerberos::Login,
+        service: String,
+        deadline: Instant,
+    ) -> Result<()> {
+        let host = split_address(connection.address())
+            .map_or("", |(host, _)| host)
+            .to_owned();
+        let mut client = blocking(move || SaslClient::new(&login, &service, &host)).await?;
+        let mut challenge = Bytes::new();
+        while !client.is_complete() {
+            let response;
+            (response, client) = blocking(move || Ok((client.step(&challenge)?, client))).await?;
+            let left = deadline.saturating_duration_since(Instant::now());
+            challenge = self.exchange(connection, left, &response).await?;
         }
         Ok(())
     }
 
-    async fn scram(&self, connection: &Connection, hash: Hash, deadline: Instant) -> Result<()> {
+    async fn bearer(
+        &self,
+        connection: &Connection,
+        tokens: &Tokens,
+        deadline: Instant,
+    ) -> Result<()> {
+        let token = tokens.current().await.map_err(|problem| Error::NoToken {
+            field: tokens.key(),
+            problem,
+        })?;
+        let left = deadline.saturating_duration_since(Instant::now());
+        let objection = self
+            .exchange(
+                connection,
+                left,
+                bearer::message(&token).expose().as_bytes(),
+            )
+            .await?;
+        if objection.is_empty() {
+            return Ok(());
+        }
+        let objection = String::from_utf8_lossy(&objection).replace(token.expose(), "…");
+        Err(self.refused(connection, objection.into()))
+    }
+
+    async fn scram(
+        &self,
+        connection: &Connection,
+        password: &Secret,
+        hash: Hash,
+        deadline: Instant,
+    ) -> Result<()> {
         let left = || deadline.saturating_duration_since(Instant::now());
         let failed = |source: Fault| Error::Sasl {
             address: Arc::clone(connection.address()),
@@ -131,7 +185,7 @@ impl Login {
         };
         let (client, first) = Client::begin(hash, &self.username).map_err(failed)?;
         let challenge = self.exchange(connection, left(), &first).await?;
-        let password = self.password.clone();
+        let password = password.clone();
         // This computes thousands of hashes, so keep it off the runtime's threads.
         let proving = tokio::task::spawn_blocking(move || client.prove(&password, &challenge));
         let proved = tokio::time::timeout_at(deadline, proving).await;
@@ -178,58 +232,5 @@ impl Login {
             username: self.username.as_str().into(),
             message,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn config() -> SaslConfig {
-        SaslConfig {
-            mechanism: Mechanism::ScramSha512,
-            username: "alice".to_owned(),
-            password: None,
-            password_file: None,
-            password_env: None,
-        }
-    }
-
-    #[tokio::test]
-    async fn the_password_comes_from_one_place_and_is_shown_nowhere() {
-        let folder = std::env::temp_dir().join(uuid::Uuid::new_v4().to_string());
-        std::fs::create_dir(&folder).unwrap();
-        let path = folder.join("password");
-        std::fs::write(&path, " hunter2 \n").unwrap();
-        let from_file = SaslConfig {
-            password_file: Some(path),
-            ..config()
-        };
-        let login = from_file.login().await.unwrap();
-        std::fs::remove_dir_all(&folder).unwrap();
-        assert_eq!(login.password.expose(), " hunter2 ");
-        let inline = SaslConfig {
-            password: Some(Secret::new("hunter2")),
-            ..config()
-        };
-        let shown = format!("{login:?} {inline:?} {:?}", inline.login().await.unwrap());
-        assert!(!shown.contains("hunter2"), "{shown}");
-        let twice = SaslConfig {
-            password: Some(Secret::new("hunter2")),
-            ..from_file
-        };
-        for bad in [config(), twice] {
-            let error = bad.login().await.unwrap_err().to_string();
-            assert!(
-                error.contains("sasl.password") && !error.contains("hunter2"),
-                "{error}"
-            );
-        }
-        let unset = SaslConfig {
-            password_env: Some("LOGFERRY_TEST_NO_SUCH_VARIABLE".to_owned()),
-            ..config()
-        };
-        let error = unset.login().await.unwrap_err().to_string();
-        assert!(error.contains("LOGFERRY_TEST_NO_SUCH_VARIABLE"), "{error}");
     }
 }

@@ -59,7 +59,7 @@ impl SecretSource<'_> {
     }
 }
 
-async fn read_file(path: &Path) -> std::result::Result<Secret, String> {
+pub(crate) async fn read_file(path: &Path) -> std::result::Result<Secret, String> {
     // Open permissions are not an error, because they may be intentional.
     if let Ok(found) = tokio::fs::metadata(path).await
         && found.permissions().mode() & 0o077 != 0

@@ -135,11 +135,9 @@ fn properties(store: &Path, ca_file: &Path) -> Vec<(String, String)> {
 
 fn login(mechanism: Mechanism, password: &str) -> Option<SaslConfig> {
     Some(SaslConfig {
-        mechanism,
         username: USER.to_owned(),
         password: Some(Secret::new(password)),
-        password_file: None,
-        password_env: None,
+        ..SaslConfig::new(mechanism)
     })
 }
 

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use broker_client::{SaslConfig, TlsConfig};
 use broker_registry::client::RegistryConfig;
 use bytesize::ByteSize;
+use loader_store::Login;
 use serde::{Deserialize, Serialize};
 
 pub use self::records::{RecordFormat, RecordFraming, RecordsConfig, SubjectStrategy};
@@ -49,6 +50,9 @@ pub struct JobConfig {
     /// The limits of one run.
     #[serde(default)]
     pub limits: LimitsConfig,
+    /// The Kerberos identity on HDFS. It does not affect the output.
+    #[serde(default, skip_serializing_if = "Login::is_empty")]
+    pub hadoop: Login,
     /// Execution settings. None of them affects the output.
     #[serde(default)]
     pub engine: EngineConfig,

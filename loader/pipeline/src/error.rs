@@ -492,6 +492,7 @@ fn source_exit(error: &broker_client::Error) -> Exit {
         | Source::TopicReplaced { .. } => Exit::OffsetsGone,
         Source::CorruptBatch { .. } | Source::BatchTooLarge { .. } => Exit::Data,
         Source::InvalidConfig { .. } => Exit::Usage,
+        Source::Kerberos { source } if source.is_in_settings() => Exit::Usage,
         _ => Exit::Unavailable,
     }
 }
@@ -523,7 +524,8 @@ fn store_exit(error: &loader_store::Error) -> Exit {
     if matches!(
         error,
         loader_store::Error::Location { .. } | loader_store::Error::HadoopConfig { .. }
-    ) {
+    ) || matches!(error, loader_store::Error::Kerberos { source, .. } if source.is_in_settings())
+    {
         return Exit::Usage;
     }
     match error.kind() {

@@ -133,7 +133,7 @@ impl Load {
 
     async fn run_once(&self, accepted: &Accepted) -> Result<Outcome, Error> {
         let (driver, staging) = self.begin(accepted).await?;
-        self.drive(driver, staging).await
+        Box::pin(self.drive(driver, staging)).await
     }
 
     /// Connects, creates the dataset if necessary, and creates this run's staging directory.
@@ -538,6 +538,7 @@ async fn open_with(how: &StoreConfig, location: &str) -> Result<Place, Error> {
 pub fn store_config(job: &JobConfig) -> StoreConfig {
     StoreConfig {
         operation_timeout: duration_ms(job.engine.store_timeout.as_ms()),
+        login: job.hadoop.clone(),
         ..StoreConfig::default()
     }
 }

@@ -415,6 +415,7 @@ pub fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
 pub fn fingerprint(job: &JobConfig) -> Result<String, Error> {
     let shape = JobConfig {
         engine: crate::config::EngineConfig::default(),
+        hadoop: loader_store::Login::default(),
         ..job.clone()
     };
     let text = serde_json::to_vec(&shape).map_err(|source| Error::Internal {

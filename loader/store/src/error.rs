@@ -290,6 +290,34 @@ pub enum Error {
         /// The missing feature.
         feature: String,
     },
+    /// The client has no Kerberos ticket for the cluster. Nothing was changed.
+    #[error("cannot log in to hdfs at {address}")]
+    Kerberos {
+        /// `host:port`, or the name service with its addresses.
+        address: String,
+        /// The cause.
+        #[source]
+        source: Box<broker_kerberos::Error>,
+    },
+    /// The cluster refuses the client's ticket, token or security settings. Waiting does not help.
+    #[error("cannot authenticate to hdfs at {address}: {problem}")]
+    Authentication {
+        /// `host:port`, or the name service with its addresses.
+        address: String,
+        /// The mistake.
+        problem: String,
+        /// The advice for it.
+        remedy: &'static str,
+    },
+    /// The file is in an encryption zone, and the key server (KMS) did not provide its key.
+    #[error("cannot get the encryption key of {path}")]
+    KeyServer {
+        /// The file.
+        path: StorePath,
+        /// The cause.
+        #[source]
+        source: Cause,
+    },
     /// The text given to [`crate::open`] is not a valid location, or its store cannot be set up.
     #[error("cannot use {location:?} as a store: {reason}")]
     Location {
@@ -336,6 +364,9 @@ impl Error {
             | Self::Unreachable { .. }
             | Self::ReadFailed { .. }
             | Self::Unsupported { .. }
+            | Self::Kerberos { .. }
+            | Self::Authentication { .. }
+            | Self::KeyServer { .. }
             | Self::Io { .. } => ErrorKind::Unavailable,
             Self::NotFound { .. }
             | Self::AlreadyExists { .. }
@@ -364,7 +395,7 @@ impl Error {
                 | Self::FileLease { .. }
                 | Self::WriteFailed { .. }
                 | Self::ReadFailed { .. }
-        )
+        ) || matches!(self, Self::Kerberos { source, .. } if source.may_pass())
     }
 
     /// Returns one line of advice for the operator, shown after `try:`.
@@ -406,10 +437,7 @@ impl Error {
                 "check the address, HADOOP_CONF_DIR, the network, Kerberos, and that an active namenode is \
                  running there"
             }
-            Self::Timeout { .. } => {
-                "check that the store responds (a Kerberos cluster does not respond to a client without \
-                 Kerberos), or raise the operation timeout"
-            }
+            Self::Timeout { .. } => "check that the store responds, or raise the operation timeout",
             Self::OutcomeUnknown { .. } => {
                 "run again when the store is available: the next run checks the outcome first and repeats nothing"
             }
@@ -429,8 +457,14 @@ impl Error {
                  run again"
             }
             Self::Unsupported { .. } => {
-                "keep the dataset outside encryption zones, with replication or an RS policy (hdfs ec \
+                "keep the dataset under replication or an RS policy (hdfs ec \
                  -setPolicy -replicate -path DIR); existing files keep their policy until they are copied"
+            }
+            Self::Kerberos { source, .. } => source.remedy(),
+            Self::Authentication { remedy, .. } => remedy,
+            Self::KeyServer { .. } => {
+                "check hadoop.security.key.provider.path, that the KMS is running, and that the user may \
+                 DECRYPT_EEK with the zone's key"
             }
             Self::HadoopConfig { .. } => {
                 "check HADOOP_CONF_DIR and its core-site.xml and hdfs-site.xml"

@@ -1,19 +1,18 @@
 //! A store on HDFS, built on the hdfs-native crate.
 //!
 //! This module adds a timeout on every request, classified errors, no implicit creation of parents, Hadoop's
-//! umask and ACLs, and reconnection after a NameNode stops responding. It never retries changes; hdfs-native
-//! retries them only if the NameNode did not accept them (connection refused, standby).
+//! umask and ACLs, and the choice of the active NameNode. A change is retried only if the NameNode did not
+//! accept it (connection refused, standby).
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use hdfs_native::client::FileStatus;
-use hdfs_native::{Client, ClientBuilder, HdfsError, WriteOptions};
+use hdfs_native::{Client, HdfsError};
 
 use crate::local::blocking;
 use crate::{
@@ -21,78 +20,31 @@ use crate::{
     StorePath,
 };
 
+mod access;
+mod clients;
 mod conf;
 mod errors;
 mod modes;
+mod namenodes;
 mod parity;
+mod quota;
 mod site;
+mod tokens;
 mod writer;
 
-use conf::{Cluster, HadoopConf};
+use clients::Settings;
 use errors::{Failure, Request};
-use modes::Modes;
+use namenodes::{Link, NameNodes};
+pub use quota::{Quota, Usage};
 use writer::HdfsWriter;
 
 /// One HDFS: a NameNode, or a name service with several.
 #[derive(Debug)]
 pub struct HdfsStore {
     settings: Arc<Settings>,
-    connection: RwLock<Connection>,
+    namenodes: Arc<NameNodes>,
     /// Set once a file has shown that the erasure coding policy is not XOR.
     policy_checked: AtomicBool,
-}
-
-/// The settings needed to create a new client.
-#[derive(Debug)]
-struct Settings {
-    conf: HadoopConf,
-    cluster: Cluster,
-    user: Option<String>,
-    timeout: Duration,
-    modes: Modes,
-    replication: Option<u32>,
-    block_size: Option<u64>,
-}
-
-#[derive(Clone, Debug)]
-struct Connection {
-    client: Client,
-    generation: u64,
-}
-
-impl Settings {
-    fn load(location: &str, authority: Option<&str>, config: &StoreConfig) -> Result<Self> {
-        let conf = HadoopConf::load(config)?;
-        Ok(Self {
-            cluster: conf.cluster(location, authority)?,
-            user: config.hadoop_user.clone(),
-            timeout: config.operation_timeout,
-            modes: Modes::new(conf.umask()?, conf.acls_decide()),
-            replication: conf.replication()?,
-            block_size: conf.block_size()?,
-            conf,
-        })
-    }
-
-    /// Creates a client. This looks up the Kerberos identity but does not connect.
-    fn client(&self, reconnecting: bool) -> Result<Client, HdfsError> {
-        let mut builder = ClientBuilder::new()
-            .with_url(format!("hdfs://{}", self.cluster.authority))
-            // No file can exist below this path, so hdfs-native reads none.
-            .with_config_dir("/dev/null")
-            .with_config(self.conf.for_client(&self.cluster, reconnecting));
-        if let Some(user) = &self.user {
-            builder = builder.with_user(user);
-        }
-        builder.build()
-    }
-
-    fn write_options(&self) -> WriteOptions {
-        let mut options = WriteOptions::default().create_parent(false);
-        options.replication = self.replication;
-        options.block_size = self.block_size;
-        options
-    }
 }
 
 impl HdfsStore {
@@ -100,7 +52,8 @@ impl HdfsStore {
     /// connects on the first request. `location` is for error messages.
     ///
     /// # Errors
-    /// [`Error::Location`], [`Error::HadoopConfig`].
+    /// [`Error::Location`], [`Error::HadoopConfig`]; [`Error::Kerberos`] or [`Error::Authentication`] for an
+    /// unusable keytab or token file.
     pub async fn open(
         location: &str,
         authority: Option<&str>,
@@ -109,51 +62,66 @@ impl HdfsStore {
         let (config, location) = (config.clone(), location.to_owned());
         let authority = authority.map(str::to_owned);
         blocking(Operation::Open, &StorePath::root(), move || {
-            let settings = Settings::load(&location, authority.as_deref(), &config)?;
-            let client = settings.client(false).map_err(|e| Error::Location {
-                location,
-                reason: e.to_string(),
+            let settings = Arc::new(Settings::load(&location, authority.as_deref(), &config)?);
+            let namenodes = NameNodes::new(Arc::clone(&settings)).map_err(|failure| {
+                if let Failure::Hdfs(error) = failure {
+                    return Error::Location {
+                        location,
+                        reason: error.to_string(),
+                    };
+                }
+                let (operation, address) = (Operation::Open, &settings.cluster.address);
+                Request {
+                    operation,
+                    path: &StorePath::root(),
+                    address,
+                }
+                .error(failure)
             })?;
-            let connection = RwLock::new(Connection {
-                client,
-                generation: 0,
-            });
             Ok(Self {
-                settings: Arc::new(settings),
-                connection,
+                settings,
+                namenodes: Arc::new(namenodes),
                 policy_checked: AtomicBool::new(false),
             })
         })
         .await
     }
 
-    fn connection(&self) -> Connection {
-        self.connection
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+    /// Returns `host:port` of the NameNode that serves this store, after a request to it.
+    ///
+    /// # Errors
+    /// If none is active, or the client cannot authenticate.
+    pub async fn active_namenode(&self) -> Result<String> {
+        let root = StorePath::root();
+        let asked = self.namenodes.run(false, |link| async move {
+            self.namenodes
+                .limited(&link, link.client.get_file_info("/"))
+                .await?;
+            Ok(self.namenodes.address(&link).to_owned())
+        });
+        asked
+            .await
+            .map_err(|failure| self.request(Operation::Stat, &root).error(failure))
     }
 
-    /// Replaces the connection of `generation` after a timeout. If the NameNode's machine is gone, the kernel
-    /// would keep retransmitting for 15 minutes. Open files keep their connection.
-    async fn reconnect(&self, path: &StorePath, generation: u64) {
-        let settings = Arc::clone(&self.settings);
-        let client = blocking(Operation::Open, path, move || Ok(settings.client(true))).await;
-        match client {
-            Ok(Ok(client)) => {
-                let mut current = self
-                    .connection
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner);
-                if current.generation == generation {
-                    *current = Connection {
-                        client,
-                        generation: generation.saturating_add(1),
-                    };
-                }
-            }
-            Ok(Err(error)) => tracing::warn!(%error, "cannot reconnect to hdfs"),
-            Err(error) => tracing::warn!(%error, "cannot reconnect to hdfs"),
+    /// Returns true if the store authenticates with a Kerberos ticket, and not with a name or a delegation token.
+    #[must_use]
+    pub fn uses_kerberos(&self) -> bool {
+        self.settings.access.uses_kerberos()
+    }
+
+    /// Returns the quotas that are set on `directory` itself, and its use of them. The NameNode walks the whole
+    /// tree for this, and the user must be allowed to list it.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`], [`Error::PermissionDenied`], or those of any request.
+    pub async fn quota(&self, directory: &StorePath) -> Result<Quota> {
+        let summary = self.ask(Operation::Stat, |client| async move {
+            client.get_content_summary(directory.as_str()).await
+        });
+        match summary.await {
+            Ok(summary) => Ok(Quota::of(&summary)),
+            Err(failure) => Err(self.request(Operation::Stat, directory).error(failure)),
         }
     }
 
@@ -165,23 +133,23 @@ impl HdfsStore {
         }
     }
 
-    /// Sends a request to the NameNode, with the timeout.
+    /// Sends a request to the active NameNode, with the timeout.
     async fn ask<T, Answer>(
         &self,
-        path: &StorePath,
-        request: impl FnOnce(Client) -> Answer + Send,
+        operation: Operation,
+        request: impl Fn(Client) -> Answer + Send + Sync,
     ) -> Result<T, Failure>
     where
+        T: Send,
         Answer: Future<Output = Result<T, HdfsError>> + Send,
     {
-        let Connection { client, generation } = self.connection();
-        match tokio::time::timeout(self.settings.timeout, request(client)).await {
-            Ok(answer) => answer.map_err(Failure::Hdfs),
-            Err(_) => {
-                self.reconnect(path, generation).await;
-                Err(Failure::NoAnswer(self.settings.timeout))
-            }
-        }
+        let request = &request;
+        let limited = |link: Arc<Link>| async move {
+            self.namenodes
+                .limited(&link, Box::pin(request(link.client.clone())))
+                .await
+        };
+        self.namenodes.run(operation.changes(), limited).await
     }
 
     async fn create_as(
@@ -190,22 +158,82 @@ impl HdfsStore {
         file: &StorePath,
         overwrite: bool,
     ) -> Result<HdfsWriter> {
-        let options = self.settings.write_options().overwrite(overwrite);
-        let native = self
-            .ask(file, |client| async move {
-                let umask = self.settings.modes.umask(&client, file).await?;
-                let options = options.permission(0o666 & !umask);
-                client.create(file.as_str(), &options).await
-            })
+        let created = self.namenodes.run(true, |link| async move {
+            let create = Box::pin(async {
+                let umask = self.settings.modes.umask(&link.client, file).await?;
+                let options = self.settings.write_options().overwrite(overwrite);
+                link.writing
+                    .create(file.as_str(), options.permission(0o666 & !umask))
+                    .await
+            });
+            let native = self.namenodes.limited(&link, create).await?;
+            Ok(HdfsWriter::new(
+                file.clone(),
+                Arc::clone(&self.namenodes),
+                link,
+                native,
+            ))
+        });
+        created
             .await
-            .map_err(|failure| self.request(operation, file).error(failure))?;
-        let address = self.settings.cluster.address.clone();
-        Ok(HdfsWriter::new(
-            file.clone(),
-            address,
-            self.settings.timeout,
-            native,
-        ))
+            .map_err(|failure| self.request(operation, file).error(failure))
+    }
+
+    /// Lists a directory one page (1,000 entries by default) at a time. The timeout applies to each.
+    async fn statuses(
+        &self,
+        link: Arc<Link>,
+        directory: &StorePath,
+    ) -> Result<Vec<FileStatus>, Failure> {
+        let pages = link.client.list_status_iter(directory.as_str(), false);
+        let mut statuses = Vec::new();
+        while let Some(status) = self
+            .namenodes
+            .limited(&link, async { pages.next().await.transpose() })
+            .await?
+        {
+            statuses.push(status);
+        }
+        Ok(statuses)
+    }
+
+    /// Reads a range. The outer error is the NameNode's, and the inner one that of the `DataNodes`.
+    async fn fetch(
+        &self,
+        link: Arc<Link>,
+        file: &StorePath,
+        range: Range<u64>,
+    ) -> Result<Result<Bytes, Failure>, Failure> {
+        let reader = self
+            .namenodes
+            .limited(&link, Box::pin(link.client.read(file.as_str())))
+            .await?;
+        let len = reader.file_length();
+        let start = usize::try_from(range.start).unwrap_or(usize::MAX).min(len);
+        let end = usize::try_from(range.end)
+            .unwrap_or(usize::MAX)
+            .min(len)
+            .max(start);
+        let mut packets = std::pin::pin!(reader.read_range_stream(start, end - start));
+        let mut content = BytesMut::with_capacity(end - start);
+        loop {
+            match self
+                .namenodes
+                .limited(&link, async { packets.next().await.transpose() })
+                .await
+            {
+                Ok(Some(packet)) => content.extend_from_slice(&packet),
+                Ok(None) => break,
+                Err(failure @ Failure::Superseded { .. }) => return Err(failure),
+                Err(failure) => return Ok(Err(self.settings.access.explain_transfer(failure))),
+            }
+            self.settings.access.note_transfer();
+        }
+        if content.len() != end - start {
+            let reason = format!("received {} of {} bytes", content.len(), end - start);
+            return Ok(Err(Failure::Hdfs(HdfsError::DataTransferError(reason))));
+        }
+        Ok(Ok(content.freeze()))
     }
 
     async fn write_whole(
@@ -227,7 +255,7 @@ impl HdfsStore {
             return Ok(());
         }
         match self
-            .ask(file, |client| parity::is_xor(client, file, len))
+            .ask(Operation::Stat, |client| parity::is_xor(client, file, len))
             .await
         {
             Ok(true) => {
@@ -249,7 +277,7 @@ impl HdfsStore {
         directory: &StorePath,
         create_parent: bool,
     ) -> Result<()> {
-        self.ask(directory, |client| async move {
+        self.ask(operation, |client| async move {
             let mode = 0o777 & !self.settings.modes.umask(&client, directory).await?;
             client.mkdirs(directory.as_str(), mode, create_parent).await
         })
@@ -291,7 +319,7 @@ impl Store for HdfsStore {
 
     async fn stat(&self, path: &StorePath) -> Result<Option<Entry>> {
         let status = self
-            .ask(path, |client| async move {
+            .ask(Operation::Stat, |client| async move {
                 client.get_file_info(path.as_str()).await
             })
             .await
@@ -304,21 +332,14 @@ impl Store for HdfsStore {
     }
 
     async fn list(&self, directory: &StorePath) -> Result<Vec<Entry>> {
-        // The iterator fetches one page (1,000 entries by default) at a time, and the timeout applies to
-        // each.
-        let pages = Arc::new(
-            self.connection()
-                .client
-                .list_status_iter(directory.as_str(), false),
-        );
+        let statuses = self
+            .namenodes
+            .run(false, |link| self.statuses(link, directory))
+            .await;
+        let statuses =
+            statuses.map_err(|failure| self.request(Operation::List, directory).error(failure))?;
         let mut entries = Vec::new();
-        loop {
-            let pages = Arc::clone(&pages);
-            let next = self
-                .ask(directory, |_| async move { pages.next().await.transpose() })
-                .await
-                .map_err(|failure| self.request(Operation::List, directory).error(failure))?;
-            let Some(status) = next else { break };
+        for status in statuses {
             if status.path == directory.as_str() {
                 // HDFS lists a file as itself.
                 return Err(Error::NotADirectory {
@@ -373,40 +394,11 @@ impl Store for HdfsStore {
 
     async fn read_range(&self, file: &StorePath, range: Range<u64>) -> Result<Bytes> {
         let request = self.request(Operation::Read, file);
-        let reader = self
-            .ask(
-                file,
-                |client| async move { client.read(file.as_str()).await },
-            )
-            .await
-            .map_err(|failure| request.error(failure))?;
-        let len = reader.file_length();
-        let start = usize::try_from(range.start).unwrap_or(usize::MAX).min(len);
-        let end = usize::try_from(range.end)
-            .unwrap_or(usize::MAX)
-            .min(len)
-            .max(start);
-        let mut packets = std::pin::pin!(reader.read_range_stream(start, end - start));
-        let mut content = BytesMut::with_capacity(end - start);
-        let limit = self.settings.timeout;
-        loop {
-            let failure = match tokio::time::timeout(limit, packets.next()).await {
-                Ok(Some(Ok(packet))) => {
-                    content.extend_from_slice(&packet);
-                    continue;
-                }
-                Ok(None) => break,
-                Ok(Some(Err(error))) => Failure::Hdfs(error),
-                Err(_) => Failure::NoAnswer(limit),
-            };
-            return Err(request.read_error(failure));
-        }
-        if content.len() != end - start {
-            let reason = format!("received {} of {} bytes", content.len(), end - start);
-            let failure = Failure::Hdfs(HdfsError::DataTransferError(reason));
-            return Err(request.read_error(failure));
-        }
-        Ok(content.freeze())
+        let fetched = self
+            .namenodes
+            .run(false, |link| self.fetch(link, file, range.clone()));
+        let content = fetched.await.map_err(|failure| request.error(failure))?;
+        content.map_err(|failure| request.read_error(failure))
     }
 
     async fn rename_no_overwrite(&self, from: &StorePath, to: &StorePath) -> Result<()> {
@@ -418,7 +410,7 @@ impl Store for HdfsStore {
             });
         }
         let renamed = self
-            .ask(to, |client| async move {
+            .ask(Operation::Rename, |client| async move {
                 client.rename(from.as_str(), to.as_str(), false).await
             })
             .await;
@@ -450,7 +442,7 @@ impl Store for HdfsStore {
             });
         }
         let deleted = self
-            .ask(path, |client| async move {
+            .ask(Operation::Delete, |client| async move {
                 client.delete(path.as_str(), true).await
             })
             .await

@@ -39,8 +39,9 @@ pub mod conformance;
 #[cfg(any(test, feature = "faulty"))]
 pub mod faulty;
 
+pub use broker_kerberos::Login;
 pub use error::{Cause, Error, ErrorKind, Operation, Result, chain};
-pub use hdfs::HdfsStore;
+pub use hdfs::{HdfsStore, Quota, Usage};
 pub use local::LocalStore;
 pub use path::{InvalidStorePath, StorePath};
 pub use patience::{Patience, Tries};
@@ -248,6 +249,9 @@ pub struct StoreConfig {
     /// The user on HDFS (under Kerberos: the user to act for). Default: `HADOOP_USER_NAME`, then the
     /// operating system's.
     pub hadoop_user: Option<String>,
+    /// The Kerberos identity on a cluster that demands one. A delegation token for the cluster in
+    /// `HADOOP_TOKEN_FILE_LOCATION` takes its place.
+    pub login: Login,
 }
 
 impl Default for StoreConfig {
@@ -257,6 +261,7 @@ impl Default for StoreConfig {
             patience: Patience::default(),
             hadoop_conf_dir: None,
             hadoop_user: None,
+            login: Login::default(),
         }
     }
 }

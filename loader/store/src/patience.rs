@@ -114,7 +114,10 @@ impl Patience {
         let was_well = if matches!(error, Error::SafeMode { .. }) {
             self.seen.change.load(Ordering::Relaxed)
         } else {
-            let is_silence = matches!(error, Error::Unreachable { .. } | Error::Timeout { .. });
+            let is_silence = matches!(
+                error,
+                Error::Unreachable { .. } | Error::Timeout { .. } | Error::Kerberos { .. }
+            );
             !is_silence || self.seen.answer.load(Ordering::Relaxed)
         };
         was_well && error.may_pass()
@@ -203,7 +206,10 @@ impl PatientStore {
             };
             let is_silence = matches!(
                 error,
-                Error::Unreachable { .. } | Error::Timeout { .. } | Error::OutcomeUnknown { .. }
+                Error::Unreachable { .. }
+                    | Error::Timeout { .. }
+                    | Error::OutcomeUnknown { .. }
+                    | Error::Kerberos { .. }
             );
             if !is_silence {
                 self.patience.note_answer();
@@ -220,7 +226,10 @@ impl PatientStore {
 const fn changed_nothing(error: &Error) -> bool {
     matches!(
         error,
-        Error::Unreachable { .. } | Error::Timeout { .. } | Error::SafeMode { .. }
+        Error::Unreachable { .. }
+            | Error::Timeout { .. }
+            | Error::SafeMode { .. }
+            | Error::Kerberos { .. }
     )
 }
 

@@ -19,6 +19,8 @@ mod step;
 mod watch;
 mod world;
 
+pub(crate) use world::fake_clock;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -73,7 +75,7 @@ fn a_load_with_a_wrong_clock_plans_by_it() {
     let mut command = job.load_command(&[]);
     let days_ahead = 200;
     let seconds = days_ahead * 86_400;
-    world::fake_clock(&mut command, &job.dir.path().join("clock"), seconds);
+    fake_clock(&mut command, &job.dir.path().join("clock"), seconds);
     let loaded = Loaded::from(command.output().unwrap()).expect(0);
     let ahead = loaded.manifest()["planned_at_ms"].as_i64().unwrap() - now_ms();
     assert_eq!((ahead + 3_600_000) / 86_400_000, days_ahead, "{ahead} ms");

@@ -56,6 +56,7 @@ impl World {
             Kafka::start(&options).unwrap()
         });
         let options = HdfsOptions {
+            ha: false,
             datanodes: DATANODES,
             proxied: true,
             // Leave safe mode only when every block is reported; by default one in a thousand may be missing.
@@ -257,7 +258,7 @@ fn set(proxies: &[TcpProxy], node: usize, fault: Fault) {
 }
 
 /// Gives a command a wall clock that follows a file; its monotonic clock stays right.
-pub(super) fn fake_clock(command: &mut Command, file: &Path, error: i64) {
+pub(crate) fn fake_clock(command: &mut Command, file: &Path, error: i64) {
     set_clock(file, error);
     command
         .env("LD_PRELOAD", faketime())

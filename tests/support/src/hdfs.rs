@@ -1,18 +1,22 @@
-//! A real HDFS: one NameNode and some `DataNodes` on the loopback address.
+//! A real HDFS: one or two `NameNodes` and some `DataNodes` on the loopback address, with or without Kerberos.
+
+mod ha;
+mod secure;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
+use self::secure::Security;
 use crate::java::{Answer, Helper, compile, java};
 use crate::process::{Process, Scratch, pause_for, tail};
 use crate::service::{LazyHelper, read_note, write_note};
 use crate::webhdfs::WebHdfs;
-use crate::{jars, net};
+use crate::{Kdc, jars, net};
 
 /// The timeout for all `DataNodes` to be live and safe mode to end. It takes 4 to 8 s on an idle two-core
 /// machine.
@@ -22,7 +26,7 @@ const STOP_PATIENCE: Duration = Duration::from_secs(15);
 
 const REGISTERED_LINE: &str = "successfully registered with NN";
 
-const LOG4J: &str = "\
+pub(crate) const LOG4J: &str = "\
 log4j.rootLogger=INFO,console
 log4j.appender.console=org.apache.log4j.ConsoleAppender
 log4j.appender.console.target=System.err
@@ -51,6 +55,8 @@ pub struct HdfsOptions {
     /// [`crate::TcpProxy`] can sit in front of each: see [`Hdfs::datanode_endpoints`]. Writes fail until the
     /// proxies run.
     pub proxied: bool,
+    /// Starts a name service of two `NameNodes`, of which the first is active.
+    pub ha: bool,
 }
 
 impl Default for HdfsOptions {
@@ -59,6 +65,7 @@ impl Default for HdfsOptions {
             datanodes: 3,
             properties: Vec::new(),
             proxied: false,
+            ha: false,
         }
     }
 }
@@ -68,6 +75,8 @@ impl Default for HdfsOptions {
 pub enum HdfsNode {
     /// The NameNode.
     NameNode,
+    /// The other NameNode of a cluster with [`HdfsOptions::ha`].
+    Second,
     /// A DataNode, numbered from 0.
     DataNode(usize),
 }
@@ -80,6 +89,11 @@ pub struct Hdfs {
     datanodes: Vec<Option<Process>>,
     rpc_port: u16,
     http_port: u16,
+    active_http_port: u16,
+    second: Option<Process>,
+    /// RPC and HTTP of the second NameNode.
+    second_ports: Option<[u16; 2]>,
+    security: Option<Security>,
     /// Per DataNode: data, HTTP, IPC.
     datanode_ports: Vec<[u16; 3]>,
     datanode_host: &'static str,
@@ -96,15 +110,28 @@ impl Hdfs {
     /// If the jars cannot be fetched, or the cluster does not start within two minutes. The error includes a
     /// log tail.
     pub fn start(options: &HdfsOptions) -> Result<Self> {
+        Self::start_with(options, None)
+    }
+
+    /// Like [`Self::start`], with Kerberos. The `NameNodes` are addressed as `localhost`, the superuser is `hdfs`,
+    /// and [`Self::web`] does not work.
+    ///
+    /// # Errors
+    /// The same as [`Self::start`].
+    pub fn start_secure(options: &HdfsOptions, kdc: &Kdc) -> Result<Self> {
+        Self::start_with(options, Some(&Security::of(kdc)))
+    }
+
+    fn start_with(options: &HdfsOptions, security: Option<&Security>) -> Result<Self> {
         let jars = jars::HADOOP.fetch()?;
         for _ in 0..2 {
-            match Self::start_on_free_ports(options, &jars) {
+            match Self::start_on_free_ports(options, security, &jars) {
                 // Another process took a port that was free a moment ago.
                 Err(error) if format!("{error:#}").contains("Address already in use") => {}
                 outcome => return outcome,
             }
         }
-        Self::start_on_free_ports(options, &jars)
+        Self::start_on_free_ports(options, security, &jars)
     }
 
     /// Attaches to a cluster that another process started in `folder`.
@@ -115,6 +142,10 @@ impl Hdfs {
             datanodes: Vec::new(),
             rpc_port: read_note(folder, "rpc_port")?.parse()?,
             http_port: read_note(folder, "http_port")?.parse()?,
+            active_http_port: read_note(folder, "http_port")?.parse()?,
+            second: None,
+            second_ports: None,
+            security: None,
             datanode_ports: Vec::new(),
             datanode_host: KNOWN_HOST,
             jars: PathBuf::from(read_note(folder, "jars")?),
@@ -123,10 +154,14 @@ impl Hdfs {
         })
     }
 
-    fn start_on_free_ports(options: &HdfsOptions, jars: &Path) -> Result<Self> {
+    fn start_on_free_ports(
+        options: &HdfsOptions,
+        security: Option<&Security>,
+        jars: &Path,
+    ) -> Result<Self> {
         let scratch = Scratch::new("logferry-hdfs-")?;
-        let ports = net::free_ports(2 + 3 * options.datanodes)?;
-        let [rpc_port, http_port, rest @ ..] = ports.as_slice() else {
+        let ports = net::free_ports(4 + 3 * options.datanodes)?;
+        let [rpc_port, http_port, second_rpc, second_http, rest @ ..] = ports.as_slice() else {
             bail!("asked for ports and got {ports:?}");
         };
         let mut hdfs = Self {
@@ -135,6 +170,10 @@ impl Hdfs {
             datanodes: (0..options.datanodes).map(|_| None).collect(),
             rpc_port: *rpc_port,
             http_port: *http_port,
+            active_http_port: *http_port,
+            second: None,
+            second_ports: options.ha.then_some([*second_rpc, *second_http]),
+            security: security.cloned(),
             datanode_ports: rest.as_chunks().0.to_vec(),
             datanode_host: if options.proxied {
                 HIDDEN_HOST
@@ -147,11 +186,17 @@ impl Hdfs {
         };
         hdfs.write_configuration(options)?;
         hdfs.format()?;
+        if options.ha {
+            hdfs.launch_second()?;
+        }
         hdfs.launch(HdfsNode::NameNode)?;
         for datanode in 0..options.datanodes {
             hdfs.launch(HdfsNode::DataNode(datanode))?;
         }
         hdfs.wait_ready(options.datanodes)?;
+        if options.ha {
+            hdfs.activate(HdfsNode::NameNode)?;
+        }
         let note = json!({
             "rpc_port": hdfs.rpc_port.to_string(),
             "http_port": hdfs.http_port.to_string(),
@@ -168,12 +213,18 @@ impl Hdfs {
         }
         fs::write(conf.join("log4j.properties"), LOG4J)?;
         fs::write(conf.join("core-site.xml"), self.core_site(&self.uri()))?;
-        let mut site = hdfs_site(
-            &self.folder,
-            self.rpc_port,
-            self.http_port,
-            options.datanodes,
-        );
+        let mut site = hdfs_site(&self.folder, options.datanodes);
+        site.extend(match self.second_ports {
+            Some(second) => self.ha_site(second),
+            None => owned(&[
+                ("dfs.namenode.rpc-address", &self.address()),
+                (
+                    "dfs.namenode.http-address",
+                    &format!("127.0.0.1:{}", self.http_port),
+                ),
+            ]),
+        });
+        site.extend(self.security.iter().flat_map(Security::hdfs_site));
         site.extend(options.properties.iter().cloned());
         fs::write(conf.join("hdfs-site.xml"), configuration(&site))?;
         Ok(())
@@ -181,12 +232,66 @@ impl Hdfs {
 
     fn core_site(&self, default_fs: &str) -> String {
         let temporary = self.folder.join("tmp").display().to_string();
-        configuration(&[
-            ("fs.defaultFS".to_owned(), default_fs.to_owned()),
-            ("hadoop.tmp.dir".to_owned(), temporary),
-            ("ipc.client.connect.max.retries".to_owned(), "3".to_owned()),
-            ("hadoop.http.staticuser.user".to_owned(), "root".to_owned()),
-        ])
+        let mut site = owned(&[
+            ("fs.defaultFS", default_fs),
+            ("hadoop.tmp.dir", &temporary),
+            ("ipc.client.connect.max.retries", "3"),
+            ("hadoop.http.staticuser.user", "root"),
+        ]);
+        if self.security.is_some() {
+            site.extend(owned(&[("hadoop.security.authentication", "kerberos")]));
+        }
+        configuration(&site)
+    }
+
+    /// The name of the `NameNodes`' host. A principal has a name, not an address.
+    const fn host(&self) -> &'static str {
+        if self.security.is_some() {
+            "localhost"
+        } else {
+            KNOWN_HOST
+        }
+    }
+
+    fn java(&self, heap_mb: u32, class_path: &str) -> Command {
+        let mut command = java(heap_mb, class_path);
+        command.args(self.security.iter().flat_map(Security::options));
+        command
+    }
+
+    /// `hdfs dfs` in a new JVM with the configuration in `conf_dir`, for a caller that adds arguments.
+    pub fn shell(&self, conf_dir: &Path) -> Command {
+        let mut command = self.java(
+            256,
+            &format!("{}:{}", conf_dir.display(), self.class_path()),
+        );
+        command.arg("org.apache.hadoop.fs.FsShell");
+        command
+    }
+
+    /// Copies the configuration folder with these properties changed. An empty value removes its property.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn conf_dir_with(&self, changes: &[(&str, &str)]) -> Result<PathBuf> {
+        let folder = self.folder.join(format!("conf-{}", net::random()));
+        fs::create_dir(&folder)?;
+        let set = changes.iter().filter(|(_, value)| !value.is_empty());
+        let added: String = set.map(|(key, value)| property(key, value)).collect();
+        let is_kept = |line: &&str| {
+            !changes
+                .iter()
+                .any(|(key, _)| line.contains(&format!(">{key}<")))
+        };
+        for file in ["core-site.xml", "hdfs-site.xml"] {
+            let text = fs::read_to_string(self.conf_dir().join(file))?;
+            let text: String = text.split_inclusive('\n').filter(is_kept).collect();
+            fs::write(
+                folder.join(file),
+                text.replace("</conf", &format!("{added}</conf")),
+            )?;
+        }
+        Ok(folder)
     }
 
     fn class_path(&self) -> String {
@@ -194,8 +299,10 @@ impl Hdfs {
     }
 
     fn format(&self) -> Result<()> {
-        let output = java(256, &self.class_path())
+        let output = self
+            .java(256, &self.class_path())
             .arg("org.apache.hadoop.hdfs.server.namenode.NameNode")
+            .args(self.ha_arguments(HdfsNode::NameNode))
             .args(["-format", "-nonInteractive"])
             .current_dir(&self.folder)
             .stdin(Stdio::null())
@@ -212,18 +319,26 @@ impl Hdfs {
 
     /// Starts one process; it is not ready yet.
     fn launch(&mut self, node: HdfsNode) -> Result<()> {
-        let mut command = java(
-            if node == HdfsNode::NameNode { 512 } else { 384 },
-            &self.class_path(),
-        );
+        let heap_mb = if matches!(node, HdfsNode::DataNode(_)) {
+            384
+        } else {
+            512
+        };
+        let mut command = self.java(heap_mb, &self.class_path());
         command.current_dir(&self.folder);
         let name = match node {
-            HdfsNode::NameNode => {
+            HdfsNode::NameNode | HdfsNode::Second => {
                 command
                     // Its web interface for files needs this since Java 16.
                     .args(["--add-opens", "java.base/java.lang=ALL-UNNAMED"])
-                    .arg("org.apache.hadoop.hdfs.server.namenode.NameNode");
-                "namenode".to_owned()
+                    .arg("org.apache.hadoop.hdfs.server.namenode.NameNode")
+                    .args(self.ha_arguments(node));
+                if node == HdfsNode::NameNode {
+                    "namenode"
+                } else {
+                    "namenode2"
+                }
+                .to_owned()
             }
             HdfsNode::DataNode(index) => {
                 let [data, http, ipc] =
@@ -294,7 +409,9 @@ impl Hdfs {
     /// killed one live for a few seconds.
     fn have_registered(&self) -> Result<bool> {
         for process in self.datanodes.iter().flatten().filter(|p| p.is_running()) {
-            if !process.output()?.contains(REGISTERED_LINE) {
+            let namenodes = [&self.namenode, &self.second].into_iter().flatten();
+            let namenodes = namenodes.filter(|namenode| namenode.is_running()).count();
+            if process.output()?.matches(REGISTERED_LINE).count() < namenodes.max(1) {
                 return Ok(false);
             }
         }
@@ -308,7 +425,8 @@ impl Hdfs {
     pub fn status(&self) -> Result<HdfsStatus> {
         let bean = |name: &str| -> Result<Value> {
             let path = format!("/jmx?qry=Hadoop:service=NameNode,name={name}");
-            let answer: Value = serde_json::from_str(&net::http_get(self.http_port, &path)?)?;
+            let answer: Value =
+                serde_json::from_str(&net::http_get(self.active_http_port, &path)?)?;
             let bean = answer.pointer("/beans/0").cloned();
             bean.with_context(|| format!("the NameNode has no bean {name} yet"))
         };
@@ -375,17 +493,20 @@ impl Hdfs {
 
     /// Returns an HTTP client that bypasses all proxies. It may be used from another thread.
     pub fn web(&self) -> WebHdfs {
-        WebHdfs::new(self.http_port)
+        WebHdfs::new(self.active_http_port)
     }
 
-    /// The file system's address, `hdfs://host:port`, without a trailing slash.
+    /// The file system's address, `hdfs://host:port` or `hdfs://ns`, without a trailing slash.
     pub fn uri(&self) -> String {
-        format!("hdfs://127.0.0.1:{}", self.rpc_port)
+        match self.second_ports {
+            Some(_) => format!("hdfs://{}", Self::NAMESERVICE),
+            None => format!("hdfs://{}", self.address()),
+        }
     }
 
-    /// `host:port` of the NameNode's RPC server.
+    /// `host:port` of the first NameNode's RPC server.
     pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.rpc_port)
+        format!("{}:{}", self.host(), self.rpc_port)
     }
 
     /// The folder with the cluster's configuration, data and logs.
@@ -424,6 +545,16 @@ impl Hdfs {
             .with_context(|| format!("hdfs ec {}", arguments.join(" ")))
     }
 
+    /// Like [`Self::dfs`] for `haadmin`, `dtutil`, `key` or `crypto`.
+    ///
+    /// # Errors
+    /// If the command fails. The error includes its output.
+    pub fn tool(&self, tool: &str, arguments: &[&str]) -> Result<String> {
+        self.call(tool, arguments)?
+            .success()
+            .with_context(|| format!("{tool} {}", arguments.join(" ")))
+    }
+
     fn call(&self, tool: &str, arguments: &[&str]) -> Result<Answer> {
         let mut command = vec![tool];
         command.extend(arguments);
@@ -443,7 +574,8 @@ impl Hdfs {
                 ("HdfsHelper.java", include_str!("../java/HdfsHelper.java")),
             ];
             let classes = compile("hdfs-helper", &sources, &self.jars)?;
-            let mut command = java(256, &format!("{}:{}", classes.display(), self.class_path()));
+            let mut command =
+                self.java(256, &format!("{}:{}", classes.display(), self.class_path()));
             command.arg("HdfsHelper");
             let log = self.folder.join(format!("helper-{}.log", net::random()));
             Helper::start(command, &log)
@@ -457,6 +589,7 @@ impl Hdfs {
     pub fn pid(&self, node: HdfsNode) -> Result<u32> {
         let process = match node {
             HdfsNode::NameNode => self.namenode.as_ref(),
+            HdfsNode::Second => self.second.as_ref(),
             HdfsNode::DataNode(index) => self.datanodes.get(index).and_then(Option::as_ref),
         };
         Ok(process
@@ -506,6 +639,7 @@ impl Hdfs {
     fn slot(&mut self, node: HdfsNode) -> Result<&mut Option<Process>> {
         match node {
             HdfsNode::NameNode => Ok(&mut self.namenode),
+            HdfsNode::Second => Ok(&mut self.second),
             HdfsNode::DataNode(index) => {
                 let slot = self.datanodes.get_mut(index);
                 slot.with_context(|| format!("no {node:?} of ours"))
@@ -528,22 +662,11 @@ pub struct HdfsStatus {
     pub safe_mode: Option<String>,
 }
 
-fn hdfs_site(
-    folder: &Path,
-    rpc_port: u16,
-    http_port: u16,
-    datanodes: usize,
-) -> Vec<(String, String)> {
+fn hdfs_site(folder: &Path, datanodes: usize) -> Vec<(String, String)> {
     let names = format!("file://{}/namenode", folder.display());
     let replication = datanodes.clamp(1, 3).to_string();
-    let (rpc, http) = (
-        format!("127.0.0.1:{rpc_port}"),
-        format!("127.0.0.1:{http_port}"),
-    );
     let properties = [
         ("dfs.namenode.name.dir", names.as_str()),
-        ("dfs.namenode.rpc-address", &rpc),
-        ("dfs.namenode.http-address", &http),
         ("dfs.replication", &replication),
         // So that a test can have a file of many blocks.
         ("dfs.namenode.fs-limits.min-block-size", "4096"),
@@ -565,18 +688,23 @@ fn hdfs_site(
         ("dfs.datanode.directoryscan.interval", "-1"),
         ("dfs.block.scanner.volume.bytes.per.second", "0"),
     ];
-    let owned = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    owned.into()
+    owned(&properties)
 }
 
-fn configuration(properties: &[(String, String)]) -> String {
+pub(crate) fn owned(properties: &[(&str, &str)]) -> Vec<(String, String)> {
+    let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+    properties.iter().map(own).collect()
+}
+
+fn property(key: &str, value: &str) -> String {
+    let value = value.replace('&', "&amp;").replace('<', "&lt;");
+    format!("<property><name>{key}</name><value>{value}</value></property>\n")
+}
+
+/// The text of a site file.
+pub(crate) fn configuration(properties: &[(String, String)]) -> String {
     let mut xml = String::from("<?xml version=\"1.0\"?>\n<configuration>\n");
-    for (key, value) in properties {
-        let value = value.replace('&', "&amp;").replace('<', "&lt;");
-        xml.push_str(&format!(
-            "<property><name>{key}</name><value>{value}</value></property>\n"
-        ));
-    }
+    xml.extend(properties.iter().map(|(key, value)| property(key, value)));
     xml.push_str("</configuration>\n");
     xml
 }

@@ -80,6 +80,16 @@ pub const HADOOP: Jars = Jars {
     ],
 };
 
+/// Hadoop's key server.
+pub const KMS: Jars = Jars {
+    name: "hadoop-kms",
+    version: "3.4.2",
+    artifacts: &[
+        "org.apache.hadoop:hadoop-common:$",
+        "org.apache.hadoop:hadoop-kms:$",
+    ],
+};
+
 impl Jars {
     /// Its version.
     pub const fn version(&self) -> &'static str {

@@ -54,6 +54,8 @@ pub struct KafkaOptions {
     /// Additional JVM options for each broker; the last one wins. The defaults favour startup time over
     /// throughput.
     pub jvm: &'static [&'static str],
+    /// The file of [`crate::Kdc::krb5_conf`]. With it, the additional listeners are advertised as `localhost`.
+    pub krb5_conf: Option<PathBuf>,
 }
 
 impl KafkaOptions {
@@ -79,6 +81,7 @@ impl Default for KafkaOptions {
             format: Vec::new(),
             heap_mb: 768,
             jvm: &[],
+            krb5_conf: None,
         }
     }
 }
@@ -101,7 +104,7 @@ pub struct Kafka {
     jars: PathBuf,
     folder: PathBuf,
     heap_mb: u32,
-    jvm: &'static [&'static str],
+    jvm: Vec<String>,
     /// Declared after the processes so that it is dropped last.
     _scratch: Option<Scratch>,
 }
@@ -142,7 +145,7 @@ impl Kafka {
             jars: PathBuf::from(read_note(folder, "jars")?),
             folder: folder.to_owned(),
             heap_mb: 0,
-            jvm: &[],
+            jvm: Vec::new(),
             _scratch: None,
         })
     }
@@ -170,6 +173,8 @@ impl Kafka {
                 process: None,
             });
         }
+        let realm = options.krb5_conf.as_ref();
+        let realm = realm.map(|file| format!("-Djava.security.krb5.conf={}", file.display()));
         let mut kafka = Self {
             helper: LazyHelper::default(),
             nodes,
@@ -177,7 +182,12 @@ impl Kafka {
             jars: jars.to_owned(),
             folder,
             heap_mb: options.heap_mb,
-            jvm: options.jvm,
+            jvm: options
+                .jvm
+                .iter()
+                .map(ToString::to_string)
+                .chain(realm)
+                .collect(),
             _scratch: Some(scratch),
         };
         kafka.format(&options.format)?;
@@ -218,7 +228,7 @@ impl Kafka {
         let mut command = java(self.heap_mb, &format!("{}/*", self.jars.display()));
         let node = self.nodes.get_mut(index).context("no such node")?;
         command
-            .args(self.jvm)
+            .args(&self.jvm)
             .arg(format!(
                 "-Dlog4j2.configurationFile={}/log4j2.properties",
                 self.folder.display()
@@ -635,10 +645,14 @@ fn properties(
     } else {
         (String::new(), String::new())
     };
+    let host = options
+        .krb5_conf
+        .as_ref()
+        .map_or("127.0.0.1", |_| "localhost");
     let mut protocols = String::new();
     for (name, port) in &options.listeners {
         listener.push_str(&format!(",{name}://127.0.0.1:{port}"));
-        advertised.push_str(&format!(",{name}://127.0.0.1:{port}"));
+        advertised.push_str(&format!(",{name}://{host}:{port}"));
         protocols.push_str(&format!(",{name}:{name}"));
     }
     let mut text = format!(

@@ -3,6 +3,7 @@
 //! hdfs-native expands and trims nothing, so it reads no file here: it gets the values of [`Site`].
 
 use std::collections::HashMap;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 
 use super::site::{self, Environment, Site, refuse};
@@ -12,7 +13,11 @@ use crate::{Error, Result, StoreConfig};
 const REPLACE_POLICY: &str = "dfs.client.block.write.replace-datanode-on-failure.policy";
 const REPLACE_BEST_EFFORT: &str = "dfs.client.block.write.replace-datanode-on-failure.best-effort";
 const FAILOVER_MAX_ATTEMPTS: &str = "dfs.client.failover.max.attempts";
-const FAILOVER_RANDOM_ORDER: &str = "dfs.client.failover.random.order";
+const FAILOVER_LONGEST_PAUSE: &str = "dfs.client.failover.sleep.max.millis";
+const FAILOVER_RESOLVE: &str = "dfs.client.failover.resolve-needed";
+
+/// The address of the key server for encryption zones.
+pub(super) const KEY_PROVIDER: &str = "hadoop.security.key.provider.path";
 
 const AUTHENTICATION: &str = "hadoop.security.authentication";
 
@@ -37,6 +42,50 @@ pub(crate) struct Cluster {
     pub(crate) nameservice: Option<String>,
     /// Id and `host:port` of each NameNode of a name service.
     namenodes: Vec<(String, String)>,
+}
+
+impl Cluster {
+    /// The number of `NameNodes`.
+    pub(crate) fn count(&self) -> usize {
+        self.namenodes.len().max(1)
+    }
+
+    pub(crate) fn has_several(&self) -> bool {
+        self.count() > 1
+    }
+
+    /// `host:port` of one NameNode.
+    pub(crate) fn namenode(&self, index: usize) -> &str {
+        self.namenodes
+            .get(index)
+            .map_or(&self.authority, |(_, address)| address)
+    }
+}
+
+/// The `NameNodes` that one client talks to.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Route {
+    /// This one, without retries.
+    Only(usize),
+    /// All of them in turn, starting with this one.
+    From(usize),
+}
+
+/// Replaces a name that stands for several `NameNodes` with their addresses.
+fn resolved((id, address): (String, String)) -> Vec<(String, String)> {
+    let found = address.to_socket_addrs().into_iter().flatten();
+    let numbered =
+        |(number, found): (usize, SocketAddr)| (format!("{id}-{number}"), found.to_string());
+    let found: Vec<_> = found
+        .filter(SocketAddr::is_ipv4)
+        .enumerate()
+        .map(numbered)
+        .collect();
+    if found.is_empty() {
+        vec![(id, address)]
+    } else {
+        found
+    }
 }
 
 /// Adds the default port to a host without one; None if the text is neither `host` nor `host:port`.
@@ -144,6 +193,10 @@ impl HadoopConf {
                 None => tracing::warn!("ignoring namenode {id}: {key} is not set"),
             }
         }
+        let resolve = self.get(&format!("{FAILOVER_RESOLVE}.{name}"));
+        if resolve.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+            namenodes = namenodes.into_iter().flat_map(resolved).collect();
+        }
         let addresses: Vec<&str> = namenodes.iter().map(|(_, address)| &**address).collect();
         if addresses.is_empty() {
             let key = format!("dfs.ha.namenodes.{name}");
@@ -162,11 +215,7 @@ impl HadoopConf {
     }
 
     /// The whole configuration for hdfs-native, in the one spelling that it understands.
-    pub(crate) fn for_client(
-        &self,
-        cluster: &Cluster,
-        reconnecting: bool,
-    ) -> HashMap<String, String> {
+    pub(crate) fn for_client(&self, cluster: &Cluster, route: Route) -> HashMap<String, String> {
         let set = self
             .properties
             .iter()
@@ -178,7 +227,17 @@ impl HadoopConf {
             method.make_ascii_lowercase();
         }
         if let Some(name) = &cluster.nameservice {
-            let ids: Vec<&str> = cluster.namenodes.iter().map(|(id, _)| &**id).collect();
+            // The store chooses the NameNode and the order, and reads from no observer.
+            let suffix = format!(".{name}");
+            all.retain(|key, _| {
+                !(key.starts_with("dfs.client.failover.") && key.ends_with(&suffix))
+            });
+            let (first, count) = match route {
+                Route::Only(index) => (index, 1),
+                Route::From(index) => (index, cluster.count()),
+            };
+            let ids = cluster.namenodes.iter().map(|(id, _)| &**id);
+            let ids: Vec<&str> = ids.cycle().skip(first).take(count).collect();
             all.insert(format!("dfs.ha.namenodes.{name}"), ids.join(","));
             for (id, address) in &cluster.namenodes {
                 all.insert(
@@ -187,32 +246,49 @@ impl HadoopConf {
                 );
             }
         }
-        all.extend(self.overrides(cluster, reconnecting));
+        all.extend(self.overrides(cluster, route));
         all
     }
 
-    /// Returns defaults for hdfs-native for keys that the files do not set. When `reconnecting`, the client
-    /// starts with a random NameNode, because it would otherwise pick the unresponsive one again.
-    fn overrides(&self, cluster: &Cluster, reconnecting: bool) -> Vec<(String, String)> {
-        // A single NameNode is retried after 1 s and 2 s, then counts as unreachable. Several are retried for
-        // about 30 s, which outlasts a failover.
-        let attempts = match cluster.namenodes.len() {
-            0 | 1 => 2,
-            several => several.saturating_mul(5),
-        };
-        let mut overrides: Vec<(String, String)> = [
-            (REPLACE_POLICY, "NEVER".to_owned()),
-            (REPLACE_BEST_EFFORT, "true".to_owned()),
-            (FAILOVER_MAX_ATTEMPTS, attempts.to_string()),
-        ]
-        .into_iter()
-        .filter(|(key, _)| self.get(key).is_none())
-        .map(|(key, value)| (key.to_owned(), value))
-        .collect();
-        if let (true, Some(name)) = (reconnecting, &cluster.nameservice) {
-            overrides.push((format!("{FAILOVER_RANDOM_ORDER}.{name}"), "true".to_owned()));
+    /// Returns defaults for hdfs-native for keys that the files do not set, and the retries of `route`.
+    fn overrides(&self, cluster: &Cluster, route: Route) -> Vec<(String, String)> {
+        // A single NameNode is retried after 1 s and 2 s, then counts as unreachable.
+        let defaults = [
+            (REPLACE_POLICY, "NEVER"),
+            (REPLACE_BEST_EFFORT, "true"),
+            (FAILOVER_MAX_ATTEMPTS, "2"),
+        ];
+        let open = defaults
+            .into_iter()
+            .filter(|(key, _)| self.get(key).is_none());
+        let mut overrides: Vec<_> = open
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect();
+        if cluster.has_several() {
+            // Two rounds a second for about 30 s outlast a failover.
+            let attempts = match route {
+                Route::Only(_) => 0,
+                Route::From(_) => cluster.count().saturating_mul(60),
+            };
+            overrides.push((FAILOVER_MAX_ATTEMPTS.to_owned(), attempts.to_string()));
+            overrides.push((FAILOVER_LONGEST_PAUSE.to_owned(), "500".to_owned()));
         }
         overrides
+    }
+
+    /// Returns true if `hadoop.security.authentication` asks for more than the user's name.
+    pub(crate) fn uses_kerberos(&self) -> bool {
+        self.get(AUTHENTICATION)
+            .is_some_and(|method| !method.is_empty() && !method.eq_ignore_ascii_case("simple"))
+    }
+
+    /// Returns true if the files say that connections to `DataNodes` use SASL.
+    pub(crate) fn protects_data(&self) -> bool {
+        self.get("dfs.data.transfer.protection")
+            .is_some_and(|level| !level.is_empty())
+            || self
+                .get("dfs.encrypt.data.transfer")
+                .is_some_and(|on| on.eq_ignore_ascii_case("true"))
     }
 
     /// `fs.permissions.umask-mode`, by default 022 as in Hadoop. hdfs-native has no umask.
@@ -364,24 +440,31 @@ mod tests {
 
     #[test]
     fn overrides_only_what_the_files_leave_open() {
-        let get = |conf: &HadoopConf, again| -> HashMap<String, String> {
+        let get = |conf: &HadoopConf, route| -> HashMap<String, String> {
             let cluster = conf.cluster("test", Some("ns1")).unwrap();
-            conf.overrides(&cluster, again).into_iter().collect()
+            conf.overrides(&cluster, route).into_iter().collect()
         };
-        let open = get(&conf(&[]), false);
+        let open = get(&conf(&[]), Route::From(0));
         assert_eq!(open[REPLACE_POLICY], "NEVER");
         assert_eq!(open[FAILOVER_MAX_ATTEMPTS], "2");
         let set = conf(&[(REPLACE_POLICY, "ALWAYS"), (FAILOVER_MAX_ATTEMPTS, "9")]);
         assert_eq!(
-            get(&set, false).into_keys().collect::<Vec<_>>(),
+            get(&set, Route::From(0)).into_keys().collect::<Vec<_>>(),
             [REPLACE_BEST_EFFORT]
         );
-        assert_eq!(get(&conf(HA), true)[FAILOVER_MAX_ATTEMPTS], "10");
-        assert_eq!(
-            get(&conf(HA), true)["dfs.client.failover.random.order.ns1"],
-            "true"
-        );
-        assert!(!get(&conf(HA), false).contains_key("dfs.client.failover.random.order.ns1"));
+        assert_eq!(get(&conf(HA), Route::Only(1))[FAILOVER_MAX_ATTEMPTS], "0");
+    }
+
+    #[test]
+    fn the_route_alone_decides_the_namenodes_and_their_order() {
+        const PROVIDER: &str = "dfs.client.failover.proxy.provider.ns1";
+        let conf = conf(&[HA, &[(PROVIDER, "ObserverReadProxyProvider")]].concat());
+        let cluster = conf.cluster("test", None).unwrap();
+        for (route, ids) in [(Route::Only(1), "b"), (Route::From(1), "b,a")] {
+            let all = conf.for_client(&cluster, route);
+            assert_eq!(all["dfs.ha.namenodes.ns1"], ids);
+            assert!(!all.contains_key(PROVIDER));
+        }
     }
 
     #[test]
@@ -394,7 +477,7 @@ mod tests {
             ("dfs.data.transfer.protection", ""),
             (AUTHENTICATION, "SIMPLE"),
         ]);
-        let all = conf.for_client(&conf.cluster("test", None).unwrap(), false);
+        let all = conf.for_client(&conf.cluster("test", None).unwrap(), Route::From(0));
         assert_eq!(all["dfs.ha.namenodes.ns1"], "a,b");
         assert_eq!(all["dfs.namenode.rpc-address.ns1.a"], "h1:8020");
         assert_eq!(all["dfs.namenode.rpc-address.ns1.b"], "h2:9000");

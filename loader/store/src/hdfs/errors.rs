@@ -14,6 +14,37 @@ pub(super) enum Failure {
     NoAnswer(Duration),
     /// hdfs-native gave up, or the NameNode refused.
     Hdfs(HdfsError),
+    /// The request may still be executed, but another NameNode has become active meanwhile.
+    Superseded { silent: String, active: String },
+    /// No NameNode has accepted a connection or the request, for this reason.
+    NotAccepted(String),
+    /// The client got no ticket, so it sent nothing.
+    Kerberos(broker_kerberos::Error),
+    /// The cluster refuses this client until an operator corrects a mistake.
+    Denied {
+        problem: String,
+        remedy: &'static str,
+    },
+}
+
+impl Failure {
+    /// Returns true if the NameNode is down or not active, and certainly did not execute the request.
+    pub(super) fn was_turned_away(&self) -> bool {
+        if let Self::Hdfs(HdfsError::RPCError(class, _) | HdfsError::FatalRPCError(class, _)) = self
+        {
+            return matches!(
+                simple_name(class),
+                "StandbyException" | "ObserverRetryOnActiveException"
+            );
+        }
+        matches!(self, Self::Hdfs(HdfsError::IOError(error)) if never_sent(error))
+    }
+
+    /// Returns true if the response was lost before the timeout.
+    pub(super) fn was_lost(&self) -> bool {
+        matches!(self, Self::Superseded { .. })
+            || matches!(self, Self::Hdfs(HdfsError::IOError(error)) if !never_sent(error))
+    }
 }
 
 /// A request, as errors describe it.
@@ -53,7 +84,7 @@ fn in_short(text: &str) -> String {
     words.trim_end_matches([' ', ':']).to_owned()
 }
 
-fn first_line(text: &str) -> &str {
+pub(super) fn first_line(text: &str) -> &str {
     text.lines().next().unwrap_or_default()
 }
 
@@ -146,11 +177,28 @@ impl Request<'_> {
 
     /// The error of a request to the NameNode.
     pub(super) fn error(&self, failure: Failure) -> Error {
+        let address = self.address.to_owned();
+        match failure {
+            Failure::NoAnswer(after) => self.no_answer(after),
+            Failure::Hdfs(error) => self.native_error(error),
+            Failure::Superseded { silent, active } => {
+                self.lost(format!("no response from {silent}, and {active} is now active").into())
+            }
+            Failure::NotAccepted(reason) => self.unreachable(reason.into()),
+            Failure::Kerberos(source) => Error::Kerberos {
+                address,
+                source: Box::new(source),
+            },
+            Failure::Denied { problem, remedy } => Error::Authentication {
+                address,
+                problem,
+                remedy,
+            },
+        }
+    }
+
+    fn native_error(&self, error: HdfsError) -> Error {
         let path = self.path.clone();
-        let error = match failure {
-            Failure::NoAnswer(after) => return self.no_answer(after),
-            Failure::Hdfs(error) => error,
-        };
         match error {
             HdfsError::RPCError(class, trace) | HdfsError::FatalRPCError(class, trace) => {
                 self.refused(&class, &trace)
@@ -185,6 +233,10 @@ impl Request<'_> {
             HdfsError::UnsupportedFeature(feature) => {
                 self.unsupported(format!("a required feature ({feature})"))
             }
+            HdfsError::OperationFailed(reason) if reason.contains("KMS") => Error::KeyServer {
+                path,
+                source: first_line(&reason).into(),
+            },
             HdfsError::ChecksumError
             | HdfsError::InvalidArgument(_)
             | HdfsError::UrlParseError(_)

@@ -1,13 +1,14 @@
 //! Writing one file on HDFS.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use hdfs_native::HdfsError;
 use hdfs_native::file::FileWriter as NativeWriter;
 
-use super::errors::{Failure, Request};
+use super::errors::Request;
+use super::namenodes::{Link, NameNodes};
 use crate::{Error, FileWriter, Operation, Result, StorePath};
 
 /// The bytes written per timeout, so that a large buffer does not make a slow cluster look dead.
@@ -17,8 +18,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// to send and 100 to be acknowledged.
 pub(super) struct HdfsWriter {
     path: StorePath,
-    address: String,
-    timeout: Duration,
+    namenodes: Arc<NameNodes>,
+    link: Arc<Link>,
     len: u64,
     /// `None` during a write, and permanently after an error or a dropped call.
     native: Option<NativeWriter>,
@@ -36,14 +37,14 @@ impl std::fmt::Debug for HdfsWriter {
 impl HdfsWriter {
     pub(super) fn new(
         path: StorePath,
-        address: String,
-        timeout: Duration,
+        namenodes: Arc<NameNodes>,
+        link: Arc<Link>,
         native: NativeWriter,
     ) -> Self {
         Self {
             path,
-            address,
-            timeout,
+            namenodes,
+            link,
             len: 0,
             native: Some(native),
         }
@@ -61,15 +62,20 @@ impl HdfsWriter {
         operation: Operation,
         call: impl Future<Output = Result<T, HdfsError>> + Send,
     ) -> Result<T> {
-        let failure = match tokio::time::timeout(self.timeout, call).await {
-            Ok(Ok(done)) => return Ok(done),
-            Ok(Err(error)) => Failure::Hdfs(error),
-            Err(_) => Failure::NoAnswer(self.timeout),
+        let settings = self.namenodes.settings();
+        let failure = match self.namenodes.limited(&self.link, call).await {
+            Ok(done) => {
+                if self.len > 0 {
+                    settings.access.note_transfer();
+                }
+                return Ok(done);
+            }
+            Err(failure) => settings.access.explain_transfer(failure),
         };
         let request = Request {
             operation,
             path: &self.path,
-            address: &self.address,
+            address: &settings.cluster.address,
         };
         Err(request.write_error(failure))
     }

@@ -103,11 +103,9 @@ async fn broker_with(pki: &Pki, edit: impl FnOnce(&mut Config)) -> TestBroker {
 
 fn login(mechanism: Mechanism, username: &str, password: &str) -> broker_client::SaslConfig {
     broker_client::SaslConfig {
-        mechanism,
         username: username.to_owned(),
         password: Some(Secret::new(password)),
-        password_file: None,
-        password_env: None,
+        ..broker_client::SaslConfig::new(mechanism)
     }
 }
 

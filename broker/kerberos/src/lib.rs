@@ -1,0 +1,18 @@
+//! Kerberos log-in and the SASL mechanism GSSAPI, through MIT's `libgssapi_krb5.so.2`.
+//!
+//! ```text
+//! Login ──► keytab (chooses the principal) ──► gss (the library) ──► Ticket, SaslClient
+//! ```
+//!
+//! The library is loaded on first use, so the program starts without it. With a keytab, tickets stay in this
+//! process's memory and the library renews them. Every call may wait for the KDC: make it on a blocking thread.
+
+mod error;
+mod gss;
+mod keytab;
+mod login;
+mod sasl;
+
+pub use error::{Error, Status};
+pub use login::{Identity, Login, Ticket};
+pub use sasl::SaslClient;

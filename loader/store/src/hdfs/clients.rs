@@ -1,0 +1,99 @@
+//! The settings of a store, and the hdfs-native clients that are made from them.
+
+use std::time::Duration;
+
+use hdfs_native::{Client, ClientBuilder, WriteOptions};
+
+use super::access::Access;
+use super::conf::{Cluster, HadoopConf, KEY_PROVIDER, Route};
+use super::errors::Failure;
+use super::modes::Modes;
+use crate::{Result, StoreConfig};
+
+/// The settings of a store.
+#[derive(Debug)]
+pub(super) struct Settings {
+    conf: HadoopConf,
+    pub(super) cluster: Cluster,
+    pub(super) access: Access,
+    user: Option<String>,
+    pub(super) timeout: Duration,
+    pub(super) modes: Modes,
+    replication: Option<u32>,
+    block_size: Option<u64>,
+}
+
+impl Settings {
+    pub(super) fn load(
+        location: &str,
+        authority: Option<&str>,
+        config: &StoreConfig,
+    ) -> Result<Self> {
+        let conf = HadoopConf::load(config)?;
+        let cluster = conf.cluster(location, authority)?;
+        Ok(Self {
+            access: Access::choose(&conf, &cluster, &config.login)?,
+            cluster,
+            user: config.hadoop_user.clone(),
+            timeout: config.operation_timeout,
+            modes: Modes::new(conf.umask()?, conf.acls_decide()),
+            replication: conf.replication()?,
+            block_size: conf.block_size()?,
+            conf,
+        })
+    }
+
+    /// Creates a client. This may wait for the KDC, but does not connect to a NameNode.
+    pub(super) fn client(&self, route: Route) -> Result<Client, Failure> {
+        let mut properties = self.conf.for_client(&self.cluster, route);
+        if properties.contains_key(KEY_PROVIDER) {
+            // The key server's client takes the process's provider. The call fails if that is set already.
+            drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
+            match self.builder()?.with_config(&properties).build() {
+                Ok(client) => return Ok(client),
+                // Datasets outside encryption zones still work.
+                Err(error) => tracing::warn!(%error, "ignoring {KEY_PROVIDER}"),
+            }
+            properties.remove(KEY_PROVIDER);
+        }
+        self.builder()?
+            .with_config(properties)
+            .build()
+            .map_err(Failure::Hdfs)
+    }
+
+    fn builder(&self) -> Result<ClientBuilder, Failure> {
+        // hdfs-native finds a single NameNode's token only under the address that it connects to.
+        let token = self
+            .access
+            .token()
+            .filter(|_| self.cluster.nameservice.is_none());
+        let mut builder = ClientBuilder::new()
+            .with_url(format!(
+                "hdfs://{}",
+                token.unwrap_or(&self.cluster.authority)
+            ))
+            // No file can exist below this path, so hdfs-native reads none.
+            .with_config_dir("/dev/null");
+        if let Some(user) = &self.user {
+            builder = builder.with_user(user);
+        }
+        let identity = self.access.identity()?;
+        if let Some(principal) = identity.principal {
+            builder = builder.with_kerberos_principal(principal);
+        }
+        if let Some((keytab, cache)) = identity.keytab.zip(identity.cache) {
+            builder = builder
+                .with_kerberos_keytab(keytab)
+                .with_kerberos_cache(cache);
+        }
+        Ok(builder)
+    }
+
+    pub(super) fn write_options(&self) -> WriteOptions {
+        let mut options = WriteOptions::default().create_parent(false);
+        options.replication = self.replication;
+        options.block_size = self.block_size;
+        options
+    }
+}
