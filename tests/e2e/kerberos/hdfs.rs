@@ -17,7 +17,7 @@ fn hdfs_takes_each_proof_and_names_each_mistake() {
     mistakes_in_hadoops_files(&secure);
     mistakes_with_tokens(&secure);
     let job = secure.job_of("brief");
-    secure.load_through_an_outage_of_the_kdc(&job);
+    secure.load_through_an_outage_of_the_kdc(job);
     mistakes_with_tickets(&mut secure, &soon_expired);
 }
 

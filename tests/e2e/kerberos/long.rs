@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use test_support::{HdfsNode, Kdc, Kms};
 
-use super::{ROWS, Secure, hadoop, is_refused, loads, text};
+use super::{Network, ROWS, Secure, hadoop, is_refused, loads, text};
 use crate::harness::{Loaded, assert_has, events, pause, produce, spawn, wait};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -26,20 +26,29 @@ fn long_kerberos_renewal() {
         );
     }
     let slowly = "[limits]\ntask_bytes = '1KiB'\n[engine]\nthreads = 1\n";
-    let job = secure.job(&(hadoop(&secure.kdc.keytab("alice"), "") + slowly));
+    let mut job = secure.job(&(hadoop(&secure.kdc.keytab("alice"), "") + slowly));
     job.edit("[\"t\"]", "[\"slow\"]");
+    let network = Network::between(&mut job, &secure.hdfs);
     let mut command = job.load_command(&[]);
     command.env("FAILPOINTS", format!("task.started={TASKS}*sleep(10000)"));
     let (load, begun) = (spawn(command), Instant::now());
-    pause(3 * MINUTE);
-    secure
-        .hdfs
-        .tool("haadmin", &["-transitionToStandby", "nn1"])
-        .unwrap();
-    secure.hdfs.activate(HdfsNode::Second).unwrap();
+    for half_minute in 1..12 {
+        pause(MINUTE / 2);
+        if half_minute == 6 {
+            secure
+                .hdfs
+                .tool("haadmin", &["-transitionToStandby", "nn1"])
+                .unwrap();
+            secure.hdfs.activate(HdfsNode::Second).unwrap();
+        } else {
+            network.cut();
+        }
+    }
     Loaded::from(wait(load, 15 * MINUTE)).expect(0);
     let (took, tickets) = (begun.elapsed(), secure.kdc.logins("alice").unwrap());
-    println!("a load of {took:.0?} with one failover used {tickets} tickets of 2 minutes");
+    println!(
+        "a load of {took:.0?} with one failover and ten cuts used {tickets} tickets of 2 minutes"
+    );
     assert!(tickets >= 3);
     assert_eq!(job.rows(), TASKS * ROWS);
 }
@@ -68,10 +77,10 @@ fn long_kerberos_name_service() {
         is_refused(&job, 69, &[key]);
     }
     let job = secure.job_of("brief");
-    secure.load_through_an_outage_of_the_kdc(&job);
+    secure.load_through_an_outage_of_the_kdc(job);
     let mut job = secure.job("");
     job.set("KRB5_CLIENT_KTNAME", text(&secure.kdc.keytab("brief")));
-    secure.load_through_an_outage_of_the_kdc(&job);
+    secure.load_through_an_outage_of_the_kdc(job);
     secure.hdfs.pause(HdfsNode::NameNode).unwrap();
     loads(&secure.job_of("alice"));
 }

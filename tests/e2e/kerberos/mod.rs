@@ -5,13 +5,14 @@ mod kafka;
 mod long;
 
 use std::fs::{self, File};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use rustix::process::Signal;
 use tempfile::TempDir;
-use test_support::{Hdfs, HdfsOptions, Kdc, wait_until};
+use test_support::{Fault, Hdfs, HdfsOptions, Kdc, TcpProxy, wait_until};
 
 use crate::harness::{Job, Loaded, OurBroker, events, pause, spawn, wait, wait_asleep};
 
@@ -33,14 +34,8 @@ struct Secure {
 impl Secure {
     fn start(kdc: Kdc, ha: bool, more: &[(&str, &str)]) -> Self {
         kdc.add_principal("brief", BRIEF).unwrap();
-        // The NameNode closes idle connections, so that clients authenticate again and again.
-        let impatient = [
-            ("ipc.client.idlethreshold", "0"),
-            ("ipc.client.connection.maxidletime", "2000"),
-            ("ipc.client.connection.idle-scan-interval.ms", "500"),
-        ];
         let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-        let properties = impatient.iter().chain(more).map(owned).collect();
+        let properties = more.iter().map(owned).collect();
         let options = HdfsOptions {
             ha,
             datanodes: 1,
@@ -100,7 +95,8 @@ impl Secure {
     }
 
     /// Stops the KDC under a load by `brief` until its ticket has ended and it has complained.
-    fn load_through_an_outage_of_the_kdc(&mut self, job: &Job) {
+    fn load_through_an_outage_of_the_kdc(&mut self, mut job: Job) {
+        let network = Network::between(&mut job, &self.hdfs);
         let log = job.dir.path().join("log");
         let mut command = job.load_command(&[]);
         command
@@ -109,6 +105,7 @@ impl Secure {
         let mut load: Child = command.stderr(File::create(&log).unwrap()).spawn().unwrap();
         wait_asleep(&load);
         self.kdc.stop();
+        network.cut();
         pause(BRIEF + Duration::from_secs(1));
         test_support::process::send(load.id(), Signal::CONT).unwrap();
         let said = || fs::read_to_string(&log).unwrap();
@@ -123,6 +120,60 @@ impl Secure {
             said()
         );
         assert_eq!(job.rows(), ROWS);
+    }
+}
+
+/// Proxies in front of the `NameNodes`. A connection outlives its ticket, so only a cut makes a client need a new one.
+struct Network {
+    proxies: Vec<TcpProxy>,
+    _runtime: tokio::runtime::Runtime,
+}
+
+impl Network {
+    fn between(job: &mut Job, hdfs: &Hdfs) -> Self {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let namenodes = [hdfs.address()].into_iter().chain(hdfs.second_address());
+        let proxies: Vec<_> = namenodes
+            .map(|address| runtime.block_on(TcpProxy::start(&address)).unwrap())
+            .collect();
+        let at: Vec<_> = proxies
+            .iter()
+            .map(|proxy| format!("hdfs://{}", proxy.address()))
+            .collect();
+        let keys = match at.len() {
+            1 => &["fs.defaultFS"][..],
+            _ => &[
+                "dfs.namenode.rpc-address.ns.nn1",
+                "dfs.namenode.rpc-address.ns.nn2",
+            ],
+        };
+        let changes: Vec<_> = keys
+            .iter()
+            .copied()
+            .zip(at.iter().map(String::as_str))
+            .collect();
+        job.set(
+            "HADOOP_CONF_DIR",
+            text(&hdfs.conf_dir_with(&changes).unwrap()),
+        );
+        Self {
+            proxies,
+            _runtime: runtime,
+        }
+    }
+
+    /// Closes all connections, and takes new ones again.
+    fn cut(&self) {
+        for proxy in &self.proxies {
+            for (fault, is_open) in [(Fault::Refuse, false), (Fault::None, true)] {
+                proxy.set(fault);
+                wait_until(PATIENCE, || {
+                    TcpStream::connect(proxy.address()).is_ok() == is_open
+                })
+                .unwrap();
+                pause(Duration::from_millis(100));
+            }
+        }
     }
 }
 

@@ -24,7 +24,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 const COPY_CONFIGURATION: &str = "point HADOOP_CONF_DIR at the cluster's client configuration, or set \
      hadoop.security.authentication to kerberos in core-site.xml";
 const SET_PROTECTION: &str = "set dfs.data.transfer.protection in hdfs-site.xml to the datanodes' value \
-     (authentication, integrity or privacy); if they use privileged ports instead, see their logs and run again";
+     (authentication, integrity or privacy); if they use none, see hdfs dfsadmin -report and their logs";
 const CHECK_SERVER: &str = "check this machine's and the namenode's clocks for skew, that the realms trust each \
      other, and that the namenode's keytab is current; its log has the reason";
 const FETCH_TOKEN: &str = "fetch a new delegation token for this cluster, or unset HADOOP_TOKEN_FILE_LOCATION \
@@ -182,15 +182,9 @@ impl Access {
 
     /// Names the mistake behind a failed transfer. A DataNode that demands SASL just closes the connection.
     pub(super) fn explain_transfer(&self, failure: Failure) -> Failure {
-        // hdfs-native reports the errors of a read only as text.
-        let is_closed = || {
-            let text = format!("{failure:?}");
-            ["ConnectionReset", "UnexpectedEof", "BrokenPipe"]
-                .iter()
-                .any(|kind| text.contains(kind))
-        };
-        if self.may_lack_protection.load(Ordering::Relaxed) && is_closed() {
-            let problem = "a datanode closed the connection, and dfs.data.transfer.protection is not set here";
+        if self.may_lack_protection.load(Ordering::Relaxed) && suggests_sasl(&failure) {
+            let problem =
+                "the datanodes take no request, and dfs.data.transfer.protection is not set here";
             return denied(problem.to_owned(), SET_PROTECTION);
         }
         failure
@@ -199,6 +193,26 @@ impl Access {
 
 const fn denied(problem: String, remedy: &'static str) -> Failure {
     Failure::Denied { problem, remedy }
+}
+
+/// Returns true if a transfer failed in the way that it does when the DataNode demands SASL.
+fn suggests_sasl(failure: &Failure) -> bool {
+    if let Failure::Hdfs(HdfsError::IOError(error)) = failure {
+        return matches!(
+            error.kind(),
+            ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof | ErrorKind::BrokenPipe
+        );
+    }
+    // A failed read tells no cause, but lists the DataNodes. One on a privileged port demands no SASL.
+    let port = |text: &str| {
+        text.split_once("xfer_port: ")?
+            .1
+            .split(',')
+            .next()?
+            .parse::<u16>()
+            .ok()
+    };
+    matches!(failure, Failure::Hdfs(HdfsError::DataTransferError(text)) if port(text) >= Some(1024))
 }
 
 /// Returns the failure of the Kerberos library, if `error` is one.
