@@ -25,6 +25,9 @@ const OURS: [&str; 8] = [
     "mirror",
 ];
 
+/// The client of Hadoop's key server logs its URLs, which hold a token.
+const SILENCED: &str = "hdfs_native::security::kms=off";
+
 /// The guard of the logging thread, which ends when the guard is dropped.
 static WRITER: Mutex<Option<WorkerGuard>> = Mutex::new(None);
 
@@ -47,6 +50,10 @@ pub fn start(default: &str, lines: Lines) {
         drop(std::io::stderr().write_all(warning.as_bytes()));
         EnvFilter::new(default)
     });
+    let filter = SILENCED
+        .parse()
+        .into_iter()
+        .fold(filter, EnvFilter::add_directive);
     let (writer, guard) = match lines {
         Lines::Direct => (BoxMakeWriter::new(std::io::stderr), None),
         Lines::Aside => {

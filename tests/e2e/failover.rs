@@ -218,13 +218,13 @@ fn long_failover() {
     type Fault = fn(&mut Cluster);
     let faults: [(&str, Fault); 3] = [
         ("graceful failover", |cluster| {
-            cluster.haadmin("-transitionToStandby", "nn1")
+            cluster.haadmin("-transitionToStandby", "nn1");
         }),
         ("kill -9", |cluster| {
-            cluster.hdfs.kill(HdfsNode::NameNode).unwrap()
+            cluster.hdfs.kill(HdfsNode::NameNode).unwrap();
         }),
         ("SIGSTOP", |cluster| {
-            cluster.hdfs.pause(HdfsNode::NameNode).unwrap()
+            cluster.hdfs.pause(HdfsNode::NameNode).unwrap();
         }),
     ];
     for (case, fault) in faults {

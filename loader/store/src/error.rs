@@ -463,8 +463,8 @@ impl Error {
             Self::Kerberos { source, .. } => source.remedy(),
             Self::Authentication { remedy, .. } => remedy,
             Self::KeyServer { .. } => {
-                "check hadoop.security.key.provider.path, that the KMS is running, and that the user may \
-                 DECRYPT_EEK with the zone's key"
+                "check hadoop.security.key.provider.path, that the KMS is running and its certificate is trusted \
+                 (SSL_CERT_FILE), and that the user may DECRYPT_EEK with the zone's key"
             }
             Self::HadoopConfig { .. } => {
                 "check HADOOP_CONF_DIR and its core-site.xml and hdfs-site.xml"

@@ -264,7 +264,7 @@ impl HdfsStore {
             }
             Ok(false) => self.policy_checked.store(true, Ordering::Relaxed),
             Err(failure) => tracing::debug!(
-                ?failure,
+                error = %crate::chain(&self.request(operation, file).error(failure)),
                 "deferring the erasure coding check to the next file"
             ),
         }

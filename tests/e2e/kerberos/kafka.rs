@@ -6,7 +6,7 @@ use std::path::Path;
 use tempfile::TempDir;
 use test_support::{Kafka, KafkaOptions, Kdc, wait_until};
 
-use super::{PATIENCE, ROWS, is_refused, join_realm, loads, text};
+use super::{PATIENCE, ROWS, is_refused, join_realm, load, loads, text};
 use crate::harness::{Job, OurBroker, assert_success, events, files_below, logferry};
 
 /// Unsigned tokens of `alice`, which Kafka's default validator takes. They end in 2100 and in 2001.
@@ -165,4 +165,10 @@ fn every_client_logs_in_to_kafka_by_gssapi_and_oauthbearer() {
         2,
         &["sasl.token_command failed"],
     );
+    let in_one_string = secured.job(&format!(
+        "mechanism = 'OAUTHBEARER'\ntoken_command = 'echo {TOKEN}'\n"
+    ));
+    let refused = load(&in_one_string).expect(2);
+    refused.says(&["token_command"]);
+    assert!(!refused.stderr.contains(TOKEN), "{}", refused.stderr);
 }

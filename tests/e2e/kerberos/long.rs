@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use test_support::{HdfsNode, Kdc, Kms};
 
 use super::{Network, ROWS, Secure, hadoop, is_refused, loads, text};
-use crate::harness::{Loaded, assert_has, events, pause, produce, spawn, wait};
+use crate::harness::{Loaded, asleep_at, assert_has, events, pause, produce, spawn, wait, wake};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -123,7 +123,12 @@ fn long_kerberos_encryption_zone() {
     const PROVIDER: &str = "hadoop.security.key.provider.path";
     let kdc = Kdc::start().unwrap();
     let kms = Kms::start(&kdc).unwrap();
-    let secure = Secure::start(kdc, false, &[(PROVIDER, &kms.provider())]);
+    let properties = kms.properties();
+    let properties: Vec<_> = properties
+        .iter()
+        .map(|(key, value)| (&**key, &**value))
+        .collect();
+    let secure = Secure::start(kdc, false, &properties);
     let hdfs = &secure.hdfs;
     hdfs.tool("key", &["create", "zone"]).unwrap();
     hdfs.dfs(&["-mkdir", "/zone"]).unwrap();
@@ -135,6 +140,12 @@ fn long_kerberos_encryption_zone() {
     .unwrap();
     let mut job = secure.job_of("alice");
     job.edit(&job.dataset, "hdfs:///zone/events");
+    is_refused(
+        &job,
+        69,
+        &["cannot get the encryption key", "SSL_CERT_FILE"],
+    );
+    job.set("SSL_CERT_FILE", text(&kms.certificate()));
     loads(&job);
     let manifest = "/zone/events/run=000001/_manifest.json";
     assert_has(&hdfs.dfs(&["-cat", manifest]).unwrap(), "ranges");
@@ -145,11 +156,15 @@ fn long_kerberos_encryption_zone() {
             .contains("ranges")
     );
 
+    secure.broker.add(&events(ROWS, 2 * ROWS, 500));
+    let load = asleep_at(job.load_command(&[]), "task.started");
     drop(kms);
-    is_refused(
-        &job,
-        69,
-        &["cannot get the encryption key", "KMS is running"],
+    let cut_off = wake(load).expect(69);
+    cut_off.says(&["cannot get the encryption key", "KMS is running"]);
+    assert!(
+        !cut_off.stderr.contains("delegation="),
+        "{}",
+        cut_off.stderr
     );
     for provider in ["", "jceks://file/keys"] {
         let conf_dir = hdfs.conf_dir_with(&[(PROVIDER, provider)]).unwrap();
@@ -157,6 +172,6 @@ fn long_kerberos_encryption_zone() {
         is_refused(&job, 69, &[PROVIDER]);
         let mut outside = secure.job_of("alice");
         outside.set("HADOOP_CONF_DIR", text(&conf_dir));
-        loads(&outside);
+        outside.load().expect(0);
     }
 }

@@ -1,20 +1,24 @@
-//! Hadoop's key server for encryption zones, with Kerberos, on the loopback address.
+//! Hadoop's key server for encryption zones, with Kerberos and TLS, on the loopback address.
 
 use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::hdfs::{LOG4J, configuration, owned};
 use crate::process::{Process, Scratch};
 use crate::{Kdc, jars, java, net};
+
+const PASSWORD: &str = "changeit";
 
 /// A KMS that lets every principal use every key. Dropping it kills it and removes its keys.
 #[derive(Debug)]
 pub struct Kms {
     _process: Process,
     port: u16,
-    _scratch: Scratch,
+    scratch: Scratch,
 }
 
 impl Kms {
@@ -37,16 +41,16 @@ impl Kms {
             "core-site.xml",
             &[("hadoop.security.authentication", "kerberos")],
         )?;
+        let rights = ["MANAGEMENT", "GENERATE_EEK", "DECRYPT_EEK", "READ"];
+        let rights = rights.map(|right| format!("default.key.acl.{right}"));
         write(
             "kms-acls.xml",
-            &["MANAGEMENT", "GENERATE_EEK", "DECRYPT_EEK", "READ"]
-                .map(|right| format!("default.key.acl.{right}"))
-                .each_ref()
-                .map(|key| (key.as_str(), "*")),
+            &rights.each_ref().map(|key| (key.as_str(), "*")),
         )?;
         write(
             "kms-site.xml",
             &[
+                ("hadoop.kms.ssl.enabled", "true"),
                 ("hadoop.kms.http.host", "127.0.0.1"),
                 ("hadoop.kms.http.port", &port.to_string()),
                 ("hadoop.kms.key.provider.uri", &keys),
@@ -57,6 +61,14 @@ impl Kms {
                     "HTTP/localhost",
                 ),
                 ("hadoop.kms.authentication.kerberos.name.rules", "DEFAULT"),
+            ],
+        )?;
+        let store = make_certificate(folder)?;
+        write(
+            "ssl-server.xml",
+            &[
+                ("ssl.server.keystore.location", &store),
+                ("ssl.server.keystore.password", PASSWORD),
             ],
         )?;
         fs::write(folder.join("log4j.properties"), LOG4J)?;
@@ -71,22 +83,68 @@ impl Kms {
                 ["kms.config.dir", "kms.log.dir", "java.io.tmpdir"]
                     .map(|key| format!("-D{key}={}", folder.display())),
             )
+            .arg("-Dlog4j.configuration=log4j.properties")
             .arg("org.apache.hadoop.crypto.key.kms.server.KMSWebServer")
             .current_dir(folder);
         let process = Process::start("kms", &command, &folder.join("kms.log"))?;
         scratch.used_by(&process)?;
-        process.wait_ready(Duration::from_secs(120), |_| {
-            Ok(net::http(port, "/kms/v1/keys/names").is_ok_and(|(status, _)| status == 401))
-        })?;
+        let has_started =
+            |process: &Process| Ok(process.output()?.contains("Started ServerConnector"));
+        process.wait_ready(Duration::from_secs(120), has_started)?;
         Ok(Self {
             _process: process,
             port,
-            _scratch: scratch,
+            scratch,
         })
     }
 
-    /// The value of `hadoop.security.key.provider.path`.
-    pub fn provider(&self) -> String {
-        format!("kms://http@localhost:{}/kms", self.port)
+    /// The properties with which Hadoop finds and trusts it.
+    pub fn properties(&self) -> Vec<(String, String)> {
+        owned(&[
+            (
+                "hadoop.security.key.provider.path",
+                &format!("kms://https@localhost:{}/kms", self.port),
+            ),
+            (
+                "ssl.client.truststore.location",
+                &format!("{}/tls.jks", self.scratch.path().display()),
+            ),
+            ("ssl.client.truststore.password", PASSWORD),
+        ])
     }
+
+    /// Its certificate, for `SSL_CERT_FILE`.
+    pub fn certificate(&self) -> PathBuf {
+        self.scratch.path().join("tls.pem")
+    }
+}
+
+/// Writes a self-signed certificate for `localhost`, and returns the path of its key store.
+fn make_certificate(folder: &Path) -> Result<String> {
+    for arguments in [
+        "-genkeypair -keyalg EC -dname CN=localhost -ext san=dns:localhost -startdate -1d",
+        "-exportcert -rfc -file tls.pem",
+    ] {
+        let mut keytool = Command::new("keytool");
+        keytool.args(arguments.split(' ')).current_dir(folder);
+        keytool.args([
+            "-keystore",
+            "tls.jks",
+            "-storetype",
+            "JKS",
+            "-storepass",
+            PASSWORD,
+            "-keypass",
+            PASSWORD,
+        ]);
+        let output = keytool
+            .output()
+            .context("cannot run keytool; install a JDK")?;
+        ensure!(
+            output.status.success(),
+            "keytool: {}",
+            String::from_utf8_lossy(&output.stdout)
+        );
+    }
+    Ok(format!("{}/tls.jks", folder.display()))
 }

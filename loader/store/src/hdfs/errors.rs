@@ -235,7 +235,12 @@ impl Request<'_> {
             }
             HdfsError::OperationFailed(reason) if reason.contains("KMS") => Error::KeyServer {
                 path,
-                source: first_line(&reason).into(),
+                // The query of the server's URL may hold a token.
+                source: first_line(&reason.replace("(http", "http"))
+                    .split('?')
+                    .next()
+                    .unwrap_or_default()
+                    .into(),
             },
             HdfsError::ChecksumError
             | HdfsError::InvalidArgument(_)
