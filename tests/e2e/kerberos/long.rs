@@ -25,7 +25,7 @@ fn long_kerberos_renewal() {
                 .success()
         );
     }
-    let slowly = "[limits]\ntask_bytes = '1KiB'\n[engine]\nthreads = 1\n";
+    let slowly = "[limits]\ntask_bytes = '16KiB'\n[engine]\nthreads = 1\n";
     let mut job = secure.job(&(hadoop(&secure.kdc.keytab("alice"), "") + slowly));
     job.edit("[\"t\"]", "[\"slow\"]");
     let network = Network::between(&mut job, &secure.hdfs);

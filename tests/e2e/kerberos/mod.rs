@@ -214,7 +214,6 @@ fn loads(job: &Job) {
 #[track_caller]
 fn is_refused(job: &Job, code: i32, things: &[&str]) {
     let loaded = load(job).expect(code);
-    println!("{}", loaded.stderr);
     loaded.says(things);
     assert!(
         !loaded.stderr.contains("transient store error"),
