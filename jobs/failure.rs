@@ -75,6 +75,16 @@ impl Failure {
         self.exit
     }
 
+    /// The error and its causes on one line.
+    pub(crate) fn line(&self) -> String {
+        printable(&format!("{:#}", self.error))
+    }
+
+    /// The suggested fix.
+    pub(crate) fn remedy(&self) -> Option<&str> {
+        self.remedy.as_deref()
+    }
+
     /// Formats the `error:`, `caused by:` and `try:` lines.
     #[must_use]
     pub fn report(&self) -> String {
@@ -225,6 +235,24 @@ impl Worst {
                 }
             }
         }
+    }
+
+    /// Takes the result of a step beside the publication. Its failure counts as a partial success (76).
+    pub(crate) fn add_aside(&mut self, result: Result<(), Failure>) {
+        self.add(result.map(|()| None).map_err(|failure| Failure {
+            exit: Exit::Partial,
+            ..failure
+        }));
+    }
+
+    /// The exit status so far.
+    pub(crate) fn exit(&self) -> Option<Exit> {
+        self.failure.as_ref().map(Failure::exit).or(self.exit)
+    }
+
+    /// The worst failure so far.
+    pub(crate) const fn failure(&self) -> Option<&Failure> {
+        self.failure.as_ref()
     }
 
     #[expect(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
+use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use loader_pipeline::error::{Error, chain};
 use loader_pipeline::manifest::Manifest;
 use loader_pipeline::plan::Plan;
@@ -55,12 +55,20 @@ impl Progress for Bar {
     fn advanced(&self, offsets: u64, bytes: u64) {
         let bytes = self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         self.bar.inc(offsets);
-        self.bar.set_message(HumanBytes(bytes).to_string());
+        if bytes > 0 {
+            self.bar.set_message(HumanBytes(bytes).to_string());
+        }
     }
     fn task_done(&self, _: u32) {}
     fn task_retried(&self, task: u32, error: &Error) {
         self.bar
             .println(format!("retrying task {task}: {}", chain(error)));
+    }
+    fn submitted(&self, application: &str) {
+        self.bar.suspend(|| Lines.submitted(application));
+    }
+    fn attempt_failed(&self, reason: &str) {
+        self.bar.suspend(|| Lines.attempt_failed(reason));
     }
     fn assembling(&self) {
         self.bar.set_message("assembling");
@@ -105,6 +113,12 @@ impl Progress for Lines {
     fn task_retried(&self, task: u32, error: &Error) {
         eprintln!("retrying task {task}: {}", chain(error));
     }
+    fn submitted(&self, application: &str) {
+        eprintln!("running as {}", printable(application));
+    }
+    fn attempt_failed(&self, reason: &str) {
+        eprintln!("{}", printable(reason));
+    }
     fn assembling(&self) {
         eprintln!("assembling the run");
     }
@@ -113,5 +127,80 @@ impl Progress for Lines {
     }
     fn column_changed(&self, change: &SchemaChange) {
         eprintln!("{}", printable(&change.to_string()));
+    }
+}
+
+/// The progress of several datasets: one bar over all of them on a terminal, and a line for each unusual event.
+#[derive(Debug)]
+pub(crate) struct SideBySide {
+    bar: ProgressBar,
+    json: bool,
+}
+
+impl SideBySide {
+    pub(crate) fn new(json: bool, datasets: usize) -> Self {
+        let target = if json {
+            ProgressDrawTarget::hidden()
+        } else {
+            ProgressDrawTarget::stderr()
+        };
+        let bar = ProgressBar::with_draw_target(Some(datasets as u64), target);
+        if let Ok(style) = ProgressStyle::with_template("{bar:30} {human_pos}/{human_len} datasets")
+        {
+            bar.set_style(style);
+        }
+        bar.tick();
+        Self { bar, json }
+    }
+
+    /// Returns the listener for one dataset.
+    pub(crate) fn dataset(&self, location: &str) -> Arc<dyn Progress> {
+        match self.json {
+            true => Arc::new(Quiet),
+            false => Arc::new(OneOfSeveral {
+                bar: self.bar.clone(),
+                location: location.to_owned(),
+            }),
+        }
+    }
+
+    /// Counts a dataset as ended, and hides the bar while `report` prints.
+    pub(crate) fn ended(&self, report: impl FnOnce()) {
+        self.bar.suspend(report);
+        self.bar.inc(1);
+    }
+}
+
+#[derive(Debug)]
+struct OneOfSeveral {
+    bar: ProgressBar,
+    location: String,
+}
+
+impl OneOfSeveral {
+    #[expect(clippy::print_stderr, reason = "progress goes to standard error")]
+    fn tell(&self, text: &str) {
+        self.bar
+            .suspend(|| eprintln!("{}", printable(&format!("{}: {text}", self.location))));
+    }
+}
+
+impl Progress for OneOfSeveral {
+    fn planned(&self, _: &Plan, _: usize) {}
+    fn advanced(&self, _: u64, _: u64) {}
+    fn task_done(&self, _: u32) {}
+    fn task_retried(&self, task: u32, error: &Error) {
+        self.tell(&format!("retrying task {task}: {}", chain(error)));
+    }
+    fn submitted(&self, application: &str) {
+        self.tell(&format!("running as {application}"));
+    }
+    fn attempt_failed(&self, reason: &str) {
+        self.tell(reason);
+    }
+    fn assembling(&self) {}
+    fn published(&self, _: &Manifest) {}
+    fn column_changed(&self, change: &SchemaChange) {
+        self.tell(&change.to_string());
     }
 }

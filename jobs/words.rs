@@ -17,6 +17,14 @@ pub(crate) fn counted(n: impl TryInto<u64>, noun: &str) -> String {
     }
 }
 
+/// Returns milliseconds since the epoch as an RFC 3339 time, or "never".
+pub(crate) fn time(ms: Option<i64>) -> String {
+    match ms.map(jiff::Timestamp::from_millisecond) {
+        Some(Ok(time)) => time.to_string(),
+        _ => "never".to_owned(),
+    }
+}
+
 /// Returns `word` in a form that a POSIX shell reads as this one word. Plain words stay bare.
 pub(crate) fn shell_quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-.,:/@%+=".contains(c);

@@ -10,6 +10,8 @@ use loader_pipeline::config::JobConfig;
 use loader_pipeline::error::Error;
 use loader_pipeline::load::{Load, open_place, store_patience};
 use loader_pipeline::progress::Quiet;
+use loader_pipeline::session::Session;
+use loader_pipeline::targets::{Target, at_source};
 
 use super::{load, out};
 use crate::failure::Outcome;
@@ -42,7 +44,12 @@ impl Bench {
         job.limits.max_offsets_per_partition = Some(self.records);
         job.source.lag_group = None;
         let stop = shutdown::on_signal()?;
-        for (location, topics) in load::datasets(&job)? {
+        let session = Session::new(&job, store_patience(&job.engine, &stop));
+        let targets = at_source(&session).await?;
+        if let Some(pattern) = targets.unmatched.first() {
+            return Err(load::unmatched(pattern));
+        }
+        for Target { location, topics } in targets.found {
             for _ in 0..self.rounds {
                 let location = format!("{location}.bench-{}", uuid::Uuid::new_v4().simple());
                 let load = Load {

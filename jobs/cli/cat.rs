@@ -6,21 +6,21 @@ use std::path::PathBuf;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, Record, RecordBatch};
-use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel, OffsetSpec, RangeFetch};
+use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel, RangeFetch};
 use clap::{Args, ValueEnum};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use jiff::civil::Date;
-use jiff::tz::TimeZone;
 use loader_pipeline::error::Exit;
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 use super::avro::{Decoder, SchemaSource};
 use super::out::Out;
-use super::topics::{existing, topic_name};
-use super::{Brokers, warn};
+use super::ranges::Ranges;
+use super::topics::topic_name;
+use super::{Brokers, splits, warn};
 use crate::failure::{Failure, Outcome};
 use crate::shutdown;
 use crate::words::{counted, is_visible};
@@ -37,20 +37,15 @@ pub(super) struct Cat {
     #[command(flatten)]
     brokers: Brokers,
     /// Topic.
-    topic: String,
-    /// Read only this partition; may be repeated.
-    #[arg(long, short)]
-    partition: Vec<i32>,
-    /// First record: `earliest`, `latest`, an offset, an RFC 3339 time, or a day such as 2026-11-30, which begins at
-    /// midnight UTC.
-    #[arg(long, default_value = "earliest")]
-    from: Position,
-    /// End of the range (exclusive): `latest` (the current end), an offset, an RFC 3339 time, or the start of
-    /// a day.
-    #[arg(long, default_value = "latest", conflicts_with = "follow")]
-    to: Position,
+    #[arg(required_unless_present = "split")]
+    topic: Option<String>,
+    /// Read the ranges that `logferry splits` prints from standard input, as the mapper of a streaming job does.
+    #[arg(long, conflicts_with_all = ["topic", "partition", "from", "to", "follow"])]
+    split: bool,
+    #[command(flatten)]
+    ranges: Ranges,
     /// Keep printing new records until interrupted.
-    #[arg(long, short)]
+    #[arg(long, short, conflicts_with = "to")]
     follow: bool,
     /// Stop after this many records.
     #[arg(long, short = 'n')]
@@ -74,93 +69,45 @@ enum Output {
     Json,
 }
 
-/// A place in a log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Position {
-    Earliest,
-    Latest,
-    Offset(i64),
-    Time(jiff::Timestamp),
-}
-
-impl std::str::FromStr for Position {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "earliest" => return Ok(Self::Earliest),
-            "latest" => return Ok(Self::Latest),
-            _ => {}
-        }
-        if let Ok(offset) = text.parse::<i64>() {
-            return if offset >= 0 {
-                Ok(Self::Offset(offset))
-            } else {
-                Err("an offset is 0 or more".to_owned())
-            };
-        }
-        // `Date`'s own parser would also accept a time without an offset, and drop the time.
-        let midnight = |day: Date| TimeZone::UTC.to_timestamp(day.at(0, 0, 0, 0)).ok();
-        let day = Date::strptime("%Y-%m-%d", text).ok().and_then(midnight);
-        day.or_else(|| text.parse().ok())
-            .map(Self::Time)
-            .ok_or_else(|| {
-                "expected earliest, latest, an offset, a time such as 2026-11-30T12:00:00Z or a day such as 2026-11-30"
-                    .to_owned()
-            })
-    }
-}
-
 impl Cat {
     pub(super) async fn run(self) -> Outcome {
         let client = self.brokers.connect().await?;
-        let topic = topic_name(&self.topic)?;
+        let topic = self.topic.as_deref().map(topic_name).transpose()?;
         let mut decoder = None;
         if self.avro || self.schema.is_some() || self.schemas.is_given() {
             decoder =
                 Some(Decoder::open(&self.schemas, &self.brokers, self.schema.as_deref()).await?);
-        }
-        let stop = shutdown::on_signal()?;
-        let mut fetches = FuturesUnordered::new();
-        for (partition, range) in self.ranges(&client, &topic).await? {
-            let options = FetchOptions {
-                isolation: IsolationLevel::ReadCommitted,
-                prefetch_bytes: None,
-            };
-            let fetch = client.fetch_range(topic.clone(), partition, range.clone(), options);
-            fetches.push(next(Reading {
-                partition,
-                range,
-                fetch,
-            }));
         }
         let mut printer = Printer {
             out: Out::new(),
             output: self.output,
             is_terminal: std::io::stdout().is_terminal(),
             left: self.count,
-            topic,
             decoder,
             undecodable: 0,
         };
-        loop {
-            let (reading, fetched) = tokio::select! {
-                next = fetches.next() => match next { Some(next) => next, None => break },
-                () = stop.cancelled() => break,
-            };
-            let Some(fetched) = fetched? else { continue };
-            if fetched.kind == BatchKind::Data {
-                let printed = stop
-                    .run_until_cancelled(printer.print(&reading, &fetched.batch))
-                    .await;
-                if printed.transpose()? != Some(true) {
+        if let Some(topic) = topic {
+            let stop = shutdown::on_signal()?;
+            let ranges = self.ranges.resolve(&client, &topic, self.follow).await?;
+            let printed = stop
+                .run_until_cancelled(self.print(&client, &topic, ranges, &mut printer))
+                .await;
+            printed.transpose()?;
+        } else {
+            // A signal ends the process, because a part of a split must not pass for all of it.
+            let mut lines = BufReader::new(tokio::io::stdin()).lines();
+            while let Some(line) = lines.next_line().await? {
+                let Some(split) = splits::checked(&client, &line).await? else {
+                    continue;
+                };
+                let range = vec![(split.partition, split.start..split.end)];
+                if !self
+                    .print(&client, &split.topic, range, &mut printer)
+                    .await?
+                {
                     break;
                 }
             }
-            if self.follow && !printer.out.flush()? {
-                break;
-            }
-            fetches.push(next(reading));
         }
         printer.out.flush()?;
         if printer.undecodable > 0 {
@@ -174,64 +121,43 @@ impl Cat {
         Ok(None)
     }
 
-    async fn ranges(
+    /// Prints ranges of one topic. Returns false once the count is reached or the reader has closed the pipe.
+    async fn print(
         &self,
         client: &Client,
         topic: &TopicName,
-    ) -> Result<Vec<(i32, Range<i64>)>, Failure> {
-        let metadata = existing(client, topic).await?;
-        let all: Vec<i32> = metadata.partitions.iter().map(|p| p.partition).collect();
-        if let Some(unknown) = self.partition.iter().find(|p| !all.contains(p)) {
-            let partition = *unknown;
-            return Err(broker_client::Error::UnknownPartition {
+        ranges: Vec<(i32, Range<i64>)>,
+        printer: &mut Printer,
+    ) -> Result<bool, Failure> {
+        let mut fetches = FuturesUnordered::new();
+        for (partition, range) in ranges {
+            let options = FetchOptions {
+                isolation: IsolationLevel::ReadCommitted,
+                prefetch_bytes: None,
+            };
+            let fetch = client.fetch_range(topic.clone(), partition, range.clone(), options);
+            fetches.push(next(Reading {
                 topic: topic.clone(),
                 partition,
-            }
-            .into());
+                range,
+                fetch,
+            }));
         }
-        let wanted = if self.partition.is_empty() {
-            all
-        } else {
-            self.partition.clone()
-        };
-        let level = IsolationLevel::ReadCommitted;
-        let mut logs = client.log_ranges(topic, &wanted, level).await?;
-        let mut ranges = Vec::new();
-        for partition in wanted {
-            let Some(log) = logs.remove(&partition).transpose()? else {
-                continue;
-            };
-            let place = async |at: Position| -> Result<i64, Failure> {
-                Ok(match at {
-                    Position::Earliest => log.start,
-                    Position::Latest => log.end,
-                    Position::Offset(offset) => offset,
-                    Position::Time(time) => {
-                        let at = OffsetSpec::Timestamp(time.as_millisecond());
-                        let mut listed =
-                            client.list_offsets(topic, &[partition], at, level).await?;
-                        match listed.remove(&partition).transpose()? {
-                            Some(listed) if listed.offset >= 0 => listed.offset,
-                            _ => log.end,
-                        }
-                    }
-                })
-            };
-            let start = place(self.from).await?.max(log.start);
-            let end = if self.follow {
-                i64::MAX
-            } else {
-                place(self.to).await?.min(log.end)
-            };
-            if start < end {
-                ranges.push((partition, start..end));
+        while let Some((reading, fetched)) = fetches.next().await {
+            let Some(fetched) = fetched? else { continue };
+            let is_read =
+                fetched.kind != BatchKind::Data || printer.print(&reading, &fetched.batch).await?;
+            if !is_read || (self.follow && !printer.out.flush()?) {
+                return Ok(false);
             }
+            fetches.push(next(reading));
         }
-        Ok(ranges)
+        Ok(true)
     }
 }
 
 struct Reading {
+    topic: TopicName,
     partition: i32,
     range: Range<i64>,
     fetch: RangeFetch,
@@ -249,7 +175,6 @@ struct Printer {
     output: Output,
     is_terminal: bool,
     left: Option<u64>,
-    topic: TopicName,
     decoder: Option<Decoder>,
     undecodable: u64,
 }
@@ -257,10 +182,9 @@ struct Printer {
 impl Printer {
     /// Prints a batch. Returns false once the count is reached or the reader has closed the pipe.
     async fn print(&mut self, reading: &Reading, batch: &RecordBatch) -> Result<bool, Failure> {
-        let topic = self.topic.clone();
         let damaged = |source: record::Error| {
             Failure::from(broker_client::Error::CorruptBatch {
-                topic: topic.clone(),
+                topic: reading.topic.clone(),
                 partition: reading.partition,
                 offset: batch.header().base_offset,
                 source: source.into(),
@@ -283,7 +207,7 @@ impl Printer {
             }
             let is_read = match is_plain {
                 true => self.out.write_line(record.value.unwrap_or_default())?,
-                false => self.print_converted(reading.partition, &record)?,
+                false => self.print_converted(reading, &record)?,
             };
             if !is_read {
                 return Ok(false);
@@ -293,7 +217,10 @@ impl Printer {
     }
 
     /// Prints a record that needs decoding, JSON or escapes. Returns false if the reader has closed the pipe.
-    fn print_converted(&mut self, partition: i32, record: &Record<'_>) -> Result<bool, Failure> {
+    fn print_converted(&mut self, reading: &Reading, record: &Record<'_>) -> Result<bool, Failure> {
+        let Reading {
+            topic, partition, ..
+        } = reading;
         let avro = self.decoder.as_ref().zip(record.value);
         let decoded = match avro
             .map(|(decoder, value)| decoder.decode(value, record.headers))
@@ -302,8 +229,8 @@ impl Printer {
             Ok(decoded) => decoded,
             Err(reason) => {
                 warn(&format!(
-                    "{}-{partition} at offset {}: {reason}",
-                    self.topic, record.offset
+                    "{topic}-{partition} at offset {}: {reason}",
+                    record.offset
                 ));
                 self.undecodable += 1;
                 return Ok(true);
@@ -315,8 +242,8 @@ impl Printer {
             (Output::Raw, None) => record.value.unwrap_or_default(),
             (Output::Json, _) => {
                 json = serde_json::to_vec(&JsonRecord::new(
-                    &self.topic,
-                    partition,
+                    topic,
+                    *partition,
                     record,
                     decoded.as_deref(),
                 )?)?;
@@ -406,22 +333,6 @@ fn text(bytes: Option<&[u8]>) -> Value {
         Some((Err(_), bytes)) => {
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             serde_json::json!({ "hex": hex })
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_day_begins_at_midnight_utc_and_a_time_needs_its_offset() {
-        let time = Position::Time("2026-12-17T00:00:00Z".parse().unwrap());
-        assert_eq!("2026-12-17".parse(), Ok(time));
-        assert_eq!("2026-12-17T01:00:00+01:00".parse(), Ok(time));
-        assert_eq!("20261217".parse(), Ok(Position::Offset(20_261_217)));
-        for wrong in ["2026-12-17T10:00", "2026-12", "2026-02-30", "yesterday"] {
-            assert!(wrong.parse::<Position>().is_err(), "{wrong}");
         }
     }
 }

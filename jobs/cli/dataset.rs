@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use loader_pipeline::commit::Place;
 use loader_pipeline::layout::Layout;
-use loader_pipeline::load::open_place;
+use loader_pipeline::session::Session;
+use loader_pipeline::targets::{self, Target};
+use loader_store::Patience;
 
-use super::load;
+use super::out::Form;
 use crate::config;
 use crate::failure::Failure;
 
@@ -22,24 +24,66 @@ pub(super) struct Datasets {
     dataset: Option<String>,
 }
 
+/// The selected datasets.
+#[derive(Debug)]
+pub(super) struct Opened {
+    /// Their job, unless a location selected them.
+    pub(super) session: Option<Session>,
+    /// Each dataset with its location as the user wrote it.
+    pub(super) places: Vec<(String, Place)>,
+}
+
 impl Datasets {
-    /// Opens each dataset, and returns it with its location as the user wrote it.
-    pub(super) async fn places(&self) -> Result<Vec<(String, Place)>, Failure> {
-        if let Some(location) = &self.dataset {
-            let config = loader_store::StoreConfig::default();
-            let (store, root) = loader_store::open(location, &config).await?;
-            let layout = Layout::new(root);
-            return Ok(vec![(location.clone(), Place { store, layout })]);
-        }
+    pub(super) async fn open(&self) -> Result<Opened, Failure> {
         let Some(job) = &self.job else {
-            return Ok(Vec::new());
+            let location = self.dataset.clone().unwrap_or_default();
+            let (store, root) =
+                loader_store::open(&location, &loader_store::StoreConfig::default()).await?;
+            let place = Place {
+                store,
+                layout: Layout::new(root),
+            };
+            return Ok(Opened {
+                session: None,
+                places: vec![(location, place)],
+            });
         };
-        let job = config::read_job(job)?;
+        let session = Session::new(&config::read_job(job)?, Patience::default());
         let mut places = Vec::new();
-        for (location, _) in load::datasets(&job)? {
-            let place = open_place(&job, &location).await?;
+        for Target { location, .. } in in_store(&session).await? {
+            let place = session.place(&location).await?;
             places.push((location, place));
         }
-        Ok(places)
+        Ok(Opened {
+            session: Some(session),
+            places,
+        })
     }
+}
+
+impl Opened {
+    pub(super) fn form(&self, json: bool) -> Form {
+        match &self.session {
+            Some(session) => Form::of_job(json, session.job(), self.places.len()),
+            None => Form::new(json, 1),
+        }
+    }
+}
+
+/// Returns the datasets of a job without asking its source.
+///
+/// # Errors
+/// Fails if there is none.
+pub(super) async fn in_store(session: &Session) -> Result<Vec<Target>, Failure> {
+    let targets = targets::in_store(session).await?;
+    if targets.is_empty() {
+        let dataset = &session.job().output.dataset;
+        return Err(Failure::usage(format!(
+            "there is no dataset at {dataset} for any topic of the job"
+        ))
+        .try_this(
+            "check `output.dataset`; to create the datasets, run `logferry load JOB --create`",
+        ));
+    }
+    Ok(targets)
 }

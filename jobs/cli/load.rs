@@ -1,26 +1,33 @@
 //! `logferry load`
 
+mod hooks;
+mod metrics;
+mod print;
+mod report;
+mod task;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
-use broker_client::protocol::ids::TopicName;
-use clap::{Args, Subcommand};
-use loader_pipeline::config::{EngineConfig, JobConfig};
+use clap::{Args, Subcommand, ValueEnum};
 use loader_pipeline::error::{Error, Exit};
-use loader_pipeline::load::{Accepted, Load, Outcome as Loaded, run_task, store_patience};
-use loader_pipeline::manifest::{AcceptedGap, Manifest};
-use loader_pipeline::plan::Plan;
-use loader_pipeline::schema::TableSchema;
+use loader_pipeline::hive::{self, Registered};
+use loader_pipeline::load::{Accepted, Load, store_patience};
+use loader_pipeline::session::Session;
 use loader_pipeline::skip::Skip;
-use loader_store::StoreConfig;
-use serde::Serialize;
+use loader_pipeline::targets::{self, Target};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use self::report::{Ended, Summary};
 use super::out::Form;
-use super::{columns, out};
+use super::{out, say};
 use crate::failure::{Failure, Outcome, Worst};
-use crate::words::{counted, shell_quoted};
-use crate::{config, progress, shutdown};
+use crate::progress::{self, SideBySide};
+use crate::words::shell_quoted;
+use crate::{config, shutdown};
 
 /// Load new records into the job's dataset: one run, published with its offsets by one rename.
 #[derive(Debug, Args)]
@@ -48,6 +55,14 @@ pub(super) struct LoadCommand {
     /// Store the plan for `load task` and exit; the next `load` assembles and publishes the run.
     #[arg(long)]
     plan_only: bool,
+    /// The place where the tasks run.
+    #[arg(
+        long,
+        value_name = "ENGINE",
+        default_value = "local",
+        conflicts_with = "plan_only"
+    )]
+    on: On,
     /// Print the result as JSON, and no progress.
     #[arg(long)]
     json: bool,
@@ -57,84 +72,101 @@ pub(super) struct LoadCommand {
 
 #[derive(Debug, Subcommand)]
 enum TaskCommand {
-    /// Run one task of a stored plan, on any machine; it may be repeated.
-    Task {
-        /// The plan.json of a staging directory, as `load --plan-only` prints it.
-        #[arg(long)]
-        plan: String,
-        /// Number of the task.
-        #[arg(long)]
-        task: u32,
-        /// Maximum number of attempts.
-        #[arg(long, default_value_t = 1)]
-        attempts: u32,
-    },
+    Task(task::Task),
 }
 
-/// The result of a load, for `--json`.
-#[derive(Debug, Serialize)]
-struct LoadReport<'a> {
-    dataset: &'a str,
-    outcome: &'static str,
-    exit: u8,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    manifest: Option<&'a Manifest>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum On {
+    /// The cores of this machine.
+    Local,
+    /// Containers of a Hadoop cluster, through its `mapred streaming`.
+    Yarn,
 }
 
 impl LoadCommand {
     pub(super) async fn run(self) -> Outcome {
-        if let Some(TaskCommand::Task {
-            plan,
-            task,
-            attempts,
-        }) = self.task
-        {
-            // A signal ends the process at once, because an attempt needs no clean-up.
-            let store = StoreConfig {
-                patience: store_patience(&EngineConfig::default(), &CancellationToken::new()),
-                ..StoreConfig::default()
-            };
-            let progress = progress::for_stderr(self.json);
-            run_task(&plan, task, &store, attempts, progress).await?;
-            return Ok(None);
+        if let Some(TaskCommand::Task(task)) = self.task {
+            return task.run().await;
         }
         let job = config::read_job(self.job.as_deref().unwrap_or_else(|| Path::new("")))?;
-        if let Some(skip) = self
-            .skip
-            .iter()
-            .find(|skip| !job.source.topics.contains(&skip.topic.to_string()))
-        {
+        let stop = shutdown::on_signal()?;
+        let mut session = Session::new(&job, store_patience(&job.engine, &stop));
+        if self.on == On::Yarn {
+            session = session.on_yarn()?;
+        }
+        let (mut worst, mut summary, started) =
+            (Worst::default(), Summary::default(), Instant::now());
+        let found = stop
+            .run_until_cancelled(self.loads(&session, &stop, &mut worst))
+            .await;
+        let loads = found.unwrap_or_else(|| Err(Error::Stopped.into()));
+        if self.dry_run || self.plan_only {
+            self.plan_all(&session, &loads?, &mut worst).await;
+            return worst.outcome();
+        }
+        match loads {
+            Ok(loads) => {
+                self.load_all(&session, loads, &mut summary, &mut worst)
+                    .await;
+            }
+            Err(failure) => worst.add(Err(failure)),
+        }
+        if let Some(config) = &job.metrics {
+            worst.add_aside(metrics::write(
+                &config.file,
+                &job.name,
+                &summary,
+                worst.exit(),
+                started.elapsed(),
+            ));
+        }
+        if let Some(config) = &job.hooks {
+            worst.add_aside(hooks::run(config, &job.name, &summary, &worst).await);
+        }
+        let outcome = worst.outcome();
+        if summary.datasets.len() < 2 {
+            return outcome;
+        }
+        // The summary is the last line, after every error.
+        let exit = outcome.unwrap_or_else(|failure| {
+            say(&failure.report());
+            Some(failure.exit())
+        });
+        say(&format!("{summary}\n"));
+        Ok(exit)
+    }
+
+    /// Returns one load for each dataset. A pattern without a topic is a failure that holds up no other.
+    async fn loads(
+        &self,
+        session: &Session,
+        stop: &CancellationToken,
+        worst: &mut Worst,
+    ) -> Result<Vec<Load>, Failure> {
+        let targets = targets::at_source(session).await?;
+        let is_loaded = |skip: &&Skip| {
+            targets
+                .found
+                .iter()
+                .any(|target| target.topics.contains(&skip.topic))
+        };
+        if let Some(skip) = self.skip.iter().find(|skip| !is_loaded(skip)) {
             return Err(Failure::usage(format!(
                 "cannot skip {skip}: the job does not load that topic"
             ))
             .try_this("name one of `source.topics`"));
         }
-        let datasets = datasets(&job)?;
-        let form = Form::new(self.json, datasets.len());
-        let stop = shutdown::on_signal()?;
-        let patience = store_patience(&job.engine, &stop);
-        let mut worst = Worst::default();
-        for (location, topics) in datasets {
-            if stop.is_cancelled() {
-                worst.add(Err(Error::Stopped.into()));
-                break;
-            }
-            let load = Load {
-                job: job.clone(),
-                topics,
-                location,
-                create: self.create,
-                accept_gap: self.accept_gap,
-                progress: progress::for_stderr(self.json),
-                stop: stop.clone(),
-                patience: patience.clone(),
-                now_ms: now_ms(),
-            };
-            worst.add(self.one(&load, form).await);
+        for pattern in &targets.unmatched {
+            worst.add(Err(unmatched(pattern)));
         }
-        worst.outcome()
+        let create = self.create || targets::has_begun(session).await?;
+        let load = |target| Load {
+            create,
+            accept_gap: self.accept_gap,
+            stop: stop.clone(),
+            ..load_of(session, target)
+        };
+        Ok(targets.found.into_iter().map(load).collect())
     }
 
     /// The exceptions that concern one dataset.
@@ -150,189 +182,136 @@ impl LoadCommand {
         accepted
     }
 
-    async fn one(&self, load: &Load, form: Form) -> Outcome {
+    async fn plan_all(&self, session: &Session, loads: &[Load], worst: &mut Worst) {
+        let form = Form::of_job(self.json, session.job(), loads.len());
+        for load in loads {
+            if load.stop.is_cancelled() {
+                worst.add(Err(Error::Stopped.into()));
+                break;
+            }
+            worst.add(self.plan(session, load, form).await);
+        }
+    }
+
+    async fn plan(&self, session: &Session, load: &Load, form: Form) -> Outcome {
         let accepted = self.accepted(load);
         if self.dry_run {
-            let plan = load.dry_run_with(&accepted).await?;
-            form.print(&plan, || print_plan(load, &plan))?;
-            return Ok(None);
+            let plan = load.dry_run_in(session, &accepted).await?;
+            form.print(&plan, || print::print_plan(load, &plan))?;
+        } else if let Some((plan, uri)) = load.plan_only_with(&accepted).await? {
+            for task in &plan.tasks {
+                out::line(&format!(
+                    "--plan {} --task {}",
+                    shell_quoted(&uri),
+                    task.task
+                ))?;
+            }
         }
-        if self.plan_only {
-            if let Some((plan, uri)) = load.plan_only_with(&accepted).await? {
-                for task in &plan.tasks {
-                    out::line(&format!(
-                        "--plan {} --task {}",
-                        shell_quoted(&uri),
-                        task.task
-                    ))?;
+        Ok(None)
+    }
+
+    /// Loads the datasets side by side, and reports them in the job's order.
+    async fn load_all(
+        &self,
+        session: &Session,
+        loads: Vec<Load>,
+        summary: &mut Summary,
+        worst: &mut Worst,
+    ) {
+        let form = Form::of_job(self.json, session.job(), loads.len());
+        let several = (loads.len() > 1).then(|| SideBySide::new(self.json, loads.len()));
+        let turns = Arc::new(Semaphore::new(session.datasets_at_once()));
+        let mut running = Vec::new();
+        for mut load in loads {
+            load.progress = match &several {
+                Some(several) => several.dataset(&load.location),
+                None => progress::for_stderr(self.json),
+            };
+            let mut own = JoinSet::new();
+            own.spawn(load_in_turn(
+                session.clone(),
+                self.accepted(&load),
+                load,
+                Arc::clone(&turns),
+            ));
+            running.push(own);
+        }
+        for mut own in running {
+            match own.join_next().await {
+                Some(Ok(ended)) => {
+                    let report = || ended.report(form, summary, worst);
+                    match &several {
+                        Some(several) => several.ended(report),
+                        None => report(),
+                    }
                 }
-            }
-            return Ok(None);
-        }
-        let result = load.run_with(&accepted).await;
-        let text = || {
-            result
-                .iter()
-                .try_for_each(|loaded| print_loaded(load, loaded))
-        };
-        form.print(&report(load, &result), text)?;
-        Ok(result?.exit())
-    }
-}
-
-/// The datasets of a job: one, or with `{topic}` in its path one a topic.
-///
-/// # Errors
-/// Fails if a topic name is invalid.
-pub(super) fn datasets(job: &JobConfig) -> Result<Vec<(String, Vec<TopicName>)>, Failure> {
-    let topics = job
-        .source
-        .topics
-        .iter()
-        .map(|name| {
-            TopicName::new(name.clone()).map_err(|e| Failure::usage(format!("`{name}`: {e}")))
-        })
-        .collect::<Result<Vec<_>, _>>()?;
-    if topics.is_empty() {
-        return Err(Failure::usage("`source.topics` is empty"));
-    }
-    let path = &job.output.dataset;
-    if path.contains("{topic}") {
-        let one = |topic: TopicName| (path.replace("{topic}", topic.as_str()), vec![topic]);
-        return Ok(topics.into_iter().map(one).collect());
-    }
-    Ok(vec![(path.clone(), topics)])
-}
-
-fn gap_line(gap: &AcceptedGap) -> String {
-    format!(
-        "{}-{}: accepted gap, continues at offset {} after {}",
-        gap.topic, gap.partition, gap.start, gap.previous_end
-    )
-}
-
-fn print_plan(load: &Load, plan: &Plan) -> std::io::Result<()> {
-    out::line(&format!("dataset {}", load.location))?;
-    if !plan.is_worth_publishing() {
-        out::line("nothing to do")?;
-    }
-    for partition in plan
-        .partitions
-        .iter()
-        .filter(|p| p.start < p.end || p.previous.is_none())
-    {
-        out::line(&format!(
-            "  {}-{}: offsets {} to {} ({})",
-            partition.topic,
-            partition.partition,
-            partition.start,
-            partition.end,
-            partition.end - partition.start
-        ))?;
-    }
-    for gap in &plan.accepted_gaps {
-        out::line(&format!("  {}", gap_line(gap)))?;
-    }
-    for skip in &plan.skips {
-        out::line(&format!("  skipped: {skip}"))?;
-    }
-    for left in &plan.left_out {
-        out::line(&format!(
-            "  {}-{}: left out: {}",
-            left.topic, left.partition, left.reason
-        ))?;
-    }
-    for task in &plan.tasks {
-        let ranges: Vec<String> = task
-            .ranges
-            .iter()
-            .map(|r| format!("{}-{} [{}, {})", r.topic, r.partition, r.start, r.end))
-            .collect();
-        out::line(&format!("  task {}: {}", task.task, ranges.join(", ")))?;
-    }
-    print_inferred(load, &plan.schema)
-}
-
-fn print_inferred(load: &Load, schema: &TableSchema) -> std::io::Result<()> {
-    if load.job.schema.is_none() {
-        out::line(
-            "# The job declares no columns. To keep exactly these, paste them into its file:",
-        )?;
-        out::line(&columns::as_toml(schema))?;
-    }
-    Ok(())
-}
-
-fn print_loaded(load: &Load, loaded: &Loaded) -> std::io::Result<()> {
-    let location = &load.location;
-    match loaded {
-        Loaded::Published(manifest) => {
-            let counts = manifest.counts();
-            out::line(&format!(
-                "{location}/{}: {} in {}, {} rejected, {} skipped",
-                manifest.number.directory(),
-                counted(counts.rows, "row"),
-                counted(manifest.files.len(), "file"),
-                counts.rejected,
-                counted(counts.tombstones_skipped, "tombstone")
-            ))?;
-            columns::print_untaken(&manifest.untaken)?;
-            for gap in &manifest.accepted_gaps {
-                out::line(&gap_line(gap))?;
-            }
-            for left in &manifest.left_out {
-                out::line(&format!(
-                    "left out {}-{}: {}",
-                    left.topic, left.partition, left.reason
-                ))?;
-            }
-            if manifest.partial {
-                out::line("the time budget ended first; the rest follows with the next run")?;
-            }
-            if manifest.previous.is_none() {
-                print_inferred(load, &manifest.schema)?;
+                Some(Err(panicked)) => worst.add(Err(Failure::new(Exit::Failed, panicked))),
+                None => {}
             }
         }
-        Loaded::Nothing(left_out) => {
-            out::line(&format!("{location}: nothing to do"))?;
-            for left in left_out {
-                out::line(&format!(
-                    "left out {}-{}: {}",
-                    left.topic, left.partition, left.reason
-                ))?;
-            }
-        }
-        Loaded::OutOfTime => {
-            out::line(&format!(
-                "{location}: the time budget ended before a task was done"
-            ))?;
-        }
     }
-    Ok(())
 }
 
-fn report<'a>(load: &'a Load, result: &'a Result<Loaded, Error>) -> LoadReport<'a> {
-    let (outcome, manifest, exit) = match result {
-        Ok(loaded) => {
-            let exit = loaded.exit();
-            match loaded {
-                Loaded::Published(manifest) => ("published", Some(&**manifest), exit),
-                Loaded::Nothing(_) => ("nothing", None, exit),
-                Loaded::OutOfTime => ("out_of_time", None, exit),
-            }
-        }
-        Err(error) => ("failed", None, Some(error.exit())),
+/// Loads one dataset, then brings its Hive table up to date.
+async fn load_in_turn(
+    session: Session,
+    accepted: Accepted,
+    mut load: Load,
+    turns: Arc<Semaphore>,
+) -> Ended {
+    let _turn = turns.acquire().await;
+    load.now_ms = now_ms();
+    let loaded = match load.stop.is_cancelled() {
+        true => Err(Error::Stopped),
+        false => load.run_in(&session, &accepted).await,
     };
-    LoadReport {
-        dataset: &load.location,
-        outcome,
-        exit: exit.map_or(0, Exit::code),
-        manifest,
-        error: result
-            .as_ref()
-            .err()
-            .map(|e| loader_pipeline::error::chain(e)),
+    let registered = match &loaded {
+        _ if load.job.hive.is_none() => Ok(None),
+        // A table can catch up while the source is down, but not without its dataset.
+        Err(
+            Error::Stopped
+            | Error::Store(_)
+            | Error::NoDataset { .. }
+            | Error::PublishUnknown { .. },
+        ) => Ok(None),
+        Err(_) => Ok(register(&session, &load).await.ok().flatten()),
+        Ok(_) => register(&session, &load).await,
+    };
+    Ended {
+        load,
+        loaded,
+        registered,
     }
+}
+
+async fn register(session: &Session, load: &Load) -> Result<Option<Registered>, Error> {
+    let place = session.place(&load.location).await?;
+    let registered = load
+        .stop
+        .run_until_cancelled(hive::register(session, &place))
+        .await;
+    registered.unwrap_or(Err(Error::Stopped))
+}
+
+/// Returns a quiet load of one dataset that creates nothing and accepts nothing.
+pub(super) fn load_of(session: &Session, target: Target) -> Load {
+    Load {
+        job: session.job().clone(),
+        topics: target.topics,
+        location: target.location,
+        create: false,
+        accept_gap: false,
+        progress: quiet(),
+        stop: CancellationToken::new(),
+        patience: session.stores().config().patience.clone(),
+        now_ms: now_ms(),
+    }
+}
+
+/// The failure of a pattern that selects no topic.
+pub(super) fn unmatched(pattern: &str) -> Failure {
+    Failure::usage(format!("the pattern `{pattern}` selects no topic"))
+        .try_this("check `source.topics` and `source.exclude`; only `*` and `?` are special, and `logferry topics` lists the topics")
 }
 
 /// Returns the plan time. A load's output depends on no other reading of the clock.

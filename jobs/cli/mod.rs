@@ -4,19 +4,25 @@ mod avro;
 mod bench;
 mod broker;
 mod cat;
+mod check;
 mod columns;
 mod completions;
 mod dataset;
 mod demo;
 mod docs;
+mod files;
+mod history;
 mod init;
 mod load;
 mod mirror;
 mod out;
 mod produce;
 mod prune;
+mod ranges;
 mod registry;
 mod rewind;
+mod schema;
+mod splits;
 mod status;
 mod topics;
 mod user;
@@ -56,13 +62,18 @@ enum Command {
     Broker(broker::BrokerCommand),
     Registry(registry::RegistryCommand),
     Init(init::Init),
+    Check(check::Check),
     Load(Box<load::LoadCommand>),
     Verify(verify::Verify),
     Status(status::StatusCommand),
+    History(history::History),
+    Files(files::Files),
+    Schema(schema::Schema),
     Prune(prune::Prune),
     Rewind(rewind::RewindCommand),
     Produce(produce::Produce),
     Cat(cat::Cat),
+    Splits(splits::Splits),
     Topics(topics::Topics),
     Mirror(mirror::MirrorCommand),
     Bench(bench::Bench),
@@ -170,6 +181,11 @@ async fn run(command: Command) -> Outcome {
         Command::Broker(command) => command.run().await,
         Command::Registry(command) => command.run().await,
         Command::Init(command) => command.run().await,
+        Command::Check(command) => command.run().await,
+        Command::History(command) => command.run().await,
+        Command::Files(command) => command.run().await,
+        Command::Schema(command) => command.run().await,
+        Command::Splits(command) => command.run().await,
         Command::Load(command) => command.run().await,
         Command::Verify(command) => command.run().await,
         Command::Status(command) => command.run().await,

@@ -2,6 +2,8 @@
 
 use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write};
 
+use loader_pipeline::config::JobConfig;
+use loader_pipeline::targets::TOPIC;
 use serde::Serialize;
 
 /// Buffered standard output.
@@ -74,6 +76,12 @@ impl Form {
             (true, 1) => Self::Json,
             (true, _) => Self::JsonLines,
         }
+    }
+
+    /// [`Form::new`] for a job. With patterns the form stays the same, however many datasets they select.
+    pub(super) fn of_job(json: bool, job: &JobConfig, datasets: usize) -> Self {
+        let may_vary = job.source.has_patterns() && job.output.dataset.contains(TOPIC);
+        Self::new(json, if may_vary { usize::MAX } else { datasets })
     }
 
     /// Prints `report` as JSON, or calls `text`.

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use loader_pipeline::commit::Place;
-use loader_pipeline::commit::prune::{Keep, PruneOptions, PruneReport, prune};
+use loader_pipeline::commit::prune::{Keep, PruneOptions, PruneReport, prune_shown};
 use loader_pipeline::quantity::Period;
+use loader_pipeline::session::Session;
 use serde::Serialize;
 
 use super::dataset::Datasets;
@@ -45,15 +46,24 @@ struct Pruned<'a> {
 impl Prune {
     pub(super) async fn run(self) -> Outcome {
         let mut worst = Worst::default();
-        let places = self.datasets.places().await?;
-        let form = Form::new(self.json, places.len());
-        for (location, place) in places {
-            worst.add(self.one(&location, &place, form).await);
+        let opened = self.datasets.open().await?;
+        let form = opened.form(self.json);
+        for (location, place) in &opened.places {
+            worst.add(
+                self.one(opened.session.as_ref(), location, place, form)
+                    .await,
+            );
         }
         worst.outcome()
     }
 
-    async fn one(&self, location: &str, place: &Place, form: Form) -> Outcome {
+    async fn one(
+        &self,
+        session: Option<&Session>,
+        location: &str,
+        place: &Place,
+        form: Form,
+    ) -> Outcome {
         let runs = usize::try_from(self.keep_runs.unwrap_or(1)).unwrap_or(usize::MAX);
         let age = self
             .older_than
@@ -65,7 +75,7 @@ impl Prune {
             dry_run: self.dry_run,
             now_ms: load::now_ms(),
         };
-        let report = prune(place, options).await?;
+        let report = prune_shown(place, options, session).await?;
         let pruned = Pruned {
             dataset: location,
             dry_run: self.dry_run,

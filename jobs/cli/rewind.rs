@@ -3,15 +3,16 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use loader_pipeline::config::JobConfig;
-use loader_pipeline::error::Error;
+use loader_pipeline::error::{Error, chain};
+use loader_pipeline::hive;
 use loader_pipeline::layout::RunNumber;
-use loader_pipeline::load::open_place;
 use loader_pipeline::rewind::{Rewind, RewindReport};
+use loader_pipeline::session::Session;
+use loader_store::Patience;
 use serde::Serialize;
 
 use super::out::Form;
-use super::{load, out};
+use super::{dataset, load, out};
 use crate::config;
 use crate::failure::{Failure, Outcome};
 use crate::words::counted;
@@ -51,7 +52,7 @@ struct Rewound<'a> {
     report: &'a RewindReport,
 }
 
-fn run_number(text: &str) -> Result<RunNumber, &'static str> {
+pub(super) fn run_number(text: &str) -> Result<RunNumber, &'static str> {
     let digits = text.strip_prefix("run=").unwrap_or(text);
     digits
         .parse()
@@ -62,8 +63,9 @@ fn run_number(text: &str) -> Result<RunNumber, &'static str> {
 impl RewindCommand {
     pub(super) async fn run(self) -> Outcome {
         let job = config::read_job(&self.job)?;
-        let dataset = &self.dataset(&job)?;
-        let place = open_place(&job, dataset).await?;
+        let session = Session::new(&job, Patience::default());
+        let dataset = &self.dataset(&session).await?;
+        let place = session.place(dataset).await?;
         let rewind = Rewind {
             job,
             other_jobs: self
@@ -76,7 +78,20 @@ impl RewindCommand {
             dry_run: self.dry_run,
             now_ms: load::now_ms(),
         };
-        let report = &rewind.run(&place).await.map_err(|error| match error {
+        let report = rewind.run(&place).await;
+        // A failed rewind may have hidden runs that stay, and a load may have shown runs that went.
+        let is_table_due =
+            !self.dry_run && !matches!(report, Err(Error::Hive(_) | Error::Store(_)));
+        if is_table_due
+            && let Err(error) = hive::register(&session, &place).await
+            && report.is_ok()
+        {
+            super::warn(&format!(
+                "{}; the next load repairs the table",
+                chain(&error)
+            ));
+        }
+        let report = &report.map_err(|error| match error {
             Error::Fenced { .. } => {
                 Failure::from(error).try_this("look at `logferry status`, then rewind again")
             }
@@ -92,13 +107,14 @@ impl RewindCommand {
     }
 
     /// Picks the one dataset that the run number refers to.
-    fn dataset(&self, job: &JobConfig) -> Result<String, Failure> {
-        let mut datasets = load::datasets(job)?;
+    async fn dataset(&self, session: &Session) -> Result<String, Failure> {
+        let mut datasets = dataset::in_store(session).await?;
         if let Some(wanted) = &self.topic {
-            datasets.retain(|(_, topics)| topics.iter().all(|topic| topic.as_str() == wanted));
+            datasets
+                .retain(|target| matches!(&target.topics[..], [topic] if topic.as_str() == wanted));
         }
         match datasets.as_slice() {
-            [(location, _)] => Ok(location.clone()),
+            [target] => Ok(target.location.clone()),
             [] => Err(Failure::usage("the job has no dataset of that topic alone")
                 .try_this("check --topic; leave it out if the topics share a dataset, whose runs go back as a whole")),
             _ => Err(Failure::usage("the job has several datasets, and each numbers its own runs").try_this("choose one with --topic")),

@@ -1,20 +1,22 @@
 //! `logferry status`
 
+mod limits;
+
 use std::path::PathBuf;
 
-use broker_client::protocol::ids::TopicName;
-use broker_client::{Client, ClientConfig};
 use clap::Args;
-use loader_pipeline::config::JobConfig;
 use loader_pipeline::layout::RunNumber;
-use loader_pipeline::load::open_place;
+use loader_pipeline::session::Session;
 use loader_pipeline::status::{Status, status};
+use loader_pipeline::targets::{TOPIC, Target, at_source};
+use loader_store::Patience;
 
+use self::limits::{Limits, Verdict};
 use super::out::Form;
-use super::{columns, load, out};
+use super::{columns, dataset, load, out};
 use crate::config;
-use crate::failure::{Outcome, Worst};
-use crate::words::counted;
+use crate::failure::{Failure, Outcome, Worst};
+use crate::words::{counted, time};
 
 /// Show the state of a job's datasets: newest run, positions, lag, and loads in progress.
 #[derive(Debug, Args)]
@@ -22,35 +24,63 @@ pub(super) struct StatusCommand {
     /// Job file.
     job: PathBuf,
     /// Print the result as JSON.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["max_lag", "max_age"])]
     json: bool,
+    #[command(flatten)]
+    limits: Limits,
 }
 
 impl StatusCommand {
     pub(super) async fn run(self) -> Outcome {
-        let job = config::read_job(&self.job)?;
         let mut worst = Worst::default();
-        let datasets = load::datasets(&job)?;
-        let form = Form::new(self.json, datasets.len());
-        for (location, topics) in datasets {
-            worst.add(Self::one(&job, &location, &topics, form).await);
+        if !self.limits.are_set() {
+            let show =
+                |found: Result<Status, Failure>, form: Form| {
+                    worst.add(found.and_then(|status| {
+                        Ok(form.print(&status, || print(&status)).map(|()| None)?)
+                    }));
+                };
+            self.each(show).await?;
+            return worst.outcome();
         }
-        worst.outcome()
+        let mut verdict = Verdict::new(&self.limits, load::now_ms());
+        if let Err(failure) = self.each(|found, _| verdict.add(found)).await {
+            verdict.add(Err(failure));
+        }
+        verdict.print()
     }
 
-    async fn one(job: &JobConfig, location: &str, topics: &[TopicName], form: Form) -> Outcome {
-        let place = open_place(job, location).await?;
-        let client = Client::connect(ClientConfig {
-            bootstrap: job.source.brokers.clone(),
-            tls: job.source.tls.clone(),
-            sasl: job.source.sasl.clone(),
-            ..ClientConfig::default()
-        })
-        .await;
-        let status = status(&place, job, topics, client).await?;
-        form.print(&status, || print(&status))?;
-        Ok(None)
+    async fn each(
+        &self,
+        mut visit: impl FnMut(Result<Status, Failure>, Form),
+    ) -> Result<(), Failure> {
+        let job = config::read_job(&self.job)?;
+        let session = Session::new(&job, Patience::default());
+        let mut targets = dataset::in_store(&session).await?;
+        // The store does not know the topics of a shared dataset. If the source is down, the status says so.
+        if !job.output.dataset.contains(TOPIC)
+            && let Ok(at_source) = at_source(&session).await
+            && !at_source.found.is_empty()
+        {
+            targets = at_source.found;
+        }
+        let form = Form::of_job(self.json, &job, targets.len());
+        for target in &targets {
+            visit(one(&session, target).await, form);
+        }
+        Ok(())
     }
+}
+
+async fn one(session: &Session, target: &Target) -> Result<Status, Failure> {
+    let place = session.place(&target.location).await?;
+    Ok(status(
+        &place,
+        session.job(),
+        &target.topics,
+        session.client().await,
+    )
+    .await?)
 }
 
 fn print(status: &Status) -> std::io::Result<()> {
@@ -127,11 +157,4 @@ fn print(status: &Status) -> std::io::Result<()> {
         out::line(&format!("the source does not respond: {error}"))?;
     }
     Ok(())
-}
-
-fn time(ms: Option<i64>) -> String {
-    match ms.map(jiff::Timestamp::from_millisecond) {
-        Some(Ok(time)) => time.to_string(),
-        _ => "never".to_owned(),
-    }
 }

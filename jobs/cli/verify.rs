@@ -38,9 +38,9 @@ struct Verified<'a> {
 impl Verify {
     pub(super) async fn run(self) -> Outcome {
         let mut worst = Worst::default();
-        let places = self.datasets.places().await?;
-        let form = Form::new(self.json, places.len());
-        for (location, place) in places {
+        let opened = self.datasets.open().await?;
+        let form = opened.form(self.json);
+        for (location, place) in opened.places {
             worst.add(self.one(&location, &place, form).await);
         }
         worst.outcome()

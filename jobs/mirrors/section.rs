@@ -92,8 +92,8 @@ impl MirrorSection {
             let what = "is 0, so nothing would be copied; to pause a topic: logferry mirror pause";
             problems.push(("max_bytes_per_second", what.to_owned()));
         }
-        if let StartAt::Group(_) = self.start {
-            let what = "is a consumer group; a copy starts at earliest, latest or a time such as 2026-11-30T00:00:00Z";
+        if self.start.is_takeover() {
+            let what = "is a consumer group or another loader's position; a copy starts at earliest, latest or a time such as 2026-11-30T00:00:00Z";
             problems.push(("start", what.to_owned()));
         }
         problems
@@ -115,7 +115,7 @@ impl MirrorSection {
         match &self.start {
             StartAt::Latest => Start::Latest,
             StartAt::Time(time) => Start::Time(time.as_millisecond()),
-            StartAt::Earliest | StartAt::Group(_) => Start::Earliest,
+            _ => Start::Earliest,
         }
     }
 

@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use crate::selection::Selection;
+use broker_client::selection::Selection;
 
 /// The start position of a newly created copy. It has no effect on existing copies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -15,8 +15,8 @@ use tracing::{info, warn};
 
 use crate::board::{PartitionStatus, State};
 use crate::follower::Common;
-use crate::selection::fits;
 use crate::target::TargetError;
+use broker_client::selection::fits;
 
 /// A group's offsets, by topic and partition.
 pub type GroupOffsets = BTreeMap<(TopicName, i32), CommittedOffset>;

@@ -44,7 +44,6 @@ mod lag;
 mod look;
 mod mirror;
 mod pace;
-mod selection;
 mod settings;
 mod target;
 #[cfg(test)]
@@ -53,13 +52,13 @@ mod topic;
 mod verify;
 
 pub use board::{Board, PartitionStatus, State};
+pub use broker_client::selection::{BadPattern, Selection};
 pub use circles::refuse_circles;
 pub use config::{MirrorConfig, Start};
 pub use error::Error;
 pub use follower::LARGEST_BATCH;
 pub use groups::{GroupOffsets, OWN_GROUP};
 pub use mirror::Mirror;
-pub use selection::{BadPattern, Selection};
 pub use settings::is_clusters_own;
 pub use target::{Followed, SourceTopic, Standing, Target, TargetError};
 pub use verify::{Compared, Difference, PartitionReport, Side, VerifyError, What, verify};

@@ -6,7 +6,7 @@ use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, TopicMetadata, TopicSetting};
 
-use crate::selection::Selection;
+use broker_client::selection::Selection;
 
 /// Topics per settings request.
 const AT_ONCE: usize = 200;

@@ -11,6 +11,13 @@
 //! | `columns` | inferred columns, the rest column, and reports of dropped data |
 //! | `times` | event times as programs write them |
 //! | `daily_use` | the output of `load` and `status`; a wrong cluster; a principal with few permissions |
+//! | `many_topics` | patterns, new topics, and datasets side by side of which some fail |
+//! | `takeover` | a load continues after Kafka Connect, a consumer group or a file of offsets |
+//! | `operation` | `check`, `history`, `files`, hooks, metrics and the limits of `status` |
+//! | `hive` | the table follows loads, kills, prunes and rewinds; Spark and Hive read it |
+//! | `yarn` | loads in containers, with kills of every part; splits for other people's jobs |
+//! | `kubernetes` | the manual's script and Job template: valid by the published schema, and run for every index |
+//! | `day_of_cron` | 24 hourly loads with outages of source, HDFS, KDC and Metastore |
 //! | `stored_formats` | a sample of each version of a dataset opens |
 //! | `source_changes` | partitions added, topics recreated, retention, transactions (I6, I7) |
 //! | `determinism` | the same plan gives the same bytes (I5) |
@@ -65,6 +72,7 @@ mod columns;
 mod contention;
 mod daily_use;
 mod damage;
+mod day_of_cron;
 mod determinism;
 mod failover;
 mod first_path;
@@ -73,10 +81,13 @@ mod foreign_clients;
 mod full_disk;
 mod harness;
 mod hdfs_faults;
+mod hive;
 mod kerberos;
 mod kills;
+mod kubernetes;
 mod log_dump;
 mod log_lines;
+mod many_topics;
 mod memory;
 mod mirror;
 mod mirror_control;
@@ -91,6 +102,7 @@ mod mirror_verify;
 mod mirrored_transactions;
 mod offline_cluster;
 mod old_formats;
+mod operation;
 mod packages;
 mod prune;
 mod rewind;
@@ -100,4 +112,6 @@ mod signals;
 mod source_changes;
 mod store_faults;
 mod stored_formats;
+mod takeover;
 mod times;
+mod yarn;

@@ -42,6 +42,7 @@ mod range;
 mod remedy;
 mod sasl;
 mod secret;
+pub mod selection;
 mod stream;
 mod tasks;
 #[cfg(test)]

@@ -24,7 +24,7 @@ pub mod dataset;
 mod lease;
 pub mod newest;
 pub(crate) mod notices;
-mod old_run;
+pub(crate) mod old_run;
 pub mod prune;
 pub mod publish;
 pub mod staging;
@@ -32,7 +32,7 @@ pub(crate) mod steps;
 pub(crate) mod take_back;
 #[cfg(test)]
 mod tests;
-mod trash;
+pub(crate) mod trash;
 
 use std::sync::Arc;
 

@@ -3,10 +3,12 @@
 //! Every table rejects unknown keys. Sizes and durations are strings (`"256MiB"`, `"30s"`).
 
 mod records;
+mod services;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use broker_client::selection::{Selection, is_pattern};
 use broker_client::{SaslConfig, TlsConfig};
 use broker_registry::client::RegistryConfig;
 use bytesize::ByteSize;
@@ -14,6 +16,7 @@ use loader_store::Login;
 use serde::{Deserialize, Serialize};
 
 pub use self::records::{RecordFormat, RecordFraming, RecordsConfig, SubjectStrategy};
+pub use self::services::{HiveConfig, HooksConfig, MetricsConfig, YarnConfig};
 use crate::encode::avro::AvroOptions;
 use crate::encode::parquet::ParquetOptions;
 use crate::partitioner::Grouping;
@@ -56,6 +59,18 @@ pub struct JobConfig {
     /// Execution settings. None of them affects the output.
     #[serde(default)]
     pub engine: EngineConfig,
+    /// The settings of `load --on yarn`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub yarn: Option<YarnConfig>,
+    /// The table that shows the dataset. Without it no Metastore is contacted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hive: Option<HiveConfig>,
+    /// The commands that run after a load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hooks: Option<HooksConfig>,
+    /// The file that receives a load's metrics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metrics: Option<MetricsConfig>,
 }
 
 /// `[source]`
@@ -73,11 +88,13 @@ pub struct SourceConfig {
     /// The source of Avro schemas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<RegistryConfig>,
-    /// Topics to load.
+    /// Names of the topics to load, and patterns with `*` and `?`.
     pub topics: Vec<String>,
-    /// The start of a topic's first load: `earliest` (default), `latest`, an RFC 3339 time, or `group:NAME`
-    /// for a consumer group's committed offsets. Ignored once the dataset knows the topic: a partition added
-    /// later starts at its earliest offset.
+    /// Names and patterns of topics to leave out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
+    /// The start of a topic's first load. Ignored once the dataset knows the topic: a partition added later
+    /// starts at its earliest offset.
     #[serde(default)]
     pub start: StartAt,
     /// The isolation level (`isolation.level`). Default `read_committed`.
@@ -117,6 +134,18 @@ pub enum StartAt {
     Time(jiff::Timestamp),
     /// The committed offsets of a consumer group.
     Group(String),
+    /// The end of the files that Kafka Connect's HDFS sink wrote below this location, its `topics.dir`.
+    Connect(String),
+    /// The offsets in a local file.
+    Offsets(PathBuf),
+}
+
+impl StartAt {
+    /// Returns true if the start continues the work of another loader, so that it must be met exactly.
+    #[must_use]
+    pub const fn is_takeover(&self) -> bool {
+        matches!(self, Self::Group(_) | Self::Connect(_) | Self::Offsets(_))
+    }
 }
 
 impl std::fmt::Display for StartAt {
@@ -126,6 +155,8 @@ impl std::fmt::Display for StartAt {
             Self::Latest => f.write_str("latest"),
             Self::Time(time) => write!(f, "{time}"),
             Self::Group(group) => write!(f, "group:{group}"),
+            Self::Connect(location) => write!(f, "connect:{location}"),
+            Self::Offsets(file) => write!(f, "offsets:{}", file.display()),
         }
     }
 }
@@ -134,19 +165,20 @@ impl std::str::FromStr for StartAt {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "earliest" => Ok(Self::Earliest),
-            "latest" => Ok(Self::Latest),
-            _ => match text.strip_prefix("group:") {
-                Some("") => Err("`group:` needs the name of a consumer group".to_owned()),
-                Some(group) => Ok(Self::Group(group.to_owned())),
-                None => text.parse().map(Self::Time).map_err(|_| {
-                    format!(
-                        "`{text}` is not earliest, latest, group:NAME or an RFC 3339 time such as \
-                         2026-11-30T00:00:00Z"
-                    )
-                }),
-            },
+        match (text, text.split_once(':')) {
+            ("earliest", _) => Ok(Self::Earliest),
+            ("latest", _) => Ok(Self::Latest),
+            (_, Some(("group", ""))) => Err("`group:` needs the name of a consumer group".to_owned()),
+            (_, Some(("connect" | "offsets", ""))) => Err(format!("`{text}` needs a path")),
+            (_, Some(("group", group))) => Ok(Self::Group(group.to_owned())),
+            (_, Some(("connect", location))) => Ok(Self::Connect(location.to_owned())),
+            (_, Some(("offsets", file))) => Ok(Self::Offsets(file.into())),
+            _ => text.parse().map(Self::Time).map_err(|_| {
+                format!(
+                    "`{text}` is not earliest, latest, group:NAME, connect:DIRECTORY, offsets:FILE or an RFC 3339 \
+                     time such as 2026-11-30T00:00:00Z"
+                )
+            }),
         }
     }
 }
@@ -272,6 +304,45 @@ pub struct EngineConfig {
     pub store_patience: Period,
 }
 
+impl SourceConfig {
+    /// Returns true if `topics` has a pattern.
+    #[must_use]
+    pub fn has_patterns(&self) -> bool {
+        self.topics.iter().any(|topic| is_pattern(topic))
+    }
+
+    fn topic_problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        if self.topics.is_empty() {
+            problems.push("`source.topics` is empty".to_owned());
+        }
+        if self.topics.iter().collect::<BTreeSet<_>>().len() < self.topics.len() {
+            problems.push("`source.topics` lists a topic twice".to_owned());
+        }
+        let patterns: Vec<String> = self
+            .topics
+            .iter()
+            .filter(|topic| is_pattern(topic))
+            .cloned()
+            .collect();
+        for (key, list) in [("topics", &patterns), ("exclude", &self.exclude)] {
+            problems.extend(
+                Selection::new(list, &[])
+                    .err()
+                    .map(|bad| format!("`source.{key}`: {bad}")),
+            );
+        }
+        if self.has_patterns() && self.start == StartAt::Latest {
+            problems.push(
+                "`source.start = \"latest\"` would skip the first records of every topic that a pattern finds later; \
+                 name a time instead"
+                    .to_owned(),
+            );
+        }
+        problems
+    }
+}
+
 impl JobConfig {
     /// The keys in the path of a data file. Readers show them as columns.
     pub(crate) fn path_keys(&self) -> impl Iterator<Item = &str> {
@@ -284,6 +355,8 @@ impl JobConfig {
     /// Every problem, by key.
     pub fn validate(&self) -> Result<(), Vec<String>> {
         let mut problems = self.records.problems(self.source.registry.as_ref());
+        problems.extend(self.source.topic_problems());
+        problems.extend(services::problems(self));
         let mut check = |fits: bool, problem: &str| {
             if !fits {
                 problems.push(problem.to_owned());
@@ -291,11 +364,6 @@ impl JobConfig {
         };
         let (source, limits, engine) = (&self.source, &self.limits, &self.engine);
         check(!source.brokers.is_empty(), "`source.brokers` is empty");
-        check(!source.topics.is_empty(), "`source.topics` is empty");
-        let mut topics: Vec<_> = source.topics.iter().collect();
-        topics.sort();
-        let once = topics.windows(2).all(|pair| pair.first() != pair.last());
-        check(once, "`source.topics` lists a topic twice");
         check(
             source.retry_deadline.as_ms() > 0,
             "`source.retry_deadline` is 0",

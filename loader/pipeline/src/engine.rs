@@ -5,10 +5,12 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -40,33 +42,51 @@ impl Engine {
         tasks: Vec<Task>,
         stop: &CancellationToken,
     ) -> Result<(), Error> {
+        let threads = self.threads.min(context.memory.most_tasks).max(1);
+        self.run_in(&Arc::new(Semaphore::new(threads)), context, tasks, stop)
+            .await
+    }
+
+    /// [`Engine::run`] on threads that several datasets share. Each task takes one of the `slots`.
+    pub(crate) async fn run_in(
+        &self,
+        slots: &Arc<Semaphore>,
+        context: &TaskContext,
+        tasks: Vec<Task>,
+        stop: &CancellationToken,
+    ) -> Result<(), Error> {
         let give_up = stop.child_token();
         // A dropped run stops its tasks, too.
         let _stops_tasks = give_up.clone().drop_guard();
         let mut waiting = in_turn(tasks).into_iter();
         let mut running = JoinSet::new();
         let mut failure = None;
-        let threads = self.threads.min(context.memory.most_tasks).max(1);
         loop {
-            while running.len() < threads && failure.is_none() && self.may_start(stop) {
-                let Some(task) = waiting.next() else { break };
-                self.start(&mut running, context.clone(), task, give_up.clone());
-            }
-            match running.join_next().await {
-                None => break,
-                Some(Ok(Ok(task))) => context.progress.task_done(task),
-                Some(Ok(Err(error))) => {
-                    give_up.cancel();
-                    failure.get_or_insert(error);
+            let wants_slot = waiting.len() > 0 && failure.is_none() && self.may_start(stop);
+            let ended = tokio::select! {
+                biased;
+                Some(ended) = running.join_next() => ended,
+                Ok(slot) = Arc::clone(slots).acquire_owned(), if wants_slot => {
+                    if self.may_start(stop) && let Some(task) = waiting.next() {
+                        self.start(&mut running, slot, context.clone(), task, give_up.clone());
+                    }
+                    continue;
                 }
-                Some(Err(panicked)) => {
-                    give_up.cancel();
-                    failure.get_or_insert(Error::Internal {
-                        what: "a task panicked".to_owned(),
-                        source: Some(Box::new(panicked)),
-                    });
+                else => break,
+            };
+            let error = match ended {
+                Ok((Ok(task), _slot)) => {
+                    context.progress.task_done(task);
+                    continue;
                 }
-            }
+                Ok((Err(error), _slot)) => error,
+                Err(panicked) => Error::Internal {
+                    what: "a task panicked".to_owned(),
+                    source: Some(Box::new(panicked)),
+                },
+            };
+            give_up.cancel();
+            failure.get_or_insert(error);
         }
         match failure {
             // After a stop, task errors are only a consequence of it.
@@ -83,9 +103,11 @@ impl Engine {
                 .is_none_or(|deadline| Instant::now() < deadline)
     }
 
+    /// Starts a task. It returns its slot with its result, so that no task starts before a failure is seen.
     fn start(
         &self,
-        running: &mut JoinSet<Result<u32, Error>>,
+        running: &mut JoinSet<(Result<u32, Error>, OwnedSemaphorePermit)>,
+        slot: OwnedSemaphorePermit,
         context: TaskContext,
         task: Task,
         give_up: CancellationToken,
@@ -93,12 +115,13 @@ impl Engine {
         let runtime = Handle::current();
         let retries = usize::try_from(self.attempts.saturating_sub(1)).unwrap_or(0);
         running.spawn_blocking(move || {
-            runtime.block_on(async {
+            let done = runtime.block_on(async {
                 tokio::select! {
                     done = attempts(&context, &task, retries) => done.map(|()| task.task),
                     () = give_up.cancelled() => Err(Error::Stopped),
                 }
-            })
+            });
+            (done, slot)
         });
     }
 }

@@ -13,7 +13,8 @@ use crate::transform::TransformError;
 pub use loader_store::chain;
 
 /// The exit status of a load.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Exit {
     /// Failed: newest manifest unreadable, internal error.
     Failed,
@@ -212,6 +213,19 @@ pub enum Error {
     /// A schema cannot be looked up.
     #[error("cannot look up an Avro schema")]
     Registry(#[from] broker_registry::client::Error),
+    /// The Hive Metastore failed or refused.
+    #[error("cannot use the Hive table")]
+    Hive(#[from] loader_hive::Error),
+    /// The tasks did not finish on YARN.
+    #[error("{problem}")]
+    Yarn {
+        /// The exit status of the failed task, or the one that fits the cluster's failure.
+        exit: Exit,
+        /// The failure and its cause.
+        problem: String,
+        /// The suggested fix.
+        remedy: String,
+    },
     /// A store operation failed.
     #[error("cannot use the store")]
     Store(#[from] loader_store::Error),
@@ -255,6 +269,19 @@ pub enum LostOffsets {
         /// End of the newest run.
         previous_end: i64,
         /// The offset from which `--accept-gap` would continue.
+        start: i64,
+        /// Log start offset now.
+        log_start: i64,
+        /// Log end offset now.
+        log_end: i64,
+    },
+    /// The offset at which another loader stopped is outside the log.
+    StartMissed {
+        /// Topic.
+        topic: TopicName,
+        /// Partition.
+        partition: i32,
+        /// The offset that `source.start` names.
         start: i64,
         /// Log start offset now.
         log_start: i64,
@@ -315,6 +342,17 @@ impl std::fmt::Display for LostOffsets {
                     ),
                 }
             }
+            Self::StartMissed {
+                topic,
+                partition,
+                start,
+                log_start,
+                log_end,
+            } => write!(
+                f,
+                "`source.start` continues {topic}-{partition} at offset {start}, but the log holds {log_start} to \
+                 {log_end}"
+            ),
             Self::TopicGone {
                 topic,
                 partition,
@@ -369,6 +407,8 @@ impl Error {
             Self::Source(error) => source_exit(error),
             Self::Registry(error) if error.is_usage() => Exit::Usage,
             Self::Registry(_) => Exit::Unavailable,
+            Self::Hive(_) => Exit::Unavailable,
+            Self::Yarn { exit, .. } => *exit,
             Self::Store(error) => store_exit(error),
             Self::Transform(error) => transform_exit(error),
             Self::Encode(_) => Exit::Failed,
@@ -409,10 +449,11 @@ impl Error {
                 "check `output.dataset`; to create the dataset, run `logferry load JOB --create`"
             }
             Self::NoCommittedOffset { .. } => {
-                "commit an offset for every partition, or use a different `source.start` for the first run"
+                "commit an offset for every partition; if the takeover is done and the topic is new, remove `source.start`"
             }
             Self::OffsetsGone { lost } => return Some(lost_remedy(lost)),
-            Self::Refused { remedy, .. } => remedy,
+            Self::Refused { remedy, .. } | Self::Yarn { remedy, .. } => remedy,
+            Self::Hive(error) => error.remedy(),
             Self::NotReloadable { .. } => {
                 "rewind to a later run, or load into a new dataset; nothing was changed"
             }
@@ -471,11 +512,21 @@ impl Error {
 }
 
 fn lost_remedy(lost: &[LostOffsets]) -> String {
-    let gone = lost
-        .iter()
-        .any(|l| !matches!(l, LostOffsets::Broken { .. }));
-    if gone {
+    let is_gone = |l: &LostOffsets| {
+        matches!(
+            l,
+            LostOffsets::TopicGone { .. } | LostOffsets::PartitionGone { .. }
+        )
+    };
+    if lost.iter().any(is_gone) {
         "remove the topic from `source.topics` if it is gone for good; its runs are kept".to_owned()
+    } else if lost
+        .iter()
+        .all(|l| matches!(l, LostOffsets::StartMissed { .. }))
+    {
+        "check that `source.start` belongs to this cluster; to start at the nearest offset of the log instead, run \
+         once with --accept-gap"
+            .to_owned()
     } else {
         "restore the offsets at the source if you can; to continue without them, run once with \
          --accept-gap: the manifest records the gap"
@@ -501,7 +552,7 @@ fn source_remedy(error: &broker_client::Error) -> Option<String> {
     use broker_client::Error as Source;
     let text = match error.root() {
         Source::OffsetOutOfRange { .. } => {
-            "retention overtook the load; run again to see which offsets are lost"
+            "retention overtook the load, or the log was truncated; run again to see which offsets are lost"
         }
         Source::UnknownTopic { .. } | Source::TopicReplaced { .. } => {
             "the topic was deleted during the load; run again"

@@ -24,6 +24,8 @@ pub(crate) const DOCUMENTS: [&str; 4] = [MANIFEST, SUCCESS, PRUNED, REWOUND];
 /// The directory of a run's rejected records.
 pub const REJECTED: &str = "_rejected";
 
+const YARN: &str = "yarn-";
+
 /// Number of a published run; the first is 1.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
@@ -101,6 +103,26 @@ impl Layout {
         self.hidden().join("looked")
     }
 
+    /// `<dataset>/.logferry/hive`
+    #[must_use]
+    pub fn hive(&self) -> StorePath {
+        self.hidden().join("hive")
+    }
+
+    /// `<dataset>/.logferry/yarn-<uuid>`: the input and output of a run's MapReduce job. Hadoop creates missing
+    /// parents, so inside staging it would break the fence.
+    #[must_use]
+    pub fn yarn(&self, staging: &StagingLayout) -> StorePath {
+        self.hidden()
+            .join(&format!("{YARN}{}", staging.directory.name()))
+    }
+
+    /// Returns the staging directory that a `yarn-<uuid>` directory serves.
+    #[must_use]
+    pub fn staging_of_yarn(&self, name: &str) -> Option<StagingLayout> {
+        Some(self.staging(name.strip_prefix(YARN)?.parse().ok()?))
+    }
+
     /// `<dataset>/.logferry/staging`
     #[must_use]
     pub fn all_staging(&self) -> StorePath {
@@ -175,6 +197,12 @@ impl StagingLayout {
     #[must_use]
     pub fn plan(&self) -> StorePath {
         self.directory.join("plan.json")
+    }
+
+    /// `staging/<uuid>/failures`: the reasons of attempts that failed on other machines
+    #[must_use]
+    pub fn failures(&self) -> StorePath {
+        self.directory.join("failures")
     }
 
     /// `staging/<uuid>/tasks`

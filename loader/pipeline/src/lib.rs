@@ -9,6 +9,9 @@
 //! - [`infer`] finds the columns, from samples and from the Avro schemas that `schemas` fetches;
 //! - [`commit`] is the contract: data and offsets become visible by one rename, only when the job succeeded;
 //! - [`rewind`] undoes runs, and [`skip`] skips unreadable offsets;
+//! - [`targets`] finds a job's datasets, and a [`session`] holds the connections and threads that their loads share;
+//! - `takeover` finds the first offsets after another loader, and `yarn` runs the tasks on a Hadoop cluster;
+//! - [`hive`] keeps a table in step with the published runs, and [`history`] lists them;
 //! - [`loader_rows`], whose modules are re-exported here, turns record batches into rows and rows into files.
 //!
 //! This crate must never decide anything by the wall clock after planning, use a consumer group's offsets as
@@ -29,6 +32,8 @@ pub mod config;
 pub mod engine;
 pub mod error;
 pub mod failpoint;
+pub mod history;
+pub mod hive;
 pub mod infer;
 pub mod layout;
 pub mod load;
@@ -40,12 +45,16 @@ pub mod report;
 pub mod rewind;
 mod schemas;
 pub mod sealed;
+pub mod session;
 pub mod skip;
 pub mod snapshot;
 pub mod status;
+mod takeover;
+pub mod targets;
 pub mod task;
 mod text;
 pub mod verify;
+mod yarn;
 
 pub use loader_rows::{
     decode, encode, partitioner, quantity, rejected, schema, transform, untaken,

@@ -5,6 +5,7 @@
 //! ```
 
 mod planning;
+mod single_task;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,25 +13,25 @@ use std::time::Duration;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig};
 use futures::future::BoxFuture;
-use loader_store::{Patience, StoreConfig, StorePath};
+use loader_store::{Patience, StoreConfig};
 use tokio_util::sync::CancellationToken;
 
+pub use self::single_task::{SingleTask, run_task};
 use crate::commit::assemble::{Selection, finished};
 use crate::commit::dataset::Dataset;
 use crate::commit::newest::newest;
 use crate::commit::publish::publish;
-use crate::commit::staging::{Staging, TakenOver, read_plan};
+use crate::commit::staging::{Staging, TakenOver};
 use crate::commit::{Place, notices, take_back};
 use crate::config::{EngineConfig, JobConfig};
-use crate::engine::{Engine, attempts};
+use crate::engine::Engine;
 use crate::error::Error;
-use crate::layout::{Layout, StagingLayout};
 use crate::manifest::{LeftOut, Manifest};
-use crate::memory::TaskMemory;
 use crate::plan::{Plan, fingerprint};
 use crate::progress::Progress;
 use crate::quantity::in_bytes;
 use crate::schema::check_change;
+use crate::session::Session;
 use crate::skip::Skip;
 use crate::task::TaskContext;
 
@@ -93,7 +94,7 @@ impl Outcome {
 
 impl Load {
     /// Opens the dataset's store, with retries for transient errors.
-    async fn open(&self) -> Result<Place, Error> {
+    async fn open(&self, session: &Session) -> Result<Place, Error> {
         let spill = &self.job.engine.spill_dir;
         if let Some(missing) = spill.as_ref().filter(|directory| !directory.is_dir()) {
             let missing = missing.display();
@@ -101,11 +102,11 @@ impl Load {
                 "`engine.spill_dir` is not a directory: {missing}"
             )));
         }
-        let how = StoreConfig {
-            patience: self.patience.clone(),
-            ..store_config(&self.job)
-        };
-        open_with(&how, &self.location).await
+        session.place(&self.location).await
+    }
+
+    fn own_session(&self) -> Session {
+        Session::new(&self.job, self.patience.clone())
     }
 
     /// Performs one run.
@@ -124,22 +125,35 @@ impl Load {
     /// # Errors
     /// Same as [`Load::run`].
     pub fn run_with<'a>(&'a self, accepted: &'a Accepted) -> BoxFuture<'a, Result<Outcome, Error>> {
+        Box::pin(async move { self.run_in(&self.own_session(), accepted).await })
+    }
+
+    /// [`Load::run_with`] on the connections and threads of a session of the same job.
+    ///
+    /// # Errors
+    /// Same as [`Load::run`].
+    pub fn run_in<'a>(
+        &'a self,
+        session: &'a Session,
+        accepted: &'a Accepted,
+    ) -> BoxFuture<'a, Result<Outcome, Error>> {
         Box::pin(async move {
-            self.run_once(accepted)
-                .await
-                .map_err(|error| self.or_stopped(error))
+            let run = async {
+                let (driver, staging) = self.begin(session, accepted).await?;
+                Box::pin(self.drive(driver, staging)).await
+            };
+            run.await.map_err(|error| self.or_stopped(error))
         })
     }
 
-    async fn run_once(&self, accepted: &Accepted) -> Result<Outcome, Error> {
-        let (driver, staging) = self.begin(accepted).await?;
-        Box::pin(self.drive(driver, staging)).await
-    }
-
     /// Connects, creates the dataset if necessary, and creates this run's staging directory.
-    async fn begin(&self, accepted: &Accepted) -> Result<(Driver, Staging), Error> {
-        let place = self.open().await?;
-        let client = Client::connect(client_config(&self.job)).await?;
+    async fn begin(
+        &self,
+        session: &Session,
+        accepted: &Accepted,
+    ) -> Result<(Driver, Staging), Error> {
+        let place = self.open(session).await?;
+        let client = session.client().await?;
         let dataset = self.dataset(&place, &client).await?;
         let staging = Staging::create(&place, &self.job.name, lease_timeout(&self.job)).await?;
         Ok((
@@ -147,6 +161,7 @@ impl Load {
                 place,
                 client,
                 dataset,
+                session: session.clone(),
                 accepted: accepted.clone(),
             },
             staging,
@@ -180,9 +195,21 @@ impl Load {
         &'a self,
         accepted: &'a Accepted,
     ) -> BoxFuture<'a, Result<Plan, Error>> {
+        Box::pin(async move { self.dry_run_in(&self.own_session(), accepted).await })
+    }
+
+    /// [`Load::dry_run_with`] on the connections of a session of the same job.
+    ///
+    /// # Errors
+    /// Same as [`Load::dry_run`].
+    pub fn dry_run_in<'a>(
+        &'a self,
+        session: &'a Session,
+        accepted: &'a Accepted,
+    ) -> BoxFuture<'a, Result<Plan, Error>> {
         Box::pin(async move {
-            let place = self.open().await?;
-            let client = Client::connect(client_config(&self.job)).await?;
+            let place = self.open(session).await?;
+            let client = session.client().await?;
             let (dataset, newest) = match Dataset::read(&place).await? {
                 Some(dataset) => (dataset, newest(&place).await?),
                 None => (self.new_dataset(&client).await?, None),
@@ -191,6 +218,7 @@ impl Load {
                 place,
                 client,
                 dataset,
+                session: session.clone(),
                 accepted: accepted.clone(),
             };
             self.plan(&driver, None, newest.as_ref()).await
@@ -214,7 +242,7 @@ impl Load {
         accepted: &'a Accepted,
     ) -> BoxFuture<'a, Result<Option<(Plan, String)>, Error>> {
         Box::pin(async move {
-            let (driver, mut staging) = self.begin(accepted).await?;
+            let (driver, mut staging) = self.begin(&self.own_session(), accepted).await?;
             drop(staging.keep_lease());
             match self.stored_plan(&driver, &staging).await {
                 Ok((plan, _)) if plan.is_worth_publishing() => {
@@ -331,11 +359,7 @@ impl Load {
             staging: staging.paths().clone(),
             plan: Arc::clone(&plan),
             client: driver.client.clone(),
-            memory: TaskMemory::new(
-                &self.job.engine,
-                engine.threads,
-                plan.parquet.row_group_bytes,
-            ),
+            memory: driver.session.memory(),
             progress: Arc::clone(&self.progress),
         };
         let waiting = plan
@@ -344,10 +368,10 @@ impl Load {
             .filter(|t| !done.contains_key(&t.task))
             .cloned()
             .collect();
-        tokio::select! {
-            done = engine.run(&context, waiting, &self.stop) => done?,
-            () = lost.cancelled() => return Err(staging.gone()),
-        }
+        driver
+            .session
+            .run_tasks(engine, &context, waiting, &self.stop, lost)
+            .await?;
         // From here on a lost lease is not an error; it stops the tasks only to save work. Each later step
         // detects fencing itself, and after the rename the run is published even if the staging directory is
         // gone.
@@ -362,7 +386,7 @@ impl Load {
         selection.check_rejected(&plan)?;
         selection.check_untaken(&plan)?;
         self.progress.assembling();
-        self.confirm_topics(&driver.client, &plan).await?;
+        confirm_topics(&driver.client, &plan).await?;
         let pins = newest.as_ref().filter(|run| run.pins());
         let changes = pins.and_then(|run| check_change(&run.schema, &plan.schema).ok());
         let manifest = publish(&driver.place, staging, &plan, &selection, newest).await?;
@@ -373,25 +397,24 @@ impl Load {
         export_offsets(&driver.client, &self.job, &self.topics, &manifest).await;
         Ok(Outcome::Published(Box::new(manifest)))
     }
+}
 
-    /// Checks that the topic ids still match the plan (I6). A topic recreated during the load would mix two
-    /// logs.
-    async fn confirm_topics(&self, client: &Client, plan: &Plan) -> Result<(), Error> {
-        if plan.tasks.is_empty() {
-            return Ok(());
-        }
-        let now = client.topics(Some(&self.topics)).await?;
-        for planned in plan.partitions.iter().filter(|p| p.topic_id.is_some()) {
-            let found = now.iter().find(|topic| topic.name == planned.topic);
-            if found
-                .is_some_and(|topic| topic.error.is_none() && topic.topic_id != planned.topic_id)
-            {
-                let topic = planned.topic.clone();
-                return Err(broker_client::Error::TopicReplaced { topic }.into());
-            }
-        }
-        Ok(())
+/// Checks that the topic ids still match the plan (I6). A topic recreated since would mix two logs.
+async fn confirm_topics(client: &Client, plan: &Plan) -> Result<(), Error> {
+    if plan.tasks.is_empty() {
+        return Ok(());
     }
+    let mut topics: Vec<TopicName> = plan.partitions.iter().map(|p| p.topic.clone()).collect();
+    topics.dedup();
+    let now = client.topics(Some(&topics)).await?;
+    for planned in plan.partitions.iter().filter(|p| p.topic_id.is_some()) {
+        let found = now.iter().find(|topic| topic.name == planned.topic);
+        if found.is_some_and(|topic| topic.error.is_none() && topic.topic_id != planned.topic_id) {
+            let topic = planned.topic.clone();
+            return Err(broker_client::Error::TopicReplaced { topic }.into());
+        }
+    }
+    Ok(())
 }
 
 /// Commits consumer group offsets for lag tools. They are never read back, and errors are only logged.
@@ -427,78 +450,11 @@ struct Driver {
     place: Place,
     client: Client,
     dataset: Dataset,
+    session: Session,
     accepted: Accepted,
 }
 
-/// Runs one task of a stored plan (`logferry load task`), for external schedulers.
-///
-/// # Errors
-/// [`Error::Config`] if the plan has no such task; otherwise the same as a task within a load.
-pub fn run_task<'a>(
-    plan_location: &'a str,
-    task: u32,
-    store: &'a StoreConfig,
-    attempts_allowed: u32,
-    progress: Arc<dyn Progress>,
-) -> BoxFuture<'a, Result<(), Error>> {
-    Box::pin(async move {
-        let (store, path) = loader_store::open(plan_location, store).await?;
-        let Some(directory) = path.parent().filter(|_| path.name() == "plan.json") else {
-            return Err(config(format!(
-                "{plan_location} is not the plan.json of a staging directory"
-            )));
-        };
-        let staging = StagingLayout::at(directory.clone());
-        let place = Place {
-            store,
-            layout: Layout::new(dataset_root(&directory)?),
-        };
-        let plan = Arc::new(read_plan(&place, &staging).await?);
-        let Some(work) = plan.tasks.iter().find(|t| t.task == task).cloned() else {
-            return Err(config(format!(
-                "the plan has {} tasks; there is no task {task}",
-                plan.tasks.len()
-            )));
-        };
-        if place.store.stat(&staging.done(task)).await?.is_some() {
-            return Ok(());
-        }
-        let client = Client::connect(planned_client_config(&plan)).await?;
-        let found = client.cluster().await?.cluster_id.unwrap_or_default();
-        if found != plan.source.cluster_id {
-            return Err(Error::WrongCluster {
-                planned: plan.source.cluster_id.clone(),
-                found,
-            });
-        }
-        progress.planned(&plan, 0);
-        let context = TaskContext {
-            place,
-            staging,
-            plan: Arc::clone(&plan),
-            client,
-            memory: TaskMemory::new(&EngineConfig::default(), 1, plan.parquet.row_group_bytes),
-            progress,
-        };
-        let retries = usize::try_from(attempts_allowed.saturating_sub(1)).unwrap_or(0);
-        attempts(&context, &work, retries).await
-    })
-}
-
-/// `<dataset>/.logferry/staging/<uuid>` → `<dataset>`
-fn dataset_root(staging: &StorePath) -> Result<StorePath, Error> {
-    let root = staging
-        .parent()
-        .and_then(|p| p.parent())
-        .and_then(|p| p.parent());
-    root.ok_or_else(|| {
-        config(format!(
-            "{staging} is not the staging directory of a dataset"
-        ))
-    })
-}
-
-fn config(problem: String) -> Error {
+pub(crate) fn config(problem: String) -> Error {
     Error::Config {
         problems: vec![problem],
     }
@@ -509,28 +465,13 @@ fn config(problem: String) -> Error {
 /// # Errors
 /// Any store error.
 pub async fn open_place(job: &JobConfig, location: &str) -> Result<Place, Error> {
-    open_with(&store_config(job), location).await
+    Session::new(job, Patience::default()).place(location).await
 }
 
 /// Returns a job's retry budget for store errors. Cancelling `stop` ends it.
 #[must_use]
 pub fn store_patience(engine: &EngineConfig, stop: &CancellationToken) -> Patience {
     Patience::until(duration_ms(engine.store_patience.as_ms()), stop)
-}
-
-async fn open_with(how: &StoreConfig, location: &str) -> Result<Place, Error> {
-    let (store, root) = loader_store::open(location, how).await?;
-    let text = root.to_string();
-    let inside = |part: &str| part.starts_with("run=") || part == ".logferry";
-    if text == "/" || text.split('/').any(inside) {
-        return Err(config(format!(
-            "{location} cannot hold a dataset: it is the root of a store, or inside another dataset"
-        )));
-    }
-    Ok(Place {
-        store,
-        layout: Layout::new(root),
-    })
 }
 
 /// Returns a job's store settings.
@@ -573,11 +514,11 @@ pub(crate) fn lease_timeout(job: &JobConfig) -> Duration {
     duration_ms(job.engine.lease_timeout.as_ms())
 }
 
-fn threads(job: &JobConfig) -> usize {
+pub(crate) fn threads(job: &JobConfig) -> usize {
     let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     job.engine.threads.unwrap_or_else(cores).max(1)
 }
 
-fn duration_ms(ms: i64) -> Duration {
+pub(crate) fn duration_ms(ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }

@@ -407,7 +407,7 @@ pub fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
     })
 }
 
-/// Returns a checksum of the whole job file except `[engine]`, which does not affect the output. If it missed
+/// Returns a checksum of the whole job file except the tables that do not affect the output. If it missed
 /// a key that does, a resumed run could mix two kinds of files.
 ///
 /// # Errors
@@ -416,6 +416,10 @@ pub fn fingerprint(job: &JobConfig) -> Result<String, Error> {
     let shape = JobConfig {
         engine: crate::config::EngineConfig::default(),
         hadoop: loader_store::Login::default(),
+        yarn: None,
+        hive: None,
+        hooks: None,
+        metrics: None,
         ..job.clone()
     };
     let text = serde_json::to_vec(&shape).map_err(|source| Error::Internal {

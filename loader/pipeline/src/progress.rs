@@ -31,6 +31,10 @@ pub trait Progress: Send + Sync + std::fmt::Debug {
     fn task_done(&self, task: u32);
     /// A task failed and is retried.
     fn task_retried(&self, task: u32, error: &crate::error::Error);
+    /// YARN has accepted the application that runs the tasks.
+    fn submitted(&self, _application: &str) {}
+    /// An attempt failed on another machine.
+    fn attempt_failed(&self, _reason: &str) {}
     /// All tasks are done; the run is being assembled.
     fn assembling(&self);
     /// The run is published.

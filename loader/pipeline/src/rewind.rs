@@ -23,10 +23,12 @@ use crate::commit::{Place, take_back};
 use crate::config::JobConfig;
 use crate::error::Error;
 use crate::failpoint::failpoint;
+use crate::hive::ShownRuns;
 use crate::layout::RunNumber;
 use crate::load::{export_offsets, lease_timeout};
 use crate::manifest::{Manifest, PartitionKey, Rewound};
 use crate::plan::BUILD;
+use crate::session::Session;
 use crate::untaken::Untaken;
 
 /// One rewind of one dataset.
@@ -107,6 +109,12 @@ impl Rewind {
                 return Ok(report);
             }
             failpoint!("rewind.checked");
+            let session = Session::new(&self.job, place.store.patience());
+            if let Some(mut table) = ShownRuns::of_existing(&session, place, &newest).await? {
+                for run in report.taken_back.iter().rev() {
+                    table.hide(*run).await?;
+                }
+            }
             manifest.cluster_id.clone_from(&own.cluster_id);
             let manifest = self.publish(place, manifest).await?;
             take_back::finish(place, &manifest).await?;

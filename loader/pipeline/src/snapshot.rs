@@ -7,12 +7,15 @@ use std::collections::BTreeMap;
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::{Client, EpochEnd, IsolationLevel, OffsetSpec, TopicMetadata};
+use broker_client::{
+    Client, EpochEnd, IsolationLevel, OffsetSpec, PartitionMetadata, TopicMetadata,
+};
 use futures::StreamExt as _;
 
 use crate::config::{Isolation, JobConfig, StartAt};
 use crate::error::Error;
-use crate::manifest::{Manifest, PartitionKey};
+use crate::manifest::{LeftOut, Manifest, PartitionKey};
+use crate::takeover;
 
 /// The state of the source.
 #[derive(Debug, Clone)]
@@ -35,6 +38,20 @@ impl SourceSnapshot {
                 topics: self.missing,
             })
         }
+    }
+
+    /// Returns the partitions whose logs could not be queried.
+    pub(crate) fn unavailable(&self) -> impl Iterator<Item = LeftOut> {
+        self.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().filter_map(|p| {
+                let reason = p.offsets.clone().err()?;
+                Some(LeftOut {
+                    topic: topic.topic.clone(),
+                    partition: p.partition,
+                    reason,
+                })
+            })
+        })
     }
 
     /// Returns every available log with its topic and partition.
@@ -77,7 +94,7 @@ pub struct LogOffsets {
     pub end: i64,
     /// Leader epoch that goes with `end`; −1 when unknown.
     pub leader_epoch: i32,
-    /// The offset of the job's `start` in this log. Queried only for partitions new to the dataset.
+    /// The offset of the job's `start` in this log. Queried only for topics new to the dataset.
     pub start_at: Option<i64>,
     /// The log's end for the leader epoch at which the dataset's range ended.
     pub previous_epoch: Option<EpochEnd>,
@@ -164,18 +181,17 @@ impl Asker<'_> {
             .filter(|p| p.leader.is_some())
             .map(|p| p.partition)
             .collect();
-        let known = |partition: i32| self.known(topic, partition);
-        let new: Vec<i32> = led
-            .iter()
-            .copied()
-            .filter(|p| known(*p).is_none())
-            .collect();
+        let is_new = all.iter().all(|p| self.known(topic, *p).is_none());
+        if is_new && self.job.source.start.is_takeover() && led.len() < all.len() {
+            return Ok(waiting_for_leaders(metadata));
+        }
+        let new: &[i32] = if is_new { &led } else { &[] };
 
         // Query starts before ends, or a deletion in between could put a start after its end. `log_ranges` is
         // not used because the epochs are needed.
         let mut earliest = self.list(topic, &led, OffsetSpec::Earliest).await?;
         let mut ends = self.list(topic, &led, OffsetSpec::Latest).await?;
-        let mut starts = self.starts(topic, &new).await?;
+        let mut starts = self.starts(topic, new).await?;
         let mut complete = match self.complete_at_ms {
             Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
             None => Answers::new(),
@@ -264,7 +280,7 @@ impl Asker<'_> {
             .await?)
     }
 
-    /// Resolves the job's `start` for partitions new to the dataset. An inner `None` means the log end.
+    /// Resolves the job's `start` for a topic that is new to the dataset. An inner `None` means the log end.
     async fn starts(
         &self,
         topic: &TopicName,
@@ -274,22 +290,12 @@ impl Asker<'_> {
             StartAt::Earliest => OffsetSpec::Earliest,
             StartAt::Latest => OffsetSpec::Latest,
             StartAt::Time(time) => OffsetSpec::Timestamp(time.as_millisecond()),
-            StartAt::Group(group) => {
-                let committed = self
-                    .client
-                    .committed_offsets(group, topic, partitions)
-                    .await?;
-                return partitions
-                    .iter()
-                    .map(|p| match committed.get(p).copied().flatten() {
-                        Some(offset) => Ok((*p, Ok(Some(offset)))),
-                        None => Err(Error::NoCommittedOffset {
-                            group: group.clone(),
-                            topic: topic.clone(),
-                            partition: *p,
-                        }),
-                    })
-                    .collect();
+            StartAt::Group(_) | StartAt::Connect(_) | StartAt::Offsets(_) => {
+                let offsets = takeover::offsets(self.client, self.job, topic, partitions).await?;
+                return Ok(offsets
+                    .into_iter()
+                    .map(|(p, offset)| (p, Ok(Some(offset))))
+                    .collect());
             }
         };
         let listed = self.list(topic, partitions, spec).await?;
@@ -323,6 +329,20 @@ impl Asker<'_> {
                 .map(Some),
             _ => Ok(None),
         }
+    }
+}
+
+/// Leaves a whole topic out. A partition that missed the takeover would later start at its earliest offset.
+fn waiting_for_leaders(metadata: &TopicMetadata) -> TopicSnapshot {
+    let left_out = |partition: &PartitionMetadata| PartitionSnapshot {
+        partition: partition.partition,
+        offsets: Err("the takeover waits until every partition has a leader".to_owned()),
+    };
+    TopicSnapshot {
+        topic: metadata.name.clone(),
+        topic_id: metadata.topic_id,
+        compacted: false,
+        partitions: metadata.partitions.iter().map(left_out).collect(),
     }
 }
 

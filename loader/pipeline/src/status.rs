@@ -49,6 +49,8 @@ pub struct Status {
     pub complete: Option<HourClaim>,
     /// Every partition that was ever loaded, and the source's partitions that were not.
     pub partitions: Vec<PartitionStatus>,
+    /// Partitions whose logs cannot be queried now.
+    pub unavailable: Vec<LeftOut>,
     /// Runs that are active, or dead and waiting to be taken over.
     pub staging: Vec<StagingStatus>,
     /// The error from querying the source. If set, lags are unknown.
@@ -131,6 +133,10 @@ pub fn status<'a>(
                 .unwrap_or_default(),
             complete: manifest.as_ref().and_then(claims::newest),
             partitions,
+            unavailable: source
+                .iter()
+                .flat_map(SourceSnapshot::unavailable)
+                .collect(),
             staging: staging(place).await?,
             source_error: source
                 .as_ref()

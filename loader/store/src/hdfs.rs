@@ -87,6 +87,15 @@ impl HdfsStore {
         .await
     }
 
+    /// Returns a store on the same connections that checks the erasure coding policy of its own first file.
+    pub(crate) fn for_another_directory(&self) -> Self {
+        Self {
+            settings: Arc::clone(&self.settings),
+            namenodes: Arc::clone(&self.namenodes),
+            policy_checked: AtomicBool::new(false),
+        }
+    }
+
     /// Returns `host:port` of the NameNode that serves this store, after a request to it.
     ///
     /// # Errors

@@ -25,14 +25,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use patience::PatientStore;
-
 mod error;
 mod hdfs;
 mod local;
 mod location;
 mod path;
 mod patience;
+mod stores;
 
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
@@ -45,6 +44,7 @@ pub use hdfs::{HdfsStore, Quota, Usage};
 pub use local::LocalStore;
 pub use path::{InvalidStorePath, StorePath};
 pub use patience::{Patience, Tries};
+pub use stores::Stores;
 
 /// The kind of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -282,18 +282,5 @@ impl Default for StoreConfig {
 /// # Errors
 /// [`Error::Location`], [`Error::HadoopConfig`].
 pub async fn open(location: &str, config: &StoreConfig) -> Result<(Arc<dyn Store>, StorePath)> {
-    location::check_namesake(location).await?;
-    let (store, path): (Arc<dyn Store>, _) = match location::parse(location)? {
-        location::Location::Local { path } => {
-            let path = location::absolute(location, path).await?;
-            (Arc::new(LocalStore::new()), path)
-        }
-        location::Location::Hdfs { authority, path } => {
-            let store = HdfsStore::open(location, authority.as_deref(), config).await?;
-            let store = PatientStore::new(Arc::new(store), config.patience.clone());
-            (Arc::new(store), path)
-        }
-    };
-    location::check_variables(location, &*store, &path).await?;
-    Ok((store, path))
+    Stores::new(config.clone()).open(location).await
 }

@@ -20,7 +20,8 @@ const ATTEMPTS: u32 = 3;
 pub struct Jars {
     name: &'static str,
     version: &'static str,
-    /// `group:artifact:version`; `$` stands for the distribution's own version.
+    /// `group:artifact:version`; `$` stands for the distribution's own version. Further words name groups
+    /// that are left out of its dependencies.
     artifacts: &'static [&'static str],
 }
 
@@ -45,6 +46,55 @@ pub const KAFKA_CLIENTS: Jars = Jars {
         "org.apache.kafka:kafka-clients:$",
         "org.slf4j:slf4j-nop:1.7.36",
     ],
+};
+
+/// HDFS with YARN, MapReduce and streaming.
+pub const YARN: Jars = Jars {
+    name: "yarn",
+    version: "3.4.2",
+    artifacts: &[
+        "org.apache.hadoop:hadoop-common:$",
+        "org.apache.hadoop:hadoop-hdfs:$",
+        "org.apache.hadoop:hadoop-hdfs-client:$",
+        "org.apache.hadoop:hadoop-yarn-server-resourcemanager:$",
+        "org.apache.hadoop:hadoop-yarn-server-timelineservice:$",
+        "org.apache.hadoop:hadoop-yarn-server-nodemanager:$",
+        "org.apache.hadoop:hadoop-mapreduce-client-jobclient:$",
+        "org.apache.hadoop:hadoop-mapreduce-client-app:$",
+        "org.apache.hadoop:hadoop-mapreduce-client-shuffle:$",
+        "org.apache.hadoop:hadoop-streaming:$",
+    ],
+};
+
+/// Hive 3's Metastore. Hadoop and logging come from [`YARN`].
+pub const METASTORE_3: Jars = Jars {
+    name: "metastore",
+    version: "3.1.3",
+    artifacts: &[
+        "org.apache.hive:hive-standalone-metastore:$ jdk.tools org.apache.hadoop log4j org.slf4j com.sun.jersey \
+         com.google.guava org.apache.logging.log4j",
+        "org.apache.logging.log4j:log4j-core:2.18.0",
+        "commons-collections:commons-collections:3.2.2",
+    ],
+};
+
+/// Hive 4's Metastore.
+pub const METASTORE_4: Jars = Jars {
+    name: "metastore",
+    version: "4.0.1",
+    artifacts: &[
+        "org.apache.hive:hive-standalone-metastore-server:$ jdk.tools org.apache.hadoop log4j org.slf4j com.sun.jersey \
+         com.google.guava org.apache.logging.log4j",
+        "org.apache.logging.log4j:log4j-core:2.18.0",
+        "commons-collections:commons-collections:3.2.2",
+    ],
+};
+
+/// Hive's engine.
+pub const HIVE: Jars = Jars {
+    name: "hive-exec",
+    version: "4.0.1",
+    artifacts: &["org.apache.hive:hive-exec:$"],
 };
 
 /// Java Avro, with the codecs of container files.
@@ -115,20 +165,25 @@ impl Jars {
     fn pom(&self) -> String {
         let mut dependencies = String::new();
         for artifact in self.artifacts {
-            let mut parts = artifact.split(':');
-            for tag in ["groupId", "artifactId", "version"] {
-                let part = match parts.next().unwrap_or_default() {
-                    "$" => self.version,
-                    part => part,
-                };
-                let open = if tag == "groupId" { "<dependency>" } else { "" };
-                let close = if tag == "version" {
-                    "</dependency>\n"
-                } else {
-                    ""
-                };
-                dependencies.push_str(&format!("{open}<{tag}>{part}</{tag}>{close}"));
+            let mut words = artifact.split_whitespace();
+            let parts = words.next().unwrap_or_default().split(':');
+            dependencies.push_str("<dependency>");
+            for (tag, part) in ["groupId", "artifactId", "version"].into_iter().zip(parts) {
+                dependencies.push_str(&format!(
+                    "<{tag}>{}</{tag}>",
+                    part.replace('$', self.version)
+                ));
             }
+            let exclusion = |group| {
+                format!(
+                    "<exclusion><groupId>{group}</groupId><artifactId>*</artifactId></exclusion>"
+                )
+            };
+            let exclusions: String = words.map(exclusion).collect();
+            if !exclusions.is_empty() {
+                dependencies.push_str(&format!("<exclusions>{exclusions}</exclusions>"));
+            }
+            dependencies.push_str("</dependency>\n");
         }
         format!(
             "<project>\n<modelVersion>4.0.0</modelVersion>\n<groupId>logferry.tests</groupId>\

@@ -22,6 +22,7 @@ mod java;
 mod kafka;
 mod kdc;
 mod kms;
+mod metastore;
 mod net;
 mod npm;
 pub mod probe;
@@ -33,6 +34,7 @@ mod service;
 mod site;
 mod tmpfs;
 mod webhdfs;
+mod yarn;
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -46,6 +48,7 @@ pub use java::{Answer, compile as compile_java, java};
 pub use kafka::{Endpoint, Kafka, KafkaOptions, TestRecords, TransactionEnd};
 pub use kdc::Kdc;
 pub use kms::Kms;
+pub use metastore::{Metastore, MetastoreOptions};
 pub use net::free_ports;
 pub use npm::node_modules;
 pub use process::{Process, Scratch};
@@ -55,6 +58,7 @@ pub use root::Root;
 pub use site::read_hadoop_sites;
 pub use tmpfs::Tmpfs;
 pub use webhdfs::{WebEntry, WebHdfs};
+pub use yarn::{Contained, Yarn};
 
 /// Names the folder of a running Kafka, as `test-services` prints it.
 pub const KAFKA_VARIABLE: &str = "LOGFERRY_TEST_KAFKA";

@@ -12,10 +12,21 @@ use super::newest::is_there;
 use super::trash::throw_away;
 use crate::error::Error;
 use crate::failpoint::failpoint;
-use crate::layout::{DOCUMENTS, RunNumber};
+use crate::layout::{DOCUMENTS, PRUNED, REWOUND, RunNumber};
 
 /// The maximum attempts to place a marker. An attempt fails when a load empties the trash concurrently.
 const MARK_ATTEMPTS: u32 = 10;
+
+/// Returns true if a run is marked as pruned or rewound.
+pub(crate) async fn is_removed(place: &Place, number: RunNumber) -> Result<bool, Error> {
+    let run = place.layout.run(number);
+    Ok(is_there(place, &run.join(PRUNED)).await? || is_there(place, &run.join(REWOUND)).await?)
+}
+
+/// Deletes the remaining data of a run for which [`is_removed`] holds.
+pub(crate) async fn clear(place: &Place, number: RunNumber) -> Result<(), Error> {
+    OldRun::look(place, number).await?.delete_data().await
+}
 
 /// A listing of a run other than the newest.
 pub(super) struct OldRun<'a> {

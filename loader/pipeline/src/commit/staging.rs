@@ -321,7 +321,6 @@ impl Staging {
     pub async fn clean_up(&self, job: &str) -> Result<(), Error> {
         const LEFT_TO_OTHERS: Duration = Duration::from_secs(24 * 3600);
         empty_trash(&self.place).await;
-        self.clear_unborn_datasets().await;
         let mut useless = Vec::new();
         for dead in self.dead().await? {
             let paths = StagingLayout::at(dead.entry.path.clone());
@@ -338,11 +337,13 @@ impl Staging {
             tracing::info!(path = %dead.path, "removing a dead run");
             discard(&self.place, &dead.path).await;
         }
+        self.clear_leftovers().await;
         Ok(())
     }
 
-    /// Removes temporary `dataset.json` files of loads that died while creating the dataset.
-    async fn clear_unborn_datasets(&self) {
+    /// Removes temporary `dataset.json` files of loads that died while creating the dataset, and the MapReduce
+    /// files of runs that no longer exist.
+    async fn clear_leftovers(&self) {
         let entries = match self.place.store.list(&self.place.layout.hidden()).await {
             Ok(entries) => entries,
             Err(error) => {
@@ -350,13 +351,19 @@ impl Staging {
                 return;
             }
         };
-        let unborn = |entry: &&Entry| {
+        let unborn = |entry: &Entry| {
             !entry.is_directory()
                 && entry.name().ends_with(super::dataset::BESIDE)
                 && self.age(entry) >= self.lease_timeout
         };
-        for entry in entries.iter().filter(unborn) {
-            delete_or_leave(&self.place, &entry.path).await;
+        for entry in &entries {
+            let is_left_over = match self.place.layout.staging_of_yarn(entry.name()) {
+                Some(run) => matches!(is_there(&self.place, run.directory()).await, Ok(false)),
+                None => unborn(entry),
+            };
+            if is_left_over {
+                delete_or_leave(&self.place, &entry.path).await;
+            }
         }
     }
 

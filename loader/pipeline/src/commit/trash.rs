@@ -27,7 +27,7 @@ pub(super) async fn throw_away(place: &Place, path: &StorePath) -> loader_store:
 }
 
 /// Deletes an unused path. Errors are only logged, because the next run retries.
-pub(super) async fn delete_or_leave(place: &Place, path: &StorePath) {
+pub(crate) async fn delete_or_leave(place: &Place, path: &StorePath) {
     if let Err(error) = place.store.delete(path).await {
         tracing::warn!(%error, %path, "cannot delete; the next run will retry");
     }

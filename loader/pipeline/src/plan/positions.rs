@@ -195,6 +195,21 @@ impl At<'_> {
             };
             let LogOffsets { earliest, end, .. } = *self.log;
             let start = asked.unwrap_or(earliest).clamp(earliest, end.max(earliest));
+            if let Some(asked) = asked.filter(|asked| *asked != start)
+                && self.request.job.source.start.is_takeover()
+            {
+                let missed = LostOffsets::StartMissed {
+                    topic: self.topic.topic.clone(),
+                    partition: self.partition,
+                    start: asked,
+                    log_start: earliest,
+                    log_end: end,
+                };
+                if !self.request.accept_gap {
+                    return Decision::Lost(missed);
+                }
+                tracing::warn!("{missed}; starting at offset {start}");
+            }
             return Decision::Go(self.planned(None, start));
         };
         match break_after(previous, self.topic, self.log) {

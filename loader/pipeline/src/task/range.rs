@@ -4,9 +4,10 @@
 //! holes.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use broker_client::protocol::record::{RecordBatch as KafkaRecordBatch, Records};
-use broker_client::{BatchKind, FetchOptions, FetchedBatch, RangeFetch};
+use broker_client::{BatchKind, FetchOptions, FetchedBatch, IsolationLevel, RangeFetch};
 
 use super::TaskContext;
 use crate::error::Error;
@@ -66,11 +67,45 @@ impl<'a> RangeReader<'a> {
         Ok(None)
     }
 
+    /// Fails if the log now ends before the range does. A fetch would wait for new records for ever.
+    async fn refuse_shortened_log(&mut self) -> Result<(), Error> {
+        let (topic, partition) = (&self.range.topic, self.range.partition);
+        let partitions = [partition];
+        let logs =
+            self.context
+                .client
+                .log_ranges(topic, &partitions, IsolationLevel::ReadUncommitted);
+        // If the broker does not respond, the fetch reports that.
+        let logs = tokio::time::timeout(Duration::from_secs(5), logs).await;
+        match logs
+            .ok()
+            .and_then(Result::ok)
+            .and_then(|mut logs| logs.remove(&partition)?.ok())
+        {
+            Some(log) if log.end < self.range.end => {
+                Err(Error::Source(broker_client::Error::OffsetOutOfRange {
+                    topic: topic.clone(),
+                    partition,
+                    offset: self.range.end - 1,
+                    log_start_offset: log.start,
+                    log_end_offset: log.end,
+                }))
+            }
+            _ => Ok(()),
+        }
+    }
+
     async fn next_batch(&mut self) -> Result<Option<FetchedBatch>, Error> {
         let (context, range) = (self.context, self.range);
         loop {
             if let Some(fetch) = &mut self.fetch {
-                match fetch.next().await? {
+                let patience =
+                    Duration::from_millis(context.plan.source.retry_deadline_ms.unsigned_abs());
+                let Ok(fetched) = tokio::time::timeout(patience, fetch.next()).await else {
+                    self.refuse_shortened_log().await?;
+                    continue;
+                };
+                match fetched? {
                     None => self.tally.end_part(),
                     batch => return Ok(batch),
                 }

@@ -1,18 +1,23 @@
-//! Selects the source topics to copy.
+//! Selects topics by names and shell patterns.
 
-use broker_client::TopicMetadata;
-use broker_client::protocol::ids::TopicName;
+use broker_protocol::ids::TopicName;
+
+use crate::TopicMetadata;
+
+/// The characters that make a pattern. No topic name contains them.
+const WILDCARDS: [char; 2] = ['*', '?'];
 
 /// A pattern that cannot match any valid topic name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is not a valid topic pattern; a pattern is a topic name in which `*` matches any characters"
+    "`{0}` is not a valid topic pattern; a pattern is a topic name in which `*` matches any characters and `?` \
+     matches one"
 )]
 pub struct BadPattern(String);
 
 /// Topic names and patterns to include and exclude.
 ///
-/// Internal topics are never copied.
+/// Internal topics are never taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Selection {
     wanted: Vec<String>,
@@ -20,14 +25,14 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Creates a selection. `*` matches zero or more characters.
+    /// Creates a selection. `*` matches zero or more characters, and `?` exactly one.
     ///
     /// # Errors
     /// The first invalid pattern.
     pub fn new(wanted: &[String], unwanted: &[String]) -> Result<Self, BadPattern> {
         for pattern in wanted.iter().chain(unwanted) {
-            // With each star replaced by a letter, the pattern must be a valid name.
-            if TopicName::new(pattern.replace('*', "x")).is_err() {
+            // With each wildcard replaced by a letter, the pattern must be a valid name.
+            if TopicName::new(pattern.replace(WILDCARDS, "x")).is_err() {
                 return Err(BadPattern(pattern.clone()));
             }
         }
@@ -49,20 +54,40 @@ impl Selection {
         unmet.cloned().collect()
     }
 
-    /// Returns true if a topic is copied.
+    /// Returns true if a topic is selected.
     #[must_use]
     pub fn takes(&self, topic: &TopicMetadata) -> bool {
-        let name = topic.name.as_str();
-        let internal = topic.internal || name.starts_with("__");
-        let fits = |patterns: &[String]| patterns.iter().any(|pattern| fits(pattern, name));
-        !internal && fits(&self.wanted) && !fits(&self.unwanted)
+        !topic.internal && self.takes_name(&topic.name)
+    }
+
+    /// Returns true if a topic of this name is selected, unless its broker calls it internal.
+    #[must_use]
+    pub fn takes_name(&self, topic: &TopicName) -> bool {
+        let name = topic.as_str();
+        let is_wanted = self.wanted.iter().any(|pattern| fits(pattern, name));
+        is_wanted && !name.starts_with("__") && !self.excludes(topic)
+    }
+
+    /// Returns true if an exclusion matches the topic.
+    #[must_use]
+    pub fn excludes(&self, topic: &TopicName) -> bool {
+        self.unwanted
+            .iter()
+            .any(|pattern| fits(pattern, topic.as_str()))
     }
 }
 
-/// Returns true if a name matches a pattern, in which `*` matches any characters.
-pub(crate) fn fits(pattern: &str, name: &str) -> bool {
+/// Returns true if the text contains a wildcard.
+#[must_use]
+pub fn is_pattern(text: &str) -> bool {
+    text.contains(WILDCARDS)
+}
+
+/// Returns true if a name matches a pattern, in which `*` matches any characters and `?` matches one.
+#[must_use]
+pub fn fits(pattern: &str, name: &str) -> bool {
     let mut parts = pattern.split('*');
-    let Some(mut rest) = parts.next().and_then(|first| name.strip_prefix(first)) else {
+    let Some(mut rest) = parts.next().and_then(|first| after(first, name)) else {
         return false;
     };
     let Some(last) = parts.next_back() else {
@@ -70,12 +95,27 @@ pub(crate) fn fits(pattern: &str, name: &str) -> bool {
     };
     // The earliest match of each part leaves the most for the following parts.
     for part in parts {
-        match rest.find(part).and_then(|at| rest.get(at + part.len()..)) {
+        match suffixes(rest).find_map(|suffix| after(part, suffix)) {
             Some(tail) => rest = tail,
             None => return false,
         }
     }
-    rest.ends_with(last)
+    suffixes(rest).any(|suffix| after(last, suffix) == Some(""))
+}
+
+/// Returns the rest of `text` if it begins with `part`, which has no star.
+fn after<'a>(part: &str, text: &'a str) -> Option<&'a str> {
+    let mut rest = text.chars();
+    let is_next = |wanted| {
+        rest.next()
+            .is_some_and(|found| wanted == '?' || wanted == found)
+    };
+    part.chars().all(is_next).then_some(rest.as_str())
+}
+
+/// Returns every suffix of `text`, longest first.
+fn suffixes(text: &str) -> impl Iterator<Item = &str> {
+    (0..=text.len()).filter_map(|at| text.get(at..))
 }
 
 #[cfg(test)]
@@ -93,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn stars_stand_for_any_characters() {
+    fn only_stars_and_question_marks_are_special() {
         for (pattern, name, expected) in [
             ("orders", "orders", true),
             ("orders", "orders2", false),
@@ -106,6 +146,11 @@ mod tests {
             ("a*ba", "aba", true),
             ("a*aba", "aba", false),
             ("eu.*.orders", "eu.a.b.orders", true),
+            ("web.clicks", "web_clicks", false),
+            ("dc?.orders", "dc1.orders", true),
+            ("dc?.orders", "dc.orders", false),
+            ("*.v?", "a.v1.v2", true),
+            ("*?b?*", "bb", false),
         ] {
             assert_eq!(fits(pattern, name), expected, "{pattern} {name}");
         }

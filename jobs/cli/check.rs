@@ -1,0 +1,220 @@
+//! `logferry check`
+
+mod source;
+mod store;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use loader_pipeline::commit::dataset::Dataset;
+use loader_pipeline::error::Exit;
+use loader_pipeline::hive::Shape;
+use loader_pipeline::load::Accepted;
+use loader_pipeline::quantity::Period;
+use loader_pipeline::session::Session;
+use loader_pipeline::targets::{Target, at_source};
+use loader_store::Patience;
+use serde::Serialize;
+
+use super::{load, out};
+use crate::config;
+use crate::failure::{Failure, Outcome, Worst};
+use crate::words::{counted, printable};
+
+/// Check everything that a job's loads need, and publish nothing.
+///
+/// It checks the job file, the Kerberos ticket, the NameNode, a write and a rename, quotas, the brokers, retention, the
+/// schema registry, the next plan, the Hive table and the YARN client. The exit code is that of the worst failure.
+#[derive(Debug, Args)]
+pub(super) struct Check {
+    /// Job file.
+    job: PathBuf,
+    /// The interval between loads, which the topics' retention must outlast.
+    #[arg(long, value_name = "PERIOD", default_value = "1h")]
+    every: Period,
+    /// Print each finding as a line of JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// The result of a check that did not fail.
+#[derive(Debug)]
+enum Found {
+    Fine(String),
+    Doubtful(String),
+    /// The job does not use the thing.
+    Unused,
+}
+
+/// Prints findings as they are made, and keeps the worst.
+#[derive(Debug)]
+struct Findings {
+    json: bool,
+    worst: Worst,
+}
+
+#[derive(Debug, Serialize)]
+struct Finding<'a> {
+    check: &'a str,
+    result: &'a str,
+    text: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remedy: Option<&'a str>,
+}
+
+impl Findings {
+    /// Prints one finding. Returns false for a failure.
+    fn add(&mut self, check: &str, found: Result<Found, Failure>) -> bool {
+        let (result, text, remedy) = match &found {
+            Ok(Found::Unused) => return true,
+            Ok(Found::Fine(text)) => ("ok", printable(text), None),
+            Ok(Found::Doubtful(text)) => ("warning", printable(text), None),
+            Err(failure) => ("failed", failure.line(), failure.remedy()),
+        };
+        let exit = found.as_ref().err().map(Failure::exit);
+        let printed = if self.json {
+            out::json_line(&Finding {
+                check,
+                result,
+                text: &text,
+                remedy,
+            })
+        } else {
+            let remedy = remedy
+                .map(|remedy| format!("\n{:19}try: {remedy}", ""))
+                .unwrap_or_default();
+            out::line(&format!("{result:<8} {check:<9} {text}{remedy}"))
+        };
+        self.worst
+            .add(printed.map(|()| exit).map_err(Failure::from));
+        found.map(drop).is_ok()
+    }
+}
+
+impl Check {
+    pub(super) async fn run(self) -> Outcome {
+        let job = config::read_job(&self.job)?;
+        let session = Session::new(&job, Patience::default());
+        let mut findings = Findings {
+            json: self.json,
+            worst: Worst::default(),
+        };
+        findings.add(
+            "job",
+            Ok(Found::Fine(format!("{} is valid", self.job.display()))),
+        );
+        let has_store = store::connection(&session, &mut findings).await;
+        let has_source = findings.add("brokers", source::brokers(&session).await);
+        let has_schemas = findings.add("registry", source::registry(&job).await);
+        let targets = targets(&session, &mut findings, has_source).await;
+        if has_store {
+            store::directories(&session, &targets, &mut findings).await;
+        }
+        if has_source {
+            source::retention(&session, &targets, self.every, &mut findings).await;
+        }
+        if has_store && has_source && has_schemas {
+            for target in targets {
+                plan(&session, target, &mut findings).await;
+            }
+        }
+        findings.add("yarn", yarn(&session).await);
+        findings.worst.outcome()
+    }
+}
+
+async fn targets(session: &Session, findings: &mut Findings, has_source: bool) -> Vec<Target> {
+    if !has_source && session.job().source.has_patterns() {
+        return Vec::new();
+    }
+    match at_source(session).await {
+        Ok(targets) => {
+            for pattern in &targets.unmatched {
+                findings.add("topics", Err(load::unmatched(pattern)));
+            }
+            targets.found
+        }
+        Err(error) => {
+            findings.add("topics", Err(error.into()));
+            Vec::new()
+        }
+    }
+}
+
+/// Plans the dataset's next run, and compares its columns with the Hive table.
+async fn plan(session: &Session, target: Target, findings: &mut Findings) {
+    let load = load::load_of(session, target);
+    let location = &load.location;
+    let planned = async {
+        let place = session.place(location).await?;
+        let plan = load.dry_run_in(session, &Accepted::default()).await?;
+        let new = if Dataset::read(&place).await?.is_none() {
+            "; the dataset does not exist yet"
+        } else {
+            ""
+        };
+        let text = format!(
+            "{location}: {} to load{new}",
+            counted(plan.offsets(), "offset")
+        );
+        let found = match plan.left_out.first() {
+            Some(left) => Found::Doubtful(format!(
+                "{text}; {}-{} is left out: {}",
+                left.topic, left.partition, left.reason
+            )),
+            None => Found::Fine(text),
+        };
+        Ok::<_, Failure>((found, Shape::of_plan(session.job(), &place, &plan)?))
+    };
+    match planned.await {
+        Ok((found, shape)) => {
+            findings.add("plan", Ok(found));
+            let table = shape.check(session).await.map_err(Failure::from);
+            findings.add(
+                "hive",
+                table.map(|text| text.map_or(Found::Unused, Found::Fine)),
+            );
+        }
+        Err(failure) => drop(findings.add("plan", Err(failure.concerning(location.clone())))),
+    }
+}
+
+/// Runs the YARN client of a job that has `[yarn]`.
+async fn yarn(session: &Session) -> Result<Found, Failure> {
+    let Some(yarn) = &session.job().yarn else {
+        return Ok(Found::Unused);
+    };
+    session.clone().on_yarn()?;
+    if let Some(missing) = yarn
+        .files
+        .iter()
+        .find(|file| std::fs::File::open(file).is_err())
+    {
+        return Err(Failure::usage(format!("cannot read {}", missing.display()))
+            .try_this("correct `yarn.files`"));
+    }
+    let mapred = yarn.mapred.display();
+    let mut version = tokio::process::Command::new(&yarn.mapred);
+    version
+        .arg("version")
+        .stdin(std::process::Stdio::null())
+        .kill_on_drop(true);
+    let problem =
+        match tokio::time::timeout(std::time::Duration::from_secs(60), version.output()).await {
+            Ok(Ok(output)) if output.status.success() => {
+                let version = String::from_utf8_lossy(&output.stdout);
+                return Ok(Found::Fine(format!(
+                    "{mapred} is {}",
+                    version.lines().next().unwrap_or_default()
+                )));
+            }
+            Ok(Ok(output)) => output.status.to_string(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "it did not end within a minute".to_owned(),
+        };
+    Err(Failure::new(
+        Exit::Usage,
+        anyhow::anyhow!("cannot run `{mapred} version`: {problem}"),
+    )
+    .try_this("install Hadoop's client, or set `yarn.mapred` to the full path of its `mapred`"))
+}

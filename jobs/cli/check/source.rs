@@ -1,0 +1,124 @@
+//! Checks the brokers, the retention of the topics, and the schema registry.
+
+use std::time::Duration;
+
+use broker_avro::framing::SchemaId;
+use broker_client::Client;
+use broker_client::protocol::ids::TopicName;
+use broker_registry::client::{Registry, Timeouts};
+use loader_pipeline::config::JobConfig;
+use loader_pipeline::quantity::Period;
+use loader_pipeline::session::Session;
+use loader_pipeline::targets::Target;
+
+use super::{Findings, Found};
+use crate::failure::Failure;
+use crate::words::counted;
+
+/// The outage that a topic's retention should cover beyond the interval between loads.
+const OUTAGE: Period = Period::days(1);
+
+pub(super) async fn brokers(session: &Session) -> Result<Found, Failure> {
+    let cluster = session.client().await?.cluster().await?;
+    let id = cluster.cluster_id.unwrap_or_default();
+    Ok(Found::Fine(format!(
+        "cluster {id} has {}",
+        counted(cluster.brokers.len(), "broker")
+    )))
+}
+
+pub(super) async fn registry(job: &JobConfig) -> Result<Found, Failure> {
+    let config = job
+        .source
+        .registry
+        .as_ref()
+        .filter(|config| config.url.is_some());
+    let Some(config) = config else {
+        return Ok(Found::Unused);
+    };
+    let request = Duration::from_millis(job.source.request_timeout.as_ms().unsigned_abs());
+    let registry = Registry::new(
+        config.clone(),
+        Timeouts {
+            request,
+            retries: Duration::ZERO,
+        },
+    );
+    // An unknown id is an answer too.
+    drop(registry.fetch(SchemaId::Number(1)).await?);
+    Ok(Found::Fine("the registry responds".to_owned()))
+}
+
+/// Reports each topic whose records may expire before they are loaded, and the others in one line.
+pub(super) async fn retention(
+    session: &Session,
+    targets: &[Target],
+    every: Period,
+    findings: &mut Findings,
+) {
+    let Ok(client) = session.client().await else {
+        return;
+    };
+    let mut fine = 0_usize;
+    for topic in targets.iter().flat_map(|target| &target.topics) {
+        match doubt(&client, topic, every).await.transpose() {
+            None => fine += 1,
+            Some(found) => drop(findings.add("retention", found.map(Found::Doubtful))),
+        }
+    }
+    if fine > 0 {
+        let text = format!(
+            "the records of {} outlast loads every {every} and an outage of {OUTAGE}",
+            counted(fine, "topic")
+        );
+        findings.add("retention", Ok(Found::Fine(text)));
+    }
+}
+
+async fn doubt(
+    client: &Client,
+    topic: &TopicName,
+    every: Period,
+) -> Result<Option<String>, Failure> {
+    let settings = match client.topic_settings(topic).await {
+        Ok(settings) => settings,
+        Err(error) => {
+            return Ok(Some(format!(
+                "the retention of {topic} is unknown: {error}"
+            )));
+        }
+    };
+    let setting = |name: &str| {
+        settings
+            .iter()
+            .find(|setting| setting.name == name)
+            .and_then(|setting| setting.value.as_deref())
+    };
+    let limit = |name: &str| {
+        setting(name)
+            .and_then(|value| value.parse::<i64>().ok())
+            .filter(|limit| *limit >= 0)
+    };
+    if setting("cleanup.policy").is_some_and(|policy| !policy.contains("delete")) {
+        return Ok(None);
+    }
+    match (
+        limit("retention.ms").map(Period::from_ms),
+        limit("retention.bytes"),
+    ) {
+        (Some(kept), _) if kept <= every => Err(Failure::usage(format!(
+            "{topic} keeps records for {kept}, but loads run every {every}"
+        ))
+        .try_this("raise the topic's retention.ms, or load more often and say so with --every")),
+        (Some(kept), _) if kept.as_ms() - every.as_ms() < OUTAGE.as_ms() => {
+            let spare = Period::from_ms(kept.as_ms() - every.as_ms());
+            Ok(Some(format!(
+                "{topic} keeps records for {kept}, so an outage of more than {spare} loses some"
+            )))
+        }
+        (_, Some(bytes)) => Ok(Some(format!(
+            "{topic} keeps only {bytes} bytes per partition, however young they are"
+        ))),
+        _ => Ok(None),
+    }
+}

@@ -1,0 +1,183 @@
+//! Checks the ticket, the NameNode, and the directories that loads write to.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use loader_pipeline::commit::Place;
+use loader_pipeline::error::Exit;
+use loader_pipeline::session::Session;
+use loader_pipeline::targets::{TOPIC, Target};
+use loader_store::{HdfsStore, Login, StorePath, Usage};
+
+use super::{Findings, Found};
+use crate::failure::Failure;
+
+/// The share of a quota, in percent, from which it is reported as nearly used up.
+const NEARLY_FULL: u64 = 90;
+
+/// Checks the ticket and the NameNode. Returns false if the store cannot be used.
+pub(super) async fn connection(session: &Session, findings: &mut Findings) -> bool {
+    let job = session.job();
+    let hdfs = match session
+        .stores()
+        .hdfs(&job.output.dataset.replace(TOPIC, "topic"))
+        .await
+    {
+        Ok(hdfs) => hdfs,
+        Err(error) => return findings.add("store", Err(error.into())),
+    };
+    let has_secure_hive = job
+        .hive
+        .as_ref()
+        .is_some_and(|hive| hive.principal.is_some());
+    let needs_ticket = hdfs.as_ref().is_some_and(HdfsStore::uses_kerberos);
+    if needs_ticket || has_secure_hive {
+        let has_ticket = findings.add("ticket", ticket(job.hadoop.clone()).await);
+        if needs_ticket && !has_ticket {
+            return false;
+        }
+    }
+    let Some(hdfs) = hdfs else { return true };
+    let active = hdfs.active_namenode().await.map_err(Failure::from);
+    findings.add(
+        "namenode",
+        active.map(|address| Found::Fine(format!("{address} is active"))),
+    )
+}
+
+async fn ticket(login: Login) -> Result<Found, Failure> {
+    let has_keytab = login.keytab.is_some() || std::env::var_os("KRB5_CLIENT_KTNAME").is_some();
+    let ticket = tokio::task::spawn_blocking(move || login.ticket())
+        .await
+        .map_err(|e| Failure::new(Exit::Failed, e))?;
+    let ticket = ticket.map_err(|error| {
+        let exit = if error.is_in_settings() {
+            Exit::Usage
+        } else {
+            Exit::Unavailable
+        };
+        let remedy = error.remedy();
+        Failure::new(exit, error).try_this(remedy)
+    })?;
+    let end = jiff::Timestamp::now()
+        .as_second()
+        .saturating_add_unsigned(ticket.lifetime.as_secs());
+    let text = format!(
+        "{} until {}",
+        ticket.principal,
+        crate::words::time(end.checked_mul(1000))
+    );
+    Ok(match has_keytab {
+        true => Found::Fine(format!("{text}, renewed from the keytab")),
+        false => Found::Doubtful(format!(
+            "{text}; scheduled loads fail after that unless `hadoop.keytab` is set"
+        )),
+    })
+}
+
+/// Probes each dataset, or the directory in which it would be created, and reports the quotas above it.
+pub(super) async fn directories(session: &Session, targets: &[Target], findings: &mut Findings) {
+    let (mut probed, mut counted) = (BTreeSet::new(), BTreeSet::new());
+    for Target { location, .. } in targets {
+        let checked = async {
+            let place = session.place(location).await?;
+            let directory = nearest(&place).await?;
+            if probed.insert(directory.clone()) {
+                findings.add("write", probe(&place, &directory).await);
+            }
+            let Some(hdfs) = session.stores().hdfs(location).await? else {
+                return Ok(());
+            };
+            // The NameNode walks a whole tree to report its quota, so the check stays close to the dataset.
+            for above in [
+                Some(place.layout.root().clone()),
+                place.layout.root().parent(),
+            ]
+            .into_iter()
+            .flatten()
+            {
+                if directory.starts_with(&above)
+                    && above.parent().is_some()
+                    && counted.insert(above.clone())
+                {
+                    findings.add("quota", quota(&hdfs, &above).await);
+                }
+            }
+            Ok::<_, Failure>(())
+        };
+        if let Err(failure) = checked.await {
+            findings.add("write", Err(failure));
+        }
+    }
+}
+
+/// Returns the dataset's trash, or the nearest directory above it that exists.
+async fn nearest(place: &Place) -> Result<StorePath, Failure> {
+    let mut directory = place.layout.trash();
+    while place.store.stat(&directory).await?.is_none()
+        && let Some(parent) = directory.parent()
+    {
+        directory = parent;
+    }
+    Ok(directory)
+}
+
+/// Writes, renames, reads and deletes a hidden directory, as a load does with a run.
+async fn probe(place: &Place, directory: &StorePath) -> Result<Found, Failure> {
+    let (store, id) = (&place.store, uuid::Uuid::new_v4());
+    let [first, second] =
+        ["a", "b"].map(|name| directory.join(&format!(".logferry-check-{id}-{name}")));
+    let probed = async {
+        store.mkdir(&first).await?;
+        // Unlike `put`, this also checks the erasure coding policy.
+        store
+            .replace(
+                &first.join("probe"),
+                Bytes::from_static(b"logferry check\n"),
+            )
+            .await?;
+        store.rename_no_overwrite(&first, &second).await?;
+        store.read(&second.join("probe")).await
+    }
+    .await;
+    let removed = [store.delete(&first).await, store.delete(&second).await];
+    probed?;
+    removed
+        .into_iter()
+        .try_for_each(|removed| removed.map(drop))?;
+    Ok(Found::Fine(format!(
+        "wrote, renamed and read a file in {}",
+        store.uri(directory)
+    )))
+}
+
+async fn quota(hdfs: &HdfsStore, directory: &StorePath) -> Result<Found, Failure> {
+    let quota = match hdfs.quota(directory).await {
+        Ok(quota) => quota,
+        // The probe has shown whether a quota that this user cannot see is used up.
+        Err(loader_store::Error::PermissionDenied { .. }) => return Ok(Found::Unused),
+        Err(error) => {
+            return Ok(Found::Doubtful(format!(
+                "the quota of {directory} is unknown: {error}"
+            )));
+        }
+    };
+    let limited = |usage: Usage, unit| Some((usage.used, usage.limit?, unit));
+    let limits: Vec<_> = [limited(quota.names, "names"), limited(quota.bytes, "bytes")]
+        .into_iter()
+        .flatten()
+        .collect();
+    let parts: Vec<String> = limits
+        .iter()
+        .map(|(used, limit, unit)| format!("{used} of {limit} {unit}"))
+        .collect();
+    let text = format!("{directory} uses {}", parts.join(" and "));
+    let is_nearly_full = limits
+        .iter()
+        .any(|(used, limit, _)| used.saturating_mul(100) >= limit.saturating_mul(NEARLY_FULL));
+    Ok(match limits[..] {
+        [] => Found::Unused,
+        _ if is_nearly_full => Found::Doubtful(text),
+        _ => Found::Fine(text),
+    })
+}

@@ -1,0 +1,137 @@
+//! `logferry files`
+
+use clap::Args;
+use loader_pipeline::commit::Place;
+use loader_pipeline::commit::newest::read_manifest;
+use loader_pipeline::error::Exit;
+use loader_pipeline::history::{RunState, Runs};
+use loader_pipeline::layout::RunNumber;
+use loader_pipeline::manifest::{FileKind, PublishedFile};
+use serde::Serialize;
+
+use super::dataset::Datasets;
+use super::out::Out;
+use super::rewind::run_number;
+use crate::failure::{Failure, Outcome, Worst};
+
+/// List the data files of published runs, oldest first, for a job that processes each run once.
+#[derive(Debug, Args)]
+pub(super) struct Files {
+    #[command(flatten)]
+    datasets: Datasets,
+    /// List only the runs after this one. Exits with 66 if it was rewound, or if a later run was pruned.
+    #[arg(long, value_name = "RUN", value_parser = run_number)]
+    since_run: Option<RunNumber>,
+    /// List the files of rejected records instead.
+    #[arg(long)]
+    rejected: bool,
+    /// Print each file as a line of JSON, with its run.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct File {
+    run: RunNumber,
+    path: String,
+    rows: u64,
+    bytes: u64,
+}
+
+impl Files {
+    pub(super) async fn run(self) -> Outcome {
+        let places = self.datasets.open().await?.places;
+        if places.len() > 1 && self.since_run.is_some() {
+            return Err(Failure::usage(
+                "the job has several datasets, and each numbers its own runs",
+            )
+            .try_this("choose one with --dataset"));
+        }
+        let mut worst = Worst::default();
+        for (location, place) in places {
+            worst.add(self.one(&location, &place).await);
+        }
+        worst.outcome()
+    }
+
+    async fn one(&self, location: &str, place: &Place) -> Outcome {
+        let kind = if self.rejected {
+            FileKind::Rejected
+        } else {
+            FileKind::Data
+        };
+        let mut out = Out::new();
+        // The manifests are read a second time, so that memory holds only one of them.
+        for run in self.runs(location, place).await?.into_iter().rev() {
+            let directory = place.store.uri(&place.layout.run(run));
+            for PublishedFile {
+                path, rows, bytes, ..
+            } in read_manifest(place, run)
+                .await?
+                .files
+                .into_iter()
+                .filter(|file| file.kind == kind)
+            {
+                let file = File {
+                    run,
+                    path: format!("{directory}/{path}"),
+                    rows,
+                    bytes,
+                };
+                let line = if self.json {
+                    serde_json::to_string(&file)?
+                } else {
+                    file.path
+                };
+                if !out.write_line(line.as_bytes())? {
+                    return Ok(None);
+                }
+            }
+        }
+        out.flush()?;
+        Ok(None)
+    }
+
+    /// Returns the runs to list, newest first.
+    async fn runs(&self, location: &str, place: &Place) -> Result<Vec<RunNumber>, Failure> {
+        let gone = |run: RunNumber, problem: &str, remedy: &str| {
+            Failure::new(
+                Exit::OffsetsGone,
+                anyhow::anyhow!("{location}/{} {problem}", run.directory()),
+            )
+            .try_this(remedy)
+        };
+        let since = self.since_run.unwrap_or(RunNumber(0));
+        let (mut runs, mut listed) = (Runs::of(place).await?, Vec::new());
+        if since > runs.unread().last().copied().unwrap_or(RunNumber(0)) {
+            return Err(
+                Failure::usage(format!("{location} has no {}", since.directory()))
+                    .try_this("`logferry history` lists the runs"),
+            );
+        }
+        while (self.since_run.is_some() || !runs.are_all_pruned())
+            && let Some((manifest, state)) = runs.next_after(since).await?
+        {
+            match state {
+                RunState::Published => listed.push(manifest.number),
+                RunState::Pruned if !manifest.files.is_empty() => {
+                    return Err(gone(
+                        manifest.number,
+                        "was pruned",
+                        "to continue without its files, pass it as --since-run",
+                    ));
+                }
+                RunState::Pruned | RunState::Rewound => {}
+            }
+        }
+        if runs.is_rewound(since) {
+            let remedy = "undo the processing of the runs that `logferry history` lists as rewound, and continue after the rewind";
+            return Err(gone(
+                since,
+                "was rewound, so later runs hold its records again",
+                remedy,
+            ));
+        }
+        Ok(listed)
+    }
+}

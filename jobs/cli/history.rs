@@ -1,0 +1,134 @@
+//! `logferry history`
+
+use clap::Args;
+use loader_pipeline::commit::Place;
+use loader_pipeline::history::{RunState, Runs};
+use loader_pipeline::layout::RunNumber;
+use loader_pipeline::manifest::{Manifest, OffsetCounts};
+use serde::Serialize;
+
+use super::dataset::Datasets;
+use super::out;
+use crate::failure::{Outcome, Worst};
+use crate::words::{counted, printable, time};
+
+/// List the runs of a job's datasets, oldest first.
+#[derive(Debug, Args)]
+pub(super) struct History {
+    #[command(flatten)]
+    datasets: Datasets,
+    /// List only this many of the newest runs.
+    #[arg(long, value_name = "N")]
+    last: Option<usize>,
+    /// Print each run as a line of JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Run<'a> {
+    dataset: &'a str,
+    run: RunNumber,
+    state: RunState,
+    job: String,
+    planned_at_ms: i64,
+    counts: OffsetCounts,
+    files: usize,
+    bytes: u64,
+    partial: bool,
+    left_out: usize,
+    accepted_gaps: usize,
+    /// The last run that a rewind kept.
+    rewind_to: Option<RunNumber>,
+}
+
+impl History {
+    pub(super) async fn run(self) -> Outcome {
+        let mut worst = Worst::default();
+        for (location, place) in self.datasets.open().await?.places {
+            worst.add(self.one(&location, &place).await);
+        }
+        worst.outcome()
+    }
+
+    async fn one(&self, location: &str, place: &Place) -> Outcome {
+        let (mut runs, mut listed) = (Runs::of(place).await?, Vec::new());
+        let total = runs.unread().len();
+        while self.last.is_none_or(|last| listed.len() < last)
+            && let Some((manifest, state)) = runs.next_after(RunNumber(0)).await?
+        {
+            listed.push(Run::new(location, manifest, state));
+        }
+        if !self.json {
+            out::line(&format!("{location}: {}", counted(total, "run")))?;
+        }
+        for run in listed.iter().rev() {
+            if self.json {
+                out::json_line(run)
+            } else {
+                out::line(&run.line())
+            }?;
+        }
+        Ok(None)
+    }
+}
+
+impl<'a> Run<'a> {
+    fn new(dataset: &'a str, manifest: Manifest, state: RunState) -> Self {
+        Self {
+            dataset,
+            run: manifest.number,
+            state,
+            planned_at_ms: manifest.planned_at_ms,
+            counts: manifest.counts(),
+            files: manifest.files.len(),
+            bytes: manifest.files.iter().map(|file| file.bytes).sum(),
+            partial: manifest.partial,
+            left_out: manifest.left_out.len(),
+            accepted_gaps: manifest.accepted_gaps.len(),
+            rewind_to: manifest.rewind.map(|rewind| rewind.to),
+            job: manifest.job,
+        }
+    }
+
+    fn line(&self) -> String {
+        let content = match self.rewind_to {
+            Some(to) => format!("a rewind to {}", to.directory()),
+            None => format!(
+                "{} in {} of {} bytes, {} rejected",
+                counted(self.counts.rows, "row"),
+                counted(self.files, "file"),
+                self.bytes,
+                self.counts.rejected
+            ),
+        };
+        let notes = [
+            (self.partial, "cut short by the time budget".to_owned()),
+            (
+                self.left_out > 0,
+                format!("{} left out", counted(self.left_out, "partition")),
+            ),
+            (
+                self.accepted_gaps > 0,
+                counted(self.accepted_gaps, "accepted gap"),
+            ),
+            (
+                self.counts.skipped > 0,
+                counted(self.counts.skipped, "skipped offset"),
+            ),
+            (self.state == RunState::Pruned, "pruned".to_owned()),
+            (self.state == RunState::Rewound, "rewound".to_owned()),
+        ];
+        let notes: String = notes
+            .iter()
+            .filter(|(applies, _)| *applies)
+            .flat_map(|(_, note)| ["; ", note])
+            .collect();
+        let planned = time(Some(self.planned_at_ms / 1000 * 1000));
+        format!(
+            "  {}  {planned}  {}  {content}{notes}",
+            self.run.directory(),
+            printable(&self.job)
+        )
+    }
+}

@@ -1,0 +1,167 @@
+//! Writes the result of a load as a text file for Prometheus' node exporter.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use loader_pipeline::error::Exit;
+
+use super::now_ms;
+use super::report::{DatasetResult, Summary};
+use crate::failure::Failure;
+
+const JOB_SUCCESS: &str = "logferry_load_last_success_timestamp_seconds";
+const DATASET_SUCCESS: &str = "logferry_dataset_last_success_timestamp_seconds";
+
+/// Name and help of each gauge, in the file's order.
+const GAUGES: [(&str, &str); 9] = [
+    (
+        "logferry_load_exit_code",
+        "The exit code of the last load, before its hook.",
+    ),
+    (
+        "logferry_load_timestamp_seconds",
+        "The end of the last load.",
+    ),
+    (
+        "logferry_load_duration_seconds",
+        "The duration of the last load.",
+    ),
+    (JOB_SUCCESS, "The end of the last load that exited with 0."),
+    (
+        "logferry_dataset_exit_code",
+        "The dataset's own exit code in the last load.",
+    ),
+    (
+        "logferry_dataset_rows",
+        "The rows that the last load published.",
+    ),
+    (
+        "logferry_dataset_rejected_records",
+        "The rejected records that the last load published.",
+    ),
+    (
+        "logferry_dataset_bytes",
+        "The bytes of the files that the last load published.",
+    ),
+    (
+        DATASET_SUCCESS,
+        "The end of the last load in which the dataset's exit code was 0.",
+    ),
+];
+
+/// Values by `name{labels}`.
+type Samples = BTreeMap<String, String>;
+
+/// Replaces the file atomically. The times of earlier successes are taken over from it.
+pub(super) fn write(
+    file: &Path,
+    job: &str,
+    summary: &Summary,
+    exit: Option<Exit>,
+    took: Duration,
+) -> Result<(), Failure> {
+    let before = std::fs::read_to_string(file).unwrap_or_default();
+    let text = render(&samples(&before, job, summary, exit, took));
+    // The exporter reads only files that end in `.prom`.
+    let beside = file.with_added_extension(format!("{}.tmp", std::process::id()));
+    std::fs::write(&beside, text)
+        .and_then(|()| std::fs::rename(&beside, file))
+        .map_err(|error| {
+            drop(std::fs::remove_file(&beside));
+            Failure::from(error)
+                .concerning(format!("cannot write the metrics to {}", file.display()))
+                .try_this("set `metrics.file` to a file in a directory that this user may write to")
+        })
+}
+
+fn samples(
+    before: &str,
+    job: &str,
+    summary: &Summary,
+    exit: Option<Exit>,
+    took: Duration,
+) -> Samples {
+    let before: BTreeMap<&str, &str> = before
+        .lines()
+        .filter_map(|line| line.rsplit_once(' '))
+        .collect();
+    let now = (now_ms() / 1000).to_string();
+    let mut samples = Samples::new();
+    // Prometheus sets the label `job` itself.
+    let of_job = format!("load=\"{}\"", escaped(job));
+    let mut set = |name: &str, labels: &str, value: Option<String>| {
+        let key = format!("{name}{{{labels}}}");
+        let value = value.or_else(|| before.get(&*key).map(|earlier| (*earlier).to_owned()));
+        samples.insert(key, value.unwrap_or_else(|| "0".to_owned()));
+    };
+    set(
+        "logferry_load_exit_code",
+        &of_job,
+        Some(exit.map_or(0, Exit::code).to_string()),
+    );
+    set(
+        "logferry_load_timestamp_seconds",
+        &of_job,
+        Some(now.clone()),
+    );
+    set(
+        "logferry_load_duration_seconds",
+        &of_job,
+        Some(format!("{:.3}", took.as_secs_f64())),
+    );
+    set(JOB_SUCCESS, &of_job, exit.is_none().then(|| now.clone()));
+    for DatasetResult {
+        dataset,
+        exit,
+        rows,
+        rejected,
+        bytes,
+        ..
+    } in &summary.datasets
+    {
+        let labels = format!("{of_job},dataset=\"{}\"", escaped(dataset));
+        set(
+            "logferry_dataset_exit_code",
+            &labels,
+            Some(exit.to_string()),
+        );
+        set("logferry_dataset_rows", &labels, Some(rows.to_string()));
+        set(
+            "logferry_dataset_rejected_records",
+            &labels,
+            Some(rejected.to_string()),
+        );
+        set("logferry_dataset_bytes", &labels, Some(bytes.to_string()));
+        set(DATASET_SUCCESS, &labels, (*exit == 0).then(|| now.clone()));
+    }
+    if summary.datasets.is_empty() {
+        // The load failed before it knew its datasets, so all of them keep their times.
+        let kept = before
+            .iter()
+            .filter(|(key, _)| key.starts_with(DATASET_SUCCESS));
+        samples.extend(kept.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
+    }
+    samples
+}
+
+fn render(samples: &Samples) -> String {
+    let mut text = String::new();
+    for (name, help) in GAUGES {
+        text += &format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
+        for (key, value) in samples
+            .iter()
+            .filter(|(key, _)| key.split('{').next() == Some(name))
+        {
+            text += &format!("{key} {value}\n");
+        }
+    }
+    text
+}
+
+fn escaped(label: &str) -> String {
+    label
+        .replace('\\', r"\\")
+        .replace('"', "\\\"")
+        .replace('\n', r"\n")
+}

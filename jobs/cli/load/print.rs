@@ -1,0 +1,116 @@
+//! Plans and published runs as text.
+
+use loader_pipeline::load::{Load, Outcome as Loaded};
+use loader_pipeline::manifest::AcceptedGap;
+use loader_pipeline::plan::Plan;
+use loader_pipeline::schema::TableSchema;
+
+use crate::cli::{columns, out};
+use crate::words::counted;
+
+fn gap_line(gap: &AcceptedGap) -> String {
+    format!(
+        "{}-{}: accepted gap, continues at offset {} after {}",
+        gap.topic, gap.partition, gap.start, gap.previous_end
+    )
+}
+
+pub(super) fn print_plan(load: &Load, plan: &Plan) -> std::io::Result<()> {
+    out::line(&format!("dataset {}", load.location))?;
+    if !plan.is_worth_publishing() {
+        out::line("nothing to do")?;
+    }
+    for partition in plan
+        .partitions
+        .iter()
+        .filter(|p| p.start < p.end || p.previous.is_none())
+    {
+        out::line(&format!(
+            "  {}-{}: offsets {} to {} ({})",
+            partition.topic,
+            partition.partition,
+            partition.start,
+            partition.end,
+            partition.end - partition.start
+        ))?;
+    }
+    for gap in &plan.accepted_gaps {
+        out::line(&format!("  {}", gap_line(gap)))?;
+    }
+    for skip in &plan.skips {
+        out::line(&format!("  skipped: {skip}"))?;
+    }
+    for left in &plan.left_out {
+        out::line(&format!(
+            "  {}-{}: left out: {}",
+            left.topic, left.partition, left.reason
+        ))?;
+    }
+    for task in &plan.tasks {
+        let ranges: Vec<String> = task
+            .ranges
+            .iter()
+            .map(|r| format!("{}-{} [{}, {})", r.topic, r.partition, r.start, r.end))
+            .collect();
+        out::line(&format!("  task {}: {}", task.task, ranges.join(", ")))?;
+    }
+    print_inferred(load, &plan.schema)
+}
+
+fn print_inferred(load: &Load, schema: &TableSchema) -> std::io::Result<()> {
+    if load.job.schema.is_none() {
+        out::line(
+            "# The job declares no columns. To keep exactly these, paste them into its file:",
+        )?;
+        out::line(&columns::as_toml(schema))?;
+    }
+    Ok(())
+}
+
+pub(super) fn print_loaded(load: &Load, loaded: &Loaded) -> std::io::Result<()> {
+    let location = &load.location;
+    match loaded {
+        Loaded::Published(manifest) => {
+            let counts = manifest.counts();
+            out::line(&format!(
+                "{location}/{}: {} in {}, {} rejected, {} skipped",
+                manifest.number.directory(),
+                counted(counts.rows, "row"),
+                counted(manifest.files.len(), "file"),
+                counts.rejected,
+                counted(counts.tombstones_skipped, "tombstone")
+            ))?;
+            columns::print_untaken(&manifest.untaken)?;
+            for gap in &manifest.accepted_gaps {
+                out::line(&gap_line(gap))?;
+            }
+            for left in &manifest.left_out {
+                out::line(&format!(
+                    "left out {}-{}: {}",
+                    left.topic, left.partition, left.reason
+                ))?;
+            }
+            if manifest.partial {
+                out::line("the time budget ended first; the rest follows with the next run")?;
+            }
+            if manifest.previous.is_none() {
+                print_inferred(load, &manifest.schema)?;
+            }
+        }
+        Loaded::Nothing(left_out) => {
+            out::line(&format!("{location}: nothing to do"))?;
+            for left in left_out {
+                out::line(&format!(
+                    "left out {}-{}: {}",
+                    left.topic, left.partition, left.reason
+                ))?;
+            }
+        }
+        Loaded::OutOfTime => {
+            out::line(&format!(
+                "{location}: the time budget ended before a task was done"
+            ))?;
+        }
+    }
+    Ok(())
+}

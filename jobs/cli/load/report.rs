@@ -1,0 +1,201 @@
+//! The result of each dataset, and the summary of all of them.
+
+use loader_pipeline::error::{Error, Exit, chain};
+use loader_pipeline::hive::Registered;
+use loader_pipeline::load::{Load, Outcome as Loaded};
+use loader_pipeline::manifest::Manifest;
+use serde::Serialize;
+
+use super::print::print_loaded;
+use crate::cli::out::{self, Form};
+use crate::failure::{Failure, Worst};
+use crate::words::counted;
+
+/// A load that has ended.
+#[derive(Debug)]
+pub(super) struct Ended {
+    pub(super) load: Load,
+    pub(super) loaded: Result<Loaded, Error>,
+    pub(super) registered: Result<Option<Registered>, Error>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Kind {
+    Published,
+    Nothing,
+    OutOfTime,
+    Failed,
+}
+
+/// The result of one dataset in short, for hooks and metrics.
+#[derive(Debug, Serialize)]
+pub(super) struct DatasetResult {
+    pub(super) dataset: String,
+    pub(super) outcome: Kind,
+    pub(super) exit: u8,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) run: Option<u64>,
+    pub(super) rows: u64,
+    pub(super) rejected: u64,
+    pub(super) bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hive: Option<Registered>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+/// The result of one dataset, for `--json`.
+#[derive(Debug, Serialize)]
+struct LoadReport<'a> {
+    #[serde(flatten)]
+    result: &'a DatasetResult,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    manifest: Option<&'a Manifest>,
+}
+
+impl Ended {
+    /// Prints the result, and adds it to the summary and to the exit status.
+    pub(super) fn report(self, form: Form, summary: &mut Summary, worst: &mut Worst) {
+        let result = self.result();
+        let report = LoadReport {
+            result: &result,
+            manifest: self.manifest(),
+        };
+        let printed = form.print(&report, || self.print());
+        worst.add(printed.map(|()| None).map_err(Failure::from));
+        summary.datasets.push(result);
+
+        let Self {
+            load,
+            loaded,
+            registered,
+        } = self;
+        let has_own_dataset = load.location != load.job.output.dataset;
+        worst.add(
+            loaded
+                .map(|loaded| loaded.exit())
+                .map_err(|error| match has_own_dataset {
+                    true => {
+                        Failure::from(error).concerning(format!("cannot load {}", load.location))
+                    }
+                    false => error.into(),
+                }),
+        );
+        worst.add_aside(registered.map(drop).map_err(|error| {
+            Failure::from(error)
+                .concerning(format!(
+                    "the Hive table of {} is not up to date",
+                    load.location
+                ))
+                .and_then_try("the published runs are safe, and the next load registers them")
+        }));
+    }
+
+    fn manifest(&self) -> Option<&Manifest> {
+        match &self.loaded {
+            Ok(Loaded::Published(manifest)) => Some(manifest),
+            _ => None,
+        }
+    }
+
+    fn result(&self) -> DatasetResult {
+        let outcome = match &self.loaded {
+            Ok(Loaded::Published(_)) => Kind::Published,
+            Ok(Loaded::Nothing(_)) => Kind::Nothing,
+            Ok(Loaded::OutOfTime) => Kind::OutOfTime,
+            Err(_) => Kind::Failed,
+        };
+        let exit = self
+            .loaded
+            .as_ref()
+            .map_or_else(|error| Some(error.exit()), Loaded::exit);
+        let exit = exit.or_else(|| self.registered.is_err().then_some(Exit::Partial));
+        let counts = self.manifest().map(Manifest::counts).unwrap_or_default();
+        let error = self
+            .loaded
+            .as_ref()
+            .err()
+            .or_else(|| self.registered.as_ref().err());
+        DatasetResult {
+            dataset: self.load.location.clone(),
+            outcome,
+            exit: exit.map_or(0, Exit::code),
+            run: self.manifest().map(|manifest| manifest.number.0),
+            rows: counts.rows,
+            rejected: counts.rejected,
+            bytes: self
+                .manifest()
+                .iter()
+                .flat_map(|manifest| &manifest.files)
+                .map(|file| file.bytes)
+                .sum(),
+            hive: self.registered.as_ref().ok().cloned().flatten(),
+            error: error.map(|error| chain(error)),
+        }
+    }
+
+    fn print(&self) -> std::io::Result<()> {
+        if let Ok(loaded) = &self.loaded {
+            print_loaded(&self.load, loaded)?;
+        }
+        match &self.registered {
+            Ok(Some(Registered {
+                table,
+                added,
+                dropped,
+            })) if added + dropped > 0 => out::line(&format!(
+                "{table}: {} added, {dropped} dropped",
+                counted(*added, "partition")
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The results of a job's datasets, in the job's order.
+#[derive(Debug, Default)]
+pub(super) struct Summary {
+    pub(super) datasets: Vec<DatasetResult>,
+}
+
+impl Summary {
+    pub(super) fn count(&self, outcome: Kind) -> usize {
+        self.datasets
+            .iter()
+            .filter(|dataset| dataset.outcome == outcome)
+            .count()
+    }
+}
+
+impl std::fmt::Display for Summary {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{}: {} published, {} with nothing to do, {} failed",
+            counted(self.datasets.len(), "dataset"),
+            self.count(Kind::Published),
+            self.count(Kind::Nothing),
+            self.count(Kind::Failed),
+        )?;
+        let partial = self
+            .datasets
+            .iter()
+            .filter(|dataset| dataset.exit == Exit::Partial.code())
+            .count();
+        if partial > 0 {
+            write!(f, ", {partial} incomplete")?;
+        }
+        write!(
+            f,
+            "; {}",
+            counted(
+                self.datasets
+                    .iter()
+                    .map(|dataset| dataset.rows)
+                    .sum::<u64>(),
+                "row"
+            )
+        )
+    }
+}

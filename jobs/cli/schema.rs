@@ -1,0 +1,82 @@
+//! `logferry schema`
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use loader_pipeline::commit::dataset::Dataset;
+use loader_pipeline::commit::newest::newest;
+use loader_pipeline::hive::Shape;
+use loader_pipeline::hive::ddl::{Dialect, statements};
+use loader_pipeline::load::Accepted;
+use loader_pipeline::session::Session;
+use loader_pipeline::targets::{Target, at_source, in_store};
+use loader_store::Patience;
+
+use super::{columns, load, out};
+use crate::config;
+use crate::failure::{Outcome, Worst};
+use crate::words::printable;
+
+/// Print the columns of a job's datasets: those of the newest run, or those that a first load would have.
+#[derive(Debug, Args)]
+pub(super) struct Schema {
+    /// Job file.
+    job: PathBuf,
+    /// Print the statements that create a table in this engine, instead of the job file's `[schema]`.
+    #[arg(long, value_name = "ENGINE")]
+    ddl: Option<Engine>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Engine {
+    Hive,
+    Spark,
+    Trino,
+}
+
+impl Schema {
+    pub(super) async fn run(self) -> Outcome {
+        let session = Session::new(&config::read_job(&self.job)?, Patience::default());
+        let mut targets = in_store(&session).await?;
+        let mut worst = Worst::default();
+        if targets.iter().all(|target| target.topics.is_empty()) {
+            let at_source = at_source(&session).await?;
+            at_source
+                .unmatched
+                .iter()
+                .for_each(|pattern| worst.add(Err(load::unmatched(pattern))));
+            targets = at_source.found;
+        }
+        let are_several = targets.len() > 1;
+        for target in targets {
+            if are_several && self.ddl.is_none() {
+                out::line(&format!("# {}", printable(&target.location)))?;
+            }
+            worst.add(self.one(&session, target).await);
+        }
+        worst.outcome()
+    }
+
+    async fn one(&self, session: &Session, target: Target) -> Outcome {
+        let (job, place) = (session.job(), session.place(&target.location).await?);
+        let newest = match Dataset::read(&place).await? {
+            Some(_) => newest(&place).await?.filter(|run| run.pins()),
+            None => None,
+        };
+        let (shape, schema) = if let Some(run) = newest {
+            (Shape::of_run(job, &place, &run), run.schema)
+        } else {
+            let plan = load::load_of(session, target)
+                .dry_run_in(session, &Accepted::default())
+                .await?;
+            (Shape::of_plan(job, &place, &plan), plan.schema)
+        };
+        out::line(&match self.ddl {
+            None => columns::as_toml(&schema),
+            Some(Engine::Hive) => statements(&shape?, Dialect::Hive),
+            Some(Engine::Spark) => statements(&shape?, Dialect::Spark),
+            Some(Engine::Trino) => statements(&shape?, Dialect::Trino),
+        })?;
+        Ok(None)
+    }
+}

@@ -1,0 +1,62 @@
+//! The errors of the Metastore's client.
+
+/// A failed call. A change may have happened even so, which is why every call can be repeated.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// No Metastore accepted a connection.
+    #[error("cannot connect to the Metastore at {address}: {cause}")]
+    Unreachable {
+        /// `host:port`.
+        address: String,
+        /// The cause.
+        cause: String,
+    },
+    /// The response is late, incomplete or not Thrift.
+    #[error("no usable response to {call} from the Metastore at {address}: {cause}")]
+    NoResponse {
+        /// `host:port`.
+        address: String,
+        /// The method.
+        call: &'static str,
+        /// The cause.
+        cause: String,
+    },
+    /// Kerberos failed.
+    #[error("cannot log in to the Metastore at {address}: {cause}")]
+    Login {
+        /// `host:port`.
+        address: String,
+        /// The cause.
+        cause: String,
+        /// The suggested fix.
+        remedy: String,
+    },
+    /// The Metastore threw an exception.
+    #[error("the Metastore refused {call}: {message}")]
+    Refused {
+        /// The method.
+        call: &'static str,
+        /// The exception's position in the method's `throws` list; 0 for an undeclared one.
+        exception: i16,
+        /// Its message.
+        message: String,
+    },
+}
+
+impl Error {
+    /// Returns advice for the operator.
+    #[must_use]
+    pub fn remedy(&self) -> &str {
+        match self {
+            Self::Unreachable { .. } => "check `hive.metastore`, and that the Metastore is running",
+            Self::NoResponse { .. } => {
+                "set `hive.principal` if the Metastore uses SASL, and only then; raise `hive.timeout` if it is slow"
+            }
+            Self::Login { remedy, .. } => remedy,
+            Self::Refused { .. } => {
+                "check this user's rights on the table and its location; see the Metastore's log"
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Opens the stores of many locations on shared connections.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
+
+use crate::location::{self, Location};
+use crate::patience::PatientStore;
+use crate::{HdfsStore, LocalStore, Result, Store, StoreConfig, StorePath};
+
+/// The stores of one configuration. Locations on the same HDFS share its connections and its log-in.
+#[derive(Debug)]
+pub struct Stores {
+    config: StoreConfig,
+    clusters: Mutex<BTreeMap<Option<String>, HdfsStore>>,
+}
+
+impl Stores {
+    /// Creates an empty set.
+    #[must_use]
+    pub fn new(config: StoreConfig) -> Self {
+        Self {
+            config,
+            clusters: Mutex::default(),
+        }
+    }
+
+    /// The settings of every store.
+    #[must_use]
+    pub const fn config(&self) -> &StoreConfig {
+        &self.config
+    }
+
+    /// Does the same as [`crate::open`].
+    ///
+    /// # Errors
+    /// Same as [`crate::open`].
+    pub async fn open(&self, location: &str) -> Result<(Arc<dyn Store>, StorePath)> {
+        location::check_namesake(location).await?;
+        let (store, path): (Arc<dyn Store>, _) = match location::parse(location)? {
+            Location::Local { path } => (
+                Arc::new(LocalStore::new()),
+                location::absolute(location, path).await?,
+            ),
+            Location::Hdfs { authority, path } => {
+                let store = Arc::new(self.cluster(location, authority).await?);
+                (
+                    Arc::new(PatientStore::new(store, self.config.patience.clone())),
+                    path,
+                )
+            }
+        };
+        location::check_variables(location, &*store, &path).await?;
+        Ok((store, path))
+    }
+
+    /// Returns the HDFS of a location, or `None` for a local one.
+    ///
+    /// # Errors
+    /// Same as [`crate::open`].
+    pub async fn hdfs(&self, location: &str) -> Result<Option<HdfsStore>> {
+        match location::parse(location)? {
+            Location::Local { .. } => Ok(None),
+            Location::Hdfs { authority, .. } => self.cluster(location, authority).await.map(Some),
+        }
+    }
+
+    async fn cluster(&self, location: &str, authority: Option<String>) -> Result<HdfsStore> {
+        let mut clusters = self.clusters.lock().await;
+        if let Some(known) = clusters.get(&authority) {
+            return Ok(known.for_another_directory());
+        }
+        let store = HdfsStore::open(location, authority.as_deref(), &self.config).await?;
+        Ok(clusters
+            .entry(authority)
+            .or_insert(store)
+            .for_another_directory())
+    }
+}

@@ -1,0 +1,129 @@
+//! Spark and Hive read the registered table, and the tables that `schema --ddl` prints.
+
+use std::process::Command;
+
+use test_support::{Metastore, MetastoreOptions, Python, jars};
+
+use super::{Shown, all_scenarios};
+use crate::harness::assert_success;
+
+const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/hive/programs");
+/// Set in the copy of a test that runs in its own network namespace.
+const ISOLATED: &str = "LOGFERRY_TEST_ISOLATED";
+
+/// Has an engine read a table before and after a killed load catches up, and through printed statements.
+fn reads_whole_runs(metastore: &Metastore, dialect: &str, engine: impl Fn() -> Command) {
+    let mut shown = Shown::new(metastore, "views");
+    let directory = shown.job.dir.path().to_owned();
+    let rows_of = |statements: &[&str]| {
+        let output = engine()
+            .args(statements)
+            .current_dir(&directory)
+            .env("TZ", "UTC")
+            .output()
+            .unwrap();
+        assert_success(&output);
+        String::from_utf8(output.stdout).unwrap()
+    };
+    shown.add().load().expect(0);
+    shown.job.edit(
+        "{name='name',",
+        "{name='Geo', type='struct<lat: float64, tags: list<string>>'}, {name='name',",
+    );
+    shown.add();
+    shown.broker.add(&[format!(
+        r#"{{"n":99,"Geo":{{"lat":1.5,"tags":["x"]}},"ts":{}}}"#,
+        crate::harness::now_ms()
+    )]);
+    shown.job.load_killed_at("hive.before_add=return(kill)");
+    let by_run = |table: &str| {
+        format!("select run, count(*), sum(n), count(ts) from {table} group by run order by run")
+    };
+    let first = "000001\t6\t15\t6\n";
+    assert_eq!(rows_of(&[&by_run("views")]), first);
+
+    shown.job.load().expect(0);
+    shown.job.edit("'views'", "'by_hand'");
+    let ddl = shown.job.prints("schema", &["--ddl", dialect]);
+    let mut statements: Vec<String> = ddl
+        .trim()
+        .split_terminator(';')
+        .map(str::to_owned)
+        .collect();
+    for table in ["views", "by_hand"] {
+        statements.extend([
+            by_run(table),
+            format!("select geo.lat, geo.tags[0], `_offset` from {table} where n = 99"),
+        ]);
+    }
+    let rows = rows_of(&statements.iter().map(String::as_str).collect::<Vec<_>>());
+    assert!(
+        rows.ends_with(&format!("{first}000002\t7\t150\t7\n1.5\tx\t12\n").repeat(2)),
+        "{rows}"
+    );
+}
+
+#[test]
+#[ignore = "fetches Spark, 450 MB: tests/long hive"]
+fn long_hive_3_and_spark() {
+    let python = Python::with_packages("python-spark", &["pyspark==4.2.0"]).unwrap();
+    if std::env::var_os(ISOLATED).is_none() {
+        // Hive 3's Metastore listens on every address. Nothing can be fetched inside the namespace.
+        for jars in [jars::METASTORE_3, jars::METASTORE_4, jars::YARN] {
+            jars.fetch().unwrap();
+        }
+        test_support::python();
+        let mut again = Command::new("unshare");
+        again
+            .args([
+                "--net",
+                "sh",
+                "-c",
+                r#"busybox ip link set lo up && exec "$@""#,
+                "sh",
+            ])
+            .env(ISOLATED, "1");
+        again
+            .arg(std::env::current_exe().unwrap())
+            .args(["--ignored", "long_hive_3_and_spark"]);
+        return assert_success(&again.output().unwrap());
+    }
+    let metastore = Metastore::start(&MetastoreOptions {
+        version_3: true,
+        ..Default::default()
+    })
+    .unwrap();
+    all_scenarios(&metastore);
+    reads_whole_runs(&metastore, "spark", || {
+        let mut spark = python.command();
+        spark
+            .env("SPARK_LOCAL_IP", "127.0.0.1")
+            .args([format!("{PROGRAMS}/spark_sql.py"), metastore.uri()]);
+        spark
+    });
+}
+
+#[test]
+#[ignore = "fetches Hive, 250 MB: tests/long hive"]
+fn long_hive_itself() {
+    let [hadoop, hive] = [jars::YARN, jars::HIVE].map(|jars| jars.fetch().unwrap());
+    let source = std::fs::read_to_string(format!("{PROGRAMS}/HiveSql.java")).unwrap();
+    let classes =
+        test_support::compile_java("HiveSql", &[("HiveSql.java", &source)], &hive).unwrap();
+    let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
+    reads_whole_runs(&metastore, "hive", || {
+        let mut java = test_support::java(
+            1024,
+            &format!(
+                "{}:{}/*:{}/*",
+                classes.display(),
+                hadoop.display(),
+                hive.display()
+            ),
+        );
+        let packages = ["lang", "net", "util", "util.concurrent.atomic"];
+        java.args(packages.map(|name| format!("--add-opens=java.base/java.{name}=ALL-UNNAMED")));
+        java.args(["HiveSql", &metastore.uri(), "scratch"]);
+        java
+    });
+}

@@ -1,0 +1,238 @@
+//! Patterns, new topics, and datasets side by side of which some fail.
+
+use std::fs;
+use std::path::Path;
+use std::time::Instant;
+
+use broker_client::protocol::ids::TopicName;
+use broker_client::{Client, ClientConfig, ProducerConfig, ProducerRecord};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::harness::{Job, Loaded, OurBroker, assert_has, assert_success, events, list};
+
+/// A job with one local dataset per topic.
+fn job_of(broker: &OurBroker, topics: &[&str], more: &str) -> Job {
+    let dir = TempDir::new().unwrap();
+    let dataset = format!("{}/raw_{{topic}}/data", dir.path().display());
+    Job::at(dir, &broker.address, topics, dataset, more)
+}
+
+fn with_client(broker: &OurBroker, act: impl AsyncFnOnce(Client)) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        act(Client::connect(ClientConfig::new(&broker.address))
+            .await
+            .unwrap())
+        .await;
+    });
+}
+
+/// Creates topics with one partition and `records` events each.
+fn fill(broker: &OurBroker, topics: &[impl AsRef<str>], records: u64) {
+    with_client(broker, async |client| {
+        let producer = client.producer(ProducerConfig::default()).unwrap();
+        for topic in topics {
+            let topic: TopicName = topic.as_ref().parse().unwrap();
+            client.create_topic(&topic, 1, 1, &[]).await.unwrap();
+            for event in events(0, records, 100_000) {
+                drop(
+                    producer
+                        .send(ProducerRecord::new(topic.clone(), event))
+                        .await
+                        .unwrap(),
+                );
+            }
+        }
+        producer.flush().await.unwrap();
+    });
+}
+
+/// Runs a command with `--json`, and returns its lines too.
+pub(crate) fn json_lines(job: &Job, command: &str, more: &[&str]) -> (Loaded, Vec<Value>) {
+    let output = job
+        .command(command)
+        .arg("--json")
+        .args(more)
+        .output()
+        .unwrap();
+    let lines = String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    (Loaded::from(output), lines)
+}
+
+#[test]
+fn patterns_find_new_topics_and_the_datasets_of_deleted_ones() {
+    let broker = OurBroker::start();
+    fill(
+        &broker,
+        &[
+            "events.a",
+            "events.test",
+            "eventsXb",
+            "web.clicks",
+            "web_clicks",
+            "dc1",
+            "dc12",
+        ],
+        3,
+    );
+    let job = job_of(&broker, &["web.clicks", "events.*", "dc?"], "");
+    job.edit("[output]", "exclude = ['*.test']\n[output]");
+    let datasets = || {
+        list(job.dir.path())
+            .into_iter()
+            .filter(|name| name != "job.toml")
+            .collect::<Vec<_>>()
+    };
+
+    json_lines(&job, "load", &[])
+        .0
+        .expect(2)
+        .says(&["--create"]);
+    assert_eq!(datasets(), [""; 0]);
+    let (load, lines) = json_lines(&job, "load", &["--create"]);
+    assert_has(
+        &load.expect(0).stderr,
+        "3 datasets: 3 published, 0 with nothing to do, 0 failed; 9 rows",
+    );
+    assert_eq!(
+        lines[0]["dataset"],
+        job.dataset.replace("{topic}", "web.clicks")
+    );
+    assert_eq!(datasets(), ["raw_dc1", "raw_events.a", "raw_web.clicks"]);
+
+    fill(&broker, &["events.new"], 2);
+    assert_success(&broker.topics(&["delete", "events.a"]));
+    let load = json_lines(&job, "load", &[]).0.expect(0);
+    assert_has(
+        &load.stderr,
+        "3 datasets: 1 published, 2 with nothing to do, 0 failed; 2 rows",
+    );
+
+    drop(broker);
+    let (verify, reports) = json_lines(&job, "verify", &[]);
+    verify.expect(0);
+    let rows: Vec<_> = reports
+        .iter()
+        .map(|report| report["counts"]["rows"].as_u64().unwrap())
+        .collect();
+    assert_eq!(rows, [3, 3, 3, 2]);
+}
+
+#[test]
+fn topics_of_a_pattern_share_a_dataset_and_a_new_one_starts_at_its_beginning() {
+    let broker = OurBroker::start();
+    fill(&broker, &["a1", "a2"], 3);
+    let job = Job::new(&broker.address, "a*", "");
+    assert_eq!(job.load().expect(0).rows(), 6);
+    fill(&broker, &["a3"], 4);
+    assert_eq!(job.status()["partitions"][2]["lag"], 4);
+    assert_eq!(job.load().expect(0).rows(), 4);
+    assert_eq!(job.rows(), 10);
+    job.edit("[output]", "start = 'latest'\n[output]");
+    job.load().expect(2).says(&["would skip the first records"]);
+}
+
+#[test]
+fn a_pattern_that_matches_nothing_fails_the_job_but_not_the_other_topics() {
+    let broker = OurBroker::start();
+    fill(&broker, &["a1"], 3);
+    let job = job_of(&broker, &["a*", "evnts.*"], "");
+    let (load, lines) = json_lines(&job, "load", &["--create"]);
+    load.expect(2)
+        .says(&["the pattern `evnts.*` selects no topic"]);
+    assert_eq!((lines.len(), &lines[0]["rows"]), (1, &Value::from(3)));
+    job.edit("evnts.*", "^a[0-9]*");
+    job.load().expect(2).says(&["not a valid topic pattern"]);
+}
+
+/// Loads `count` topics, of which five are broken in different ways.
+fn five_broken_among(count: usize, records: u64) -> (OurBroker, Vec<String>) {
+    let broker = OurBroker::start();
+    let topics: Vec<String> = (0..count).map(|n| format!("t{n:04}")).collect();
+    fill(&broker, &topics, records);
+    let job = job_of(&broker, &["t000?"], "");
+    job.edit(
+        "[output]",
+        "exclude = ['t0000', 't0003', 't0005', 't0006', 't0007', 't0008', 't0009']\n[output]",
+    );
+    json_lines(&job, "load", &["--create"]).0.expect(0);
+    job.edit("t000?", "t*");
+    job.edit("exclude =", "# exclude =");
+    let dataset = |topic: &str| job.dataset.replace("{topic}", topic);
+
+    broker.produce("t0000", 0, &["not JSON".to_owned()]);
+    assert_success(&broker.topics(&["delete", "t0001"]));
+    fill(&broker, &["t0001"], 1);
+    fs::write(
+        Path::new(&dataset("t0002")).join("run=000001/_manifest.json"),
+        "{",
+    )
+    .unwrap();
+    fs::write(job.dir.path().join("raw_t0003"), "a file in the way").unwrap();
+    broker.produce("t0004", 0, &events(0, 5, 10));
+    with_client(&broker, async |client| {
+        let end = i64::try_from(records).unwrap() + 2;
+        client
+            .delete_records(&"t0004".parse().unwrap(), 0, end)
+            .await
+            .unwrap();
+    });
+
+    let started = Instant::now();
+    let (load, lines) = json_lines(&job, "load", &[]);
+    println!(
+        "{count} topics of {records} records by one pattern: {:?}",
+        started.elapsed()
+    );
+    let load = load.expect(1);
+    let exits: Vec<_> = lines
+        .iter()
+        .map(|line| line["exit"].as_u64().unwrap())
+        .collect();
+    assert_eq!(exits, [vec![65, 66, 1, 1, 66], vec![0; count - 5]].concat());
+    let (good, rows) = (count - 5, (count as u64 - 5) * records);
+    let summary = format!(
+        "{count} datasets: {good} published, 0 with nothing to do, 5 failed; {rows} rows\n"
+    );
+    assert!(load.stderr.ends_with(&summary), "{}", load.stderr);
+    for topic in &topics[..5] {
+        assert_has(
+            &load.stderr,
+            &format!("error: cannot load {}", dataset(topic)),
+        );
+    }
+    job.edit(
+        "# exclude =",
+        "exclude = ['t0000', 't0001', 't0002', 't0003', 't0004'] #",
+    );
+    let (verify, reports) = json_lines(&job, "verify", &[]);
+    verify.expect(0);
+    assert_eq!(
+        reports
+            .iter()
+            .map(|report| report["counts"]["rows"].as_u64().unwrap())
+            .sum::<u64>(),
+        rows
+    );
+    (broker, topics)
+}
+
+#[test]
+fn broken_topics_hold_up_no_other() {
+    five_broken_among(30, 10);
+}
+
+#[test]
+#[ignore = "1,200 topics: tests/long topics"]
+fn long_topics() {
+    let (broker, topics) = five_broken_among(200, 1_000);
+    let started = Instant::now();
+    for topic in &topics {
+        Job::new(&broker.address, topic, "").load();
+    }
+    println!("the same as 200 single loads: {:?}", started.elapsed());
+    five_broken_among(1_000, 10);
+}

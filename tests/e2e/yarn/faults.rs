@@ -1,0 +1,180 @@
+//! Kills every part of a load on YARN in turn.
+
+use std::process::Child;
+use std::time::Instant;
+
+use rustix::process::Signal;
+use test_support::process::send;
+use test_support::{Contained, Hdfs, HdfsOptions, Kdc, wait_until};
+
+use super::{PATIENCE, Site, another_job_reads_splits, ended, start};
+use crate::harness::{Job, assert_has, assert_success};
+
+const RECORDS: u64 = 30_000;
+
+impl Site<'_> {
+    /// Starts a load, and returns one of its task processes, stopped so that it cannot finish.
+    fn caught(&self, job: &Job) -> (Child, Contained) {
+        let load = start(job);
+        let mut task = None;
+        let find = || {
+            let mut all = self.yarn.contained().into_iter();
+            let mut tasks = all
+                .by_ref()
+                .filter(|process| process.command.ends_with("logferry load task "));
+            task = tasks.find(|task| send(task.pid, Signal::STOP).is_ok());
+            task.is_some()
+        };
+        wait_until(PATIENCE, find).unwrap();
+        (load, task.unwrap())
+    }
+
+    fn newest_application(&self) -> (String, String) {
+        self.yarn.applications().unwrap().pop().unwrap()
+    }
+
+    fn wait_idle(&self) {
+        wait_until(PATIENCE, || self.yarn.contained().is_empty()).unwrap();
+    }
+
+    fn kill_application(&self) {
+        let mut kill = self.yarn.kill_command(&self.newest_application().0);
+        if let Some(kdc) = self.kdc {
+            kill.env("KRB5CCNAME", kdc.kinit("alice").unwrap());
+        }
+        assert_success(&kill.output().unwrap());
+    }
+}
+
+/// Without speculation, only a retry can finish a task that was killed.
+const NO_TWINS: &str = "properties = { 'mapreduce.map.speculative' = 'false' }";
+
+fn each_part_is_killed(hdfs: &Hdfs, kdc: Option<&Kdc>) {
+    let mut site = Site::start(hdfs, kdc, 18, RECORDS);
+    let mut clock = Instant::now();
+    let mut passed = |site: &Site<'_>, job: &Job, what: &str| {
+        site.assert_complete(job);
+        println!(
+            "secure: {}; {what}: {} identical files, {:?}",
+            kdc.is_some(),
+            site.expected.len(),
+            clock.elapsed()
+        );
+        site.wait_idle();
+        clock = Instant::now();
+    };
+
+    let job = site.job(NO_TWINS);
+    let (load, task) = site.caught(&job);
+    send(task.pid, Signal::KILL).unwrap();
+    assert_has(&ended(load).expect(0).stderr, "the task exited with 137");
+    passed(&site, &job, "a child process killed");
+
+    let job = site.job(NO_TWINS);
+    let (load, task) = site.caught(&job);
+    site.yarn.kill_below(&task.folder);
+    assert_has(&ended(load).expect(0).stderr, "attempt_");
+    passed(&site, &job, "a container killed");
+
+    let job = site.job("");
+    let (load, _) = site.caught(&job);
+    site.kill_application();
+    ended(load)
+        .expect(69)
+        .says(&["ended before its tasks were done", "KILLED"]);
+    site.assert_tidy(&job);
+    site.wait_idle();
+    ended(start(&job)).expect(0);
+    passed(&site, &job, "the application killed, and loaded again");
+
+    let job = site.job("");
+    let (load, task) = site.caught(&job);
+    let node = usize::from(task.folder.starts_with(site.yarn.node_folder(1)));
+    site.yarn.kill_node(node).unwrap();
+    ended(load).expect(0);
+    passed(&site, &job, "a NodeManager killed");
+}
+
+#[test]
+#[ignore = "five applications of 18 tasks: tests/long yarn_plain"]
+fn long_yarn_plain() {
+    each_part_is_killed(test_support::hdfs(), None);
+}
+
+#[test]
+#[ignore = "five applications of 18 tasks: tests/long yarn_secure"]
+fn long_yarn_secure() {
+    let kdc = Kdc::start().unwrap();
+    let hdfs = Hdfs::start_secure(
+        &HdfsOptions {
+            datanodes: 1,
+            ..HdfsOptions::default()
+        },
+        &kdc,
+    )
+    .unwrap();
+    each_part_is_killed(&hdfs, Some(&kdc));
+}
+
+#[test]
+#[ignore = "nine applications: tests/long yarn_mistakes"]
+fn long_yarn_mistakes() {
+    let mut site = Site::start(test_support::hdfs(), None, 2, RECORDS);
+    another_job_reads_splits(&site, RECORDS);
+
+    let job = site.job("queue = 'nowhere'");
+    ended(start(&job))
+        .expect(2)
+        .says(&["nowhere", "`yarn.queue`"]);
+    site.assert_tidy(&job);
+
+    let job = site.job("properties = { 'mapreduce.map.memory.mb' = '64' }");
+    ended(start(&job))
+        .expect(69)
+        .says(&["'PHYSICAL' memory limit", "raise `yarn.memory`"]);
+    site.wait_idle();
+
+    let job = site.job("");
+    let (load, _) = site.caught(&job);
+    send(load.id(), Signal::TERM).unwrap();
+    ended(load).expect(143);
+    wait_until(PATIENCE, || site.newest_application().1 != "RUNNING").unwrap();
+    assert!(!site.newest_application().1.contains("FAILED"));
+    site.assert_tidy(&job);
+    site.wait_idle();
+
+    // The lease outlasts its timeout, so another load leaves the run alone. After a kill, it takes the run over.
+    let job = site.job(NO_TWINS);
+    let (mut load, task) = site.caught(&job);
+    crate::harness::pause(std::time::Duration::from_secs(12));
+    assert!(!job.prints("load", &["--plan-only"]).is_empty());
+    assert_eq!(job.status()["staging"].as_array().unwrap().len(), 2);
+    load.kill().unwrap();
+    load.wait().unwrap();
+    crate::harness::pause(std::time::Duration::from_secs(12));
+    job.load().expect(0);
+    send(task.pid, Signal::CONT).unwrap();
+    site.wait_idle();
+    job.load().expect(0);
+    site.assert_complete(&job);
+
+    let job = site.job("");
+    let (load, _) = site.caught(&job);
+    site.yarn.restart_manager().unwrap();
+    ended(load)
+        .expect(69)
+        .says(&["ended before its tasks were done"]);
+    site.yarn.wait_ready(2).unwrap();
+    site.wait_idle();
+    ended(start(&job)).expect(0);
+    site.assert_complete(&job);
+
+    site.broker.produce("t", 1, &["not JSON".to_owned()]);
+    ended(start(&job)).expect(65).says(&[
+        "task 0 failed on localhost",
+        "offset 30000",
+        "bad_records",
+    ]);
+    site.assert_tidy(&job);
+    site.wait_idle();
+}
