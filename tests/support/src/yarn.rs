@@ -115,6 +115,8 @@ impl Yarn {
             ("yarn.nodemanager.aux-services", "mapreduce_shuffle"),
             ("yarn.nodemanager.resource.memory-mb", "1536"),
             ("yarn.nodemanager.vmem-check-enabled", "false"),
+            // Otherwise the NodeManager leaves the memory limit to cgroups, which it does not use here.
+            ("yarn.nodemanager.resource.memory.enforced", "false"),
             ("yarn.nodemanager.container-monitor.interval-ms", "300"),
             ("yarn.nodemanager.disk-health-checker.enable", "false"),
             (
