@@ -127,6 +127,11 @@ fn mistakes_with_tickets(secure: &mut Secure, expired: &str) {
         .expect(69)
         .says(&["clock skew", "synchronize"]);
 
+    let mut lacking = secure.job_of("alice");
+    fs::write(job.dir.path().join("libgssapi_krb5.so.2"), "").unwrap();
+    lacking.set("LD_LIBRARY_PATH", text(job.dir.path()));
+    is_refused(&lacking, 69, &["library is missing", "libgssapi-krb5-2"]);
+
     let kdc = &secure.kdc;
     kdc.admin(&["cpw", "-randkey", "brief"]).unwrap();
     is_refused(
