@@ -7,7 +7,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use loader_pipeline::commit::dataset::Dataset;
-use loader_pipeline::error::Exit;
+use loader_pipeline::config::MetricsConfig;
+use loader_pipeline::error::{Error, Exit};
 use loader_pipeline::hive::Shape;
 use loader_pipeline::load::Accepted;
 use loader_pipeline::quantity::Period;
@@ -119,6 +120,13 @@ impl Check {
             }
         }
         findings.add("yarn", yarn(&session).await);
+        if let Some(MetricsConfig { file }) = &job.metrics {
+            let probed = load::metrics::probe(file);
+            findings.add(
+                "metrics",
+                probed.map(|()| Found::Fine(format!("{} can be written", file.display()))),
+            );
+        }
         findings.worst.outcome()
     }
 }
@@ -164,7 +172,7 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
             )),
             None => Found::Fine(text),
         };
-        Ok::<_, Failure>((found, Shape::of_plan(session.job(), &place, &plan)?))
+        Ok::<_, Error>((found, Shape::of_plan(session.job(), &place, &plan)?))
     };
     match planned.await {
         Ok((found, shape)) => {
@@ -175,7 +183,13 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
                 table.map(|text| text.map_or(Found::Unused, Found::Fine)),
             );
         }
-        Err(failure) => drop(findings.add("plan", Err(failure.concerning(location.clone())))),
+        Err(waiting @ Error::NoRecords { .. }) => {
+            findings.add("plan", Ok(Found::Fine(waiting.to_string())));
+        }
+        Err(error) => drop(findings.add(
+            "plan",
+            Err(Failure::from(error).concerning(location.clone())),
+        )),
     }
 }
 

@@ -106,12 +106,22 @@ fn job_text(config: &ClientConfig, job: &JobConfig, format: &str, schema: &Table
         // A password is never copied into another file.
         sasl.password_env = Some("KAFKA_PASSWORD".to_owned());
     }
+    let command = match sasl
+        .as_ref()
+        .is_some_and(|sasl| sasl.token_command.is_some())
+    {
+        true => {
+            "# token_command = [\"…\"]  # copy it from the client's file; it may hold a secret\n"
+        }
+        false => "",
+    };
     format!(
         include_str!("init.toml.in"),
         brokers = brokers.join(", "),
         topic = quoted(&job.source.topics.concat()),
         security = table("source.tls", &json!(config.tls))
             + &table("source.sasl", &json!(sasl))
+            + command
             + &registry_tables(job),
         dataset = quoted(&job.output.dataset),
         schema = schema_text(job.records.format, schema),

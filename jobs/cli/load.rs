@@ -1,7 +1,7 @@
 //! `logferry load`
 
 mod hooks;
-mod metrics;
+pub(super) mod metrics;
 mod print;
 mod report;
 mod task;
@@ -159,9 +159,9 @@ impl LoadCommand {
         for pattern in &targets.unmatched {
             worst.add(Err(unmatched(pattern)));
         }
-        let create = self.create || targets::has_begun(session).await?;
-        let load = |target| Load {
-            create,
+        let has_begun = !self.create && targets::has_begun(session).await?;
+        let load = |target: Target| Load {
+            create: self.create || (has_begun && target.is_matched(session.job())),
             accept_gap: self.accept_gap,
             stop: stop.clone(),
             ..load_of(session, target)
@@ -189,14 +189,21 @@ impl LoadCommand {
                 worst.add(Err(Error::Stopped.into()));
                 break;
             }
-            worst.add(self.plan(session, load, form).await);
+            worst.add(
+                self.plan(session, load, form)
+                    .await
+                    .map_err(|failure| naming(load, failure)),
+            );
         }
     }
 
     async fn plan(&self, session: &Session, load: &Load, form: Form) -> Outcome {
         let accepted = self.accepted(load);
         if self.dry_run {
-            let plan = load.dry_run_in(session, &accepted).await?;
+            let plan = match load.dry_run_in(session, &accepted).await {
+                Err(Error::NoRecords { .. }) => return Ok(None),
+                plan => plan?,
+            };
             form.print(&plan, || print::print_plan(load, &plan))?;
         } else if let Some((plan, uri)) = load.plan_only_with(&accepted).await? {
             for task in &plan.tasks {
@@ -290,7 +297,20 @@ async fn register(session: &Session, load: &Load) -> Result<Option<Registered>, 
         .stop
         .run_until_cancelled(hive::register(session, &place))
         .await;
-    registered.unwrap_or(Err(Error::Stopped))
+    registered.unwrap_or_else(|| {
+        Err(Error::Refused {
+            problem: "a signal stopped the update".to_owned(),
+            remedy: "load again".to_owned(),
+        })
+    })
+}
+
+/// Adds the dataset to a failure, if the job has one per topic.
+fn naming(load: &Load, failure: Failure) -> Failure {
+    match load.location == load.job.output.dataset {
+        true => failure,
+        false => failure.concerning(format!("cannot load {}", load.location)),
+    }
 }
 
 /// Returns a quiet load of one dataset that creates nothing and accepts nothing.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use loader_pipeline::commit::Place;
-use loader_pipeline::commit::prune::{Keep, PruneOptions, PruneReport, prune_shown};
+use loader_pipeline::commit::prune::{Keep, PruneOptions, PruneReport, prune};
+use loader_pipeline::hive;
 use loader_pipeline::quantity::Period;
 use loader_pipeline::session::Session;
 use serde::Serialize;
@@ -75,7 +76,10 @@ impl Prune {
             dry_run: self.dry_run,
             now_ms: load::now_ms(),
         };
-        let report = prune_shown(place, options, session).await?;
+        let report = match session {
+            Some(session) => hive::prune(session, place, options).await?,
+            None => prune(place, options).await?,
+        };
         let pruned = Pruned {
             dataset: location,
             dry_run: self.dry_run,

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use loader_pipeline::commit::dataset::Dataset;
-use loader_pipeline::commit::newest::newest;
+use loader_pipeline::commit::newest::newest_if_any;
 use loader_pipeline::hive::Shape;
 use loader_pipeline::hive::ddl::{Dialect, statements};
 use loader_pipeline::load::Accepted;
@@ -59,10 +58,7 @@ impl Schema {
 
     async fn one(&self, session: &Session, target: Target) -> Outcome {
         let (job, place) = (session.job(), session.place(&target.location).await?);
-        let newest = match Dataset::read(&place).await? {
-            Some(_) => newest(&place).await?.filter(|run| run.pins()),
-            None => None,
-        };
+        let newest = newest_if_any(&place).await?.filter(|run| run.pins());
         let (shape, schema) = if let Some(run) = newest {
             (Shape::of_run(job, &place, &run), run.schema)
         } else {

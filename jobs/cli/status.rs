@@ -5,17 +5,18 @@ mod limits;
 use std::path::PathBuf;
 
 use clap::Args;
+use loader_pipeline::error::Error;
 use loader_pipeline::layout::RunNumber;
 use loader_pipeline::session::Session;
 use loader_pipeline::status::{Status, status};
 use loader_pipeline::targets::{TOPIC, Target, at_source};
 use loader_store::Patience;
 
-use self::limits::{Limits, Verdict};
+use self::limits::Limits;
 use super::out::Form;
-use super::{columns, dataset, load, out};
+use super::{columns, dataset, out};
 use crate::config;
-use crate::failure::{Failure, Outcome, Worst};
+use crate::failure::{Outcome, Worst};
 use crate::words::{counted, time};
 
 /// Show the state of a job's datasets: newest run, positions, lag, and loads in progress.
@@ -32,55 +33,45 @@ pub(super) struct StatusCommand {
 
 impl StatusCommand {
     pub(super) async fn run(self) -> Outcome {
-        let mut worst = Worst::default();
-        if !self.limits.are_set() {
-            let show =
-                |found: Result<Status, Failure>, form: Form| {
-                    worst.add(found.and_then(|status| {
-                        Ok(form.print(&status, || print(&status)).map(|()| None)?)
-                    }));
-                };
-            self.each(show).await?;
-            return worst.outcome();
+        let session =
+            config::read_job(&self.job).map(|job| Session::new(&job, Patience::default()));
+        if self.limits.are_set() {
+            return self.limits.judge(session).await;
         }
-        let mut verdict = Verdict::new(&self.limits, load::now_ms());
-        if let Err(failure) = self.each(|found, _| verdict.add(found)).await {
-            verdict.add(Err(failure));
-        }
-        verdict.print()
-    }
-
-    async fn each(
-        &self,
-        mut visit: impl FnMut(Result<Status, Failure>, Form),
-    ) -> Result<(), Failure> {
-        let job = config::read_job(&self.job)?;
-        let session = Session::new(&job, Patience::default());
+        let session = session?;
         let mut targets = dataset::in_store(&session).await?;
         // The store does not know the topics of a shared dataset. If the source is down, the status says so.
-        if !job.output.dataset.contains(TOPIC)
+        if !session.job().output.dataset.contains(TOPIC)
             && let Ok(at_source) = at_source(&session).await
             && !at_source.found.is_empty()
         {
             targets = at_source.found;
         }
-        let form = Form::of_job(self.json, &job, targets.len());
+        let (form, mut worst) = (
+            Form::of_job(self.json, session.job(), targets.len()),
+            Worst::default(),
+        );
         for target in &targets {
-            visit(one(&session, target).await, form);
+            let printed = async {
+                let status = one(&session, target).await?;
+                form.print(&status, || print(&status))?;
+                Ok(None)
+            };
+            worst.add(printed.await);
         }
-        Ok(())
+        worst.outcome()
     }
 }
 
-async fn one(session: &Session, target: &Target) -> Result<Status, Failure> {
+async fn one(session: &Session, target: &Target) -> Result<Status, Error> {
     let place = session.place(&target.location).await?;
-    Ok(status(
+    status(
         &place,
         session.job(),
         &target.topics,
         session.client().await,
     )
-    .await?)
+    .await
 }
 
 fn print(status: &Status) -> std::io::Result<()> {
@@ -116,6 +107,10 @@ fn print(status: &Status) -> std::io::Result<()> {
     if let Some(hour) = &status.complete {
         out::line(&format!("complete up to and including {}", hour.directory))?;
     }
+    print_partitions(status)
+}
+
+fn print_partitions(status: &Status) -> std::io::Result<()> {
     let clusters = status
         .partitions
         .iter()
@@ -144,6 +139,12 @@ fn print(status: &Status) -> std::io::Result<()> {
         out::line(&format!(
             "  {}-{}: left out: {}",
             left.topic, left.partition, left.reason
+        ))?;
+    }
+    for stuck in &status.unavailable {
+        out::line(&format!(
+            "  {}-{}: {}",
+            stuck.topic, stuck.partition, stuck.reason
         ))?;
     }
     for staging in &status.staging {

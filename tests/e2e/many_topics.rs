@@ -1,5 +1,7 @@
 //! Patterns, new topics, and datasets side by side of which some fail.
 
+#![expect(clippy::print_stdout, reason = "long tests print their figures")]
+
 use std::fs;
 use std::path::Path;
 use std::time::Instant;
@@ -105,11 +107,23 @@ fn patterns_find_new_topics_and_the_datasets_of_deleted_ones() {
 
     fill(&broker, &["events.new"], 2);
     assert_success(&broker.topics(&["delete", "events.a"]));
+    assert_has(
+        &job.prints("status", &["--max-lag", "2", "--max-age", "1h"]),
+        "OK: 3 datasets within the limits | lag=2",
+    );
     let load = json_lines(&job, "load", &[]).0.expect(0);
     assert_has(
         &load.stderr,
         "3 datasets: 1 published, 2 with nothing to do, 0 failed; 2 rows",
     );
+
+    let named = job.dir.path().join("raw_web.clicks");
+    fs::rename(&named, job.dir.path().join("moved")).unwrap();
+    json_lines(&job, "load", &[])
+        .0
+        .expect(2)
+        .says(&["no dataset at", "raw_web.clicks"]);
+    fs::rename(job.dir.path().join("moved"), named).unwrap();
 
     drop(broker);
     let (verify, reports) = json_lines(&job, "verify", &[]);
@@ -133,6 +147,24 @@ fn topics_of_a_pattern_share_a_dataset_and_a_new_one_starts_at_its_beginning() {
     assert_eq!(job.rows(), 10);
     job.edit("[output]", "start = 'latest'\n[output]");
     job.load().expect(2).says(&["would skip the first records"]);
+}
+
+#[test]
+fn an_empty_topic_waits_for_the_records_that_give_its_columns() {
+    let broker = OurBroker::start();
+    fill(&broker, &["a1"], 3);
+    fill(&broker, &["a2"], 0);
+    let job = job_of(&broker, &["a*"], "# inferred\n[grouping]\n");
+    assert_has(
+        &job.load().expect(0).stderr,
+        "1 published, 1 with nothing to do",
+    );
+    assert_has(
+        &job.prints("check", &[]),
+        "raw_a2/data is created once its topic has records",
+    );
+    broker.produce("a2", 0, &events(0, 2, 10));
+    assert_eq!(json_lines(&job, "load", &[]).1[1]["rows"], 2);
 }
 
 #[test]

@@ -170,6 +170,7 @@ fn a_hook_that_hangs_is_killed_with_its_children_and_the_run_stays() {
     job.load()
         .expect(76)
         .says(&["cannot write the metrics to /nonexistent/job.prom"]);
+    assert_has(&run(&job, "check", &[]).1, "failed   metrics");
     job.edit("[metrics]\nfile", "#");
     job.load()
         .expect(76)
@@ -198,6 +199,15 @@ fn status_with_limits_is_a_monitoring_plugin() {
     verdict(&["--max-lag", "5", "--max-age", "1h"], 0, "| lag=5 age=");
     verdict(&["--max-lag", "4"], 2, "the lag of 5 offsets is above 4");
     verdict(&["--max-age", "1ms"], 2, "is older than 1ms");
+    assert_success(&broker.topics(&["delete", "t"]));
+    verdict(&["--max-lag", "5"], 2, "t-0: the topic no longer exists");
+    broker.create_topic("t", 1, &[]);
+    broker.add(&events(0, 3, 10));
+    verdict(
+        &["--max-lag", "5"],
+        2,
+        "t-0: the log no longer continues the dataset",
+    );
     job.edit(&broker.address, "no port");
     verdict(&["--max-lag", "5"], 2, "the lag is unknown");
 }

@@ -1,20 +1,19 @@
 //! Writes the result of a load as a text file for Prometheus' node exporter.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use loader_pipeline::error::Exit;
 
 use super::now_ms;
-use super::report::{DatasetResult, Summary};
+use super::report::Summary;
 use crate::failure::Failure;
 
-const JOB_SUCCESS: &str = "logferry_load_last_success_timestamp_seconds";
 const DATASET_SUCCESS: &str = "logferry_dataset_last_success_timestamp_seconds";
 
-/// Name and help of each gauge, in the file's order.
-const GAUGES: [(&str, &str); 9] = [
+/// Name and help of each gauge of the job, in the order of their values in [`samples`].
+const LOAD_GAUGES: [(&str, &str); 4] = [
     (
         "logferry_load_exit_code",
         "The exit code of the last load, before its hook.",
@@ -27,7 +26,13 @@ const GAUGES: [(&str, &str); 9] = [
         "logferry_load_duration_seconds",
         "The duration of the last load.",
     ),
-    (JOB_SUCCESS, "The end of the last load that exited with 0."),
+    (
+        "logferry_load_last_success_timestamp_seconds",
+        "The end of the last load that exited with 0.",
+    ),
+];
+/// The same for each dataset.
+const DATASET_GAUGES: [(&str, &str); 5] = [
     (
         "logferry_dataset_exit_code",
         "The dataset's own exit code in the last load.",
@@ -63,16 +68,32 @@ pub(super) fn write(
 ) -> Result<(), Failure> {
     let before = std::fs::read_to_string(file).unwrap_or_default();
     let text = render(&samples(&before, job, summary, exit, took));
-    // The exporter reads only files that end in `.prom`.
-    let beside = file.with_added_extension(format!("{}.tmp", std::process::id()));
+    let beside = beside(file);
     std::fs::write(&beside, text)
         .and_then(|()| std::fs::rename(&beside, file))
         .map_err(|error| {
             drop(std::fs::remove_file(&beside));
-            Failure::from(error)
-                .concerning(format!("cannot write the metrics to {}", file.display()))
-                .try_this("set `metrics.file` to a file in a directory that this user may write to")
+            unwritable(file, error)
         })
+}
+
+/// Checks that [`write`] can create its temporary file.
+pub(in crate::cli) fn probe(file: &Path) -> Result<(), Failure> {
+    let beside = beside(file);
+    std::fs::write(&beside, "")
+        .and_then(|()| std::fs::remove_file(&beside))
+        .map_err(|error| unwritable(file, error))
+}
+
+/// Returns a name that the exporter ignores, because it does not end in `.prom`.
+fn beside(file: &Path) -> PathBuf {
+    file.with_added_extension(format!("{}.tmp", std::process::id()))
+}
+
+fn unwritable(file: &Path, error: std::io::Error) -> Failure {
+    Failure::new(Exit::Usage, error)
+        .concerning(format!("cannot write the metrics to {}", file.display()))
+        .try_this("set `metrics.file` to a file in a directory that this user may write to")
 }
 
 fn samples(
@@ -95,45 +116,35 @@ fn samples(
         let value = value.or_else(|| before.get(&*key).map(|earlier| (*earlier).to_owned()));
         samples.insert(key, value.unwrap_or_else(|| "0".to_owned()));
     };
-    set(
-        "logferry_load_exit_code",
-        &of_job,
-        Some(exit.map_or(0, Exit::code).to_string()),
-    );
-    set(
-        "logferry_load_timestamp_seconds",
-        &of_job,
-        Some(now.clone()),
-    );
-    set(
-        "logferry_load_duration_seconds",
-        &of_job,
-        Some(format!("{:.3}", took.as_secs_f64())),
-    );
-    set(JOB_SUCCESS, &of_job, exit.is_none().then(|| now.clone()));
-    for DatasetResult {
-        dataset,
-        exit,
-        rows,
-        rejected,
-        bytes,
-        ..
-    } in &summary.datasets
-    {
-        let labels = format!("{of_job},dataset=\"{}\"", escaped(dataset));
-        set(
-            "logferry_dataset_exit_code",
-            &labels,
-            Some(exit.to_string()),
-        );
-        set("logferry_dataset_rows", &labels, Some(rows.to_string()));
-        set(
-            "logferry_dataset_rejected_records",
-            &labels,
-            Some(rejected.to_string()),
-        );
-        set("logferry_dataset_bytes", &labels, Some(bytes.to_string()));
-        set(DATASET_SUCCESS, &labels, (*exit == 0).then(|| now.clone()));
+    let of_load = [
+        exit.map_or(0, Exit::code).to_string(),
+        now.clone(),
+        format!("{:.3}", took.as_secs_f64()),
+    ];
+    let values = of_load
+        .into_iter()
+        .map(Some)
+        .chain([exit.is_none().then(|| now.clone())]);
+    LOAD_GAUGES
+        .iter()
+        .zip(values)
+        .for_each(|((name, _), value)| set(name, &of_job, value));
+    for result in &summary.datasets {
+        let labels = format!("{of_job},dataset=\"{}\"", escaped(&result.dataset));
+        let counts = [
+            result.exit.into(),
+            result.rows,
+            result.rejected,
+            result.bytes,
+        ]
+        .map(|count| Some(count.to_string()));
+        let values = counts
+            .into_iter()
+            .chain([(result.exit == 0).then(|| now.clone())]);
+        DATASET_GAUGES
+            .iter()
+            .zip(values)
+            .for_each(|((name, _), value)| set(name, &labels, value));
     }
     if summary.datasets.is_empty() {
         // The load failed before it knew its datasets, so all of them keep their times.
@@ -147,7 +158,7 @@ fn samples(
 
 fn render(samples: &Samples) -> String {
     let mut text = String::new();
-    for (name, help) in GAUGES {
+    for (name, help) in LOAD_GAUGES.into_iter().chain(DATASET_GAUGES) {
         text += &format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
         for (key, value) in samples
             .iter()

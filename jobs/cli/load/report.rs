@@ -71,16 +71,10 @@ impl Ended {
             loaded,
             registered,
         } = self;
-        let has_own_dataset = load.location != load.job.output.dataset;
         worst.add(
             loaded
                 .map(|loaded| loaded.exit())
-                .map_err(|error| match has_own_dataset {
-                    true => {
-                        Failure::from(error).concerning(format!("cannot load {}", load.location))
-                    }
-                    false => error.into(),
-                }),
+                .map_err(|error| super::naming(&load, error.into())),
         );
         worst.add_aside(registered.map(drop).map_err(|error| {
             Failure::from(error)

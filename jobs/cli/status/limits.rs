@@ -1,11 +1,13 @@
 //! `logferry status` as a plugin of Nagios and its relatives: a verdict in the first line and in the exit code.
 
 use clap::Args;
-use loader_pipeline::error::Exit;
+use loader_pipeline::error::{Error, Exit, chain};
 use loader_pipeline::quantity::Period;
-use loader_pipeline::status::{PartitionStatus, Status};
+use loader_pipeline::session::Session;
+use loader_pipeline::status::{Status, first_lag};
+use loader_pipeline::targets::{Target, at_source, has_begun};
 
-use crate::cli::out;
+use crate::cli::{load, out};
 use crate::failure::{Failure, Outcome};
 use crate::words::{counted, printable, time};
 
@@ -27,11 +29,20 @@ impl Limits {
     pub(super) const fn are_set(&self) -> bool {
         self.max_lag.is_some() || self.max_age.is_some()
     }
+
+    /// Judges the datasets that the next load would fill, and prints the verdict.
+    pub(super) async fn judge(&self, session: Result<Session, Failure>) -> Outcome {
+        let mut verdict = Verdict::new(self, load::now_ms());
+        if let Err(failure) = async { verdict.add_job(&session?).await }.await {
+            verdict.problems.push(failure.line());
+        }
+        verdict.print()
+    }
 }
 
 /// The comparison of all datasets with the limits.
 #[derive(Debug)]
-pub(super) struct Verdict<'a> {
+struct Verdict<'a> {
     limits: &'a Limits,
     now_ms: i64,
     datasets: usize,
@@ -41,7 +52,7 @@ pub(super) struct Verdict<'a> {
 }
 
 impl<'a> Verdict<'a> {
-    pub(super) const fn new(limits: &'a Limits, now_ms: i64) -> Self {
+    const fn new(limits: &'a Limits, now_ms: i64) -> Self {
         Self {
             limits,
             now_ms,
@@ -52,20 +63,52 @@ impl<'a> Verdict<'a> {
         }
     }
 
-    pub(super) fn add(&mut self, found: Result<Status, Failure>) {
-        self.datasets += 1;
-        match found {
-            Ok(status) => {
-                let problems = [self.age_problem(&status), self.lag_problem(&status)];
-                self.problems.extend(
-                    problems
-                        .iter()
-                        .flatten()
-                        .map(|problem| format!("{}: {problem}", status.location)),
-                );
-            }
-            Err(failure) => self.problems.push(failure.line()),
+    async fn add_job(&mut self, session: &Session) -> Result<(), Failure> {
+        let targets = at_source(session).await?;
+        self.problems.extend(
+            targets
+                .unmatched
+                .iter()
+                .map(|pattern| load::unmatched(pattern).line()),
+        );
+        for target in targets.found {
+            self.datasets += 1;
+            let problems = self
+                .problems_of(session, &target)
+                .await
+                .unwrap_or_else(|error| [Some(chain(&error)), None]);
+            self.problems.extend(
+                problems
+                    .iter()
+                    .flatten()
+                    .map(|problem| format!("{}: {problem}", target.location)),
+            );
         }
+        Ok(())
+    }
+
+    async fn problems_of(
+        &mut self,
+        session: &Session,
+        target: &Target,
+    ) -> Result<[Option<String>; 2], Error> {
+        match super::one(session, target).await {
+            // A new topic has no age before its first load.
+            Err(Error::NoDataset { .. })
+                if target.is_matched(session.job()) && has_begun(session).await? =>
+            {
+                let lag =
+                    first_lag(&session.client().await?, session.job(), &target.topics).await?;
+                Ok([self.excess(lag), None])
+            }
+            status => status.map(|status| [self.age_problem(&status), self.lag_problem(&status)]),
+        }
+    }
+
+    fn excess(&mut self, lag: i64) -> Option<String> {
+        self.most_lag = self.most_lag.max(lag);
+        let limit = self.limits.max_lag?;
+        (lag > limit).then(|| format!("the lag of {lag} offsets is above {limit}"))
     }
 
     fn age_problem(&mut self, status: &Status) -> Option<String> {
@@ -92,32 +135,23 @@ impl<'a> Verdict<'a> {
             .filter_map(|partition| partition.lag)
             .map(|lag| lag.max(0))
             .sum();
-        self.most_lag = self.most_lag.max(lag);
-        let limit = self.limits.max_lag?;
-        if let Some(error) = &status.source_error {
-            return Some(format!("the lag is unknown: {error}"));
-        }
-        if let Some(left) = status.unavailable.first() {
-            return Some(format!(
-                "the lag of {}-{} is unknown: {}",
-                left.topic, left.partition, left.reason
-            ));
-        }
-        let is_cut_off = |p: &&PartitionStatus| {
-            p.end
-                .is_some_and(|end| p.log_start > Some(end) || p.lag.is_some_and(|lag| lag < 0))
-        };
-        if let Some(partition) = status.partitions.iter().find(is_cut_off) {
-            return Some(format!(
-                "the log of {}-{} no longer continues the dataset",
-                partition.topic, partition.partition
-            ));
-        }
-        (lag > limit).then(|| format!("the lag of {lag} offsets is above {limit}"))
+        let stuck = status
+            .unavailable
+            .first()
+            .map(|stuck| format!("{}-{}: {}", stuck.topic, stuck.partition, stuck.reason));
+        let unknown = status
+            .source_error
+            .clone()
+            .or(stuck)
+            .filter(|_| self.limits.max_lag.is_some());
+        let excess = self.excess(lag);
+        unknown
+            .map(|cause| format!("the lag is unknown: {cause}"))
+            .or(excess)
     }
 
     /// Prints the verdict with performance data, then the further problems.
-    pub(super) fn print(&self) -> Outcome {
+    fn print(&self) -> Outcome {
         // A monitor takes everything after a bar for performance data.
         let mut problems = self
             .problems

@@ -32,6 +32,12 @@ pub enum Error {
         /// The suggested fix.
         remedy: String,
     },
+    /// One call cannot carry this many partitions.
+    #[error("{partitions} partitions with their columns exceed the 64 MiB of one call")]
+    TooLarge {
+        /// The number of partitions.
+        partitions: usize,
+    },
     /// The Metastore threw an exception.
     #[error("the Metastore refused {call}: {message}")]
     Refused {
@@ -52,6 +58,9 @@ impl Error {
             Self::Unreachable { .. } => "check `hive.metastore`, and that the Metastore is running",
             Self::NoResponse { .. } => {
                 "set `hive.principal` if the Metastore uses SASL, and only then; raise `hive.timeout` if it is slow"
+            }
+            Self::TooLarge { .. } => {
+                "register this run with `msck repair table`, and set `limits.max_offsets_per_partition` for smaller runs"
             }
             Self::Login { remedy, .. } => remedy,
             Self::Refused { .. } => {

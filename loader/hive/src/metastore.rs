@@ -10,10 +10,12 @@ use crate::thrift::{self, Reply, Struct, Value};
 
 /// The partitions that one call reads. Each comes with all of its columns.
 const PARTITIONS_PER_READ: usize = 100;
+/// The size limit of the columns in one request. A Metastore accepts 100 MiB by default.
+const MOST_REQUEST: usize = 64 << 20;
 
 /// A client for one command. Clones share connections.
 ///
-/// After a failure to connect or a timeout, all later calls fail at once with the same error, so that hundreds of
+/// After a failure to connect, all later calls fail at once with the same error, so that hundreds of
 /// tables do not wait one after another. Every method is cancel safe, but its change may still happen.
 #[derive(Debug, Clone)]
 pub struct Metastore(Arc<Pool>);
@@ -43,8 +45,7 @@ impl Pool {
                     idle().push(connection);
                     return Ok(reply);
                 }
-                Err(error) if connection.is_overdue() => return Err(give_up(error)),
-                Err(error) if is_new => return Err(error),
+                Err(error) if is_new || connection.is_overdue() => return Err(error),
                 // The Metastore may have closed the connection while it was idle.
                 Err(_) => {}
             }
@@ -128,12 +129,15 @@ impl Metastore {
         unless(1, self.call("create_table", only(table)).await).map(drop)
     }
 
-    /// Changes the types of these columns, or appends them. Existing partitions keep their own columns.
+    /// Changes the types of these columns, or appends them, in the table and its partitions. Hive cannot select a
+    /// field of a struct that a partition lacks.
     pub async fn set_columns(&self, table: &mut Table, columns: &[Column]) -> Result<(), Error> {
         let changed = table.with_columns(columns);
         self.call(
-            "alter_table",
-            named(&table.name).with(3, changed.fields.clone()),
+            "alter_table_with_cascade",
+            named(&table.name)
+                .with(3, changed.fields.clone())
+                .with(4, true),
         )
         .await?;
         *table = changed;
@@ -171,9 +175,15 @@ impl Metastore {
         table: &Table,
         partitions: &[Partition],
     ) -> Result<(), Error> {
+        let (storage, bytes) = table.storage();
+        if bytes.saturating_mul(partitions.len()) > MOST_REQUEST {
+            return Err(Error::TooLarge {
+                partitions: partitions.len(),
+            });
+        }
         let partitions: Vec<Struct> = partitions
             .iter()
-            .map(|partition| partition.to_thrift(table))
+            .map(|partition| partition.to_thrift(table, storage.clone()))
             .collect();
         let (if_not_exists, need_result) = (true, false);
         let request = named(&table.name)

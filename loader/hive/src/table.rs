@@ -193,6 +193,11 @@ impl Table {
             .is_some_and(|creator| creator == LOGFERRY)
     }
 
+    /// Returns the columns and formats that each partition repeats, and their size in bytes.
+    pub(crate) fn storage(&self) -> (Struct, usize) {
+        self.fields.child(STORAGE).encoded()
+    }
+
     /// Returns the table with these columns changed or appended. Positions and comments stay.
     pub(crate) fn with_columns(&self, changed: &[Column]) -> Self {
         let storage = self.fields.child(STORAGE);
@@ -239,15 +244,12 @@ impl Partition {
         }
     }
 
-    pub(crate) fn to_thrift(&self, table: &Table) -> Struct {
+    pub(crate) fn to_thrift(&self, table: &Table, storage: Struct) -> Struct {
         Struct::default()
             .with(VALUES, &*self.values)
             .with(2, &*table.name.database)
             .with(3, &*table.name.table)
-            .with(
-                PARTITION_STORAGE,
-                table.fields.child(STORAGE).with(LOCATION, &*self.location),
-            )
+            .with(PARTITION_STORAGE, storage.with(LOCATION, &*self.location))
             .with(7, BTreeMap::new())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::sync::Arc;
 
 const STRICT_VERSION: u32 = 0x8001_0000;
 const CALL: u32 = 1;
@@ -34,6 +35,8 @@ pub(crate) enum Value {
     Map([u8; 2], Vec<(Self, Self)>),
     /// A list or a set.
     Sequence([u8; 2], Vec<Self>),
+    /// Any value, as its type code and bytes that clones share.
+    Encoded(u8, Arc<[u8]>),
 }
 
 /// The fields of a struct, by id.
@@ -44,6 +47,18 @@ impl Struct {
     pub(crate) fn with(mut self, id: i16, value: impl Into<Value>) -> Self {
         self.0.insert(id, value.into());
         self
+    }
+
+    /// Returns the struct with fields that are cheap to clone but cannot be read, and their size in bytes.
+    pub(crate) fn encoded(self) -> (Self, usize) {
+        let mut size = 0;
+        let encode = |(id, value): (i16, Value)| {
+            let mut bytes = Vec::new();
+            value.write(&mut bytes);
+            size += bytes.len();
+            (id, Value::Encoded(value.code(), bytes.into()))
+        };
+        (Self(self.0.into_iter().map(encode).collect()), size)
     }
 
     /// Returns a text field. Like the other getters, it reads a missing field as empty.
@@ -90,7 +105,7 @@ impl Value {
 
     const fn code(&self) -> u8 {
         match self {
-            Self::Fixed(code, _) | Self::Sequence([code, _], _) => *code,
+            Self::Fixed(code, _) | Self::Encoded(code, _) | Self::Sequence([code, _], _) => *code,
             Self::Text(_) => TEXT,
             Self::Struct(_) => STRUCT,
             Self::Map(..) => MAP,
@@ -101,6 +116,7 @@ impl Value {
         let length = |length: usize| i32::try_from(length).unwrap_or(i32::MAX).to_be_bytes();
         match self {
             Self::Fixed(_, bytes) => out.extend(bytes),
+            Self::Encoded(_, bytes) => out.extend_from_slice(bytes),
             Self::Text(bytes) => out.extend(length(bytes.len()).iter().chain(bytes)),
             Self::Struct(fields) => {
                 for (id, value) in &fields.0 {

@@ -128,7 +128,7 @@ impl Engine {
 
 /// Orders tasks round-robin by partition, largest backlog first, so that a short time budget never starves a
 /// partition.
-fn in_turn(tasks: Vec<Task>) -> Vec<Task> {
+pub(crate) fn in_turn(tasks: Vec<Task>) -> Vec<Task> {
     let partition = |task: &Task| {
         let first = task.ranges.first();
         first.map(|range| (range.topic.clone(), range.partition))

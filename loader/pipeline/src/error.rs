@@ -99,6 +99,12 @@ pub enum Error {
         /// The topics.
         topics: Vec<TopicName>,
     },
+    /// A pattern matched a topic that has no records from which to infer columns.
+    #[error("{location} is created once its topic has records")]
+    NoRecords {
+        /// The location of the dataset.
+        location: String,
+    },
     /// There is no dataset at the path.
     #[error("there is no dataset at {location}")]
     NoDataset {
@@ -390,6 +396,7 @@ impl Error {
             | Self::Refused { .. }
             | Self::UnknownTopics { .. }
             | Self::NoDataset { .. }
+            | Self::NoRecords { .. }
             | Self::NoCommittedOffset { .. }
             | Self::WrongCluster { .. } => Exit::Usage,
             Self::OffsetsGone { .. } | Self::NotReloadable { .. } => Exit::OffsetsGone,
@@ -448,6 +455,7 @@ impl Error {
             Self::NoDataset { .. } => {
                 "check `output.dataset`; to create the dataset, run `logferry load JOB --create`"
             }
+            Self::NoRecords { .. } => "wait for records, or declare the columns in `[schema]`",
             Self::NoCommittedOffset { .. } => {
                 "commit an offset for every partition; if the takeover is done and the topic is new, remove `source.start`"
             }

@@ -19,8 +19,9 @@ use serde::{Deserialize, Serialize};
 pub use self::shape::Shape;
 use self::shape::is_same_location;
 use crate::commit::Place;
-use crate::commit::newest::{newest, read_manifest};
+use crate::commit::newest::{newest_if_any, read_manifest};
 use crate::commit::old_run::{self, is_removed};
+use crate::commit::prune::{Catalogue, PruneOptions, PruneReport, prune_listed};
 use crate::config::JobConfig;
 use crate::error::Error;
 use crate::failpoint::failpoint;
@@ -53,7 +54,7 @@ pub fn register<'a>(
         let Some(metastore) = session.metastore() else {
             return Ok(None);
         };
-        let Some(newest) = newest(place).await? else {
+        let Some(newest) = newest_if_any(place).await? else {
             return Ok(None);
         };
         failpoint!("hive.before_register");
@@ -63,6 +64,32 @@ pub fn register<'a>(
         let mut shown = ShownRuns::read(metastore.clone(), table).await?;
         shown.catch_up(place, newest.number).await?;
         Ok(Some(shown.changes))
+    })
+}
+
+/// Prunes a dataset. Each run leaves the job's table, if there is one, before it loses its data.
+///
+/// # Errors
+/// Same as [`crate::commit::prune::prune`]. A run keeps its data if the Metastore does not drop its partitions.
+pub fn prune<'a>(
+    session: &'a Session,
+    place: &'a Place,
+    options: PruneOptions,
+) -> BoxFuture<'a, Result<PruneReport, Error>> {
+    Box::pin(async move {
+        let mut shown = None;
+        if !options.dry_run
+            && session.metastore().is_some()
+            && let Some(newest) = newest_if_any(place).await?
+        {
+            shown = ShownRuns::of_existing(session, place, &newest).await?;
+        }
+        prune_listed(
+            place,
+            options,
+            shown.as_mut().map(|shown| shown as &mut dyn Catalogue),
+        )
+        .await
     })
 }
 
@@ -95,6 +122,9 @@ struct Compared {
     partitions: BTreeMap<u64, usize>,
 }
 
+/// The count of a run that could not be registered. No table has this many, so the next load tries again.
+const FAILED: usize = usize::MAX;
+
 /// A table and the names of its partitions.
 pub(crate) struct ShownRuns {
     metastore: Metastore,
@@ -103,8 +133,20 @@ pub(crate) struct ShownRuns {
     changes: Registered,
 }
 
+impl Catalogue for ShownRuns {
+    fn hide(&mut self, run: RunNumber) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            if let Some(names) = self.names.remove(&run) {
+                self.metastore.drop_partitions(&self.table, &names).await?;
+                self.changes.dropped += names.len();
+            }
+            Ok(())
+        })
+    }
+}
+
 impl ShownRuns {
-    /// Reads the job's table. Returns `None` if the job has none, or it does not exist yet.
+    /// Reads the job's table. Returns `None` unless it exists and shows this dataset.
     pub(crate) async fn of_existing(
         session: &Session,
         place: &Place,
@@ -113,10 +155,9 @@ impl ShownRuns {
         let Some(metastore) = session.metastore() else {
             return Ok(None);
         };
-        match Shape::of_run(session.job(), place, newest)?
-            .existing(metastore)
-            .await?
-        {
+        let shape = Shape::of_run(session.job(), place, newest)?;
+        let table = metastore.table(&shape.name).await?;
+        match table.filter(|table| is_same_location(&table.location(), &shape.location)) {
             Some(table) => Self::read(metastore.clone(), table).await.map(Some),
             None => Ok(None),
         }
@@ -144,15 +185,6 @@ impl ShownRuns {
         })
     }
 
-    /// Drops the partitions of a run.
-    pub(crate) async fn hide(&mut self, run: RunNumber) -> Result<(), Error> {
-        if let Some(names) = self.names.remove(&run) {
-            self.metastore.drop_partitions(&self.table, &names).await?;
-            self.changes.dropped += names.len();
-        }
-        Ok(())
-    }
-
     fn count(&self, run: RunNumber) -> usize {
         self.names.get(&run).map_or(0, Vec::len)
     }
@@ -163,15 +195,20 @@ impl ShownRuns {
         let before: Compared = stored
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
             .unwrap_or_default();
-        let (mut due, removed) = self.differences(place, &before).await?;
+        let (due, removed) = self.differences(place, &before).await?;
         for run in removed {
             self.remove(place, run).await?;
         }
-        due.retain(|run, _| *run <= newest);
-        let mut refused = BTreeMap::new();
+        let mut due: Vec<_> = due.into_iter().filter(|(run, _)| *run <= newest).collect();
+        // Runs that failed before go last, the smallest first, so that none of them blocks the others for good.
+        let has_failed = |run: &RunNumber| before.partitions.get(&run.0) == Some(&FAILED);
+        due.sort_by_key(|(run, directories)| has_failed(run).then_some(directories.len()));
+        let mut failed = BTreeMap::new();
         for (run, directories) in due {
             match self.show(place, run, &directories).await {
-                Err(error @ Error::Refused { .. }) => drop(refused.insert(run, error)),
+                Err(error @ (Error::Refused { .. } | Error::Hive(_))) => {
+                    drop(failed.insert(run, error));
+                }
                 shown => shown?,
             }
         }
@@ -182,17 +219,16 @@ impl ShownRuns {
         after
             .partitions
             .extend(self.names.iter().map(|(run, names)| (run.0, names.len())));
-        // No table has this many, so the next load compares these runs again.
         after
             .partitions
-            .extend(refused.keys().map(|run| (run.0, usize::MAX)));
+            .extend(failed.keys().map(|run| (run.0, FAILED)));
         let text = serde_json::to_vec(&after).unwrap_or_default();
         if after != before
             && let Err(error) = place.store.replace(&place.layout.hive(), text.into()).await
         {
             tracing::warn!(%error, "cannot record the state of the Hive table");
         }
-        refused.into_values().next().map_or(Ok(()), Err)
+        failed.into_values().next().map_or(Ok(()), Err)
     }
 
     /// Returns the published runs that may lack partitions, with their directories, and the removed runs that
@@ -281,7 +317,7 @@ impl ShownRuns {
     async fn remove(&mut self, place: &Place, run: RunNumber) -> Result<(), Error> {
         self.hide(run).await?;
         if is_removed(place, run).await? {
-            old_run::clear(place, run).await?;
+            old_run::clear_empty(place, run).await?;
         }
         Ok(())
     }

@@ -142,7 +142,10 @@ impl Load {
                 let (driver, staging) = self.begin(session, accepted).await?;
                 Box::pin(self.drive(driver, staging)).await
             };
-            run.await.map_err(|error| self.or_stopped(error))
+            match run.await {
+                Err(Error::NoRecords { .. }) => Ok(Outcome::Nothing(Vec::new())),
+                outcome => outcome.map_err(|error| self.or_stopped(error)),
+            }
         })
     }
 
@@ -242,7 +245,10 @@ impl Load {
         accepted: &'a Accepted,
     ) -> BoxFuture<'a, Result<Option<(Plan, String)>, Error>> {
         Box::pin(async move {
-            let (driver, mut staging) = self.begin(&self.own_session(), accepted).await?;
+            let (driver, mut staging) = match self.begin(&self.own_session(), accepted).await {
+                Err(Error::NoRecords { .. }) => return Ok(None),
+                begun => begun?,
+            };
             drop(staging.keep_lease());
             match self.stored_plan(&driver, &staging).await {
                 Ok((plan, _)) if plan.is_worth_publishing() => {

@@ -17,6 +17,7 @@ use self::source::Source;
 use crate::commit::assemble::Selection;
 use crate::commit::dataset::{Dataset, make_directories};
 use crate::commit::newest::{newest, newest_number};
+use crate::commit::prune::Catalogue as _;
 use crate::commit::publish::publish_as;
 use crate::commit::staging::Staging;
 use crate::commit::{Place, take_back};

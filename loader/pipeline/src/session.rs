@@ -92,10 +92,14 @@ impl Session {
     /// The number of datasets to load side by side. It exceeds the threads, because a load also waits.
     #[must_use]
     pub fn datasets_at_once(&self) -> usize {
+        let job = self.job();
+        // Each of a few named datasets has the whole machine for its budget.
+        if job.limits.time_budget.is_some() && !job.source.has_patterns() {
+            return 1;
+        }
         if self.is_on_yarn {
             return MOST_APPLICATIONS;
         }
-        let job = self.job();
         (4 * threads(job))
             .min(in_bytes(job.engine.memory) / MEMORY_OF_DRIVER)
             .max(1)

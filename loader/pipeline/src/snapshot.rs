@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::{
-    Client, EpochEnd, IsolationLevel, OffsetSpec, PartitionMetadata, TopicMetadata,
-};
+use broker_client::{Client, EpochEnd, IsolationLevel, ListedOffset, OffsetSpec, TopicMetadata};
 use futures::StreamExt as _;
 
 use crate::config::{Isolation, JobConfig, StartAt};
@@ -169,7 +167,7 @@ struct Asker<'a> {
 const EPOCHS_AT_ONCE: usize = 32;
 
 type Epochs = BTreeMap<i32, Result<Option<EpochEnd>, broker_client::Error>>;
-type Answers = BTreeMap<i32, Result<broker_client::ListedOffset, broker_client::Error>>;
+type Answers = BTreeMap<i32, Result<ListedOffset, broker_client::Error>>;
 
 impl Asker<'_> {
     async fn topic(&self, metadata: &TopicMetadata) -> Result<TopicSnapshot, Error> {
@@ -182,16 +180,13 @@ impl Asker<'_> {
             .map(|p| p.partition)
             .collect();
         let is_new = all.iter().all(|p| self.known(topic, *p).is_none());
-        if is_new && self.job.source.start.is_takeover() && led.len() < all.len() {
-            return Ok(waiting_for_leaders(metadata));
-        }
         let new: &[i32] = if is_new { &led } else { &[] };
 
         // Query starts before ends, or a deletion in between could put a start after its end. `log_ranges` is
         // not used because the epochs are needed.
         let mut earliest = self.list(topic, &led, OffsetSpec::Earliest).await?;
         let mut ends = self.list(topic, &led, OffsetSpec::Latest).await?;
-        let mut starts = self.starts(topic, new).await?;
+        let mut starts = self.starts(topic, new, &all).await?;
         let mut complete = match self.complete_at_ms {
             Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
             None => Answers::new(),
@@ -201,34 +196,27 @@ impl Asker<'_> {
         let compacted = is_compacted(self.client, topic).await?;
 
         let mut partitions = Vec::with_capacity(all.len());
-        for partition in all {
+        for &partition in &all {
             let offsets = match (ends.remove(&partition), earliest.remove(&partition)) {
-                (Some(Ok(end)), Some(Ok(first))) => {
-                    let previous_epoch = epochs.remove(&partition).transpose().map(Option::flatten);
-                    let start_at = starts.remove(&partition).transpose();
-                    let complete_until = complete.remove(&partition).transpose();
-                    match (previous_epoch, start_at, complete_until) {
-                        (Ok(previous_epoch), Ok(start_at), Ok(complete_until)) => Ok(LogOffsets {
-                            earliest: first.offset,
-                            end: end.offset,
-                            leader_epoch: end.leader_epoch.unwrap_or(-1),
-                            start_at: start_at.map(|at| at.unwrap_or(end.offset)),
-                            previous_epoch,
-                            complete_until: complete_until.map(|at| match at.offset {
-                                -1 => end.offset,
-                                offset => offset,
-                            }),
-                            bytes: sizes.get(&partition).copied(),
-                        }),
-                        (Err(error), ..) | (_, Err(error), _) | (.., Err(error)) => {
-                            Err(unplannable(error)?)
-                        }
+                (Some(end), Some(first)) => {
+                    let answers = LogAnswers {
+                        first,
+                        end,
+                        previous_epoch: epochs.remove(&partition).transpose().map(Option::flatten),
+                        start_at: starts.remove(&partition).transpose(),
+                        complete_until: complete.remove(&partition).transpose(),
+                    };
+                    match answers.offsets(sizes.get(&partition).copied()) {
+                        Ok(offsets) => Ok(offsets),
+                        Err(error) => Err(unplannable(error)?),
                     }
                 }
-                (Some(Err(error)), _) | (_, Some(Err(error))) => Err(unplannable(error)?),
                 (None, _) | (_, None) => Err("the partition has no leader".to_owned()),
             };
             partitions.push(PartitionSnapshot { partition, offsets });
+        }
+        if is_new && self.job.source.start.is_takeover() {
+            all_or_none(&mut partitions);
         }
         Ok(TopicSnapshot {
             topic: topic.clone(),
@@ -285,13 +273,15 @@ impl Asker<'_> {
         &self,
         topic: &TopicName,
         partitions: &[i32],
+        all: &[i32],
     ) -> Result<BTreeMap<i32, Result<Option<i64>, broker_client::Error>>, Error> {
         let spec = match &self.job.source.start {
+            _ if partitions.is_empty() => return Ok(BTreeMap::new()),
             StartAt::Earliest => OffsetSpec::Earliest,
             StartAt::Latest => OffsetSpec::Latest,
             StartAt::Time(time) => OffsetSpec::Timestamp(time.as_millisecond()),
             StartAt::Group(_) | StartAt::Connect(_) | StartAt::Offsets(_) => {
-                let offsets = takeover::offsets(self.client, self.job, topic, partitions).await?;
+                let offsets = takeover::offsets(self.client, self.job, topic, all).await?;
                 return Ok(offsets
                     .into_iter()
                     .map(|(p, offset)| (p, Ok(Some(offset))))
@@ -332,17 +322,51 @@ impl Asker<'_> {
     }
 }
 
-/// Leaves a whole topic out. A partition that missed the takeover would later start at its earliest offset.
-fn waiting_for_leaders(metadata: &TopicMetadata) -> TopicSnapshot {
-    let left_out = |partition: &PartitionMetadata| PartitionSnapshot {
-        partition: partition.partition,
-        offsets: Err("the takeover waits until every partition has a leader".to_owned()),
-    };
-    TopicSnapshot {
-        topic: metadata.name.clone(),
-        topic_id: metadata.topic_id,
-        compacted: false,
-        partitions: metadata.partitions.iter().map(left_out).collect(),
+/// The source's answers on one log.
+struct LogAnswers {
+    first: broker_client::Result<ListedOffset>,
+    end: broker_client::Result<ListedOffset>,
+    previous_epoch: broker_client::Result<Option<EpochEnd>>,
+    start_at: broker_client::Result<Option<Option<i64>>>,
+    complete_until: broker_client::Result<Option<ListedOffset>>,
+}
+
+impl LogAnswers {
+    fn offsets(self, bytes: Option<u64>) -> broker_client::Result<LogOffsets> {
+        let end = self.end?;
+        let or_end = |at: ListedOffset| {
+            if at.offset == -1 {
+                end.offset
+            } else {
+                at.offset
+            }
+        };
+        Ok(LogOffsets {
+            earliest: self.first?.offset,
+            end: end.offset,
+            leader_epoch: end.leader_epoch.unwrap_or(-1),
+            previous_epoch: self.previous_epoch?,
+            start_at: self.start_at?.map(|at| at.unwrap_or(end.offset)),
+            complete_until: self.complete_until?.map(or_end),
+            bytes,
+        })
+    }
+}
+
+/// Leaves every partition out if one is unavailable. A partition that missed its topic's takeover would later start
+/// at its earliest offset.
+fn all_or_none(partitions: &mut [PartitionSnapshot]) {
+    if partitions
+        .iter()
+        .any(|partition| partition.offsets.is_err())
+    {
+        for available in partitions
+            .iter_mut()
+            .filter(|partition| partition.offsets.is_ok())
+        {
+            available.offsets =
+                Err("the takeover waits until every partition has a leader".to_owned());
+        }
     }
 }
 
@@ -380,5 +404,35 @@ pub(crate) const fn isolation(isolation: Isolation) -> IsolationLevel {
     match isolation {
         Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
         Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_takeover_has_all_partitions_or_none() {
+        let log = LogOffsets {
+            earliest: 0,
+            end: 9,
+            leader_epoch: 0,
+            start_at: Some(5),
+            previous_epoch: None,
+            complete_until: None,
+            bytes: None,
+        };
+        for (second, available) in [(Ok(log), 2), (Err("no leader".to_owned()), 0)] {
+            let mut partitions = [(0, Ok(log)), (1, second)]
+                .map(|(partition, offsets)| PartitionSnapshot { partition, offsets });
+            all_or_none(&mut partitions);
+            assert_eq!(
+                partitions
+                    .iter()
+                    .filter(|partition| partition.offsets.is_ok())
+                    .count(),
+                available
+            );
+        }
     }
 }

@@ -17,6 +17,7 @@ use crate::config::JobConfig;
 use crate::error::Error;
 use crate::layout::{RunNumber, StagingLayout};
 use crate::manifest::{HourClaim, LeftOut, OffsetCounts, PartitionState, Rewound};
+use crate::plan::break_after;
 use crate::snapshot::{self, SourceSnapshot};
 use crate::untaken::Untaken;
 
@@ -49,7 +50,7 @@ pub struct Status {
     pub complete: Option<HourClaim>,
     /// Every partition that was ever loaded, and the source's partitions that were not.
     pub partitions: Vec<PartitionStatus>,
-    /// Partitions whose logs cannot be queried now.
+    /// Partitions whose logs cannot be queried, or no longer continue the dataset. Their lag means nothing.
     pub unavailable: Vec<LeftOut>,
     /// Runs that are active, or dead and waiting to be taken over.
     pub staging: Vec<StagingStatus>,
@@ -135,7 +136,7 @@ pub fn status<'a>(
             partitions,
             unavailable: source
                 .iter()
-                .flat_map(SourceSnapshot::unavailable)
+                .flat_map(|source| unavailable(states, source, continued))
                 .collect(),
             staging: staging(place).await?,
             source_error: source
@@ -143,6 +144,64 @@ pub fn status<'a>(
                 .err()
                 .map(|error| crate::error::chain(error)),
         })
+    })
+}
+
+fn unavailable(
+    states: &[PartitionState],
+    source: &SourceSnapshot,
+    continued: Option<&str>,
+) -> Vec<LeftOut> {
+    // A position in this cluster replaces the one in the cluster that it continues.
+    let mut known = BTreeMap::new();
+    for cluster in [continued, Some(&source.cluster_id)] {
+        let states = states
+            .iter()
+            .filter(|state| Some(state.key.cluster_id.as_str()) == cluster);
+        known.extend(states.map(|state| ((&state.key.topic, state.key.partition), state)));
+    }
+    let entry = |topic: &TopicName, partition, reason: &str| LeftOut {
+        topic: topic.clone(),
+        partition,
+        reason: reason.to_owned(),
+    };
+    let mut all: Vec<LeftOut> = source.unavailable().collect();
+    let gone = known
+        .keys()
+        .filter(|(topic, _)| source.missing.contains(topic));
+    all.extend(
+        gone.map(|(topic, partition)| entry(topic, *partition, "the topic no longer exists")),
+    );
+    for (topic, partition, log) in source.logs() {
+        if known
+            .get(&(&topic.topic, partition))
+            .is_some_and(|state| break_after(state, topic, log).is_some())
+        {
+            all.push(entry(
+                &topic.topic,
+                partition,
+                "the log no longer continues the dataset",
+            ));
+        }
+    }
+    all
+}
+
+/// Returns the offsets that a first load of these topics would read.
+///
+/// # Errors
+/// Fails if the source cannot be queried.
+pub fn first_lag<'a>(
+    client: &'a Client,
+    job: &'a JobConfig,
+    topics: &'a [TopicName],
+) -> BoxFuture<'a, Result<i64, Error>> {
+    Box::pin(async move {
+        let source = snapshot::take(client, job, topics, None, None).await?;
+        Ok(partitions(&[], Some(&source), None)
+            .iter()
+            .filter_map(|partition| partition.lag)
+            .sum())
     })
 }
 

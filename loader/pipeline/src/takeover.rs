@@ -19,7 +19,7 @@ type Offsets = BTreeMap<i32, i64>;
 
 const NEW_TOPIC: &str = "if the takeover is done and the topic is new, remove `source.start`";
 
-/// Returns the first offset of each of `partitions`, which are none or all of the topic's. A partition that is left
+/// Returns the first offset of each of `partitions`, which are all of the topic's. A partition that is left
 /// out starts at its earliest offset.
 pub(crate) async fn offsets(
     client: &Client,
@@ -28,7 +28,6 @@ pub(crate) async fn offsets(
     partitions: &[i32],
 ) -> Result<Offsets, Error> {
     let offsets = match &job.source.start {
-        _ if partitions.is_empty() => Offsets::new(),
         StartAt::Group(group) => of_group(client, group, topic, partitions).await?,
         StartAt::Connect(location) => connect::offsets(job, location, topic).await?,
         StartAt::Offsets(path) => file::offsets(path, topic, partitions).await?,

@@ -26,6 +26,19 @@ pub struct Target {
     pub topics: Vec<TopicName>,
 }
 
+impl Target {
+    /// Returns true if the dataset exists only because a pattern matched its topic.
+    #[must_use]
+    pub fn is_matched(&self, job: &JobConfig) -> bool {
+        is_matched(job, &self.topics)
+    }
+}
+
+pub(crate) fn is_matched(job: &JobConfig, topics: &[TopicName]) -> bool {
+    let is_named = |topic: &TopicName| job.source.topics.iter().any(|name| name == topic.as_str());
+    job.source.has_patterns() && job.output.dataset.contains(TOPIC) && !topics.iter().any(is_named)
+}
+
 /// The datasets that a load fills.
 #[derive(Debug, Clone)]
 pub struct Targets {
@@ -78,7 +91,7 @@ pub fn in_store(session: &Session) -> BoxFuture<'_, Result<Vec<Target>, Error>> 
         let selection = selection(job)?;
         let mut matched = BTreeSet::new();
         for topic in candidates(session).await? {
-            if selection.takes_name(&topic) && has_dataset(session, &topic).await? {
+            if selection.takes_name(&topic) && has_dataset(session, &topic).await?.unwrap_or(true) {
                 matched.insert(topic);
             }
         }
@@ -94,8 +107,12 @@ pub fn in_store(session: &Session) -> BoxFuture<'_, Result<Vec<Target>, Error>> 
 pub fn has_begun(session: &Session) -> BoxFuture<'_, Result<bool, Error>> {
     Box::pin(async move {
         let selection = selection(session.job())?;
-        for topic in candidates(session).await? {
-            if selection.takes_name(&topic) && has_dataset(session, &topic).await? {
+        let candidates = match candidates(session).await {
+            Err(Error::Store(loader_store::Error::PermissionDenied { .. })) => Vec::new(),
+            listed => listed?,
+        };
+        for topic in candidates {
+            if selection.takes_name(&topic) && has_dataset(session, &topic).await? == Some(true) {
                 return Ok(true);
             }
         }
@@ -190,14 +207,14 @@ fn topic_in(template: &str, name: &str) -> Option<TopicName> {
     (template.replace(TOPIC, topic) == name).then(|| topic.parse().ok())?
 }
 
-/// Returns true unless the topic's dataset is certainly missing. The command itself reports an unreadable one.
-async fn has_dataset(session: &Session, topic: &TopicName) -> Result<bool, Error> {
+/// Looks for the topic's dataset. Returns `None` if this user may not look.
+async fn has_dataset(session: &Session, topic: &TopicName) -> Result<Option<bool>, Error> {
     let Ok(place) = session.place(&location(session.job(), topic)).await else {
-        return Ok(false);
+        return Ok(Some(false));
     };
     match place.store.stat(&place.layout.dataset()).await {
-        Err(loader_store::Error::PermissionDenied { .. }) => Ok(true),
-        found => Ok(found?.is_some()),
+        Err(loader_store::Error::PermissionDenied { .. }) => Ok(None),
+        found => Ok(Some(found?.is_some())),
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) mod failures;
 mod output;
 mod submit;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -27,7 +27,7 @@ use crate::commit::staging::fenced_if_gone;
 use crate::commit::steps;
 use crate::commit::trash::delete_or_leave;
 use crate::config::JobConfig;
-use crate::engine::Engine;
+use crate::engine::{Engine, in_turn};
 use crate::error::{Error, Exit};
 use crate::plan::Task;
 use crate::task::TaskContext;
@@ -62,10 +62,21 @@ pub(crate) fn check(job: &JobConfig) -> Result<(), Error> {
             "use `password_file`, and list the file in `yarn.files`",
         );
     }
+    if job
+        .source
+        .sasl
+        .as_ref()
+        .is_some_and(|sasl| sasl.token_command.is_some())
+    {
+        return refuse(
+            "a plan never contains `source.sasl.token_command`",
+            "use `token_file`, and list the file in `yarn.files`",
+        );
+    }
     Ok(())
 }
 
-/// Runs `tasks` until all are done or the engine's deadline passes. No application is left running, unless the
+/// Runs `tasks` until all are done, or those that began before the engine's deadline. No application is left running, unless the
 /// future is dropped or the cluster does not respond.
 pub(crate) async fn run(
     job: &JobConfig,
@@ -74,9 +85,10 @@ pub(crate) async fn run(
     tasks: Vec<Task>,
     interrupted: impl Future<Output = Error> + Send,
 ) -> Result<(), Error> {
-    if tasks.is_empty() {
+    if tasks.is_empty() || is_past(engine.deadline) {
         return Ok(());
     }
+    let tasks = in_turn(tasks);
     let scratch = context.place.layout.yarn(&context.staging);
     let mut interrupted = std::pin::pin!(interrupted);
     let result = async {
@@ -94,12 +106,19 @@ pub(crate) async fn run(
             followed = watch.follow(&mut application, engine.deadline) => followed,
             error = &mut interrupted => Err(error),
         };
-        application.end().await;
+        // MapReduce leaves its own files, with the copies of `yarn.files`, if its master was killed.
+        if let Some(files) = application.end().await {
+            delete_or_leave(&context.place, &files).await;
+        }
         result
     }
     .await;
     delete_or_leave(&context.place, &scratch).await;
     result
+}
+
+fn is_past(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|deadline| Instant::now() >= deadline)
 }
 
 /// Stores the job's input: one line per task, and this very build, because another one might write other bytes.
@@ -154,6 +173,7 @@ impl Watch<'_> {
         let progress = &self.context.progress;
         let mut looks = tokio::time::interval(LOOK_EVERY);
         looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut begun_in_time = None;
         while !self.open.is_empty() {
             tokio::select! {
                 event = application.next() => match event {
@@ -165,8 +185,8 @@ impl Watch<'_> {
                     }
                 },
                 _ = looks.tick() => {
-                    self.look().await?;
-                    if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                    let running = self.look().await?;
+                    if is_past(deadline) && begun_in_time.get_or_insert_with(|| running.clone()).is_disjoint(&running) {
                         return Ok(());
                     }
                 }
@@ -178,24 +198,28 @@ impl Watch<'_> {
         Ok(())
     }
 
-    /// Reports finished tasks and failed attempts. Fails if an attempt met a fault that no retry can mend.
-    async fn look(&mut self) -> Result<(), Error> {
+    /// Reports finished tasks and failed attempts. Returns the tasks that have begun and are not done.
+    /// Fails if an attempt met a fault that no retry can mend.
+    async fn look(&mut self) -> Result<BTreeSet<u32>, Error> {
         let TaskContext {
             place,
             staging,
             progress,
             ..
         } = self.context;
+        let mut running = BTreeSet::new();
         for begun in place.store.list(&staging.tasks()).await? {
-            let number = begun
+            let Some(number) = begun
                 .name()
                 .parse()
                 .ok()
-                .filter(|number| self.open.contains_key(number));
-            if let Some(number) = number
-                && place.store.stat(&staging.done(number)).await?.is_some()
-                && let Some(task) = self.open.remove(&number)
-            {
+                .filter(|number| self.open.contains_key(number))
+            else {
+                continue;
+            };
+            if place.store.stat(&staging.done(number)).await?.is_none() {
+                running.insert(number);
+            } else if let Some(task) = self.open.remove(&number) {
                 progress.advanced(
                     task.ranges
                         .iter()
@@ -215,7 +239,7 @@ impl Watch<'_> {
             progress.attempt_failed(&note.to_string());
             self.last_note = Some(note);
         }
-        Ok(())
+        Ok(running)
     }
 
     /// Explains why the job ended with tasks undone.

@@ -146,6 +146,20 @@ fn runs_leave_the_table_before_their_data_goes(metastore: &Metastore) {
     wake(paused).expect(0);
     shown.assert_in_step(9);
 
+    // A stray marker hides a run, but a load deletes no file because of it.
+    let marker = Path::new(&shown.job.dataset).join("run=000006/_rewound.json");
+    let files = crate::harness::files_below(marker.parent().unwrap()).len();
+    fs::write(&marker, "").unwrap();
+    shown.ask("drop-partition", &[shown.partitions().last().unwrap()]);
+    assert_eq!(shown.job.load().expect(0).json["hive"]["dropped"], 2);
+    fs::remove_file(&marker).unwrap();
+    assert_eq!(
+        crate::harness::files_below(marker.parent().unwrap()).len(),
+        files
+    );
+    fs::remove_file(Path::new(&shown.job.dataset).join(".logferry/hive")).unwrap();
+    assert_eq!(shown.job.load().expect(0).json["hive"]["added"], 3);
+
     // Without the job file, a prune does not know the table.
     let mut prune = crate::harness::logferry();
     Loaded::from(
@@ -155,8 +169,8 @@ fn runs_leave_the_table_before_their_data_goes(metastore: &Metastore) {
             .unwrap(),
     )
     .expect(0);
-    assert_eq!(shown.job.load().expect(0).json["hive"]["dropped"], 6);
-    shown.assert_in_step(6);
+    assert_eq!(shown.job.load().expect(0).json["hive"]["dropped"], 9);
+    shown.assert_in_step(3);
 }
 
 fn columns_are_added_and_other_shapes_refused(metastore: &Metastore) {
@@ -214,7 +228,7 @@ fn somebody_elses_partition_is_kept_only_if_it_is_right(metastore: &Metastore) {
         shown.add().load_killed_at("hive.before_add=return(kill)");
         let files = shown.job.prints("files", &["--since-run", run]);
         let directory = files.lines().next().unwrap().rsplit_once('/').unwrap().0;
-        let name = &directory[directory.find("run=").unwrap()..];
+        let name = directory.split_at(directory.find("run=").unwrap()).1;
         let values = name
             .split('/')
             .map(|key| key.split_once('=').unwrap().1)

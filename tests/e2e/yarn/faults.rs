@@ -1,5 +1,7 @@
 //! Kills every part of a load on YARN in turn.
 
+#![expect(clippy::print_stdout, reason = "long tests print their figures")]
+
 use std::process::Child;
 use std::time::Instant;
 
@@ -27,6 +29,23 @@ impl Site<'_> {
         };
         wait_until(PATIENCE, find).unwrap();
         (load, task.unwrap())
+    }
+
+    /// Like [`Self::caught`], once the task has created its directory.
+    fn caught_loading(&self, job: &Job) -> (Child, Contained) {
+        let (load, task) = self.caught(job);
+        let staging = format!("{}/.logferry/staging", self.path(job));
+        while !self
+            .hdfs
+            .dfs(&["-ls", "-R", &staging])
+            .unwrap()
+            .contains("/tasks/0")
+        {
+            send(task.pid, Signal::CONT).unwrap();
+            crate::harness::pause(std::time::Duration::from_millis(20));
+            send(task.pid, Signal::STOP).unwrap();
+        }
+        (load, task)
     }
 
     fn newest_application(&self) -> (String, String) {
@@ -82,6 +101,13 @@ fn each_part_is_killed(hdfs: &Hdfs, kdc: Option<&Kdc>) {
     ended(load)
         .expect(69)
         .says(&["ended before its tasks were done", "KILLED"]);
+    let id = site.newest_application().0.replace("application", "job");
+    assert!(
+        !hdfs
+            .dfs(&["-ls", "-R", "/tmp/staging"])
+            .unwrap()
+            .contains(&format!(".staging/{id}"))
+    );
     site.assert_tidy(&job);
     site.wait_idle();
     ended(start(&job)).expect(0);
@@ -117,7 +143,7 @@ fn long_yarn_secure() {
 }
 
 #[test]
-#[ignore = "nine applications: tests/long yarn_mistakes"]
+#[ignore = "ten applications: tests/long yarn_mistakes"]
 fn long_yarn_mistakes() {
     let mut site = Site::start(test_support::hdfs(), None, 2, RECORDS);
     another_job_reads_splits(&site, RECORDS);
@@ -157,6 +183,21 @@ fn long_yarn_mistakes() {
     site.wait_idle();
     job.load().expect(0);
     site.assert_complete(&job);
+
+    // The budget ends while the first task runs, and the second cannot start beside it.
+    let job = site.job("properties = { 'mapreduce.job.running.map.limit' = '1', 'mapreduce.map.speculative' = 'false' }");
+    job.edit("[limits]", "[limits]\ntime_budget = '60s'");
+    let (load, task) = site.caught_loading(&job);
+    crate::harness::pause(std::time::Duration::from_secs(60));
+    send(task.pid, Signal::CONT).unwrap();
+    let load = ended(load);
+    // The second task may still finish while the application is being killed.
+    assert!(
+        [(76, RECORDS), (0, 2 * RECORDS)].contains(&(load.code, job.rows())),
+        "{}",
+        load.stderr
+    );
+    site.wait_idle();
 
     let job = site.job("");
     let (load, _) = site.caught(&job);

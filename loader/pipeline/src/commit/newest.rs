@@ -3,8 +3,10 @@
 //! Planning, `status` and `verify --newest` must not read every run: they cost one listing and one or two
 //! manifests. `tests/shape.rs` counts the calls, and the `many_runs` example builds a dataset to measure.
 
+use futures::future::BoxFuture;
 use loader_store::StorePath;
 
+use super::dataset::Dataset;
 use super::{Place, steps};
 use crate::error::Error;
 use crate::layout::RunNumber;
@@ -120,6 +122,19 @@ pub async fn newest(place: &Place) -> Result<Option<Manifest>, Error> {
         Some(number) => read_manifest(place, number).await.map(Some),
         None => Ok(None),
     }
+}
+
+/// Returns the newest run, or `None` if there is none or no dataset.
+///
+/// # Errors
+/// See [`newest`].
+pub fn newest_if_any(place: &Place) -> BoxFuture<'_, Result<Option<Manifest>, Error>> {
+    Box::pin(async move {
+        match Dataset::read(place).await? {
+            Some(_) => newest(place).await,
+            None => Ok(None),
+        }
+    })
 }
 
 /// The manifest of one run.

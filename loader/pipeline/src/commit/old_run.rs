@@ -23,9 +23,26 @@ pub(crate) async fn is_removed(place: &Place, number: RunNumber) -> Result<bool,
     Ok(is_there(place, &run.join(PRUNED)).await? || is_there(place, &run.join(REWOUND)).await?)
 }
 
-/// Deletes the remaining data of a run for which [`is_removed`] holds.
-pub(crate) async fn clear(place: &Place, number: RunNumber) -> Result<(), Error> {
-    OldRun::look(place, number).await?.delete_data().await
+/// Deletes those directories of a run that contain no file at any depth, so it cannot lose data.
+pub(crate) async fn clear_empty(place: &Place, number: RunNumber) -> Result<(), Error> {
+    for top in OldRun::look(place, number)
+        .await?
+        .data()
+        .filter(|entry| entry.is_directory())
+    {
+        let mut open = vec![top.clone()];
+        while let Some(directory) = open.pop_if(|entry| entry.is_directory()) {
+            match place.store.list(&directory.path).await {
+                // A prune was faster.
+                Err(loader_store::Error::NotFound { .. }) => {}
+                listed => open.extend(listed?),
+            }
+        }
+        if open.is_empty() {
+            throw_away(place, &top.path).await?;
+        }
+    }
+    Ok(())
 }
 
 /// A listing of a run other than the newest.

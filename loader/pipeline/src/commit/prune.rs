@@ -22,12 +22,10 @@ use super::old_run::OldRun;
 use super::take_back::{self, is_taken_back};
 use super::trash::empty_trash;
 use crate::error::Error;
-use crate::hive::ShownRuns;
 use crate::layout::{MANIFEST, PRUNED, REWOUND, RunNumber};
 use crate::manifest::{Manifest, RunRef};
 use crate::plan::BUILD;
 use crate::sealed::{self, Document};
-use crate::session::Session;
 
 /// `_pruned.json`: the run's data was deleted on purpose.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,17 +122,20 @@ pub struct PruneReport {
 /// [`Error::NoDataset`] or any store error. If the newest run is invalid, nothing is deleted. An invalid old
 /// run stops the prune after the runs before it.
 pub fn prune(place: &Place, options: PruneOptions) -> BoxFuture<'_, Result<PruneReport, Error>> {
-    prune_shown(place, options, None)
+    prune_listed(place, options, None)
 }
 
-/// [`prune`] for a dataset that a Hive table may show. Each run leaves the table before it loses its data.
-///
-/// # Errors
-/// Same as [`prune`]. A run keeps its data if the Metastore does not drop its partitions.
-pub fn prune_shown<'a>(
+/// A catalogue that lists runs for their readers.
+pub(crate) trait Catalogue: Send {
+    /// Removes a run from the list.
+    fn hide(&mut self, run: RunNumber) -> BoxFuture<'_, Result<(), Error>>;
+}
+
+/// [`prune`], in which a run keeps its data until the catalogue has hidden it.
+pub(crate) fn prune_listed<'a>(
     place: &'a Place,
     options: PruneOptions,
-    session: Option<&'a Session>,
+    mut catalogue: Option<&'a mut dyn Catalogue>,
 ) -> BoxFuture<'a, Result<PruneReport, Error>> {
     Box::pin(async move {
         Dataset::require(place).await?;
@@ -151,10 +152,6 @@ pub fn prune_shown<'a>(
             empty_trash(place).await;
             take_back::finish(place, &newest).await?;
             store_time_ms(place).await?
-        };
-        let mut table = match session.filter(|_| !options.dry_run) {
-            Some(session) => ShownRuns::of_existing(session, place, &newest).await?,
-            None => None,
         };
         let kept_from = match options.keep {
             Keep::Runs(count) => oldest_kept(place, &numbers, count).await?,
@@ -181,8 +178,8 @@ pub fn prune_shown<'a>(
             if !options.dry_run {
                 // An existing marker must be valid and belong to this run.
                 PrunedRun::read(place, &manifest).await?;
-                if let Some(table) = &mut table {
-                    table.hide(*number).await?;
+                if let Some(catalogue) = &mut catalogue {
+                    catalogue.hide(*number).await?;
                 }
                 run.mark(PRUNED, sealed::seal(&gone)?).await?;
                 run.delete_data().await?;

@@ -91,6 +91,17 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
             "`yarn.memory` is less than 512MiB",
         );
     }
+    let dataset = &job.output.dataset;
+    check(
+        !job.source.has_patterns() || !dataset.replace(TOPIC, "").contains(['{', '}']),
+        "`output.dataset` has braces other than {topic}",
+    );
+    if let Some(metrics) = &job.metrics {
+        check(
+            metrics.file.file_name().is_some(),
+            "`metrics.file` does not name a file",
+        );
+    }
     if let Some(hooks) = &job.hooks {
         check(hooks.timeout.as_ms() > 0, "`hooks.timeout` is 0");
     }

@@ -8,7 +8,7 @@ use crate::commit::Place;
 use crate::commit::dataset::{Dataset, LAYOUT, make_directories};
 use crate::commit::newest::{newest, newest_number, read_manifest};
 use crate::commit::staging::Staging;
-use crate::error::Error;
+use crate::error::{Error, Exit};
 use crate::failpoint::failpoint;
 use crate::infer::{Pinned, Survey};
 use crate::layout::{RunNumber, StagingLayout};
@@ -16,6 +16,7 @@ use crate::manifest::Manifest;
 use crate::plan::{Plan, PlanRequest, plan};
 use crate::schema::{TableSchema, check_change};
 use crate::schemas::Schemas;
+use crate::targets::is_matched;
 use crate::{claims, infer, skip, snapshot};
 
 /// The maximum planning attempts while other runs keep publishing first.
@@ -39,7 +40,19 @@ impl Load {
     pub(super) async fn new_dataset(&self, client: &Client) -> Result<Dataset, Error> {
         let snapshot = snapshot::take(client, &self.job, &self.topics, None, None).await?;
         let snapshot = snapshot.without_missing()?;
-        let schema = infer::first_columns(client, &self.job, &self.topics, &snapshot).await?;
+        let is_empty = snapshot.logs().all(|(.., log)| log.earliest == log.end);
+        let schema = match infer::first_columns(client, &self.job, &self.topics, &snapshot).await {
+            Err(error)
+                if is_empty
+                    && error.exit() == Exit::Usage
+                    && is_matched(&self.job, &self.topics) =>
+            {
+                return Err(Error::NoRecords {
+                    location: self.location.clone(),
+                });
+            }
+            schema => schema?,
+        };
         self.check(&schema)?;
         Ok(Dataset {
             uuid: Uuid::new_v4(),

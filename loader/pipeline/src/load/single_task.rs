@@ -56,7 +56,7 @@ impl SingleTask {
     /// Runs one task, unless it is done. If its load is waiting, it learns the reason of a failure.
     ///
     /// # Errors
-    /// [`Error::Config`] if the plan has no such task; otherwise the same as a task within a load.
+    /// [`Error::Refused`] if the plan has no such task; otherwise the same as a task within a load.
     pub fn run<'a>(
         &'a self,
         plan_location: &'a str,
@@ -92,10 +92,10 @@ impl SingleTask {
             plan => Arc::new(plan?),
         };
         let Some(work) = plan.tasks.iter().find(|t| t.task == task) else {
-            return Err(config(format!(
-                "the plan has {} tasks; there is no task {task}",
-                plan.tasks.len()
-            )));
+            return Err(Error::Refused {
+                problem: format!("the plan has no task {task}"),
+                remedy: "pass a line that `logferry load JOB --plan-only` has printed".to_owned(),
+            });
         };
         if place.store.stat(&staging.done(task)).await?.is_some() {
             return Ok(());

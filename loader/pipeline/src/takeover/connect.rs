@@ -77,6 +77,16 @@ async fn walk(
         while let Some(entries) = listings.try_next().await? {
             for entry in entries {
                 match entry.is_directory() {
+                    // A listing shows a link to a local directory as a file.
+                    false
+                        if !entry.name().contains('+')
+                            && store
+                                .stat(&entry.path)
+                                .await?
+                                .is_some_and(|to| to.is_directory()) =>
+                    {
+                        level.push(entry.path);
+                    }
                     false => visit(&entry),
                     true if entry.name().starts_with('.') => {}
                     true => level.push(entry.path),
@@ -89,7 +99,9 @@ async fn walk(
 
 /// Returns the partition and the offset after a committed file of the topic.
 fn position(topic: &TopicName, name: &str) -> Option<(i32, i64)> {
-    let numbers = name
+    // `hdfs dfs -put` adds this to an unfinished copy.
+    let numbers = Some(name)
+        .filter(|name| !name.ends_with("._COPYING_"))?
         .strip_prefix(topic.as_str())?
         .strip_prefix('+')?
         .split('.')
@@ -118,6 +130,7 @@ mod tests {
             (".web.clicks+0+5+7.avro.crc", None),
             ("web.clicks+0+7+5.avro", None),
             ("web.clicks+0+5.avro", None),
+            ("web.clicks+0+5+7.avro._COPYING_", None),
             ("web.clicks+0+0+9223372036854775807.avro", None),
         ] {
             assert_eq!(position(&topic, name), expected, "{name}");

@@ -1,5 +1,7 @@
 //! Reads the log of Hadoop's streaming client: the job's id, failed attempts, and the reason that it ended.
 
+use loader_store::StorePath;
+
 use crate::error::{Error, Exit};
 
 /// A line of the client that the operator should see.
@@ -18,6 +20,9 @@ pub(super) struct Output {
     job: Option<String>,
     is_accepted: bool,
     has_ended: bool,
+    has_succeeded: bool,
+    /// MapReduce's directory for the job, which Hadoop 3 logs.
+    directory: Option<String>,
     /// A failed attempt whose reason follows in the next line.
     failed_attempt: Option<String>,
     last_attempt: Option<String>,
@@ -51,7 +56,9 @@ impl Output {
         } else if let Some(state) = after(line, " failed with state ") {
             (self.has_ended, self.reason) = (true, Some(state.to_owned()));
         } else if line.ends_with(" completed successfully") {
-            self.has_ended = true;
+            (self.has_ended, self.has_succeeded) = (true, true);
+        } else if let Some(directory) = after(line, "Disabling Erasure Coding for path:") {
+            self.directory = Some(directory.to_owned());
         } else if let Some(error) = after(line, "Error Launching job :")
             .or_else(|| after(line, "Exception in thread \"main\""))
         {
@@ -79,6 +86,12 @@ impl Output {
         self.job
             .as_deref()
             .filter(|_| !self.has_ended && !is_refused)
+    }
+
+    /// Returns MapReduce's directory for a job that did not succeed. Its name is the job's id.
+    pub(super) fn leftovers(&self) -> Option<StorePath> {
+        let directory = StorePath::new(self.directory.clone()?).ok()?;
+        (!self.has_succeeded && Some(directory.name()) == self.job.as_deref()).then_some(directory)
     }
 
     /// Returns true if the job failed because a task used up its attempts.

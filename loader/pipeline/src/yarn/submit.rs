@@ -5,6 +5,7 @@ use std::os::fd::OwnedFd;
 use std::process::Stdio;
 use std::time::Duration;
 
+use loader_store::StorePath;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Split};
 use tokio::net::unix::pipe::Receiver;
@@ -105,8 +106,9 @@ impl Application {
         &self.output
     }
 
-    /// Ends the client, then kills the job if it may still be running.
-    pub(super) async fn end(mut self) {
+    /// Ends the client, then kills the job if it may still be running. Returns MapReduce's directory for the job,
+    /// unless the job may still need it or has succeeded.
+    pub(super) async fn end(mut self) -> Option<StorePath> {
         if let Some(group) = self
             .client
             .id()
@@ -117,15 +119,16 @@ impl Application {
         }
         // The client may have submitted the job in its last moment.
         while self.next().await.is_some() {}
-        let Some(job) = self.output.running_job() else {
-            return;
-        };
-        let killed = tokio::time::timeout(KILL_PATIENCE, self.kill.arg(job).output()).await;
-        if !matches!(killed, Ok(Ok(output)) if output.status.success()) {
-            tracing::warn!(
-                "cannot kill {job}; its tasks do no harm, and `mapred job -kill {job}` ends them"
-            );
+        if let Some(job) = self.output.running_job() {
+            let killed = tokio::time::timeout(KILL_PATIENCE, self.kill.arg(job).output()).await;
+            if !matches!(killed, Ok(Ok(output)) if output.status.success()) {
+                tracing::warn!(
+                    "cannot kill {job}; its tasks do no harm, and `mapred job -kill {job}` ends them"
+                );
+                return None;
+            }
         }
+        self.output.leftovers()
     }
 }
 
