@@ -17,7 +17,8 @@ use loader_pipeline::targets::{Target, at_source};
 use loader_store::Patience;
 use serde::Serialize;
 
-use super::{load, out};
+use super::load::{self, On};
+use super::out;
 use crate::config;
 use crate::failure::{Failure, Outcome, Worst};
 use crate::words::{counted, printable};
@@ -33,6 +34,9 @@ pub(super) struct Check {
     /// The interval between loads, which the topics' retention must outlast.
     #[arg(long, value_name = "PERIOD", default_value = "1h")]
     every: Period,
+    /// The place where the tasks will run [default: yarn if the job has `[yarn]`].
+    #[arg(long, value_name = "ENGINE")]
+    on: Option<On>,
     /// Print each finding as a line of JSON.
     #[arg(long)]
     json: bool,
@@ -119,7 +123,12 @@ impl Check {
                 plan(&session, target, &mut findings).await;
             }
         }
-        findings.add("yarn", yarn(&session).await);
+        if self
+            .on
+            .map_or_else(|| job.yarn.is_some(), |on| on == On::Yarn)
+        {
+            findings.add("yarn", yarn(&session).await);
+        }
         if let Some(MetricsConfig { file }) = &job.metrics {
             let probed = load::metrics::probe(file);
             findings.add(
@@ -193,11 +202,9 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
     }
 }
 
-/// Runs the YARN client of a job that has `[yarn]`.
+/// Runs YARN's client.
 async fn yarn(session: &Session) -> Result<Found, Failure> {
-    let Some(yarn) = &session.job().yarn else {
-        return Ok(Found::Unused);
-    };
+    let yarn = session.job().yarn.clone().unwrap_or_default();
     session.clone().on_yarn()?;
     if let Some(missing) = yarn
         .files

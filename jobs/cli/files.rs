@@ -7,9 +7,10 @@ use loader_pipeline::error::Exit;
 use loader_pipeline::history::{RunState, Runs};
 use loader_pipeline::layout::RunNumber;
 use loader_pipeline::manifest::{FileKind, PublishedFile};
+use loader_pipeline::targets::TOPIC;
 use serde::Serialize;
 
-use super::dataset::Datasets;
+use super::dataset::{Datasets, Opened};
 use super::out::Out;
 use super::rewind::run_number;
 use crate::failure::{Failure, Outcome, Worst};
@@ -22,6 +23,9 @@ pub(super) struct Files {
     /// List only the runs after this one. Exits with 66 if it was rewound, or if a later run was pruned.
     #[arg(long, value_name = "RUN", value_parser = run_number)]
     since_run: Option<RunNumber>,
+    /// Topic of the dataset, if the job has one dataset per topic.
+    #[arg(long, conflicts_with = "dataset")]
+    topic: Option<String>,
     /// List the files of rejected records instead.
     #[arg(long)]
     rejected: bool,
@@ -31,7 +35,8 @@ pub(super) struct Files {
 }
 
 #[derive(Debug, Serialize)]
-struct File {
+struct File<'a> {
+    dataset: &'a str,
     run: RunNumber,
     path: String,
     rows: u64,
@@ -40,12 +45,25 @@ struct File {
 
 impl Files {
     pub(super) async fn run(self) -> Outcome {
-        let places = self.datasets.open().await?.places;
+        let Opened {
+            session,
+            mut places,
+        } = self.datasets.open().await?;
+        if let Some((topic, session)) = self.topic.as_ref().zip(session) {
+            let template = &session.job().output.dataset;
+            places.retain(|(location, _)| {
+                location != template && *location == template.replace(TOPIC, topic)
+            });
+            if places.is_empty() {
+                return Err(Failure::usage("the job has no dataset of that topic alone")
+                    .try_this("check --topic; leave it out if the topics share a dataset"));
+            }
+        }
         if places.len() > 1 && self.since_run.is_some() {
             return Err(Failure::usage(
                 "the job has several datasets, and each numbers its own runs",
             )
-            .try_this("choose one with --dataset"));
+            .try_this("choose one with --topic"));
         }
         let mut worst = Worst::default();
         for (location, place) in places {
@@ -73,6 +91,7 @@ impl Files {
                 .filter(|file| file.kind == kind)
             {
                 let file = File {
+                    dataset: location,
                     run,
                     path: format!("{directory}/{path}"),
                     rows,

@@ -76,7 +76,7 @@ enum TaskCommand {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum On {
+pub(super) enum On {
     /// The cores of this machine.
     Local,
     /// Containers of a Hadoop cluster, through its `mapred streaming`.

@@ -93,7 +93,8 @@ impl MirrorSection {
             problems.push(("max_bytes_per_second", what.to_owned()));
         }
         if self.start.is_takeover() {
-            let what = "is a consumer group or another loader's position; a copy starts at earliest, latest or a time such as 2026-11-30T00:00:00Z";
+            let what = "is a consumer group or another loader's position; a copy starts at earliest, latest or a \
+                        time such as 2026-11-30T00:00:00Z";
             problems.push(("start", what.to_owned()));
         }
         problems

@@ -126,6 +126,17 @@ fn patterns_find_new_topics_and_the_datasets_of_deleted_ones() {
     fs::rename(job.dir.path().join("moved"), named).unwrap();
 
     drop(broker);
+    json_lines(&job, "files", &["--since-run", "0"])
+        .0
+        .expect(2)
+        .says(&["--topic"]);
+    let files = json_lines(
+        &job,
+        "files",
+        &["--since-run", "0", "--topic", "events.new"],
+    )
+    .1;
+    assert_eq!((files.len(), &files[0]["rows"]), (1, &Value::from(2)));
     let (verify, reports) = json_lines(&job, "verify", &[]);
     verify.expect(0);
     let rows: Vec<_> = reports

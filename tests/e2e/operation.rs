@@ -102,7 +102,8 @@ fn hooks_and_metrics_tell_of_success_and_failure() {
     let mut job = Job::new(
         &broker.address,
         "t",
-        "[hooks]\non_success = 'cat >$OUT; echo $LOAD_PUBLISHED of $LOAD_JOB'\non_failure = 'echo \"$LOAD_EXIT $LOAD_ERROR\" >$OUT'\n[metrics]\nfile = 'METRICS'\n",
+        "[hooks]\non_success = 'cat >$OUT; echo $LOAD_PUBLISHED of $LOAD_JOB'\n\
+         on_failure = 'echo \"$LOAD_EXIT $LOAD_ERROR\" >$OUT'\n[metrics]\nfile = 'METRICS'\n",
     );
     let (out, metrics) = (job.dir.path().join("out"), job.dir.path().join("job.prom"));
     job.set("OUT", out.to_str().unwrap());
@@ -194,6 +195,7 @@ fn status_with_limits_is_a_monitoring_plugin() {
         assert_has(&printed, text);
     };
     verdict(&["--max-age", "1h"], 2, "there is no dataset");
+    verdict(&["--max-lag", "5"], 2, "| lag=U age=U");
     job.load().expect(0);
     broker.add(&events(3, 8, 10));
     verdict(&["--max-lag", "5", "--max-age", "1h"], 0, "| lag=5 age=");

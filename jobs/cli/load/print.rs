@@ -93,7 +93,8 @@ pub(super) fn print_loaded(load: &Load, loaded: &Loaded) -> std::io::Result<()> 
             if manifest.partial {
                 out::line("the time budget ended first; the rest follows with the next run")?;
             }
-            if manifest.previous.is_none() {
+            // The topics of a pattern cannot all paste their columns into one job file.
+            if manifest.previous.is_none() && !load.job.source.has_patterns() {
                 print_inferred(load, &manifest.schema)?;
             }
         }

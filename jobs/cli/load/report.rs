@@ -164,6 +164,9 @@ impl Summary {
 
 impl std::fmt::Display for Summary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.datasets.is_empty() {
+            return f.write_str("the load failed before it found a dataset");
+        }
         write!(
             f,
             "{}: {} published, {} with nothing to do, {} failed",

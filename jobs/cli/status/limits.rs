@@ -46,8 +46,8 @@ struct Verdict<'a> {
     limits: &'a Limits,
     now_ms: i64,
     datasets: usize,
-    most_lag: i64,
-    most_age_ms: i64,
+    most_lag: Option<i64>,
+    most_age_ms: Option<i64>,
     problems: Vec<String>,
 }
 
@@ -57,8 +57,8 @@ impl<'a> Verdict<'a> {
             limits,
             now_ms,
             datasets: 0,
-            most_lag: 0,
-            most_age_ms: 0,
+            most_lag: None,
+            most_age_ms: None,
             problems: Vec::new(),
         }
     }
@@ -106,16 +106,16 @@ impl<'a> Verdict<'a> {
     }
 
     fn excess(&mut self, lag: i64) -> Option<String> {
-        self.most_lag = self.most_lag.max(lag);
+        self.most_lag = self.most_lag.max(Some(lag));
         let limit = self.limits.max_lag?;
-        (lag > limit).then(|| format!("the lag of {lag} offsets is above {limit}"))
+        (lag > limit).then(|| format!("the lag of {} is above {limit}", counted(lag, "offset")))
     }
 
     fn age_problem(&mut self, status: &Status) -> Option<String> {
         let age_ms = status
             .last_load_ms
             .map(|last| self.now_ms.saturating_sub(last));
-        self.most_age_ms = self.most_age_ms.max(age_ms.unwrap_or(0));
+        self.most_age_ms = self.most_age_ms.max(age_ms);
         let limit = self.limits.max_age?;
         match age_ms {
             None => Some("no load has succeeded".to_owned()),
@@ -139,15 +139,13 @@ impl<'a> Verdict<'a> {
             .unavailable
             .first()
             .map(|stuck| format!("{}-{}: {}", stuck.topic, stuck.partition, stuck.reason));
-        let unknown = status
-            .source_error
-            .clone()
-            .or(stuck)
-            .filter(|_| self.limits.max_lag.is_some());
-        let excess = self.excess(lag);
-        unknown
-            .map(|cause| format!("the lag is unknown: {cause}"))
-            .or(excess)
+        match status.source_error.clone().or(stuck) {
+            Some(cause) => self
+                .limits
+                .max_lag
+                .map(|_| format!("the lag is unknown: {cause}")),
+            None => self.excess(lag),
+        }
     }
 
     /// Prints the verdict with performance data, then the further problems.
@@ -165,11 +163,12 @@ impl<'a> Verdict<'a> {
             (Some(first), 0) => format!("CRITICAL: {first}"),
             (Some(first), more) => format!("CRITICAL: {first}; and {more} more"),
         };
-        out::line(&format!(
-            "{verdict} | lag={} age={}s",
-            self.most_lag,
-            self.most_age_ms / 1000
-        ))?;
+        let unknown = || "U".to_owned();
+        let lag = self.most_lag.map_or_else(unknown, |lag| lag.to_string());
+        let age = self
+            .most_age_ms
+            .map_or_else(unknown, |ms| format!("{}s", ms / 1000));
+        out::line(&format!("{verdict} | lag={lag} age={age}"))?;
         problems.try_for_each(|problem| out::line(&problem))?;
         Ok((!self.problems.is_empty()).then_some(CRITICAL))
     }

@@ -22,7 +22,8 @@ pub(super) const TASKS: &str = "tasks";
 pub(super) const PROGRAM: &str = "logferry";
 
 /// The container's JVM only passes one line to the mapper.
-const SMALL_JVM: &str = "-Xmx64m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=32m -XX:CompressedClassSpaceSize=64m";
+const SMALL_JVM: &str = "-Xmx64m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=32m \
+                         -XX:CompressedClassSpaceSize=64m";
 /// The time limit for killing a job.
 const KILL_PATIENCE: Duration = Duration::from_secs(45);
 
