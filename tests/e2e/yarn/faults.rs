@@ -160,12 +160,12 @@ fn long_yarn_mistakes() {
         .says(&["'PHYSICAL' memory limit", "raise `yarn.memory`"]);
     site.wait_idle();
 
-    let job = site.job("");
+    // The stopped task would keep the application running for ten minutes.
+    let job = site.job(NO_TWINS);
     let (load, _) = site.caught(&job);
     send(load.id(), Signal::TERM).unwrap();
     ended(load).expect(143);
-    wait_until(PATIENCE, || site.newest_application().1 != "RUNNING").unwrap();
-    assert!(!site.newest_application().1.contains("FAILED"));
+    wait_until(PATIENCE / 10, || site.newest_application().1 != "RUNNING").unwrap();
     site.assert_tidy(&job);
     site.wait_idle();
 
