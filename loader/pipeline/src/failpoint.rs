@@ -31,13 +31,16 @@ pub(crate) use failpoint;
     reason = "a misspelt fail-point action must not pass as a test"
 )]
 pub(crate) fn act(name: &str, action: Option<&str>) {
-    use rustix::process::{Signal, getpid, kill_process};
+    use rustix::process::{Pid, Signal, getpid, kill_process};
     let signal = match action {
         Some("kill") => Signal::KILL,
         Some("stop") => Signal::STOP,
         other => panic!("fail-point {name}: unknown action {other:?}"),
     };
-    if let Err(error) = kill_process(getpid(), signal) {
+    // Linux hands a signal for the pid to the main thread, and this one would run on past its step meanwhile.
+    let thread = std::fs::read_link("/proc/thread-self").ok();
+    let thread = thread.and_then(|path| Pid::from_raw(path.file_name()?.to_str()?.parse().ok()?));
+    if let Err(error) = kill_process(thread.unwrap_or_else(getpid), signal) {
         panic!("fail-point {name}: cannot signal ourselves: {error}");
     }
 }
