@@ -76,8 +76,8 @@ pub(crate) fn check(job: &JobConfig) -> Result<(), Error> {
     Ok(())
 }
 
-/// Runs `tasks` until all are done, or those that began before the engine's deadline. No application is left running, unless the
-/// future is dropped or the cluster does not respond.
+/// Runs `tasks` until all are done, or those that began before the engine's deadline. No application is left
+/// running, unless the future is dropped or the cluster does not respond.
 pub(crate) async fn run(
     job: &JobConfig,
     engine: &Engine,

@@ -161,8 +161,10 @@ fn long_yarn_mistakes() {
     site.wait_idle();
 
     // The stopped task would keep the application running for ten minutes.
-    let job = site.job(NO_TWINS);
-    let (load, _) = site.caught(&job);
+    let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/README.md");
+    let job = site.job(&format!("{NO_TWINS}\nfiles = [{shipped:?}]"));
+    let (load, task) = site.caught(&job);
+    assert!(task.folder.join("README.md").is_file());
     send(load.id(), Signal::TERM).unwrap();
     ended(load).expect(143);
     wait_until(PATIENCE / 10, || site.newest_application().1 != "RUNNING").unwrap();
