@@ -240,7 +240,7 @@ fn mirrors_are_tables_of_their_own_and_their_mistakes_are_named() {
         ),
         (
             format!("{good}{}", table("'b:2', 'c:3'", "topics = ['a/b']")),
-            "mirror[1].topics: `a/b` is not a valid topic pattern; a pattern is a topic name in which `*` matches any characters \
+            "mirror[1].topics: `a/b` is not a valid topic pattern; a pattern is a topic name in which `*` matches any characters and `?` matches one \
              (in the table of b:2, c:3)",
         ),
         (
