@@ -163,6 +163,33 @@ impl From<broker_registry::server::Error> for Failure {
     }
 }
 
+impl From<loader_audit::Error> for Failure {
+    fn from(error: loader_audit::Error) -> Self {
+        use loader_audit::Error;
+        let text = error.to_string();
+        let (exit, remedy) = match error {
+            Error::Cluster { source, .. } => return Self::from(*source).concerning(text),
+            Error::Dataset { source, .. } => return Self::from(*source).concerning(text),
+            Error::Usage { problem, remedy } => return Self::usage(problem).try_this(remedy),
+            Error::State { .. } => (
+                Exit::Unavailable,
+                "set `audit.state` or --state to a directory that this user may write to",
+            ),
+            Error::Stale { .. } => (Exit::Unavailable, "run the audit again"),
+            Error::TooLarge { .. } => (
+                Exit::Data,
+                "let each process keep one server name and number its records without gaps, or lower `audit.keep`",
+            ),
+            Error::Diverged { .. } => (
+                Exit::Data,
+                "see `logferry mirror status` and `logferry mirror verify`",
+            ),
+            _ => return Self::new(Exit::Failed, error),
+        };
+        Self::new(exit, error).try_this(remedy)
+    }
+}
+
 impl From<loader_store::Error> for Failure {
     fn from(error: loader_store::Error) -> Self {
         loader_pipeline::error::Error::from(error).into()

@@ -19,6 +19,7 @@ pub mod config;
 pub mod failure;
 pub mod mirrors;
 pub mod progress;
+mod replace;
 pub mod shutdown;
 pub mod supervisor;
 pub mod telemetry;

@@ -1,5 +1,6 @@
 //! The command line, with one file per subcommand.
 
+mod audit;
 mod avro;
 mod bench;
 mod broker;
@@ -27,6 +28,7 @@ mod status;
 mod topics;
 mod user;
 mod verify;
+mod wait;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -66,6 +68,8 @@ enum Command {
     Load(Box<load::LoadCommand>),
     Verify(verify::Verify),
     Status(status::StatusCommand),
+    Audit(audit::Audit),
+    Wait(wait::Wait),
     History(history::History),
     Files(files::Files),
     Schema(schema::Schema),
@@ -182,6 +186,8 @@ async fn run(command: Command) -> Outcome {
         Command::Registry(command) => command.run().await,
         Command::Init(command) => command.run().await,
         Command::Check(command) => command.run().await,
+        Command::Audit(command) => command.run().await,
+        Command::Wait(command) => command.run().await,
         Command::History(command) => command.run().await,
         Command::Files(command) => command.run().await,
         Command::Schema(command) => command.run().await,

@@ -25,6 +25,11 @@ impl Out {
         )
     }
 
+    /// Writes a part of a line. Returns false if the reader has closed the pipe.
+    pub(super) fn write(&mut self, text: &[u8]) -> io::Result<bool> {
+        still_read(self.0.write_all(text))
+    }
+
     /// Flushes the buffer. Returns false if the reader has closed the pipe.
     pub(super) fn flush(&mut self) -> io::Result<bool> {
         still_read(self.0.flush())

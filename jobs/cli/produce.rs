@@ -7,11 +7,13 @@ mod time;
 
 use std::path::PathBuf;
 
+use broker_client::audit::AuditOptions;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Compression;
 use broker_client::protocol::saved_text::bytes_without_bom;
-use broker_client::{ProducerConfig, ProducerRecord};
+use broker_client::{Client, Producer, ProducerConfig, ProducerRecord};
 use clap::{Args, ValueEnum};
+use loader_pipeline::quantity::Period;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -70,6 +72,15 @@ pub(super) struct Produce {
     /// The subject under which a schema file is registered [default: TOPIC-value].
     #[arg(long, requires = "schema")]
     subject: Option<String>,
+    /// Mark and count the records for `logferry audit`.
+    #[arg(long)]
+    audit: bool,
+    /// The name of this producer in the audit [default: the host name].
+    #[arg(long, value_name = "NAME", requires = "audit")]
+    audit_host: Option<String>,
+    /// The length of a window of the counts [default: 10m].
+    #[arg(long, value_name = "PERIOD", requires = "audit")]
+    audit_window: Option<Period>,
     #[command(flatten)]
     schemas: SchemaSource,
     #[arg(skip)]
@@ -145,12 +156,7 @@ impl Produce {
             self.encoder = Some(encoder.await?);
         }
         let rules = TopicRules::ask(&client, &topic).await;
-        let defaults = ProducerConfig::default();
-        let mut deliveries = Deliveries::new(client.producer(ProducerConfig {
-            compression: self.compression,
-            batch_bytes: defaults.batch_bytes.min(rules.safe_bytes()),
-            ..defaults
-        })?);
+        let mut deliveries = Deliveries::new(self.producer(&client, &topic, &rules).await?);
         let mut notes = Notes::default();
         let sent = self.send_lines(&topic, &rules, &mut input, &mut deliveries, &mut notes);
         let stopped = sent
@@ -164,6 +170,39 @@ impl Produce {
             counted(produced?, "record")
         ))?;
         Ok(None)
+    }
+
+    async fn producer(
+        &self,
+        client: &Client,
+        topic: &TopicName,
+        rules: &TopicRules,
+    ) -> Result<Producer, Failure> {
+        let defaults = ProducerConfig::default();
+        let config = ProducerConfig {
+            compression: self.compression,
+            batch_bytes: defaults.batch_bytes.min(rules.safe_bytes()),
+            ..defaults
+        };
+        if !self.audit {
+            return Ok(client.producer(config)?);
+        }
+        // A misspelt topic must not create the topic of the counts.
+        existing(client, topic).await?;
+        let own = || {
+            rustix::system::uname()
+                .nodename()
+                .to_string_lossy()
+                .into_owned()
+        };
+        let mut options = AuditOptions::new(self.audit_host.clone().unwrap_or_else(own));
+        options.window = self
+            .audit_window
+            .map_or(options.window, Period::as_duration);
+        let producer = client.audited_producer(config, options).await;
+        producer.map_err(|error| {
+            Failure::from(error).concerning("cannot begin to publish audit counts")
+        })
     }
 
     /// Sends line by line, until the input ends or a delivery fails. An error is about the current line.

@@ -52,16 +52,21 @@ impl std::str::FromStr for Position {
                 Err("an offset is 0 or more".to_owned())
             };
         }
-        // `Date`'s own parser would also accept a time without an offset, and drop the time.
-        let midnight = |day: Date| TimeZone::UTC.to_timestamp(day.at(0, 0, 0, 0)).ok();
-        let day = Date::strptime("%Y-%m-%d", text).ok().and_then(midnight);
-        day.or_else(|| text.parse().ok())
+        time_or_day(text)
             .map(Self::Time)
-            .ok_or_else(|| {
-                "expected earliest, latest, an offset, a time such as 2026-11-30T12:00:00Z or a day such as 2026-11-30"
-                    .to_owned()
-            })
+            .map_err(|_| format!("expected earliest, latest, an offset, {TIMES}"))
     }
+}
+
+const TIMES: &str = "a time such as 2026-11-30T12:00:00Z or a day such as 2026-11-30";
+
+/// Parses an RFC 3339 time, or a day that begins at midnight UTC.
+pub(super) fn time_or_day(text: &str) -> Result<jiff::Timestamp, String> {
+    // `Date`'s own parser would also accept a time without an offset, and drop the time.
+    let midnight = |day: Date| TimeZone::UTC.to_timestamp(day.at(0, 0, 0, 0)).ok();
+    let day = Date::strptime("%Y-%m-%d", text).ok().and_then(midnight);
+    day.or_else(|| text.parse().ok())
+        .ok_or_else(|| format!("expected {TIMES}"))
 }
 
 impl Ranges {

@@ -9,6 +9,7 @@
 //!    ├─ fetch_from ─► LeaderFetch: many partitions of one broker at once, as a follower reads them
 //!    ├─ mirror_append ─► a mirror's batches at their own offsets, many partitions at once, into a logferry broker
 //!    ├─ producer ─► Producer: a task per partition that batches, sends and retries
+//!    ├─ audited_producer ─► the same, and marks and counts for the audit
 //!    └─ transactional_writer ─► whole batches and a group's offset, atomically
 //! ```
 //!
@@ -24,6 +25,7 @@
 
 mod aborted;
 mod admin;
+pub mod audit;
 mod backoff;
 mod client;
 mod config;

@@ -49,6 +49,8 @@ pub struct Config {
     pub admin_listen: Option<String>,
     /// Additional host names that `admin_listen` accepts; `*` for any. Default: none. No Kafka property.
     pub admin_hosts: Vec<String>,
+    /// The saved reports that the page `/audit` shows. Default: none. No Kafka property.
+    pub admin_audits: Vec<PathBuf>,
     /// Names of the listeners whose clients may write, promote and demote copies. Default: none. No Kafka property.
     pub mirror_listeners: Vec<String>,
     /// Users who may do the same on any listener. If both lists are empty, a copy belongs to the user who
@@ -166,6 +168,7 @@ impl Default for Config {
             reload_interval: Duration::from_secs(30),
             admin_listen: None,
             admin_hosts: Vec::new(),
+            admin_audits: Vec::new(),
             mirror_listeners: Vec::new(),
             mirror_users: Vec::new(),
             metrics_per_partition: false,

@@ -18,7 +18,7 @@
 //! - `mirrored`: mirrored topics, and the interface that mirrors write through.
 //! - `housekeeping`: background rolling, retention, flushes and checkpoints.
 //! - `compaction`: compaction scheduling.
-//! - `admin`, `metrics`: health and metrics over HTTP.
+//! - `admin`, `metrics`: health, metrics and the audit page over HTTP.
 //! - `seldom`: rate limiting for log lines that clients can trigger.
 //! - `descriptors`: the file descriptor budget.
 //!
@@ -65,7 +65,9 @@ mod stream;
 mod topic_config;
 mod topics;
 
-pub use admin::{Admin, AdminHosts, Pages, mirror_metrics};
+pub use admin::{
+    AUDIT_FORMAT, Admin, AdminHosts, AuditPage, MAX_AUDIT_BYTES, Pages, mirror_metrics,
+};
 pub use broker::Broker;
 pub use broker_log::RecoveryReport;
 pub use clock::{Clock, SystemClock};

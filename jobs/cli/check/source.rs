@@ -36,7 +36,7 @@ pub(super) async fn registry(job: &JobConfig) -> Result<Found, Failure> {
     let Some(config) = config else {
         return Ok(Found::Unused);
     };
-    let request = Duration::from_millis(job.source.request_timeout.as_ms().unsigned_abs());
+    let request = job.source.request_timeout.as_duration();
     let registry = Registry::new(
         config.clone(),
         Timeouts {

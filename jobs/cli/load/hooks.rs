@@ -1,7 +1,6 @@
 //! Runs the job's `on_success` or `on_failure` command.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use loader_pipeline::config::HooksConfig;
 use loader_pipeline::error::Exit;
@@ -77,7 +76,7 @@ async fn wait(mut child: Child, input: &[u8], config: &HooksConfig) -> Option<St
     };
     let ended = tokio::select! {
         status = child.wait() => Some(status),
-        () = tokio::time::sleep(Duration::from_millis(config.timeout.as_ms().unsigned_abs())) => None,
+        () = tokio::time::sleep(config.timeout.as_duration()) => None,
         never = feed => never,
     };
     match ended {

@@ -1,7 +1,7 @@
 //! Writes the result of a load as a text file for Prometheus' node exporter.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use loader_pipeline::error::Exit;
@@ -9,6 +9,8 @@ use loader_pipeline::error::Exit;
 use super::now_ms;
 use super::report::Summary;
 use crate::failure::Failure;
+use crate::replace;
+use crate::words::label;
 
 const DATASET_SUCCESS: &str = "logferry_dataset_last_success_timestamp_seconds";
 
@@ -68,26 +70,12 @@ pub(super) fn write(
 ) -> Result<(), Failure> {
     let before = std::fs::read_to_string(file).unwrap_or_default();
     let text = render(&samples(&before, job, summary, exit, took));
-    let beside = beside(file);
-    std::fs::write(&beside, text)
-        .and_then(|()| std::fs::rename(&beside, file))
-        .map_err(|error| {
-            drop(std::fs::remove_file(&beside));
-            unwritable(file, error)
-        })
+    replace::file(file, &text).map_err(|error| unwritable(file, error))
 }
 
 /// Checks that [`write`] can create its temporary file.
 pub(in crate::cli) fn probe(file: &Path) -> Result<(), Failure> {
-    let beside = beside(file);
-    std::fs::write(&beside, "")
-        .and_then(|()| std::fs::remove_file(&beside))
-        .map_err(|error| unwritable(file, error))
-}
-
-/// Returns a name that the exporter ignores, because it does not end in `.prom`.
-fn beside(file: &Path) -> PathBuf {
-    file.with_added_extension(format!("{}.tmp", std::process::id()))
+    replace::probe(file).map_err(|error| unwritable(file, error))
 }
 
 fn unwritable(file: &Path, error: std::io::Error) -> Failure {
@@ -110,7 +98,7 @@ fn samples(
     let now = (now_ms() / 1000).to_string();
     let mut samples = Samples::new();
     // Prometheus sets the label `job` itself.
-    let of_job = format!("load=\"{}\"", escaped(job));
+    let of_job = format!("load=\"{}\"", label(job));
     let mut set = |name: &str, labels: &str, value: Option<String>| {
         let key = format!("{name}{{{labels}}}");
         let value = value.or_else(|| before.get(&*key).map(|earlier| (*earlier).to_owned()));
@@ -130,7 +118,7 @@ fn samples(
         .zip(values)
         .for_each(|((name, _), value)| set(name, &of_job, value));
     for result in &summary.datasets {
-        let labels = format!("{of_job},dataset=\"{}\"", escaped(&result.dataset));
+        let labels = format!("{of_job},dataset=\"{}\"", label(&result.dataset));
         let counts = [
             result.exit.into(),
             result.rows,
@@ -168,11 +156,4 @@ fn render(samples: &Samples) -> String {
         }
     }
     text
-}
-
-fn escaped(label: &str) -> String {
-    label
-        .replace('\\', r"\\")
-        .replace('"', "\\\"")
-        .replace('\n', r"\n")
 }

@@ -101,11 +101,18 @@ impl Deliveries {
     /// Names the first line that failed, and the way to continue.
     pub(super) async fn finish(mut self, unsent: Option<(u64, Failure)>) -> Result<u64, Failure> {
         self.flush().await;
+        let closed = self.producer.close().await;
         let failed = self
             .failed
             .map(|(line, error)| (line, Failure::from(error)));
         let Some((line, failure)) = failed.or(unsent) else {
-            return Ok(self.produced);
+            let unaudited = format!(
+                "{} produced, but the last audit count was not",
+                counted(self.produced, "record")
+            );
+            return closed
+                .map(|()| self.produced)
+                .map_err(|error| Failure::from(error).concerning(unaudited));
         };
         let stopped = match self.produced {
             0 => format!("stopped at line {line}: no record was produced before it"),

@@ -2,6 +2,7 @@
 //!
 //! Every table rejects unknown keys. Sizes and durations are strings (`"256MiB"`, `"30s"`).
 
+mod audit;
 mod records;
 mod services;
 
@@ -15,6 +16,7 @@ use bytesize::ByteSize;
 use loader_store::Login;
 use serde::{Deserialize, Serialize};
 
+pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
 pub use self::records::{RecordFormat, RecordFraming, RecordsConfig, SubjectStrategy};
 pub use self::services::{HiveConfig, HooksConfig, MetricsConfig, YarnConfig};
 use crate::encode::avro::AvroOptions;
@@ -71,6 +73,9 @@ pub struct JobConfig {
     /// The file that receives a load's metrics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<MetricsConfig>,
+    /// The settings of the audit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<AuditConfig>,
 }
 
 /// `[source]`
@@ -357,6 +362,11 @@ impl JobConfig {
         let mut problems = self.records.problems(self.source.registry.as_ref());
         problems.extend(self.source.topic_problems());
         problems.extend(services::problems(self));
+        problems.extend(
+            self.audit
+                .iter()
+                .flat_map(|audit| audit.problems(self.records.format)),
+        );
         let mut check = |fits: bool, problem: &str| {
             if !fits {
                 problems.push(problem.to_owned());

@@ -1,8 +1,11 @@
 //! `logferry history` and `logferry files`: the published runs, from their manifests.
 
+mod rejects;
+
 use futures::future::BoxFuture;
 use serde::Serialize;
 
+pub use self::rejects::{Rejected, fold_rejected};
 use crate::commit::Place;
 use crate::commit::dataset::Dataset;
 use crate::commit::newest::{read_manifest, runs};

@@ -109,7 +109,7 @@ pub(crate) fn metastore(job: &JobConfig) -> Option<Metastore> {
                 principal,
             }),
         user: user.unwrap_or_else(|| "logferry".to_owned()),
-        timeout: crate::load::duration_ms(hive.timeout.as_ms()),
+        timeout: hive.timeout.as_duration(),
     }))
 }
 

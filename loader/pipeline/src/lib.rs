@@ -26,6 +26,7 @@
 )]
 
 pub mod bench;
+mod blocks;
 mod claims;
 pub mod commit;
 pub mod config;

@@ -288,7 +288,7 @@ impl Load {
                     .job
                     .limits
                     .time_budget
-                    .map(|budget| duration_ms(budget.as_ms()));
+                    .map(|budget| budget.as_duration());
                 let engine = Engine {
                     threads: threads(&self.job),
                     attempts: self.job.engine.attempts,
@@ -477,27 +477,29 @@ pub async fn open_place(job: &JobConfig, location: &str) -> Result<Place, Error>
 /// Returns a job's retry budget for store errors. Cancelling `stop` ends it.
 #[must_use]
 pub fn store_patience(engine: &EngineConfig, stop: &CancellationToken) -> Patience {
-    Patience::until(duration_ms(engine.store_patience.as_ms()), stop)
+    Patience::until(engine.store_patience.as_duration(), stop)
 }
 
 /// Returns a job's store settings.
 #[must_use]
 pub fn store_config(job: &JobConfig) -> StoreConfig {
     StoreConfig {
-        operation_timeout: duration_ms(job.engine.store_timeout.as_ms()),
+        operation_timeout: job.engine.store_timeout.as_duration(),
         login: job.hadoop.clone(),
         ..StoreConfig::default()
     }
 }
 
-pub(crate) fn client_config(job: &JobConfig) -> ClientConfig {
+/// Returns the settings of the client of a job's source.
+#[must_use]
+pub fn client_config(job: &JobConfig) -> ClientConfig {
     ClientConfig {
         bootstrap: job.source.brokers.clone(),
         tls: job.source.tls.clone(),
         sasl: job.source.sasl.clone(),
         client_id: format!("logferry-load-{}", job.name),
-        request_timeout: duration_ms(job.source.request_timeout.as_ms()),
-        retry_deadline: duration_ms(job.source.retry_deadline.as_ms()),
+        request_timeout: job.source.request_timeout.as_duration(),
+        retry_deadline: job.source.retry_deadline.as_duration(),
         max_batch_bytes: in_bytes(job.source.max_batch_bytes),
         ..ClientConfig::default()
     }
@@ -517,7 +519,7 @@ pub(crate) fn planned_client_config(plan: &Plan) -> ClientConfig {
 }
 
 pub(crate) fn lease_timeout(job: &JobConfig) -> Duration {
-    duration_ms(job.engine.lease_timeout.as_ms())
+    job.engine.lease_timeout.as_duration()
 }
 
 pub(crate) fn threads(job: &JobConfig) -> usize {

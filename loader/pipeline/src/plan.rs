@@ -420,6 +420,7 @@ pub fn fingerprint(job: &JobConfig) -> Result<String, Error> {
         hive: None,
         hooks: None,
         metrics: None,
+        audit: None,
         ..job.clone()
     };
     let text = serde_json::to_vec(&shape).map_err(|source| Error::Internal {

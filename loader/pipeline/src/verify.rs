@@ -10,7 +10,6 @@
 //! It trusts nothing it can recompute, and reports every problem with its path.
 
 mod avro;
-mod blocks;
 mod chain;
 mod files;
 mod offsets;

@@ -44,6 +44,12 @@ impl Period {
     pub const fn as_ms(self) -> i64 {
         self.ms
     }
+
+    /// The length as a duration.
+    #[must_use]
+    pub const fn as_duration(self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.ms.unsigned_abs())
+    }
 }
 
 impl FromStr for Period {

@@ -6,11 +6,15 @@
 //!    ▼                                                ▼
 //!  DeliveryHandle ◄───────────────────────────── confirmation, permit released
 //! ```
+//! An audited producer also numbers each record (`tally`), adds two headers (`marks`) and publishes `counts`.
 
+mod counts;
+mod marks;
 mod partitioner;
 mod queue;
 mod record;
 mod sender;
+mod tally;
 mod transaction;
 mod window;
 
@@ -22,9 +26,12 @@ use broker_protocol::partitioning::partition_for_key;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use self::counts::{Counts, MOST_OPEN_WINDOWS};
+use self::marks::Marks;
 use self::partitioner::StickyPartitioner;
 use self::queue::{BatchLimits, PartitionQueue, RecordData, Reply};
 use self::sender::{Identities, Sender};
+use self::tally::Tally;
 use crate::backoff::{Subject, retry};
 use crate::client::Client;
 use crate::config::ProducerConfig;
@@ -48,13 +55,27 @@ struct Inner {
     identities: Arc<Identities>,
     buffer: Arc<Semaphore>,
     state: Mutex<State>,
+    /// Set if the producer is audited.
+    counts: Option<Counts>,
     stop: CancellationToken,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    queues: BTreeMap<TopicName, BTreeMap<i32, Arc<PartitionQueue>>>,
-    sticky: BTreeMap<TopicName, StickyPartitioner>,
+    topics: BTreeMap<TopicName, TopicState>,
+}
+
+#[derive(Debug, Default)]
+struct TopicState {
+    queues: BTreeMap<i32, Arc<PartitionQueue>>,
+    sticky: Option<StickyPartitioner>,
+    tally: Tally,
+}
+
+impl Inner {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Drop for Inner {
@@ -69,6 +90,10 @@ impl Client {
     /// # Errors
     /// [`Error::InvalidConfig`].
     pub fn producer(&self, config: ProducerConfig) -> Result<Producer> {
+        self.producer_with(config, None)
+    }
+
+    fn producer_with(&self, config: ProducerConfig, counts: Option<Counts>) -> Result<Producer> {
         config.validate()?;
         let inner = Inner {
             client: self.clone(),
@@ -76,6 +101,7 @@ impl Client {
             buffer: Arc::new(Semaphore::new(config.buffer_bytes)),
             config: Arc::new(config),
             state: Mutex::default(),
+            counts,
             stop: self.inner.tasks.child_token(),
         };
         Ok(Producer {
@@ -99,7 +125,7 @@ impl Producer {
     /// [`Error::OutcomeUnknown`] if the broker no longer knows whether it has the record.
     pub async fn send(&self, record: ProducerRecord) -> Result<DeliveryHandle> {
         let Inner { config, buffer, .. } = &*self.inner;
-        let size = record.size();
+        let size = record.size() + self.server().map_or(0, Marks::size);
         if size > config.max_record_bytes {
             let cap = Some(config.max_record_bytes);
             return Err(Error::RecordTooLarge {
@@ -124,9 +150,11 @@ impl Producer {
             confirmed,
             _buffer: Some(permit),
         };
-        let queue = self.queue_for(&record, &topic, size)?;
+        let timestamp_ms = record.timestamp_ms.unwrap_or_else(|| config.clock.now_ms());
+        let (queue, sequence) = self.admit(&record, &topic, size, timestamp_ms)?;
         let data = RecordData {
-            timestamp_ms: record.timestamp_ms.unwrap_or_else(|| config.clock.now_ms()),
+            timestamp_ms,
+            sequence,
             key: record.key,
             value: record.value,
             headers: record.headers,
@@ -151,16 +179,32 @@ impl Producer {
         first
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.inner
-            .state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    /// Flushes and stops the producer, with its clones. An audited producer publishes its last counts, which tell the
+    /// audit not to wait for more.
+    ///
+    /// # Errors
+    /// See [`flush`](Self::flush), also for the counts.
+    pub async fn close(self) -> Result<()> {
+        let flushed = self.flush().await;
+        self.inner.stop.cancel();
+        match &self.inner.counts {
+            Some(counts) => flushed.and(counts.publish(&self.inner, true).await),
+            None => flushed,
+        }
+    }
+
+    /// The name under which an audited producer marks and counts its records.
+    #[must_use]
+    pub fn server(&self) -> Option<&str> {
+        self.inner.counts.as_ref().map(|counts| &*counts.server)
     }
 
     fn hurry(&self) -> Vec<(Arc<PartitionQueue>, u64)> {
-        let state = self.state();
-        let queues = state.queues.values().flat_map(BTreeMap::values);
+        let state = self.inner.state();
+        let queues = state
+            .topics
+            .values()
+            .flat_map(|topic| topic.queues.values());
         queues
             .map(|queue| (Arc::clone(queue), queue.hurry()))
             .collect()
@@ -207,63 +251,71 @@ impl Producer {
         .await
     }
 
-    /// Chooses the partition and returns its queue, starting its sender on first use.
-    fn queue_for(
+    /// Chooses the partition, and counts the record if the producer is audited. Returns its queue and its sequence.
+    fn admit(
         &self,
         record: &ProducerRecord,
         topic: &CachedTopic,
         size: usize,
-    ) -> Result<Arc<PartitionQueue>> {
+        timestamp_ms: i64,
+    ) -> Result<(Arc<PartitionQueue>, i64)> {
         let name = &record.topic;
-        let mut state = self.state();
+        let mut state = self.inner.state();
+        let state = match state.topics.get_mut(name) {
+            Some(known) => known,
+            None => state.topics.entry(name.clone()).or_default(),
+        };
         let partition = match record.partition {
             Some(partition) => Some(partition),
-            None => self.choose(&mut state, record, topic, size),
+            None => self.choose(state, record, topic, size),
         };
         let partition = partition.ok_or_else(|| Error::UnknownPartition {
             topic: name.clone(),
             partition: 0,
         })?;
-        if let Some(queue) = state
-            .queues
-            .get(name)
-            .and_then(|queues| queues.get(&partition))
-        {
-            return Ok(Arc::clone(queue));
+        let queue = state.queues.entry(partition);
+        let queue = Arc::clone(queue.or_insert_with(|| self.start_sender(name, partition)));
+        let Some(counts) = &self.inner.counts else {
+            return Ok((queue, 0));
+        };
+        let bytes = record.payload_bytes();
+        let sequence = state.tally.add(timestamp_ms, bytes, counts.window_ms);
+        if state.tally.other_windows() >= MOST_OPEN_WINDOWS {
+            counts.crowded.notify_one();
         }
+        Ok((queue, sequence))
+    }
+
+    fn start_sender(&self, topic: &TopicName, partition: i32) -> Arc<PartitionQueue> {
         let Inner {
             client,
             config,
             identities,
+            counts,
             stop,
             ..
         } = &*self.inner;
-        let limits = BatchLimits {
+        let queue = Arc::new(PartitionQueue::new(BatchLimits {
             batch_bytes: config.batch_bytes,
             linger: config.linger,
-        };
-        let queue = Arc::new(PartitionQueue::new(limits));
-        let queues = state.queues.entry(name.clone()).or_default();
-        queues.insert(partition, Arc::clone(&queue));
-        drop(state);
-        let place = (name.clone(), partition);
-        let (config, identities) = (Arc::clone(config), Arc::clone(identities));
+        }));
         let sender = Sender::new(
             client.clone(),
-            place,
-            config,
-            identities,
+            (topic.clone(), partition),
+            Arc::clone(config),
+            Arc::clone(identities),
             Arc::clone(&queue),
+            counts.as_ref().map(|counts| Arc::clone(&counts.server)),
         );
         client.inner.tasks.spawn(sender.run(stop.clone()));
-        Ok(queue)
+        queue
     }
 
     /// Hashes a key over all partitions, like the Java client. A record without a key goes to a partition
     /// that has a leader.
     fn choose(
         &self,
-        state: &mut State,
+        state: &mut TopicState,
         record: &ProducerRecord,
         topic: &CachedTopic,
         size: usize,
@@ -278,10 +330,7 @@ impl Producer {
         if available.is_empty() {
             available = partitions.iter().map(|found| found.partition).collect();
         }
-        let sticky = state
-            .sticky
-            .entry(record.topic.clone())
-            .or_insert_with(StickyPartitioner::new);
+        let sticky = state.sticky.get_or_insert_with(StickyPartitioner::new);
         sticky.choose(size, self.inner.config.batch_bytes, &available)
     }
 }

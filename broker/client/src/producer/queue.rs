@@ -18,6 +18,8 @@ pub(crate) struct RecordData {
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Bytes>,
     pub(crate) headers: Vec<(String, Option<Bytes>)>,
+    /// Its number for the audit; unused without one.
+    pub(crate) sequence: i64,
 }
 
 /// A record's reply channel and its share of the buffer.
@@ -239,6 +241,7 @@ mod tests {
             key: None,
             value: None,
             headers: Vec::new(),
+            sequence: 0,
         };
         let reply = Reply {
             confirmed: oneshot::channel().0,
@@ -298,6 +301,7 @@ mod tests {
                 key: None,
                 value: None,
                 headers: Vec::new(),
+                sequence: 0,
             };
             let reply = Reply {
                 confirmed: oneshot::channel().0,

@@ -83,13 +83,21 @@ impl ProducerRecord {
         const FIXED: usize = 40;
         /// Two lengths as varints.
         const PER_HEADER: usize = 10;
-        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers = self
             .headers
             .iter()
-            .map(|(name, value)| PER_HEADER + name.len() + length(value));
-        FIXED + length(&self.key) + length(&self.value) + headers.sum::<usize>()
+            .map(|(name, value)| PER_HEADER + name.len() + length(value.as_ref()));
+        FIXED + self.payload_bytes() + headers.sum::<usize>()
     }
+
+    /// The size of its key and value.
+    pub(crate) fn payload_bytes(&self) -> usize {
+        length(self.key.as_ref()) + length(self.value.as_ref())
+    }
+}
+
+fn length(bytes: Option<&Bytes>) -> usize {
+    bytes.map_or(0, Bytes::len)
 }
 
 /// The position of an appended record.

@@ -122,6 +122,8 @@ pub(crate) struct Sender {
     config: Arc<ProducerConfig>,
     identities: Arc<Identities>,
     queue: Arc<PartitionQueue>,
+    /// The name that an audited producer's records carry.
+    server: Option<Arc<str>>,
     window: Window,
     in_flight: FuturesOrdered<BoxFuture<'static, Outcome>>,
     /// A batch of this round could not be sent, so no later batch may be sent.
@@ -147,6 +149,7 @@ impl Sender {
         config: Arc<ProducerConfig>,
         identities: Arc<Identities>,
         queue: Arc<PartitionQueue>,
+        server: Option<Arc<str>>,
     ) -> Self {
         let policy = client.policy();
         let patience = Patience {
@@ -161,6 +164,7 @@ impl Sender {
             config,
             identities,
             queue,
+            server,
             in_flight: FuturesOrdered::new(),
             blocked: false,
             outcomes: Vec::new(),
@@ -305,9 +309,10 @@ impl Sender {
             .encoder(index, self.config.compression)
             .ok_or(Error::Closed)?;
         let encoded = if encoder.size() <= ENCODE_INLINE_BYTES {
-            encoder.encode()
+            encoder.encode(self.server.as_deref())
         } else {
-            let work = move || encoder.encode();
+            let server = self.server.clone();
+            let work = move || encoder.encode(server.as_deref());
             self.client
                 .inner
                 .tasks

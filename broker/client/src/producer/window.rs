@@ -20,6 +20,7 @@ use broker_protocol::record::{self, BatchBuilder, Compression};
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::marks::Marks;
 use super::queue::{Batch, RecordData, Reply};
 use crate::error::{Error, ErrorKind};
 
@@ -493,7 +494,8 @@ impl Encoder {
         self.size
     }
 
-    pub(crate) fn encode(&self) -> record::Result<Bytes> {
+    /// Encodes the batch. With a `server`, each record gets the headers of the audit.
+    pub(crate) fn encode(&self, server: Option<&str>) -> record::Result<Bytes> {
         let mut builder = BatchBuilder::new(self.compression);
         if let Some(Identity {
             producer_id,
@@ -502,17 +504,20 @@ impl Encoder {
         {
             builder = builder.with_producer(producer_id, producer_epoch, self.base_sequence);
         }
+        let mut marks = server.map(Marks::new);
         let mut headers = Vec::new();
         for record in self.records.iter() {
             headers.clear();
             for (name, value) in &record.headers {
                 headers.push((name.as_str(), value.as_deref()));
             }
-            builder.push(
+            let marks = marks.as_mut().map(|marks| marks.of(record.sequence));
+            builder.push_with(
                 record.timestamp_ms,
                 record.key.as_deref(),
                 record.value.as_deref(),
                 &headers,
+                marks.unwrap_or_default(),
             )?;
         }
         builder.build()

@@ -23,6 +23,15 @@ pub struct BatchBuilder {
     records: BytesMut,
 }
 
+/// Headers in their wire form, for a writer that repeats them in every record.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct EncodedHeaders<'a> {
+    /// The number of headers.
+    pub count: usize,
+    /// Each name and each value, after its length as a varint.
+    pub bytes: &'a [u8],
+}
+
 /// Largest payload whose batch length still is an `int32`.
 const MAX_PAYLOAD: usize = i32::MAX as usize - (BatchHeader::LEN - LENGTH_OVERHEAD);
 
@@ -88,13 +97,28 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: &[(&str, Option<&[u8]>)],
     ) -> Result<()> {
+        self.push_with(timestamp, key, value, headers, EncodedHeaders::default())
+    }
+
+    /// Like [`Self::push`], with `more` headers after `headers`.
+    ///
+    /// # Errors
+    /// See [`Self::push`].
+    pub fn push_with(
+        &mut self,
+        timestamp: i64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: &[(&str, Option<&[u8]>)],
+        more: EncodedHeaders<'_>,
+    ) -> Result<()> {
         let base_timestamp = if self.count == 0 {
             timestamp
         } else {
             self.base_timestamp
         };
         let timestamp_delta = timestamp.wrapping_sub(base_timestamp);
-        let size = record_size(timestamp_delta, self.count, key, value, headers);
+        let size = record_size(timestamp_delta, self.count, key, value, headers, more);
         let length = i32::try_from(size)
             .ok()
             .filter(|_| fits(self.records.len(), size))
@@ -112,11 +136,12 @@ impl BatchBuilder {
         put_varint(out, self.count);
         put_nullable(out, key);
         put_nullable(out, value);
-        put_varint(out, as_length(headers.len()));
+        put_varint(out, as_length(headers.len().saturating_add(more.count)));
         for (name, value) in headers {
             put_nullable(out, Some(name.as_bytes()));
             put_nullable(out, *value);
         }
+        out.put_slice(more.bytes);
         self.base_timestamp = base_timestamp;
         self.max_timestamp = if self.count == 0 {
             timestamp
@@ -198,10 +223,11 @@ fn record_size(
     key: Option<&[u8]>,
     value: Option<&[u8]>,
     headers: &[(&str, Option<&[u8]>)],
+    more: EncodedHeaders<'_>,
 ) -> usize {
     let fixed = 1 + varlong_len(timestamp_delta) + varint_len(offset_delta);
     let headers = headers.iter().fold(
-        varint_len(as_length(headers.len())),
+        varint_len(as_length(headers.len().saturating_add(more.count))) + more.bytes.len(),
         |size, (name, value)| {
             size.saturating_add(nullable_size(Some(name.as_bytes())))
                 .saturating_add(nullable_size(*value))

@@ -29,7 +29,7 @@ mod tests;
 pub use batch::{
     Batches, RecordBatch, batches, batches_of_any_format, stamp, stamp_log_append_time,
 };
-pub use builder::BatchBuilder;
+pub use builder::{BatchBuilder, EncodedHeaders};
 pub use codec::{Compression, UnknownCompression};
 pub use control::{ControlRecord, ControlType, control_batch};
 pub use filter::{retain_records, without_records};

@@ -8,10 +8,10 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 use tracing::warn;
 
-use super::{Pages, observe::observe};
+use super::{AuditPage, Pages, observe::observe};
 use crate::{mirrored::MirrorReport, shared::Shared};
 
 /// Timeout for reading disk statistics; after it, the previous values are reported.
@@ -25,6 +25,8 @@ pub(crate) struct Health {
     stopping: AtomicBool,
     /// Held while sampling the logs and the disk.
     observing: Arc<tokio::sync::Mutex<()>>,
+    /// Held while gathering the audit page.
+    drawing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Health {
@@ -86,24 +88,36 @@ impl Pages for Health {
     /// Returns fresh metrics, or the previous sample if the disk times out. Cancel safe.
     async fn metrics(&self) -> Option<String> {
         let broker = self.broker()?;
-        let deadline = Instant::now() + PATIENCE;
-        let observed = async {
-            // A hung job keeps the lock, so other requests wait here instead of filling the pool.
-            let alone = Arc::clone(&self.observing).lock_owned().await;
-            let this = Arc::clone(&broker);
-            let look = move || {
-                observe(&this);
-                let text = this.metrics.text();
-                drop(alone);
-                text
-            };
-            broker.pool.run(look).await
+        let look = |broker: &Shared| {
+            observe(broker);
+            broker.metrics.text()
         };
-        let text = match timeout_at(deadline, observed).await {
-            Ok(Ok(text)) => text,
-            Ok(Err(_)) | Err(_) => broker.metrics.text(),
-        };
+        let text = alone(&self.observing, &broker, look).await;
+        let text = text.unwrap_or_else(|| broker.metrics.text());
         text.inspect_err(|error| warn!(%error, "cannot encode metrics"))
             .ok()
     }
+
+    async fn audit(&self) -> Option<String> {
+        let draw = |broker: &Shared| AuditPage::of_broker(broker).html();
+        alone(&self.drawing, &self.broker()?, draw).await
+    }
+}
+
+/// Runs a job that may block on the disk, unless that times out. A hung job keeps the lock, so other requests wait here
+/// instead of filling the pool.
+async fn alone<T: Send + 'static>(
+    lock: &Arc<tokio::sync::Mutex<()>>,
+    broker: &Arc<Shared>,
+    job: fn(&Shared) -> T,
+) -> Option<T> {
+    let running = async {
+        let (held, this) = (Arc::clone(lock).lock_owned().await, Arc::clone(broker));
+        let run = move || {
+            let _held = held;
+            job(&this)
+        };
+        broker.pool.run(run).await
+    };
+    timeout(PATIENCE, running).await.ok()?.ok()
 }

@@ -1,4 +1,4 @@
-//! The admin HTTP endpoint: `/metrics`, `/mirrors`, `/healthz` and `/readyz`, on a separate address.
+//! The admin HTTP endpoint: `/metrics`, `/audit`, `/mirrors`, `/healthz` and `/readyz`, on a separate address.
 //!
 //! A [`Pages`] implementation supplies the content. The broker's is in `health`, and responds from before log
 //! recovery until the logs are closed. A standalone mirror supplies its own.
@@ -7,6 +7,7 @@
 //! each serves one request, and those without a request are evicted first. It keeps responding when the disk
 //! hangs.
 
+mod audit;
 mod health;
 mod hosts;
 mod mirrors;
@@ -32,11 +33,16 @@ use tokio_util::{
 };
 use tracing::{debug, info};
 
+pub use self::audit::{AUDIT_FORMAT, AuditPage, MAX_AUDIT_BYTES};
 pub(crate) use self::health::Health;
 pub use self::hosts::AdminHosts;
 pub use self::mirrors::mirror_metrics;
 use self::places::{Place, Places};
-use crate::{error::Error, mirrored::MirrorReport};
+use crate::{
+    clock::{Clock as _, SystemClock},
+    error::Error,
+    mirrored::MirrorReport,
+};
 
 /// Limit on concurrent connections.
 const MAX_CONNECTIONS: usize = 32;
@@ -53,6 +59,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Content type of the Prometheus text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+/// Content type of the audit page.
+const HTML_TYPE: &str = "text/html; charset=utf-8";
 /// Content type of all other responses.
 const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 
@@ -67,6 +75,17 @@ pub trait Pages: Send + Sync + 'static {
 
     /// Returns the progress of the mirrors, or `None` while it is unavailable.
     fn mirrors(&self) -> Option<Vec<MirrorReport>>;
+
+    /// Returns the HTML of an [`AuditPage`], or `None` while it is unavailable. Must be cancel safe. The default shows
+    /// the mirrors.
+    fn audit(&self) -> impl Future<Output = Option<String>> + Send {
+        let mut page = AuditPage::new(SystemClock.now_ms());
+        let html = self.mirrors().map(|mirrors| {
+            page.add_mirrors(&mirrors);
+            page.html()
+        });
+        std::future::ready(html)
+    }
 }
 
 /// A bound admin endpoint, which serves until dropped.
@@ -202,13 +221,17 @@ async fn answer(
             Some(metrics) => response(StatusCode::OK, METRICS_TYPE, metrics),
             None => text(StatusCode::SERVICE_UNAVAILABLE, lines(&pages.reasons())),
         },
+        "/audit" => match pages.audit().await {
+            Some(html) => response(StatusCode::OK, HTML_TYPE, html),
+            None => text(StatusCode::SERVICE_UNAVAILABLE, lines(&pages.reasons())),
+        },
         "/mirrors" => match pages.mirrors() {
             Some(reports) => text(StatusCode::OK, mirrors::lines(&reports)),
             None => text(StatusCode::SERVICE_UNAVAILABLE, lines(&pages.reasons())),
         },
         _ => text(
             StatusCode::NOT_FOUND,
-            "available paths: /metrics, /mirrors, /healthz and /readyz\n".to_owned(),
+            "available paths: /metrics, /audit, /mirrors, /healthz and /readyz\n".to_owned(),
         ),
     }
 }

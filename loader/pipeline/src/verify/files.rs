@@ -15,8 +15,8 @@ use tokio::runtime::Handle;
 
 use super::Problem;
 use super::avro::AvroFile;
-use super::blocks::Blocks;
 use super::offsets::{FileOffsets, OffsetAudit};
+use crate::blocks::Blocks;
 use crate::commit::Place;
 use crate::config::FileFormat;
 use crate::encode::avro::field_names;

@@ -59,6 +59,7 @@ fn window(counts: &[usize]) -> Window {
             key: None,
             value: None,
             headers: Vec::new(),
+            sequence: 0,
         };
         let reply = || Reply {
             confirmed: oneshot::channel().0,
@@ -82,7 +83,7 @@ fn sent(window: &Window) -> Vec<(i64, i32, i32)> {
             let encoded = window
                 .encoder(index, Compression::None)
                 .unwrap()
-                .encode()
+                .encode(None)
                 .unwrap();
             let batch = RecordBatch::parse(encoded).unwrap();
             let header = batch.header();

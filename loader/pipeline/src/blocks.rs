@@ -17,7 +17,7 @@ const HELD: usize = 4;
 
 /// A file, for threads that may block. Clones share the blocks.
 #[derive(Debug, Clone)]
-pub(super) struct Blocks {
+pub(crate) struct Blocks {
     file: Arc<Source>,
 }
 
@@ -37,7 +37,7 @@ struct Source {
 
 impl Blocks {
     /// `len` is the length that the store's listing gave.
-    pub(super) fn new(store: Arc<dyn Store>, path: StorePath, len: u64, runtime: Handle) -> Self {
+    pub(crate) fn new(store: Arc<dyn Store>, path: StorePath, len: u64, runtime: Handle) -> Self {
         Self::of(store, path, len, runtime, BLOCK)
     }
 
@@ -57,7 +57,7 @@ impl Blocks {
     }
 
     /// Takes the store error that ended the read, if any.
-    pub(super) fn failure(&self) -> Option<loader_store::Error> {
+    pub(crate) fn failure(&self) -> Option<loader_store::Error> {
         let mut failure = self
             .file
             .failure
@@ -70,7 +70,7 @@ impl Blocks {
     ///
     /// # Errors
     /// Fails if the store cannot return the whole file; see [`Blocks::failure`].
-    pub(super) fn crc32c(&self) -> io::Result<u32> {
+    pub(crate) fn crc32c(&self) -> io::Result<u32> {
         let blocks = self.file.len.div_ceil(self.file.block);
         (0..blocks).try_fold(0, |crc, number| {
             Ok(crc32c::crc32c_append(crc, &self.block(number)?))
@@ -177,7 +177,7 @@ impl ChunkReader for Blocks {
 
 /// Reads sequentially from a position.
 #[derive(Debug)]
-pub(super) struct BlockReader {
+pub(crate) struct BlockReader {
     blocks: Blocks,
     at: u64,
 }

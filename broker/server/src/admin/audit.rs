@@ -1,0 +1,232 @@
+//! The page `/audit`: saved audit reports beside this process's topics, groups and mirrors, in one file of HTML.
+//!
+//! The page's script draws everything from the JSON that this module embeds, and loads nothing else.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::{mirrored::MirrorReport, shared::Shared};
+
+/// The value of `format` in a saved report.
+pub const AUDIT_FORMAT: &str = "logferry-audit";
+/// The size limit of all saved reports of a page.
+pub const MAX_AUDIT_BYTES: usize = 32 << 20;
+
+/// The data of the page.
+#[derive(Debug, Default, Serialize)]
+pub struct AuditPage {
+    generated_at_ms: i64,
+    problems: Vec<String>,
+    audits: Vec<Box<RawValue>>,
+    cluster: Option<Cluster>,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Cluster {
+    topics: Vec<TopicRow>,
+    groups: Vec<GroupRow>,
+    mirrors: Vec<MirrorRow>,
+}
+
+#[derive(Debug, Serialize)]
+struct TopicRow {
+    topic: String,
+    partitions: usize,
+    records: i64,
+    bytes: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct GroupRow {
+    group: String,
+    topic: String,
+    lag: i64,
+}
+
+#[derive(Debug, Serialize)]
+struct MirrorRow {
+    source: String,
+    topic: Option<String>,
+    state: &'static str,
+    lag_records: Option<i64>,
+    error: Option<String>,
+}
+
+impl AuditPage {
+    /// Creates an empty page.
+    #[must_use]
+    pub fn new(now_ms: i64) -> Self {
+        Self {
+            generated_at_ms: now_ms,
+            ..Self::default()
+        }
+    }
+
+    /// Adds a report that `logferry audit --save` wrote.
+    ///
+    /// # Errors
+    /// Fails if the text is something else. The error quotes none of it.
+    pub fn add_report(&mut self, json: String) -> io::Result<()> {
+        #[derive(Deserialize)]
+        struct Kind {
+            format: String,
+            version: u32,
+        }
+        let foreign =
+            || io::Error::other("it is not a report of `logferry audit --save`, version 1");
+        let json = match json.strip_prefix('\u{feff}') {
+            Some(rest) => rest.to_owned(),
+            None => json,
+        };
+        let kind = serde_json::from_str::<Kind>(&json).ok();
+        kind.filter(|kind| kind.format == AUDIT_FORMAT && kind.version == 1)
+            .ok_or_else(foreign)?;
+        self.audits.push(RawValue::from_string(json)?);
+        Ok(())
+    }
+
+    /// Adds one row for each mirrored topic, and one for each source that fails.
+    pub fn add_mirrors(&mut self, reports: &[MirrorReport]) {
+        let rows = &mut self.cluster.get_or_insert_default().mirrors;
+        for report in reports {
+            let row = |topic, state, error| MirrorRow {
+                source: report.name.clone(),
+                topic,
+                state,
+                lag_records: None,
+                error,
+            };
+            let error = report.source_error.iter().cloned();
+            rows.extend(error.map(|error| row(None, "source unavailable", Some(error))));
+            let mut topics = BTreeMap::new();
+            for status in &report.partitions {
+                let new = || row(Some(status.topic.to_string()), status.state, None);
+                let row = topics.entry(&status.topic).or_insert_with(new);
+                if let Some(lag) = status.lag_records {
+                    row.lag_records = Some(lag.saturating_add(row.lag_records.unwrap_or(0)));
+                }
+                if status.state != "following" {
+                    row.state = status.state;
+                    row.error = status.last_error.as_ref().map(|(error, _)| error.clone());
+                }
+            }
+            rows.extend(topics.into_values());
+        }
+    }
+
+    /// Returns the HTML.
+    #[must_use]
+    pub fn html(&self) -> String {
+        // Without `<`, no text can end the element that holds the data.
+        let data = serde_json::to_string(self).unwrap_or_default();
+        include_str!("audit/page.html")
+            .replacen("/*STYLE*/", include_str!("audit/page.css"), 1)
+            .replacen("/*SCRIPT*/", include_str!("audit/page.js"), 1)
+            .replacen("/*DATA*/", &data.replace('<', r"\u003c"), 1)
+    }
+
+    /// Gathers a broker's page. Blocks on the disk.
+    pub(super) fn of_broker(shared: &Shared) -> Self {
+        let mut page = Self::new(shared.clock.now_ms());
+        page.add_saved(&shared.config.admin_audits);
+        page.cluster = Some(Cluster {
+            topics: topics(shared),
+            groups: groups(shared),
+            mirrors: Vec::new(),
+        });
+        page.add_mirrors(&shared.mirrors.reports(page.generated_at_ms));
+        page
+    }
+
+    fn add_saved(&mut self, files: &[PathBuf]) {
+        let mut room = MAX_AUDIT_BYTES;
+        for file in files {
+            let json = read(file, room).inspect(|json| room -= json.len());
+            if let Err(error) = json.and_then(|json| self.add_report(json)) {
+                let file = file.display();
+                self.problems.push(format!(
+                    "cannot show {file} of `broker.admin_audits`: {error}"
+                ));
+            }
+        }
+    }
+}
+
+fn read(file: &Path, most: usize) -> io::Result<String> {
+    // Opening a pipe would block.
+    if !std::fs::metadata(file)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut json = Vec::new();
+    std::fs::File::open(file)?
+        .take(most as u64 + 1)
+        .read_to_end(&mut json)?;
+    if json.len() > most {
+        let limit = MAX_AUDIT_BYTES >> 20;
+        return Err(io::Error::other(format!(
+            "the reports together exceed {limit} MiB"
+        )));
+    }
+    String::from_utf8(json).map_err(|_| io::Error::other("it is not UTF-8"))
+}
+
+fn topics(shared: &Shared) -> Vec<TopicRow> {
+    let mut rows = Vec::new();
+    for topic in shared
+        .topics
+        .all()
+        .iter()
+        .filter(|topic| !topic.is_internal())
+    {
+        let logs = || topic.online().map(|partition| partition.reader());
+        rows.push(TopicRow {
+            topic: topic.name.to_string(),
+            partitions: topic.indexed().count(),
+            records: logs()
+                .map(|log| log.offsets())
+                .map(|log| log.high_watermark - log.log_start)
+                .sum(),
+            bytes: logs().map(|log| log.size_in_bytes()).sum(),
+        });
+    }
+    rows
+}
+
+/// Returns the lag of each group in each of its topics, the largest first.
+fn groups(shared: &Shared) -> Vec<GroupRow> {
+    let mut rows = Vec::new();
+    for listed in shared.groups.list().unwrap_or_default() {
+        let committed = shared.groups.look(&listed.group_id, |group| {
+            let topics = group.offsets.topics().map(|(topic, partitions)| {
+                let offsets = partitions
+                    .iter()
+                    .map(|(partition, at)| (*partition, at.offset));
+                (topic.to_string(), offsets.collect::<Vec<_>>())
+            });
+            topics.collect::<Vec<_>>()
+        });
+        for (topic, offsets) in committed.ok().flatten().unwrap_or_default() {
+            let found = shared.topics.get(&topic);
+            let lags = offsets.into_iter().filter_map(|(partition, offset)| {
+                let log = found
+                    .as_ref()?
+                    .partition(partition)
+                    .ok()?
+                    .reader()
+                    .offsets();
+                Some((log.high_watermark - offset.max(log.log_start)).max(0))
+            });
+            rows.push(GroupRow {
+                group: listed.group_id.to_string(),
+                lag: lags.sum(),
+                topic,
+            });
+        }
+    }
+    rows.sort_by(|one, other| (other.lag, &one.group).cmp(&(one.lag, &other.group)));
+    rows
+}

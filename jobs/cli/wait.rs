@@ -1,0 +1,77 @@
+//! `logferry wait`
+
+use std::time::Duration;
+
+use clap::Args;
+use loader_audit::{Question, Scope, Summary, TopicReport, Verdict, audit};
+use loader_pipeline::error::Exit;
+use loader_pipeline::quantity::Period;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::audit::{Subject, interval, outcome, print_findings, print_summary};
+use crate::failure::{Failure, Outcome, Worst};
+
+/// The time by which an audit that is under way may exceed the deadline.
+const OVERTIME: Duration = Duration::from_secs(120);
+/// The incomplete topics whose findings are printed.
+const MOST_TOPICS: usize = 20;
+
+/// Wait until the audit finds an hour complete, or a deadline passes.
+///
+/// Exits with 0 once the hour is complete. At the deadline it prints the reasons, and exits as `logferry audit` does.
+#[derive(Debug, Args)]
+pub(super) struct Wait {
+    #[command(flatten)]
+    subject: Subject,
+    /// The hour: `dt=2026-11-30/hour=13` or `2026-11-30T13`, in the job's time zone.
+    #[arg(long, value_name = "HOUR")]
+    complete: String,
+    /// The longest wait.
+    #[arg(long, value_name = "PERIOD", default_value = "1h")]
+    deadline: Period,
+    /// The time between two audits.
+    #[arg(long, value_name = "PERIOD", default_value = "30s", value_parser = interval)]
+    every: Period,
+}
+
+impl Wait {
+    pub(super) async fn run(self) -> Outcome {
+        let (scope, hours) = self.subject.open()?;
+        let question = hours.question(&self.complete)?;
+        let deadline = Instant::now() + self.deadline.min(Period::days(365)).as_duration();
+        loop {
+            let begun = Instant::now();
+            let looked = timeout_at(deadline + OVERTIME, look(&scope, question)).await;
+            let (summary, incomplete) = looked.map_err(|_| {
+                Failure::new(
+                    Exit::Unavailable,
+                    anyhow::anyhow!("the audit did not end by the deadline"),
+                )
+                .try_this("run `logferry audit` regularly, so that each audit has little to read")
+            })??;
+            let is_mistake = |error: &_| matches!(error, loader_audit::Error::Usage { .. });
+            if summary.verdict == Verdict::Complete
+                || summary.errors.iter().any(is_mistake)
+                || Instant::now() >= deadline
+            {
+                incomplete.iter().try_for_each(print_findings)?;
+                print_summary(&summary)?;
+                return outcome(summary, Worst::default());
+            }
+            sleep_until(deadline.min(begun + self.every.as_duration())).await;
+        }
+    }
+}
+
+/// Audits once. Also returns the first topics that are not complete.
+async fn look(scope: &Scope, question: Question) -> Result<(Summary, Vec<TopicReport>), Failure> {
+    let mut incomplete = Vec::new();
+    let mut each = |topic: TopicReport| {
+        if topic.total.verdict != Verdict::Complete && incomplete.len() < MOST_TOPICS {
+            incomplete.push(topic);
+        }
+        Ok(())
+    };
+    let summary = audit(scope, question, &mut each).await?;
+    Ok((summary, incomplete))
+}

@@ -1,0 +1,91 @@
+//! The reasons that an audit cannot look at something.
+
+use std::path::PathBuf;
+
+/// A failure of the whole audit, or of one cluster, dataset or topic in it.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A setting or an argument is wrong.
+    #[error("{problem}")]
+    Usage {
+        /// The mistake.
+        problem: String,
+        /// The way to correct it.
+        remedy: String,
+    },
+    /// A cluster does not answer, or refuses.
+    #[error("cannot read {what} from the tier {tier}")]
+    Cluster {
+        /// The cluster's name.
+        tier: String,
+        /// The subject of the request.
+        what: String,
+        /// The client's error.
+        #[source]
+        source: Box<broker_client::Error>,
+    },
+    /// A dataset cannot be read.
+    #[error("cannot read the runs of {location}")]
+    Dataset {
+        /// Its location.
+        location: String,
+        /// The loader's error.
+        #[source]
+        source: Box<loader_pipeline::error::Error>,
+    },
+    /// The state directory is unusable.
+    #[error("cannot use the audit's state at {}", path.display())]
+    State {
+        /// The file or directory.
+        path: PathBuf,
+        /// The system's error.
+        #[source]
+        source: std::io::Error,
+    },
+    /// A topic's ledger is damaged, absent or outdated, so it lacks counts that were read.
+    #[error("the audit's state of topic {topic} was lost or damaged; the next audit rebuilds it")]
+    Stale {
+        /// The topic.
+        topic: String,
+    },
+    /// A topic has too many servers, or sequences without order.
+    #[error("the audit's state of topic {topic} exceeds {limit_mib} MiB, with {servers} servers")]
+    TooLarge {
+        /// The topic.
+        topic: String,
+        /// The limit.
+        limit_mib: usize,
+        /// The servers in its ledger.
+        servers: usize,
+    },
+    /// Two tiers hold different batches at one offset.
+    #[error("the tiers hold different records before offset {offset} of {topic}-{partition}")]
+    Diverged {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: i32,
+        /// The offset after the batch.
+        offset: u64,
+    },
+    /// The caller could not take a topic's report, or a task failed.
+    #[error("cannot write the report")]
+    Report(#[source] std::io::Error),
+}
+
+impl Error {
+    pub(crate) fn usage(problem: String, remedy: &str) -> Self {
+        Self::Usage {
+            problem,
+            remedy: remedy.to_owned(),
+        }
+    }
+
+    pub(crate) fn dataset(location: &str, source: loader_pipeline::error::Error) -> Self {
+        Self::Dataset {
+            location: location.to_owned(),
+            source: Box::new(source),
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Turns a topic's ledger into its report. No I/O.
+//!
+//! ```text
+//! ledger ─► servers: counts against sequences ──┐
+//!        └► holdings ─► tiers: offsets held ────┴─► findings ─► verdicts of windows, hours and the topic
+//!                                                └► sums
+//! ```
+
+mod findings;
+mod holdings;
+mod servers;
+mod sums;
+#[cfg(test)]
+mod tests;
+mod tiers;
+
+use std::ops::Range;
+
+use self::findings::Findings;
+use self::holdings::Holdings;
+pub(crate) use self::holdings::{Dataset, loads};
+use self::servers::Servers;
+use self::sums::Sum;
+use crate::finding::{Cause, Finding, time};
+use crate::ledger::{Histogram, Ledger};
+use crate::pass::Question;
+use crate::report::{Delay, Span, TopicReport};
+use crate::scope::{PRODUCERS, Rules, SOURCE};
+use crate::{HOUR_MS, ceil, floor};
+
+/// The facts about one topic.
+pub(crate) struct Case<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) ledger: &'a Ledger,
+    pub(crate) dataset: Option<Dataset<'a>>,
+    pub(crate) rules: &'a Rules,
+    /// The clusters that have another topic of this name.
+    pub(crate) strangers: Vec<&'a str>,
+    /// The reason that this pass did not see everything.
+    pub(crate) problem: Option<String>,
+}
+
+impl Case<'_> {
+    pub(crate) fn report(&self, question: &Question) -> TopicReport {
+        let (ledger, window_ms) = (self.ledger, self.rules.window_ms);
+        let range = self.range(question);
+        let holdings = Holdings::of(self);
+        let mut findings = Findings::new(range.clone(), self.first_hop());
+        let servers = Servers::new(self);
+        servers.judge_lives(&mut findings);
+        self.judge_time(&range, &mut findings);
+
+        let mut total = Sum::new(range.clone(), &holdings);
+        let (mut hours, mut windows) = (self.hours(&range), Vec::new());
+        let mut sum = Sum::new(0..0, &holdings);
+        let mut kept = ledger.windows.range(range.clone()).peekable();
+        for hour in &mut hours {
+            let mut of_hour = Sum::new(hour.from_ms..hour.to_ms, &holdings);
+            while let Some((start, window)) = kept.next_if(|(start, _)| **start < hour.to_ms) {
+                sum.reset(*start..start + window_ms);
+                servers.judge_window(window, &mut sum, &mut findings);
+                tiers::judge_window((self, &holdings), window, &mut sum, &mut findings);
+                of_hour.add(&sum);
+                windows.extend(question.windows.then(|| sum.span(ledger, &holdings)));
+            }
+            total.add(&of_hour);
+            *hour = of_hour.span(ledger, &holdings);
+        }
+
+        let mut total = total.span_with_tiers(ledger, &holdings);
+        for spans in [&mut hours, &mut windows, std::slice::from_mut(&mut total)] {
+            findings.give_verdicts(spans);
+        }
+        let complete_through_ms = findings.complete_through();
+        let (findings, findings_left_out) = findings.finish();
+        TopicReport {
+            topic: self.topic.to_owned(),
+            dataset: self
+                .dataset
+                .as_ref()
+                .map(|dataset| dataset.location.to_owned()),
+            total,
+            complete_through_ms,
+            delays: self.delays(&range, &holdings),
+            hours,
+            windows,
+            findings,
+            findings_left_out,
+            runs: self
+                .dataset
+                .as_ref()
+                .map(Dataset::newest_runs)
+                .unwrap_or_default(),
+        }
+    }
+
+    /// The time of the newest look that the verdicts may rely on.
+    fn looked_ms(&self) -> i64 {
+        self.ledger.looked_ms.unwrap_or(0)
+    }
+
+    /// The names of the producers and of the first tier.
+    fn first_hop(&self) -> (&str, &str) {
+        (
+            PRODUCERS,
+            self.ledger
+                .tiers
+                .first()
+                .map_or(SOURCE, |first| &first.name),
+        )
+    }
+
+    /// Returns the windows to judge. Without an end, they go to the last one that is due or has records.
+    fn range(&self, question: &Question) -> Range<i64> {
+        let mut windows = self.ledger.windows.iter().rev();
+        let last = windows.find(|(_, window)| window.has_records());
+        let last = last.map_or(0, |(start, _)| start + self.rules.window_ms);
+        question.range(self.rules, last)
+    }
+
+    /// Returns an empty span for each hour of the range that can have windows.
+    fn hours(&self, range: &Range<i64>) -> Vec<Span> {
+        let from = range.start.max(self.rules.since_ms);
+        let to = range.end.min(self.rules.until_ms());
+        let hours =
+            (floor(from, HOUR_MS) / HOUR_MS..ceil(to, HOUR_MS) / HOUR_MS).filter(|_| from < to);
+        let span = |hour: i64| Span {
+            from_ms: from.max(hour * HOUR_MS),
+            to_ms: to.min((hour + 1) * HOUR_MS),
+            ..Span::default()
+        };
+        hours.map(span).collect()
+    }
+
+    /// Finds the times about which the audit cannot know enough, whatever their windows hold.
+    fn judge_time(&self, range: &Range<i64>, findings: &mut Findings<'_>) {
+        let (rules, hop) = (self.rules, self.first_hop());
+        let with = |cause, time, detail| Finding {
+            detail,
+            ..Finding::new(cause, time, hop)
+        };
+        findings.add(Finding::new(
+            Cause::Forgotten,
+            range.start..rules.since_ms,
+            hop,
+        ));
+        let open_ms = rules.due_before(self.looked_ms()).max(range.start);
+        findings.add(match &self.problem {
+            Some(problem) => with(Cause::Unobserved, open_ms..range.end, problem.clone()),
+            None => with(
+                Cause::Open,
+                open_ms..range.end,
+                time(rules.deadline(open_ms.min(rules.until_ms()))),
+            ),
+        });
+        for unread in &self.ledger.unread {
+            if let Some(from_ms) = unread.from_ms {
+                let time = floor(from_ms, rules.window_ms)..ceil(unread.to_ms + 1, rules.window_ms);
+                findings.add(Finding::new(Cause::Unread, time, hop));
+            }
+        }
+        for stranger in &self.strangers {
+            findings.add(Finding::new(
+                Cause::NotACopy,
+                range.clone(),
+                (PRODUCERS, stranger),
+            ));
+        }
+    }
+
+    fn delays(&self, range: &Range<i64>, holdings: &Holdings<'_>) -> Vec<Delay> {
+        let clusters = self.ledger.tiers.iter().map(|tier| &tier.delays);
+        let hops = holdings
+            .hops()
+            .zip(clusters.chain([&self.ledger.dataset_delays]));
+        let delay = |(from, to): (&str, &str), sum: Histogram| {
+            Some(Delay {
+                from: from.to_owned(),
+                to: to.to_owned(),
+                p50_ms: sum.percentile(50)?,
+                p99_ms: sum.percentile(99)?,
+                most_ms: sum.most_ms,
+                resolution_ms: sum.resolution_ms,
+            })
+        };
+        hops.filter_map(|(hop, delays)| delay(hop, delays.sum(range)))
+            .collect()
+    }
+}

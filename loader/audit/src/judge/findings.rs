@@ -1,0 +1,143 @@
+//! Collects the findings of one topic, and derives the verdicts from them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::finding::{Cause, Finding, Kind, Named};
+use crate::numbers::Numbers;
+use crate::report::{Span, Verdict};
+
+/// The findings that a topic's report lists.
+const MOST_LISTED: usize = 1000;
+/// The ranges of sequences that a topic's findings list. Beyond them, a single range stands for each set.
+const MOST_RANGES: usize = 100_000;
+/// The same for one server in one finding.
+const MOST_RANGES_EACH: usize = 2000;
+
+pub(super) struct Findings<'a> {
+    range: Range<i64>,
+    /// The names of the producers and of the first tier.
+    pub(super) first_hop: (&'a str, &'a str),
+    all: Vec<Finding>,
+    /// The index of the last finding of each sort that may grow into the next window.
+    growing: BTreeMap<(Cause, String), usize>,
+    ranges_left: usize,
+}
+
+impl<'a> Findings<'a> {
+    pub(super) const fn new(range: Range<i64>, first_hop: (&'a str, &'a str)) -> Self {
+        Self {
+            range,
+            first_hop,
+            all: Vec::new(),
+            growing: BTreeMap::new(),
+            ranges_left: MOST_RANGES,
+        }
+    }
+
+    /// Adds the part of a finding that is within the report's range. Waits and remarks without sequences are joined
+    /// across adjacent windows.
+    pub(super) fn add(&mut self, mut new: Finding) {
+        new.from_ms = new.from_ms.max(self.range.start);
+        new.to_ms = new.to_ms.min(self.range.end);
+        if new.from_ms >= new.to_ms {
+            return;
+        }
+        let server = new.servers.first();
+        if new.offsets.is_empty() && server.is_none_or(|named| named.sequences.is_empty()) {
+            let subject = server.map_or(&new.tier, |named| &named.server).clone();
+            let index = self
+                .growing
+                .entry((new.cause, subject))
+                .or_insert(usize::MAX);
+            let touches = |last: &&mut Finding| (last.from_ms..=last.to_ms).contains(&new.from_ms);
+            if let Some(last) = self.all.get_mut(*index).filter(touches) {
+                last.to_ms = last.to_ms.max(new.to_ms);
+                last.records = last.records.saturating_add(new.records);
+                return;
+            }
+            *index = self.all.len();
+        }
+        self.all.push(new);
+    }
+
+    /// Adds a finding about one server's records on their way to the first tier.
+    pub(super) fn add_of(&mut self, cause: Cause, time: Range<i64>, records: u64, server: Named) {
+        self.add(Finding {
+            records,
+            servers: vec![server],
+            ..Finding::new(cause, time, self.first_hop)
+        });
+    }
+
+    /// Names the sequences of a set.
+    pub(super) fn name(&mut self, server: &str, set: &Numbers, exact: bool) -> Named {
+        self.name_in(server, (set, true), &[set.hull()], exact)
+    }
+
+    /// Names the sequences of some sorted ranges that are in a set, or else those that are not.
+    pub(super) fn name_in(
+        &mut self,
+        server: &str,
+        (set, present): (&Numbers, bool),
+        ranges: &[Range<u64>],
+        exact: bool,
+    ) -> Named {
+        let most = self.ranges_left.clamp(1, MOST_RANGES_EACH);
+        let runs = ranges
+            .iter()
+            .flat_map(|range| set.runs(range.clone(), present, most + 1));
+        let mut runs: Vec<Range<u64>> = runs.take(most + 1).collect();
+        let is_whole = runs.len() <= most;
+        if !is_whole {
+            runs.truncate(most);
+            if let Some(last) = runs.last_mut() {
+                last.end = ranges
+                    .iter()
+                    .map(|range| range.end)
+                    .max()
+                    .unwrap_or(last.end);
+            }
+        }
+        self.ranges_left = self.ranges_left.saturating_sub(runs.len());
+        Named::new(server, runs, exact && is_whole)
+    }
+
+    /// Gives each of the sorted spans the worst verdict of the findings that overlap it.
+    pub(super) fn give_verdicts(&self, spans: &mut [Span]) {
+        for finding in self
+            .all
+            .iter()
+            .filter(|finding| finding.kind <= Kind::NotYet)
+        {
+            let first = spans.partition_point(|span| span.to_ms <= finding.from_ms);
+            let later = spans.iter_mut().skip(first);
+            for span in later.take_while(|span| span.from_ms < finding.to_ms) {
+                span.verdict = span.verdict.max(finding.kind.verdict());
+            }
+        }
+    }
+
+    /// Returns the end of the complete windows at the start of the range, if there are any.
+    pub(super) fn complete_through(&self) -> Option<i64> {
+        let open = self
+            .all
+            .iter()
+            .filter(|finding| finding.kind.verdict() != Verdict::Complete);
+        let through = open
+            .map(|finding| finding.from_ms)
+            .min()
+            .unwrap_or(self.range.end);
+        (through > self.range.start).then_some(through)
+    }
+
+    /// Returns the worst findings with their sentences, and the number of the others.
+    pub(super) fn finish(mut self) -> (Vec<Finding>, usize) {
+        self.all
+            .sort_by_key(|finding| (finding.kind, finding.from_ms, finding.cause));
+        let left_out = self.all.len().saturating_sub(MOST_LISTED);
+        self.all.truncate(MOST_LISTED);
+        self.all.iter_mut().for_each(Finding::explain);
+        (self.all, left_out)
+    }
+}

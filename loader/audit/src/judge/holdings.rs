@@ -1,0 +1,222 @@
+//! Finds the offsets that each tier holds, still expects, or has passed over.
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+
+use super::Case;
+use crate::ledger::{Ledger, Looks};
+use crate::ranges::{END, Ranges};
+use crate::report;
+use crate::runs::{Digest, Loaded, Rejects, Run, Taken};
+use crate::scope::{DATASET, PRODUCERS, Rules};
+use crate::unsigned;
+
+/// The runs that a topic's report lists.
+const RUNS_LISTED: usize = 3;
+
+/// A topic in its dataset.
+pub(crate) struct Dataset<'a> {
+    pub(crate) location: &'a str,
+    /// The runs that loaded from it, oldest first.
+    pub(crate) runs: Vec<(&'a Run, &'a Loaded)>,
+    /// The offset at which the next load continues, by partition.
+    ends: BTreeMap<i32, u64>,
+}
+
+/// The offsets of one partition in one tier. All others are lost to it.
+#[derive(Default)]
+pub(super) struct Holding {
+    pub(super) held: Ranges,
+    pub(super) coming: Ranges,
+    /// The held offsets that may stand for other records, or for none.
+    pub(super) uncertain: Ranges,
+    pub(super) pruned: Ranges,
+    pub(super) looks: Looks,
+}
+
+pub(super) struct Holdings<'a> {
+    /// Each tier's name and partitions, in order.
+    pub(super) tiers: Vec<(&'a str, BTreeMap<i32, Holding>)>,
+    /// The rejected records of the dataset, by window and partition.
+    pub(super) rejects: BTreeMap<(i64, i32), Vec<&'a Rejects>>,
+}
+
+/// Finds a topic in a digest. It is known by its id, or without ids by the id of the source cluster.
+pub(crate) fn loads<'a>(
+    (location, digest): (&'a str, &'a Digest),
+    topic: &str,
+    (topic_id, cluster_id): (Option<Uuid>, Option<&str>),
+) -> Dataset<'a> {
+    let is_it = |id: Option<Uuid>, cluster: &str| match id.zip(topic_id) {
+        Some((one, other)) => one == other,
+        None => cluster_id == Some(cluster),
+    };
+    let runs = digest
+        .runs
+        .iter()
+        .filter_map(|run| Some((run, run.topics.get(topic)?)));
+    let mut ends = BTreeMap::new();
+    for state in digest.positions.get(topic).into_iter().flatten() {
+        if is_it(state.topic_id.map(|id| id.0), &state.key.cluster_id) {
+            let end = ends.entry(state.key.partition).or_default();
+            *end = unsigned(state.end).max(*end);
+        }
+    }
+    Dataset {
+        location,
+        runs: runs
+            .filter(|(run, loaded)| is_it(loaded.topic_id, &run.cluster_id))
+            .collect(),
+        ends,
+    }
+}
+
+impl Dataset<'_> {
+    pub(super) fn newest_runs(&self) -> Vec<report::Run> {
+        let newest = self.runs.iter().rev().take(RUNS_LISTED);
+        let listed = newest.map(|(run, _)| report::Run {
+            run: run.number,
+            published_at_ms: run.published_ms,
+            rows: run.rows,
+            rejected: run.rejected,
+        });
+        listed.collect()
+    }
+
+    /// The offsets that the operator skipped, by partition.
+    pub(crate) fn skipped(&self) -> BTreeMap<i32, Ranges> {
+        let mut skipped = BTreeMap::<i32, Ranges>::new();
+        for (partition, offsets) in self.runs.iter().flat_map(|(_, loaded)| &loaded.skipped) {
+            skipped.entry(*partition).or_default().add(offsets.clone());
+        }
+        skipped
+    }
+
+    /// Replays the runs. `coming` stays empty.
+    fn holdings(&self, ledger: &Ledger, rules: &Rules) -> BTreeMap<i32, Holding> {
+        let (mut holdings, mut ends) = (BTreeMap::<i32, Holding>::new(), BTreeMap::new());
+        for (run, loaded) in &self.runs {
+            for (partition, from) in &loaded.reused {
+                let holding = holdings.entry(*partition).or_default();
+                // The load has confirmed that the log kept the offsets below.
+                holding.uncertain = Ranges::default();
+                for offsets in [&mut holding.held, &mut holding.pruned] {
+                    offsets.remove(*from..END);
+                }
+            }
+            for taken in &loaded.ranges {
+                let holding = holdings.entry(taken.partition).or_default();
+                let place = if run.is_pruned {
+                    &mut holding.pruned
+                } else {
+                    &mut holding.held
+                };
+                place.add(taken.offsets.clone());
+                if taken.has_holes || is_rewritten(taken, ledger, rules) {
+                    holding.uncertain.add(taken.offsets.clone());
+                }
+                ends.insert(taken.partition, taken.offsets.end);
+            }
+            for (partition, end) in &ends {
+                holdings
+                    .entry(*partition)
+                    .or_default()
+                    .looks
+                    .add(run.planned_ms, *end, rules);
+            }
+            for (partition, offsets) in &loaded.skipped {
+                holdings
+                    .entry(*partition)
+                    .or_default()
+                    .held
+                    .remove(offsets.clone());
+            }
+        }
+        holdings
+    }
+}
+
+/// Returns true if the log no longer has the last batch that a run loaded.
+fn is_rewritten(taken: &Taken, ledger: &Ledger, rules: &Rules) -> bool {
+    let Some(cursor) = ledger.cursors.get(&taken.partition) else {
+        return false;
+    };
+    let is_shorter = ledger.looked_ms == Some(rules.now_ms) && cursor.next < taken.offsets.end;
+    let epochs = taken
+        .epoch
+        .zip(cursor.epoch_at(taken.offsets.end.saturating_sub(1)));
+    is_shorter || epochs.is_some_and(|(loaded, read)| loaded != read)
+}
+
+impl<'a> Holdings<'a> {
+    pub(super) fn of(case: &'a Case<'a>) -> Self {
+        let ledger = case.ledger;
+        let mut tiers: Vec<_> = ledger
+            .tiers
+            .iter()
+            .map(|tier| (&*tier.name, BTreeMap::new()))
+            .collect();
+        let mut rejects = BTreeMap::<_, Vec<_>>::new();
+        if let Some(dataset) = &case.dataset {
+            tiers.push((DATASET, dataset.holdings(ledger, case.rules)));
+            for (_, loaded) in dataset.runs.iter().filter(|(run, _)| !run.is_pruned) {
+                for (key, found) in &loaded.rejects {
+                    rejects.entry(*key).or_default().push(found);
+                }
+            }
+        }
+        let mut holdings = Self { tiers, rejects };
+        for partition in ledger.cursors.keys() {
+            holdings.fill(*partition, case);
+        }
+        holdings
+    }
+
+    /// Completes the holdings of one partition.
+    fn fill(&mut self, partition: i32, case: &Case<'_>) {
+        // A tier can still get the offsets that the one before has now, or will get.
+        let mut available = Ranges::of(0..END);
+        for (index, (_, holdings)) in self.tiers.iter_mut().enumerate() {
+            let holding = holdings.entry(partition).or_default();
+            let offsets = match case
+                .ledger
+                .tiers
+                .get(index)
+                .map(|tier| tier.logs.get(&partition))
+            {
+                Some(Some(log)) => {
+                    (holding.held, holding.looks) = (log.held.clone(), log.looks.clone());
+                    log.offsets.clone()
+                }
+                Some(None) => 0..0,
+                None => {
+                    let end = case
+                        .dataset
+                        .as_ref()
+                        .and_then(|dataset| dataset.ends.get(&partition));
+                    0..end.copied().unwrap_or(0)
+                }
+            };
+            holding.coming = available.within(offsets.end..END).without(&holding.held);
+            available = Ranges::of(offsets).with(&holding.coming);
+        }
+        // A record has passed all tiers before one that has it, and the first tier had every record that was read.
+        let mut later = Ranges::default();
+        for (index, (_, holdings)) in self.tiers.iter_mut().enumerate().rev() {
+            let holding = holdings.entry(partition).or_default();
+            if index == 0 {
+                later = Ranges::of(0..END);
+            }
+            holding.held = later.with(&holding.held);
+            holding.coming = std::mem::take(&mut holding.coming).without(&holding.held);
+            later = holding.held.clone().with(&holding.pruned);
+        }
+    }
+
+    /// The name of each tier, after the name of the one before it.
+    pub(super) fn hops(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let names = self.tiers.iter().map(|(name, _)| *name);
+        [PRODUCERS].into_iter().chain(names.clone()).zip(names)
+    }
+}

@@ -1,0 +1,213 @@
+//! Judges the way from the first tier to the last, by offsets.
+
+use std::collections::BTreeMap;
+
+use super::Case;
+use super::findings::Findings;
+use super::holdings::{Holding, Holdings};
+use super::sums::Sum;
+use crate::finding::{Cause, Finding, Offsets};
+use crate::ledger::{Part, Window};
+use crate::numbers::Numbers;
+use crate::ranges::{END, Ranges};
+use crate::report::TierNumbers;
+use crate::runs::Rejects;
+
+/// The servers and the ranges of offsets that one finding names.
+const MOST_NAMED: usize = 100;
+
+/// The offsets of a window that make a finding, by the index of the tier, cause and partition.
+type Suspects = BTreeMap<(usize, Cause), BTreeMap<i32, Ranges>>;
+
+/// Adds the records of a window to the numbers of each tier, and finds the tier at which each fault arose.
+pub(super) fn judge_window(
+    (case, holdings): (&Case<'_>, &Holdings<'_>),
+    window: &Window,
+    sum: &mut Sum,
+    findings: &mut Findings<'_>,
+) {
+    let deadline_ms = case.rules.deadline(sum.time.start);
+    let mut suspects = Suspects::new();
+    for part in &window.parts {
+        let (mut before, mut late_from) = (None, END);
+        let tiers = holdings.tiers.iter().zip(&mut sum.tiers).enumerate();
+        for (index, ((_, partitions), numbers)) in tiers {
+            let Some(holding) = partitions.get(&part.partition) else {
+                continue;
+            };
+            let late = holding.looks.end_after(deadline_ms).min(late_from)..late_from;
+            late_from = late.start;
+            if !count(part, holding, late_from, numbers) {
+                for (cause, offsets) in arisen(holding, before, late) {
+                    if part.firsts.count_in(&offsets) > 0 {
+                        suspects
+                            .entry((index, cause))
+                            .or_default()
+                            .insert(part.partition, offsets);
+                    }
+                }
+            }
+            before = Some(holding);
+        }
+    }
+    for ((index, cause), offsets) in suspects {
+        if let Some(hop) = holdings.hops().nth(index) {
+            let finding = Finding::new(cause, sum.time.clone(), hop);
+            let finding = describe(finding, (case, window), &offsets, findings);
+            findings.add(finding);
+        }
+    }
+    judge_unmarked(case, window, sum, findings);
+    judge_rejects(holdings, window, sum, findings);
+}
+
+/// Adds a partition's records to a tier's numbers. Returns true if all are surely there, and were on time.
+fn count(part: &Part, holding: &Holding, late_from: u64, numbers: &mut TierNumbers) -> bool {
+    let (all, present) = (part.firsts.len(), part.firsts.count_in(&holding.held));
+    let coming = part.firsts.count_in(&holding.coming);
+    let held = holding.held.iter();
+    let late: u64 = held
+        .map(|held| part.firsts.count(held.start.max(late_from)..held.end))
+        .sum();
+    numbers.add(&TierNumbers {
+        present,
+        missing: all - present - coming,
+        doubled: part.doubles.count_in(&holding.held),
+        late,
+        not_yet: coming,
+        ..TierNumbers::default()
+    });
+    present == all && late == 0 && holding.uncertain.is_empty()
+}
+
+/// Returns the offsets with a fault that the tier before does not have.
+fn arisen(
+    holding: &Holding,
+    before: Option<&Holding>,
+    late: std::ops::Range<u64>,
+) -> [(Cause, Ranges); 5] {
+    let (offered, awaited) = match before {
+        Some(before) => (
+            before.held.clone().with(&before.coming),
+            before.coming.clone(),
+        ),
+        None => Default::default(),
+    };
+    let passed_over = offered.without(&holding.held).without(&holding.coming);
+    [
+        (Cause::Dropped, passed_over.without(&holding.pruned)),
+        (Cause::Pruned, holding.pruned.clone()),
+        (Cause::Uncertain, holding.uncertain.clone()),
+        (Cause::Behind, holding.coming.clone().without(&awaited)),
+        (Cause::Late, holding.held.clone().within(late)),
+    ]
+}
+
+/// Adds the number of the records at these offsets to a finding, and unless they are only waiting, their names.
+fn describe(
+    mut finding: Finding,
+    (case, window): (&Case<'_>, &Window),
+    offsets: &BTreeMap<i32, Ranges>,
+    findings: &mut Findings<'_>,
+) -> Finding {
+    let is_named = finding.cause != Cause::Behind;
+    for part in &window.parts {
+        let Some(ranges) = offsets.get(&part.partition) else {
+            continue;
+        };
+        finding.records += part.firsts.count_in(ranges);
+        if is_named {
+            let ranges = ranges.clone().within(part.firsts.hull());
+            let hit = ranges
+                .iter()
+                .filter(|range| part.firsts.count(range.clone()) > 0);
+            finding.offsets.extend(hit.map(|range| at(part, range)));
+        }
+    }
+    finding.offsets.truncate(MOST_NAMED);
+    for share in window.shares.iter().filter(|_| is_named) {
+        let (sequences, is_exact) = share.sequences_at(|partition| offsets.get(&partition));
+        let server = case.ledger.servers.get(&share.server);
+        if let Some(server) =
+            server.filter(|_| sequences.len() > 0 && finding.servers.len() < MOST_NAMED)
+        {
+            finding
+                .servers
+                .push(findings.name(&server.name, &sequences, is_exact));
+        }
+    }
+    finding
+}
+
+const fn at(part: &Part, offsets: std::ops::Range<u64>) -> Offsets {
+    Offsets {
+        partition: part.partition,
+        start: offsets.start,
+        end: offsets.end,
+    }
+}
+
+fn judge_unmarked(case: &Case<'_>, window: &Window, sum: &mut Sum, findings: &mut Findings<'_>) {
+    let records: u64 = window.parts.iter().map(|part| part.unmarked.len()).sum();
+    if case.rules.allow_unmarked {
+        sum.produced = sum.produced.saturating_add(records);
+    } else if records > 0 {
+        let parts = window.parts.iter().filter(|part| part.unmarked.len() > 0);
+        findings.add(Finding {
+            records,
+            offsets: parts
+                .take(MOST_NAMED)
+                .map(|part| at(part, part.unmarked.hull()))
+                .collect(),
+            ..Finding::new(Cause::Unmarked, sum.time.clone(), findings.first_hop)
+        });
+    }
+}
+
+/// Moves the rejected records out of the dataset's present and doubled ones.
+fn judge_rejects(
+    holdings: &Holdings<'_>,
+    window: &Window,
+    sum: &mut Sum,
+    findings: &mut Findings<'_>,
+) {
+    if holdings.rejects.is_empty() {
+        return;
+    }
+    let (Some(hop), Some(numbers)) = (holdings.hops().last(), sum.tiers.last_mut()) else {
+        return;
+    };
+    let mut finding = Finding::new(Cause::Rejected, sum.time.clone(), hop);
+    let mut servers = BTreeMap::<&str, Numbers>::new();
+    for part in &window.parts {
+        let found = holdings.rejects.get(&(sum.time.start, part.partition));
+        for Rejects {
+            offsets,
+            sequences,
+            reason,
+        } in found.into_iter().flatten()
+        {
+            finding.records += part.firsts.count_common(offsets);
+            numbers.doubled = numbers
+                .doubled
+                .saturating_sub(part.doubles.count_common(offsets));
+            if finding.offsets.is_empty() {
+                finding.detail.clone_from(reason);
+            }
+            finding.offsets.push(at(part, offsets.hull()));
+            for (server, sequences) in sequences {
+                servers.entry(server).or_default().extend(sequences.clone());
+            }
+        }
+    }
+    if finding.records > 0 {
+        numbers.rejected = finding.records.min(numbers.present);
+        numbers.present -= numbers.rejected;
+        finding.offsets.truncate(MOST_NAMED);
+        let servers = servers.iter().take(MOST_NAMED);
+        finding.servers = servers
+            .map(|(server, set)| findings.name(server, set, true))
+            .collect();
+        findings.add(finding);
+    }
+}

@@ -1,0 +1,280 @@
+//! The counts and records of one topic in one window.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::ServerId;
+use crate::numbers::Numbers;
+use crate::ranges::Ranges;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Window {
+    /// Sorted by server.
+    pub(crate) shares: Vec<Share>,
+    /// Sorted by partition.
+    pub(crate) parts: Vec<Part>,
+    /// The records that were read in this window, and whose own time is in no window.
+    pub(crate) outside: u64,
+    /// The number of trails.
+    trails: usize,
+}
+
+/// The window's offsets in one partition.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Part {
+    pub(crate) partition: i32,
+    /// The first copy of each record.
+    pub(crate) firsts: Numbers,
+    /// The further copies.
+    pub(crate) doubles: Numbers,
+    /// The records among `firsts` without a server and a sequence.
+    pub(crate) unmarked: Numbers,
+}
+
+/// One server's part in the window.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Share {
+    pub(crate) server: ServerId,
+    /// Sorted by sequences.
+    pub(crate) counts: Vec<Counted>,
+    /// Sorted by partition.
+    trails: Vec<Trail>,
+    /// The sequences that came again, and the number of their further copies.
+    pub(crate) doubled: Numbers,
+    pub(crate) copies: u64,
+    /// The time by which the server's clock was ahead of the broker's when its last count arrived.
+    pub(crate) skew_ms: i64,
+}
+
+/// A count.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Counted {
+    /// May also hold sequences of other windows.
+    pub(crate) sequences: Range<u64>,
+    pub(crate) records: u64,
+    pub(crate) bytes: u64,
+    pub(crate) arrived_ms: i64,
+}
+
+/// One server's records in one partition. It leads from offsets to sequences after the records are gone.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Trail {
+    partition: i32,
+    records: u64,
+    offsets: Numbers,
+    sequences: Numbers,
+    /// The sequence after the highest one.
+    end: u64,
+    detail: Detail,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Detail {
+    /// The nth offset holds the nth sequence.
+    #[default]
+    Ordered,
+    Unordered,
+    /// Both sets were replaced by their hulls.
+    Blurred,
+}
+
+/// Returns the item with a key in a sorted list, after adding it if necessary.
+#[expect(clippy::indexing_slicing, reason = "the search found the index")]
+fn entry<'a, T, K: Ord>(
+    list: &'a mut Vec<T>,
+    key: &K,
+    of: fn(&T) -> K,
+    new: impl FnOnce() -> T,
+) -> &'a mut T {
+    let index = list.binary_search_by_key(key, of).unwrap_or_else(|index| {
+        // Most lists have one item.
+        list.reserve_exact(usize::from(list.is_empty()));
+        list.insert(index, new());
+        index
+    });
+    &mut list[index]
+}
+
+impl Window {
+    pub(super) fn share(&mut self, server: ServerId) -> &mut Share {
+        entry(
+            &mut self.shares,
+            &server,
+            |share| share.server,
+            || Share {
+                server,
+                ..Share::default()
+            },
+        )
+    }
+
+    fn part(&mut self, partition: i32) -> &mut Part {
+        entry(
+            &mut self.parts,
+            &partition,
+            |part| part.partition,
+            || Part {
+                partition,
+                ..Part::default()
+            },
+        )
+    }
+
+    pub(super) fn add_first(
+        &mut self,
+        (partition, offset): (i32, u64),
+        server: ServerId,
+        sequence: u64,
+    ) {
+        self.part(partition).firsts.insert(offset);
+        let trails = &mut self.share(server).trails;
+        let trail = entry(
+            trails,
+            &partition,
+            |trail| trail.partition,
+            || Trail {
+                partition,
+                ..Trail::default()
+            },
+        );
+        trail.add(offset, sequence);
+        self.trails += usize::from(trail.records == 1);
+    }
+
+    pub(super) fn add_double(
+        &mut self,
+        (partition, offset): (i32, u64),
+        server: ServerId,
+        sequence: u64,
+    ) {
+        self.part(partition).doubles.insert(offset);
+        let share = self.share(server);
+        share.doubled.insert(sequence);
+        share.copies += 1;
+    }
+
+    pub(super) fn add_unmarked(&mut self, partition: i32, offset: u64) {
+        let part = self.part(partition);
+        part.firsts.insert(offset);
+        part.unmarked.insert(offset);
+    }
+
+    pub(super) fn forget_records(&mut self) {
+        self.shares.retain(|share| !share.counts.is_empty());
+        for share in &mut self.shares {
+            (share.trails, share.doubled, share.copies) = (Vec::new(), Numbers::default(), 0);
+        }
+        (self.parts, self.outside, self.trails) = (Vec::new(), 0, 0);
+    }
+
+    /// Returns true if anything was produced in the window.
+    pub(crate) fn has_records(&self) -> bool {
+        let mut counts = self.shares.iter().flat_map(|share| &share.counts);
+        !self.parts.is_empty() || self.outside > 0 || counts.any(|count| count.records > 0)
+    }
+
+    pub(super) const fn entries(&self) -> usize {
+        self.shares.len() + self.parts.len() + self.trails
+    }
+
+    /// Compresses everything but the trails, and returns its size beyond the entries.
+    pub(super) fn compact(&mut self) -> usize {
+        let parts = self.parts.iter_mut();
+        let parts =
+            parts.flat_map(|part| [&mut part.firsts, &mut part.doubles, &mut part.unmarked]);
+        let shares = self.shares.iter_mut();
+        let shares = shares.map(|share| share.doubled.compact() + size_of_val(&*share.counts));
+        parts.map(Numbers::compact).chain(shares).sum()
+    }
+
+    /// Compresses or blurs the trails, and returns their size.
+    pub(crate) fn compact_trails(&mut self, blur: bool) -> usize {
+        let trails = self.shares.iter_mut().flat_map(|share| &mut share.trails);
+        trails.map(|trail| trail.compact(blur)).sum()
+    }
+}
+
+impl Share {
+    /// Adds a count. Returns false if it is known.
+    pub(super) fn add_count(&mut self, new: Counted) -> bool {
+        let key = |count: &Counted| (count.sequences.start, count.sequences.end, count.records);
+        let before = self.counts.len();
+        entry(&mut self.counts, &key(&new), key, || new);
+        self.counts.len() > before
+    }
+
+    /// The number of its records in the logs, without doubles.
+    pub(crate) fn records(&self) -> u64 {
+        self.trails.iter().map(|trail| trail.records).sum()
+    }
+
+    /// The sequence after the highest one in the logs.
+    pub(crate) fn end(&self) -> u64 {
+        self.trails.iter().map(|trail| trail.end).max().unwrap_or(0)
+    }
+
+    /// Returns the sequences at some offsets of each partition. With `false`, they are only a range around these.
+    pub(crate) fn sequences_at<'a>(
+        &self,
+        offsets: impl Fn(i32) -> Option<&'a Ranges>,
+    ) -> (Numbers, bool) {
+        let (mut parts, mut is_exact) = (Vec::new(), true);
+        for trail in &self.trails {
+            let Some(offsets) = offsets(trail.partition) else {
+                continue;
+            };
+            let hits = trail.offsets.count_in(offsets);
+            if hits > 0 && trail.detail == Detail::Ordered {
+                let rank = |offset| trail.offsets.count(0..offset);
+                let positions = offsets
+                    .iter()
+                    .map(|range| rank(range.start)..rank(range.end));
+                let positions = positions.filter(|positions| !positions.is_empty());
+                parts.extend(positions.map(|positions| trail.sequences.at(positions)));
+            } else if hits > 0 {
+                is_exact &= trail.detail == Detail::Unordered && hits == trail.records;
+                parts.push(trail.sequences.clone());
+            }
+        }
+        if !is_exact {
+            let hull = parts.iter().map(Numbers::hull).reduce(around);
+            return (Numbers::Run(hull.unwrap_or_default()), false);
+        }
+        let mut all = Numbers::default();
+        parts.into_iter().for_each(|part| all.extend(part));
+        (all, true)
+    }
+}
+
+impl Trail {
+    fn add(&mut self, offset: u64, sequence: u64) {
+        if self.detail == Detail::Blurred {
+            self.offsets = Numbers::Run(around(self.offsets.hull(), offset..offset + 1));
+            self.sequences = Numbers::Run(around(self.sequences.hull(), sequence..sequence + 1));
+        } else {
+            if sequence < self.end {
+                self.detail = Detail::Unordered;
+            }
+            self.offsets.insert(offset);
+            self.sequences.insert(sequence);
+        }
+        self.end = self.end.max(sequence + 1);
+        self.records += 1;
+    }
+
+    fn compact(&mut self, blur: bool) -> usize {
+        let bytes = self.offsets.compact() + self.sequences.compact();
+        if !blur || bytes == 0 {
+            return bytes;
+        }
+        self.offsets = Numbers::Run(self.offsets.hull());
+        self.sequences = Numbers::Run(self.sequences.hull());
+        self.detail = Detail::Blurred;
+        0
+    }
+}
+
+fn around(one: Range<u64>, other: Range<u64>) -> Range<u64> {
+    one.start.min(other.start)..one.end.max(other.end)
+}

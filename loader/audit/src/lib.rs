@@ -1,0 +1,61 @@
+//! The audit: is each window of time complete, from the producers to the dataset?
+//!
+//! ```text
+//!  counts topics ─► counts ──────────────┐
+//!  manifests ─────► runs ────────────────┤
+//!  log ends ──────► clusters ────────────┼─► ledger (one file per topic, in `state`) ─► judge ─► report
+//!  new records ───► read ─► marks ───────┘
+//! ```
+//! - `pass` looks at everything once, and `topic` does so for one topic;
+//! - the `ledger` maps each window to its servers' counts, and to the offsets of its records. Copies have the offsets
+//!   of their originals, so the numbers of every tier follow from the offsets that it holds;
+//! - `judge` is a pure function. It gives a reason for everything that is not complete, and verdicts come only from
+//!   these findings.
+//!
+//! A pass reads the counts first, then looks at the tiers from the last to the first. Everything that a count or a tier
+//! refers to is therefore visible in the next look.
+
+mod clusters;
+mod counts;
+mod error;
+mod finding;
+mod hour;
+mod judge;
+mod ledger;
+mod marks;
+mod numbers;
+mod pass;
+mod ranges;
+mod read;
+mod report;
+mod runs;
+mod scope;
+mod state;
+mod topic;
+
+pub use error::Error;
+pub use finding::{Cause, Finding, Kind, Named, Offsets};
+pub use hour::hour_of;
+pub use pass::{Question, audit};
+pub use report::{
+    Delay, Run, ServerNumbers, Span, Summary, TierNumbers, TopicReport, Verdict, Verdicts,
+};
+pub use scope::Scope;
+
+const HOUR_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 24 * HOUR_MS;
+
+/// Rounds a time down to a multiple of `step_ms`.
+const fn floor(ms: i64, step_ms: i64) -> i64 {
+    ms.saturating_sub(ms.rem_euclid(step_ms))
+}
+
+/// Rounds a time up to a multiple of `step_ms`.
+const fn ceil(ms: i64, step_ms: i64) -> i64 {
+    floor(ms.saturating_add(step_ms - 1), step_ms)
+}
+
+/// Converts an offset to the type of the sets. Offsets are never negative.
+fn unsigned(offset: i64) -> u64 {
+    u64::try_from(offset).unwrap_or(0)
+}

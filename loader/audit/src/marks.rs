@@ -1,0 +1,160 @@
+//! Finds a record's time, server and sequence, in its headers or in fields of its JSON.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use broker_client::audit::{MAX_SERVER_BYTES, SEQUENCE_HEADER, SERVER_HEADER};
+use broker_client::protocol::saved_text::bytes_without_bom;
+use loader_pipeline::config::AuditConfig;
+use serde::Deserialize;
+use serde::de::{Deserializer as _, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+/// The names of the fields with the server, the sequence and the time.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Fields([Option<String>; 3]);
+
+/// The marks of one record.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Marks<'a> {
+    /// Milliseconds since the epoch, or -1.
+    pub(crate) time_ms: i64,
+    /// The server and the sequence, if the record has both.
+    pub(crate) origin: Option<(Cow<'a, str>, u64)>,
+}
+
+impl Fields {
+    pub(crate) fn of(config: &AuditConfig) -> Self {
+        Self(
+            [
+                &config.server_field,
+                &config.sequence_field,
+                &config.time_field,
+            ]
+            .map(Clone::clone),
+        )
+    }
+
+    /// Reads a record. A field comes before the header or the timestamp, and the last header of a name counts.
+    pub(crate) fn marks<'a>(
+        &self,
+        timestamp_ms: i64,
+        value: Option<&'a [u8]>,
+        headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) -> Marks<'a> {
+        let [server, sequence, time] = self.values(value.unwrap_or_default());
+        let (mut server_header, mut sequence_header) = (None, None);
+        for (name, value) in headers {
+            if name == SERVER_HEADER.as_bytes() {
+                server_header = value;
+            } else if name == SEQUENCE_HEADER.as_bytes() {
+                sequence_header = value;
+            }
+        }
+        let text = |header: Option<&'a [u8]>| str::from_utf8(header?).ok().map(Cow::Borrowed);
+        let server = server.or_else(|| text(server_header));
+        let server = server.filter(|name| (1..=MAX_SERVER_BYTES).contains(&name.len()));
+        let sequence = sequence.or_else(|| text(sequence_header));
+        let sequence =
+            sequence.and_then(|text| u64::try_from(text.trim().parse::<i64>().ok()?).ok());
+        Marks {
+            time_ms: time.and_then(|text| time_ms(&text)).unwrap_or(timestamp_ms),
+            origin: server.zip(sequence),
+        }
+    }
+
+    /// Returns the fields as text. The fields before a syntax error count.
+    fn values<'a>(&self, json: &'a [u8]) -> [Option<Cow<'a, str>>; 3] {
+        let mut values = [None, None, None];
+        if self.0.iter().any(Option::is_some) {
+            let mut parser = serde_json::Deserializer::from_slice(bytes_without_bom(json));
+            drop(parser.deserialize_map(Picker(self, &mut values)));
+        }
+        values
+    }
+}
+
+fn time_ms(text: &str) -> Option<i64> {
+    let spelt = || Some(text.parse::<jiff::Timestamp>().ok()?.as_millisecond());
+    text.parse().ok().or_else(spelt)
+}
+
+#[derive(Deserialize)]
+struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+struct Picker<'p, 'a>(&'p Fields, &'p mut [Option<Cow<'a, str>>; 3]);
+
+impl<'a> Visitor<'a> for Picker<'_, 'a> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<(), M::Error> {
+        while let Some((Text(key), raw)) = map.next_entry::<Text<'a>, &'a RawValue>()? {
+            for (name, value) in self.0.0.iter().zip(&mut *self.1) {
+                if name.as_deref() == Some(&*key) && raw.get() != "null" {
+                    let string = serde_json::from_str::<Text<'a>>(raw.get());
+                    *value = Some(string.map_or_else(|_| Cow::Borrowed(raw.get()), |text| text.0));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(
+        fields: &Fields,
+        value: &str,
+        headers: &[(&str, &str)],
+    ) -> (i64, Option<(String, u64)>) {
+        let headers = headers
+            .iter()
+            .map(|(n, v)| (n.as_bytes(), Some(v.as_bytes())));
+        let marks = fields.marks(7, Some(value.as_bytes()), headers);
+        let origin = marks.origin.map(|(server, n)| (server.into_owned(), n));
+        (marks.time_ms, origin)
+    }
+
+    #[test]
+    fn the_last_headers_count_and_both_are_needed() {
+        let none = Fields::default();
+        let with = |server, sequence| {
+            let headers = [
+                (SERVER_HEADER, "old"),
+                (SERVER_HEADER, server),
+                (SEQUENCE_HEADER, sequence),
+            ];
+            read(&none, "", &headers).1
+        };
+        assert_eq!(with("a/1", " 12"), Some(("a/1".to_owned(), 12)));
+        for (server, sequence) in [
+            ("", "1"),
+            ("a", "-1"),
+            ("a", "x"),
+            ("a", "9223372036854775808"),
+        ] {
+            assert_eq!(with(server, sequence), None, "{server} {sequence}");
+        }
+    }
+
+    #[test]
+    fn fields_are_read_as_text_or_numbers_and_headers_stand_in() {
+        let fields = Fields(["host", "n", "ts"].map(|name| Some(name.to_owned())));
+        let origin = |server: &str, sequence| Some((server.to_owned(), sequence));
+        let json = r#"{"x": {"n": 1}, "host": "w\u00e9b", "n": "5", "ts": "1970-01-01T00:00:01Z"}"#;
+        assert_eq!(read(&fields, json, &[]), (1000, origin("wéb", 5)));
+        let damaged = "\u{feff}{\"host\": 17, \"n\": 6, \"ts\": 99, oops";
+        assert_eq!(read(&fields, damaged, &[]), (99, origin("17", 6)));
+        let headers = [(SERVER_HEADER, "h"), (SEQUENCE_HEADER, "2")];
+        assert_eq!(
+            read(&fields, r#"{"host": null}"#, &headers),
+            (7, origin("h", 2))
+        );
+    }
+}

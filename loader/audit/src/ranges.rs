@@ -1,0 +1,96 @@
+//! A set of offsets as a few long ranges.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+/// The end of a range without one.
+pub(crate) const END: u64 = u64::MAX;
+
+/// Sorted ranges that neither touch nor are empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ranges(Vec<Range<u64>>);
+
+impl Ranges {
+    pub(crate) fn of(range: Range<u64>) -> Self {
+        let mut ranges = Self::default();
+        ranges.add(range);
+        ranges
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Range<u64>> {
+        self.0.iter().cloned()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn add(&mut self, mut range: Range<u64>) {
+        if range.is_empty() {
+            return;
+        }
+        let from = self.0.partition_point(|known| known.end < range.start);
+        let to = self.0.partition_point(|known| known.start <= range.end);
+        for known in self.0.drain(from..to) {
+            range = range.start.min(known.start)..range.end.max(known.end);
+        }
+        self.0.insert(from, range);
+    }
+
+    pub(crate) fn remove(&mut self, range: Range<u64>) {
+        if range.is_empty() {
+            return;
+        }
+        let from = self.0.partition_point(|known| known.end <= range.start);
+        let to = self.0.partition_point(|known| known.start < range.end);
+        let touched: Vec<_> = self.0.drain(from..to).collect();
+        if let Some((first, last)) = touched.first().zip(touched.last()) {
+            self.add(first.start..range.start);
+            self.add(range.end..last.end);
+        }
+    }
+
+    pub(crate) fn with(mut self, other: &Self) -> Self {
+        other.iter().for_each(|range| self.add(range));
+        self
+    }
+
+    pub(crate) fn without(mut self, other: &Self) -> Self {
+        other.iter().for_each(|range| self.remove(range));
+        self
+    }
+
+    pub(crate) fn within(mut self, range: Range<u64>) -> Self {
+        self.remove(0..range.start);
+        self.remove(range.end..END);
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn ranges_behave_like_a_set(steps in prop::collection::vec((any::<bool>(), 0..40_u64, 0..40_u64), 0..20)) {
+            let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());
+            for (adds, start, end) in steps {
+                if adds {
+                    ranges.add(start..end);
+                    set.extend(start..end);
+                } else {
+                    ranges.remove(start..end);
+                    set.retain(|number| !(start..end).contains(number));
+                }
+                prop_assert!(ranges.iter().flatten().eq(set.iter().copied()));
+                prop_assert!(ranges.0.windows(2).all(|pair| pair[0].end < pair[1].start));
+            }
+        }
+    }
+}

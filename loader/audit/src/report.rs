@@ -1,0 +1,235 @@
+//! The result of an audit, as `logferry audit --json` prints it. Times are milliseconds since the epoch.
+
+use serde::Serialize;
+
+use crate::error::Error;
+use crate::finding::Finding;
+
+/// The state of a span of time, from the best to the worst.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// Every record that was produced is in the last tier.
+    #[default]
+    Complete,
+    /// Records or counts are still expected.
+    NotYet,
+    /// The counts or the records that would prove it are overdue or gone.
+    Unproven,
+    /// Records that were produced are lost.
+    Missing,
+}
+
+impl std::fmt::Display for Verdict {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Complete => "complete",
+            Self::NotYet => "not yet",
+            Self::Unproven => "unproven",
+            Self::Missing => "missing",
+        })
+    }
+}
+
+/// The result for all topics.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The job, or the topic that was asked for.
+    pub name: String,
+    /// The start of the audit.
+    pub audited_at_ms: i64,
+    /// The start of the first window.
+    pub from_ms: i64,
+    /// The end of the last window.
+    pub to_ms: i64,
+    /// The length of a window.
+    pub window_ms: i64,
+    /// The worst verdict of any topic.
+    pub verdict: Verdict,
+    /// The watermark: all windows from `from_ms` up to this time are complete in all topics.
+    pub complete_through_ms: Option<i64>,
+    /// The number of topics with each verdict.
+    pub verdicts: Verdicts,
+    /// The text of each error.
+    pub problems: Vec<String>,
+    /// Faults that belong to no window.
+    pub warnings: Vec<String>,
+    /// The first failures to look at a cluster, a dataset or a topic.
+    #[serde(skip)]
+    pub errors: Vec<Error>,
+}
+
+/// Numbers of topics.
+#[derive(Debug, Clone, Copy, Default, Serialize)]
+#[non_exhaustive]
+pub struct Verdicts {
+    /// See [`Verdict::Complete`].
+    pub complete: u64,
+    /// See [`Verdict::NotYet`].
+    pub not_yet: u64,
+    /// See [`Verdict::Unproven`].
+    pub unproven: u64,
+    /// See [`Verdict::Missing`].
+    pub missing: u64,
+}
+
+/// The result for one topic.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct TopicReport {
+    /// The topic.
+    pub topic: String,
+    /// The location of its dataset.
+    pub dataset: Option<String>,
+    /// The sums over all its windows.
+    #[serde(flatten)]
+    pub total: Span,
+    /// The topic's own watermark.
+    pub complete_through_ms: Option<i64>,
+    /// The delays that could be measured.
+    pub delays: Vec<Delay>,
+    /// Each hour of UTC.
+    pub hours: Vec<Span>,
+    /// The windows with records or counts, if they were asked for.
+    pub windows: Vec<Span>,
+    /// The worst first, then by time.
+    pub findings: Vec<Finding>,
+    /// The findings beyond the limit.
+    pub findings_left_out: usize,
+    /// The newest runs that loaded from the topic, newest first.
+    pub runs: Vec<Run>,
+}
+
+/// The numbers of a window, an hour or a whole report.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct Span {
+    /// Its start.
+    pub from_ms: i64,
+    /// Its exclusive end.
+    pub to_ms: i64,
+    /// Its verdict.
+    pub verdict: Verdict,
+    /// The records that producers have counted.
+    pub produced: u64,
+    /// The size of their keys and values.
+    pub bytes: u64,
+    /// The tiers in order. An hour without records and counts has none.
+    pub tiers: Vec<TierNumbers>,
+    /// The servers, starting with those whose numbers differ.
+    pub servers: Vec<ServerNumbers>,
+    /// The servers beyond the limit.
+    pub servers_left_out: usize,
+}
+
+/// Records in one tier. Each record is either present, missing, rejected or not there yet.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct TierNumbers {
+    /// The tier's name.
+    pub tier: String,
+    /// The records that reached it, each counted once.
+    pub present: u64,
+    /// The records that were lost here or before.
+    pub missing: u64,
+    /// The further copies of present records.
+    pub doubled: u64,
+    /// The records that came after a look, or a load, that followed the window's deadline.
+    pub late: u64,
+    /// The records in the dataset's `_rejected`.
+    pub rejected: u64,
+    /// The records that may still come.
+    pub not_yet: u64,
+}
+
+/// Records of one server.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct ServerNumbers {
+    /// Its name.
+    pub server: String,
+    /// The records that it counted.
+    pub produced: u64,
+    /// Its records in the first tier.
+    pub present: u64,
+}
+
+/// The time that records took from one tier to the next.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Delay {
+    /// The earlier tier.
+    pub from: String,
+    /// The later tier.
+    pub to: String,
+    /// The median.
+    pub p50_ms: u64,
+    /// The 99th percentile.
+    pub p99_ms: u64,
+    /// The maximum.
+    pub most_ms: u64,
+    /// The longest time between two audits, by which a delay may be wrong.
+    pub resolution_ms: u64,
+}
+
+/// A run of a dataset, with its records of all topics.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Run {
+    /// Its number.
+    pub run: u64,
+    /// The time of its manifest.
+    pub published_at_ms: i64,
+    /// Its rows.
+    pub rows: u64,
+    /// Its rejected records.
+    pub rejected: u64,
+}
+
+impl Verdicts {
+    pub(crate) const fn add(&mut self, verdict: Verdict) {
+        *match verdict {
+            Verdict::Complete => &mut self.complete,
+            Verdict::NotYet => &mut self.not_yet,
+            Verdict::Unproven => &mut self.unproven,
+            Verdict::Missing => &mut self.missing,
+        } += 1;
+    }
+
+    /// Returns the numbers with their verdicts, from the best to the worst.
+    #[must_use]
+    pub const fn each(&self) -> [(Verdict, u64); 4] {
+        [
+            (Verdict::Complete, self.complete),
+            (Verdict::NotYet, self.not_yet),
+            (Verdict::Unproven, self.unproven),
+            (Verdict::Missing, self.missing),
+        ]
+    }
+}
+
+impl TierNumbers {
+    /// Returns the numbers with their names in JSON.
+    #[must_use]
+    pub const fn each(&self) -> [(&'static str, u64); 6] {
+        [
+            ("present", self.present),
+            ("missing", self.missing),
+            ("doubled", self.doubled),
+            ("late", self.late),
+            ("rejected", self.rejected),
+            ("not_yet", self.not_yet),
+        ]
+    }
+
+    /// Adds other numbers. A producer may count anything, so the sums of absent records saturate.
+    pub(crate) const fn add(&mut self, other: &Self) {
+        self.present += other.present;
+        self.missing = self.missing.saturating_add(other.missing);
+        self.doubled += other.doubled;
+        self.late += other.late;
+        self.rejected += other.rejected;
+        self.not_yet = self.not_yet.saturating_add(other.not_yet);
+    }
+}

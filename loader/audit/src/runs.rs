@@ -1,0 +1,242 @@
+//! The digest of a dataset: the offsets of its recent runs, and their rejected records. Each manifest is read once.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use loader_pipeline::commit::Place;
+use loader_pipeline::error::Error;
+use loader_pipeline::history::{Rejected, RunState, Runs, fold_rejected};
+use loader_pipeline::layout::RunNumber;
+use loader_pipeline::manifest::{FileKind, GapReason, LoadedRange, Manifest, PartitionState};
+use loader_pipeline::skip::Skip;
+use loader_pipeline::untaken::Kind;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::numbers::Numbers;
+use crate::scope::Rules;
+use crate::{DAY_MS, unsigned};
+
+/// The servers per run, window and partition whose rejected records are named.
+const MOST_SERVERS: usize = 100;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Digest {
+    /// The runs that were not rewound, oldest first.
+    pub(crate) runs: Vec<Run>,
+    /// The positions in the newest manifest, by topic.
+    #[serde(skip)]
+    pub(crate) positions: BTreeMap<String, Vec<PartitionState>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Run {
+    pub(crate) number: u64,
+    uuid: Uuid,
+    pub(crate) planned_ms: i64,
+    /// By the store's clock.
+    pub(crate) published_ms: i64,
+    pub(crate) is_pruned: bool,
+    pub(crate) cluster_id: String,
+    pub(crate) rows: u64,
+    pub(crate) rejected: u64,
+    pub(crate) topics: BTreeMap<String, Loaded>,
+}
+
+/// One topic in one run.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Loaded {
+    pub(crate) topic_id: Option<Uuid>,
+    pub(crate) ranges: Vec<Taken>,
+    /// The offsets that the operator skipped, by partition.
+    pub(crate) skipped: Vec<(i32, Range<u64>)>,
+    /// The partitions whose offsets stand for other records from this one on.
+    pub(crate) reused: Vec<(i32, u64)>,
+    /// By window and partition.
+    pub(crate) rejects: BTreeMap<(i64, i32), Rejects>,
+}
+
+/// A range that a run loaded.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Taken {
+    pub(crate) partition: i32,
+    pub(crate) offsets: Range<u64>,
+    /// The leader epoch of its last offset, if known.
+    pub(crate) epoch: Option<i32>,
+    /// True if compaction had removed some of its records.
+    pub(crate) has_holes: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Rejects {
+    pub(crate) offsets: Numbers,
+    pub(crate) sequences: BTreeMap<String, Numbers>,
+    /// The reason for the first.
+    pub(crate) reason: String,
+}
+
+impl Digest {
+    /// Reads the runs that are new, and notes prunes and rewinds. Returns true if the stored part changed.
+    pub(crate) async fn update(&mut self, place: &Place, rules: &Rules) -> Result<bool, Error> {
+        let mut runs = match Runs::of(place).await {
+            Err(Error::NoDataset { .. }) => return Ok(!std::mem::take(self).runs.is_empty()),
+            runs => runs?,
+        };
+        // Records up to a day ahead of the clock are in windows.
+        let oldest_ms = rules.since_ms - DAY_MS;
+        let (mut new, mut known, mut is_newest) = (Vec::new(), 0, true);
+        while let Some((manifest, state)) = runs.next_after(RunNumber(0)).await? {
+            if std::mem::take(&mut is_newest) {
+                self.note_positions(&manifest);
+            }
+            let mut digested = self.runs.iter_mut().enumerate();
+            let found = digested.rfind(|(_, run)| run.uuid == manifest.uuid);
+            if let Some((index, run)) = found.filter(|_| state != RunState::Rewound) {
+                (known, run.is_pruned) = (index + 1, state == RunState::Pruned);
+                break;
+            }
+            if manifest.planned_at_ms < oldest_ms {
+                break;
+            }
+            if state != RunState::Rewound {
+                new.push(Run::read(place, &manifest, state, rules).await?);
+            }
+        }
+        let before = self.runs.len();
+        self.runs.truncate(known);
+        self.runs.retain(|run| run.planned_ms >= oldest_ms);
+        for run in &mut self.runs {
+            run.is_pruned |= runs.is_removed(RunNumber(run.number));
+        }
+        let has_changed = self.runs.len() < before || !new.is_empty();
+        self.runs.extend(new.into_iter().rev());
+        Ok(has_changed)
+    }
+
+    fn note_positions(&mut self, newest: &Manifest) {
+        for state in &newest.partitions {
+            let of_topic = self.positions.entry(state.key.topic.to_string());
+            of_topic.or_default().push(state.clone());
+        }
+    }
+}
+
+impl Run {
+    async fn read(
+        place: &Place,
+        manifest: &Manifest,
+        state: RunState,
+        rules: &Rules,
+    ) -> Result<Self, Error> {
+        let is_pruned = state == RunState::Pruned;
+        let mut folded = (topics_of(manifest), rules.clone());
+        let rejected = manifest
+            .files
+            .iter()
+            .filter(|file| file.kind == FileKind::Rejected);
+        for file in rejected.filter(|_| !is_pruned) {
+            folded = fold_rejected(place, (manifest.number, file), folded, add_rejected).await?;
+        }
+        let (mut topics, _) = folded;
+        for rejects in topics
+            .values_mut()
+            .flat_map(|topic| topic.rejects.values_mut())
+        {
+            for numbers in rejects.sequences.values_mut().chain([&mut rejects.offsets]) {
+                numbers.compact();
+            }
+        }
+        let written = place
+            .store
+            .stat(&place.layout.manifest(manifest.number))
+            .await?;
+        Ok(Self {
+            number: manifest.number.0,
+            uuid: manifest.uuid,
+            planned_ms: manifest.planned_at_ms,
+            published_ms: written.map_or(manifest.planned_at_ms, |file| file.modified_ms),
+            is_pruned,
+            cluster_id: manifest.cluster_id.clone(),
+            rows: manifest.counts().rows,
+            rejected: manifest.counts().rejected,
+            topics,
+        })
+    }
+}
+
+fn topics_of(manifest: &Manifest) -> BTreeMap<String, Loaded> {
+    let mut topics = BTreeMap::<String, Loaded>::new();
+    for range in &manifest.ranges {
+        let topic = topics.entry(range.topic.to_string()).or_default();
+        topic.ranges.push(Taken::of(range));
+    }
+    let skips = manifest.untaken.names(Kind::SkippedOffsets);
+    for skip in skips.filter_map(|(name, _)| name.parse::<Skip>().ok()) {
+        let topic = topics.entry(skip.topic.to_string()).or_default();
+        topic
+            .skipped
+            .push((skip.partition, unsigned(skip.start)..unsigned(skip.end)));
+    }
+    for gap in manifest
+        .accepted_gaps
+        .iter()
+        .filter(|gap| gap.reason != GapReason::Retention)
+    {
+        let from = if gap.reason == GapReason::Truncation {
+            gap.start
+        } else {
+            0
+        };
+        let topic = topics.entry(gap.topic.to_string()).or_default();
+        topic.reused.push((gap.partition, unsigned(from)));
+    }
+    for state in manifest
+        .partitions
+        .iter()
+        .filter(|state| state.key.cluster_id == manifest.cluster_id)
+    {
+        if let Some(topic) = topics.get_mut(state.key.topic.as_str()) {
+            topic.topic_id = state.topic_id.map(|id| id.0);
+        }
+    }
+    topics
+}
+
+impl Taken {
+    fn of(range: &LoadedRange) -> Self {
+        Self {
+            partition: range.partition,
+            offsets: unsigned(range.start)..unsigned(range.end),
+            epoch: Some(range.leader_epoch)
+                .filter(|epoch| *epoch >= 0 && range.counts.skipped == 0),
+            has_holes: range.counts.holes > 0,
+        }
+    }
+}
+
+fn add_rejected((topics, rules): &mut (BTreeMap<String, Loaded>, Rules), record: &Rejected<'_>) {
+    let headers = record.headers.iter().copied();
+    let marks = rules
+        .fields
+        .marks(record.timestamp_ms, record.value, headers);
+    let Some((topic, window)) = topics
+        .get_mut(record.topic)
+        .zip(rules.window_of(marks.time_ms))
+    else {
+        return;
+    };
+    let rejects = topic.rejects.entry((window, record.partition)).or_default();
+    if rejects.offsets.len() == 0 {
+        rejects.reason = record.reason.chars().take(200).collect();
+    }
+    rejects.offsets.insert(unsigned(record.offset));
+    if let Some((server, sequence)) = marks.origin
+        && (rejects.sequences.len() < MOST_SERVERS || rejects.sequences.contains_key(&*server))
+    {
+        rejects
+            .sequences
+            .entry(server.into_owned())
+            .or_default()
+            .insert(sequence);
+    }
+}

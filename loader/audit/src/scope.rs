@@ -1,0 +1,231 @@
+//! The subject of an audit: its topics, its clusters in order, its datasets and its rules.
+
+use std::path::PathBuf;
+
+use broker_client::ClientConfig;
+use broker_client::protocol::ids::TopicName;
+use broker_client::selection::{Selection, is_pattern};
+use loader_pipeline::config::{AuditConfig, JobConfig, OWN_TIERS, RecordFormat};
+use loader_pipeline::load::client_config;
+use loader_pipeline::targets::TOPIC;
+
+use crate::error::Error;
+use crate::marks::Fields;
+use crate::{DAY_MS, HOUR_MS, floor};
+
+pub(crate) const PRODUCERS: &str = OWN_TIERS[0];
+pub(crate) const SOURCE: &str = OWN_TIERS[1];
+pub(crate) const DATASET: &str = OWN_TIERS[2];
+
+/// The subject of an audit.
+#[derive(Debug, Clone)]
+pub struct Scope {
+    pub(crate) name: String,
+    pub(crate) config: AuditConfig,
+    /// The upstream clusters, then the source.
+    pub(crate) clusters: Vec<ClusterScope>,
+    pub(crate) selection: Selection,
+    /// The topics that must exist.
+    pub(crate) named: Vec<TopicName>,
+    pub(crate) job: Option<JobConfig>,
+    /// Stands for the choice of topics and clusters. After a change, the counts are read again.
+    pub(crate) fingerprint: u32,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct ClusterScope {
+    pub(crate) name: String,
+    pub(crate) client: ClientConfig,
+    /// The topics for which it is a tier; `None` for all.
+    pub(crate) topics: Option<Selection>,
+}
+
+impl Scope {
+    /// Returns the scope of a job: its topics, from the upstream clusters to its datasets.
+    ///
+    /// # Errors
+    /// [`Error::Usage`] for an invalid name or setting.
+    pub fn of_job(job: &JobConfig) -> Result<Self, Error> {
+        let config = job.audit.clone().unwrap_or_default();
+        let topics = (&*job.source.topics, &*job.source.exclude);
+        let scope = Self::new(job.name.clone(), topics, client_config(job), config)?;
+        Ok(Self {
+            job: Some(job.clone()),
+            ..scope
+        })
+    }
+
+    /// Returns the scope of a topic or a pattern in one cluster, without a dataset.
+    ///
+    /// # Errors
+    /// [`Error::Usage`] for an invalid name or setting.
+    pub fn of_topic(topic: &str, source: ClientConfig, config: AuditConfig) -> Result<Self, Error> {
+        Self::new(topic.to_owned(), (&[topic.to_owned()], &[]), source, config)
+    }
+
+    fn new(
+        name: String,
+        (topics, exclude): (&[String], &[String]),
+        source: ClientConfig,
+        config: AuditConfig,
+    ) -> Result<Self, Error> {
+        let wrong = |problem: String| Error::usage(problem, "see `logferry docs audit`");
+        if let Some(problem) = config.problems(RecordFormat::Json).into_iter().next() {
+            return Err(wrong(problem));
+        }
+        let select = |topics: &[String], exclude: &[String]| {
+            Selection::new(topics, exclude).map_err(|bad| wrong(bad.to_string()))
+        };
+        let mut named = Vec::new();
+        for name in topics.iter().filter(|text| !is_pattern(text)) {
+            named.push(TopicName::new(&**name).map_err(|bad| wrong(bad.to_string()))?);
+        }
+        let selection = select(topics, exclude)?;
+        named.retain(|topic| !selection.excludes(topic));
+        let (mut clusters, mut choice) = (Vec::new(), vec![config.counts_topic.clone()]);
+        choice.extend([topics.join(","), exclude.join(",")]);
+        for upstream in &config.upstream {
+            choice.extend([upstream.name.clone(), upstream.topics.join(",")]);
+            let has_topics = !upstream.topics.is_empty();
+            clusters.push(ClusterScope {
+                name: upstream.name.clone(),
+                client: ClientConfig {
+                    bootstrap: upstream.brokers.clone(),
+                    tls: upstream.tls.clone(),
+                    sasl: upstream.sasl.clone(),
+                    ..source.clone()
+                },
+                topics: has_topics
+                    .then(|| select(&upstream.topics, &[]))
+                    .transpose()?,
+            });
+        }
+        clusters.push(ClusterScope {
+            name: SOURCE.to_owned(),
+            client: source,
+            topics: None,
+        });
+        Ok(Self {
+            name,
+            config,
+            clusters,
+            selection,
+            named,
+            job: None,
+            fingerprint: checksum(&choice),
+        })
+    }
+
+    /// Returns the directory of the state: the configured one, or one in the user's state directory that belongs to
+    /// this name and source.
+    pub(crate) fn state_directory(&self) -> Result<PathBuf, Error> {
+        if let Some(directory) = &self.config.state {
+            return Ok(directory.clone());
+        }
+        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        let home = || Some(PathBuf::from(variable("HOME")?).join(".local/state"));
+        let base = variable("XDG_STATE_HOME").map(PathBuf::from).or_else(home);
+        let base = base.ok_or_else(|| {
+            let problem = "the audit has no directory for its state, because HOME is not set";
+            Error::usage(problem.to_owned(), "set `audit.state` or --state")
+        })?;
+        let mut identity = vec![self.name.clone()];
+        identity.extend(self.job.iter().map(|job| job.output.dataset.clone()));
+        let source = self.clusters.last().into_iter();
+        identity.extend(source.flat_map(|source| source.client.bootstrap.clone()));
+        let plain = self.name.chars().filter(char::is_ascii_alphanumeric);
+        let name: String = plain.take(64).collect();
+        Ok(base.join(format!("logferry/audit/{name}-{:08x}", checksum(&identity))))
+    }
+
+    /// Returns true if the audit covers this topic. A pattern never selects the counts.
+    pub(crate) fn takes(&self, topic: &TopicName) -> bool {
+        self.selection.takes_name(topic)
+            && (topic.as_str() != self.config.counts_topic || self.named.contains(topic))
+    }
+
+    /// Returns the location of a topic's dataset, and true if all topics share it.
+    pub(crate) fn dataset(&self, topic: &TopicName) -> Option<(String, bool)> {
+        let template = &self.job.as_ref()?.output.dataset;
+        Some((
+            template.replace(TOPIC, topic.as_str()),
+            !template.contains(TOPIC),
+        ))
+    }
+
+    /// Returns the rules for a pass that begins at `now_ms`.
+    pub(crate) fn rules(&self, now_ms: i64) -> Rules {
+        let config = &self.config;
+        Rules {
+            window_ms: config.window.as_ms(),
+            grace_ms: config.grace.as_ms(),
+            silence_ms: config.silence.as_ms(),
+            allow_unmarked: config.allow_unmarked,
+            since_ms: floor(now_ms - config.keep.as_ms(), HOUR_MS),
+            now_ms,
+            fields: Fields::of(config),
+        }
+    }
+
+    /// Stands for the settings that give a ledger its meaning. After a change, the audit starts over.
+    pub(crate) fn ledger_fingerprint(&self) -> u32 {
+        let config = &self.config;
+        let fields = [
+            &config.server_field,
+            &config.sequence_field,
+            &config.time_field,
+        ];
+        let mut settings = fields
+            .map(|field| field.clone().unwrap_or_default())
+            .to_vec();
+        settings.extend([config.window, config.keep].map(|period| period.as_ms().to_string()));
+        checksum(&settings)
+    }
+}
+
+impl ClusterScope {
+    pub(crate) fn takes(&self, topic: &TopicName) -> bool {
+        self.topics.as_ref().is_none_or(|own| own.takes_name(topic))
+    }
+}
+
+fn checksum(texts: &[String]) -> u32 {
+    crc32c::crc32c(texts.join("\n").as_bytes())
+}
+
+/// The settings and the time of one pass.
+#[derive(Debug, Clone)]
+pub(crate) struct Rules {
+    pub(crate) window_ms: i64,
+    pub(crate) grace_ms: i64,
+    pub(crate) silence_ms: i64,
+    pub(crate) allow_unmarked: bool,
+    /// The start of the oldest window that is kept.
+    pub(crate) since_ms: i64,
+    /// The start of the pass. Every look comes after it.
+    pub(crate) now_ms: i64,
+    pub(crate) fields: Fields,
+}
+
+impl Rules {
+    /// The end of the newest window that is kept.
+    pub(crate) const fn until_ms(&self) -> i64 {
+        floor(self.now_ms + DAY_MS, HOUR_MS)
+    }
+
+    /// Returns the start of a time's window, if it is kept.
+    pub(crate) fn window_of(&self, ms: i64) -> Option<i64> {
+        let is_kept = (self.since_ms..self.until_ms()).contains(&ms);
+        is_kept.then(|| floor(ms, self.window_ms))
+    }
+
+    /// Returns the time by which a window's records are expected.
+    pub(crate) const fn deadline(&self, window_start_ms: i64) -> i64 {
+        window_start_ms + self.window_ms + self.grace_ms
+    }
+
+    /// Returns the end of the newest window whose deadline has passed at `ms`.
+    pub(crate) const fn due_before(&self, ms: i64) -> i64 {
+        floor(ms.saturating_sub(self.grace_ms), self.window_ms)
+    }
+}
