@@ -14,6 +14,7 @@
 //! | `many_topics` | patterns, new topics, and datasets side by side of which some fail |
 //! | `takeover` | a load continues after Kafka Connect, a consumer group or a file of offsets |
 //! | `operation` | `check`, `history`, `files`, hooks, metrics and the limits of `status` |
+//! | `audit` | producers' counts against brokers, mirrors and datasets; the web page |
 //! | `hive` | the table follows loads, kills, prunes and rewinds; Spark and Hive read it |
 //! | `yarn` | loads in containers, with kills of every part; splits for other people's jobs |
 //! | `kubernetes` | the manual's script and Job template: valid by the published schema, and run for every index |
@@ -63,6 +64,7 @@
     reason = "a test fails by panicking, in its helpers too"
 )]
 
+mod audit;
 mod avro;
 mod bad_input;
 mod broker_kills;

@@ -1,7 +1,7 @@
 //! Benchmarks the broker against Apache Kafka and the floor, taking turns within one run.
 //!
 //! ```text
-//! cargo bench --bench speed -- [produce | fetch | latency | memory | documents] [--rounds N]
+//! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | audited | audit] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -13,6 +13,7 @@
 //!
 //! Needs `tests/packages` (for the JVM), 40 GB of free disk, and a machine that does nothing else.
 
+mod audit;
 mod floor;
 mod load;
 mod peers;
@@ -57,6 +58,10 @@ enum Part {
     Memory,
     /// The loads of the Kafka paper of 2011 and of the article on two million writes a second, once each.
     Documents,
+    /// The CPU time that `--audit` adds to `logferry produce`. Runs only by name.
+    Audited,
+    /// The time and memory of an audit of 10,000 topics and 48 hours. Runs only by name.
+    Audit,
     /// The baseline server. The other parts start it automatically.
     #[command(hide = true)]
     Floor { address: String, folder: PathBuf },
@@ -107,6 +112,8 @@ fn main() -> Result<()> {
         Part::Latency => latency(rounds),
         Part::Memory => memory(),
         Part::Documents => documents(),
+        Part::Audited => audit::producer(rounds),
+        Part::Audit => audit::report(rounds),
         Part::Floor { address, folder } => floor::serve(&address, &folder),
     }
 }

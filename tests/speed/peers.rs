@@ -39,7 +39,7 @@ impl Peer {
     pub(crate) fn ours() -> Result<Self> {
         let arguments = |address: &str| {
             let mut command = logferry();
-            command.env("LOGFERRY__BROKER__MAX_PARTITIONS", "10000");
+            command.env("LOGFERRY__BROKER__MAX_PARTITIONS", "20000");
             command.args(["broker", "--listen", address, "--data-dir"]);
             command
         };
@@ -144,6 +144,6 @@ fn rate(records: u64, time: Duration) -> f64 {
 }
 
 /// The binary that `cargo bench` has built.
-fn logferry() -> Command {
+pub(crate) fn logferry() -> Command {
     Command::new(env!("CARGO_BIN_EXE_logferry"))
 }

@@ -51,14 +51,14 @@ impl<'a> Rounds<'a> {
     }
 }
 
-struct Summary {
-    least: f64,
-    median: f64,
-    most: f64,
+pub(crate) struct Summary {
+    pub least: f64,
+    pub median: f64,
+    pub most: f64,
 }
 
 impl Summary {
-    fn of(figures: impl Iterator<Item = f64>) -> Self {
+    pub(crate) fn of(figures: impl Iterator<Item = f64>) -> Self {
         let mut sorted: Vec<f64> = figures.collect();
         sorted.sort_by(f64::total_cmp);
         let at = |index: usize| sorted.get(index).copied().unwrap_or(f64::NAN);

@@ -99,6 +99,14 @@ impl Counts {
     /// Closes the open windows of all topics, and sends their counts after any that failed before.
     pub(super) async fn publish(&self, producer: &Inner, closing: bool) -> Result<()> {
         let mut unsent = self.unsent.lock().await;
+        let excess = unsent.len().saturating_sub(MOST_UNSENT);
+        if excess > 0 {
+            warn!(
+                excess,
+                "dropping the oldest audit counts, which could not be sent"
+            );
+            unsent.drain(..excess);
+        }
         let now_ms = producer.config.clock.now_ms();
         let idle_start_ms = window_start(now_ms - self.window_ms, self.window_ms);
         for (topic, state) in &mut producer.state().topics {
@@ -107,14 +115,6 @@ impl Counts {
             unsent.extend(counts.into_iter().enumerate().map(|(index, counted)| {
                 self.count(topic, counted, now_ms, closing && index == last)
             }));
-        }
-        let excess = unsent.len().saturating_sub(MOST_UNSENT);
-        if excess > 0 {
-            warn!(
-                excess,
-                "dropping the oldest audit counts, which could not be sent"
-            );
-            unsent.drain(..excess);
         }
         self.send(&mut unsent).await
     }
