@@ -7,7 +7,7 @@
 //! runs/NAME     the digest of a topic's dataset, or `@all` for a shared one
 //! ```
 //! A file is `LFA`, a version byte, a CRC-32C, and its body in postcard's encoding. The CRC also covers the settings
-//! that give the body its meaning. Everything can be computed again from the tiers, so a file that does not fit counts
+//! that give the body its meaning. The tiers can replace most of it, so a file that does not fit counts
 //! as absent, and no file is synced: the head notices a ledger that a power cut has set back.
 
 use std::fs::{self, File, TryLockError};
@@ -20,7 +20,8 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 
-const MAGIC: [u8; 4] = *b"LFA\x01";
+const NAME: &[u8] = b"LFA";
+const VERSION: u8 = 1;
 /// The longest wait for another pass.
 const LOCK_PATIENCE: Duration = Duration::from_secs(600);
 const LOCK_POLL: Duration = Duration::from_millis(50);
@@ -65,14 +66,22 @@ impl State {
 
     pub(crate) fn read<T: DeserializeOwned + Default>(&self, name: &str) -> Result<T, Error> {
         let path = self.directory.join(name);
-        match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(T::default()),
-            read => Ok(self.decode(&read.map_err(at(&path))?).unwrap_or_default()),
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            read => read.map_err(at(&path))?,
+        };
+        match bytes.strip_prefix(NAME) {
+            Some([VERSION, rest @ ..]) => Ok(self.decode(rest).unwrap_or_default()),
+            Some([version, ..]) if *version > VERSION => {
+                let newer = format!("it has version {version}, but this build reads up to version {VERSION}");
+                Err(at(&path)(io::Error::other(newer)))
+            }
+            _ => Ok(T::default()),
         }
     }
 
     fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Option<T> {
-        let (crc, body) = bytes.strip_prefix(&MAGIC)?.split_first_chunk()?;
+        let (crc, body) = bytes.split_first_chunk()?;
         (*crc == self.crc(body)).then(|| postcard::from_bytes(body).ok())?
     }
 
@@ -84,7 +93,7 @@ impl State {
         );
         let body = postcard::to_allocvec(value).map_err(io::Error::other);
         let body = body.map_err(at(&path))?;
-        fs::write(&new, [&MAGIC[..], &self.crc(&body), &body].concat()).map_err(at(&new))?;
+        fs::write(&new, [NAME, &[VERSION], &self.crc(&body), &body].concat()).map_err(at(&new))?;
         fs::rename(&new, &path).map_err(at(&path))
     }
 
