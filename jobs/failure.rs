@@ -175,6 +175,10 @@ impl From<loader_audit::Error> for Failure {
                 Exit::Unavailable,
                 "set `audit.state` or --state to a directory that this user may write to",
             ),
+            Error::Busy { .. } => (
+                Exit::Unavailable,
+                "wait for it or stop it, or use another --state",
+            ),
             Error::Stale { .. } => (Exit::Unavailable, "run the audit again"),
             Error::TooLarge { .. } => (
                 Exit::Data,

@@ -113,18 +113,19 @@ impl Subject {
 #[derive(Debug, Default)]
 pub(super) struct Hours {
     grouping: Grouping,
-    /// True if the directories follow a column, and the audit the record timestamp.
+    /// True if the directories and the audit name different sources of the time.
     have_other_time: bool,
 }
 
 impl Hours {
     fn of(job: JobConfig) -> Self {
-        let is_column = matches!(
-            job.grouping.event_time.first(),
-            Some(EventTimeSource::Column { .. })
-        );
+        let field = job.audit.and_then(|audit| audit.time_field);
+        let column = match job.grouping.event_time.first() {
+            Some(EventTimeSource::Column { column, .. }) => Some(column),
+            _ => None,
+        };
         Self {
-            have_other_time: is_column && job.audit.is_none_or(|audit| audit.time_field.is_none()),
+            have_other_time: column != field.as_ref(),
             grouping: job.grouping,
         }
     }
@@ -134,8 +135,8 @@ impl Hours {
         let range = hour_of(hour, &self.grouping)?;
         if self.have_other_time {
             warn(
-                "the job groups by a column, but the audit counts by the record timestamp; \
-                 unless the two are equal, set `audit.time_field`",
+                "the audit and the directories may use different times; set `audit.time_field` to the field of the \
+                 first `grouping.event_time`",
             );
         }
         Ok(Question {
@@ -216,7 +217,7 @@ impl Audit {
             }
             if let Some(file) = &self.html {
                 let mut page = broker_server::AuditPage::new(summary.audited_at_ms);
-                page.add_report(report)?;
+                page.add_report(&report)?;
                 worst.add(write("--html", file, &page.html()));
             }
         }

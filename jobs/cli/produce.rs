@@ -13,9 +13,11 @@ use broker_client::protocol::record::Compression;
 use broker_client::protocol::saved_text::bytes_without_bom;
 use broker_client::{Client, Producer, ProducerConfig, ProducerRecord};
 use clap::{Args, ValueEnum};
+use loader_pipeline::error::Exit;
 use loader_pipeline::quantity::Period;
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
 
 use self::deliveries::Deliveries;
 use self::input::{BadLine, Input, Separator, json_object};
@@ -25,6 +27,7 @@ use super::avro::{Encoder, SchemaSource};
 use super::topics::{existing, topic_name};
 use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
+use crate::shutdown;
 use crate::words::counted;
 
 /// Produce one record per line from a file or standard input.
@@ -159,9 +162,14 @@ impl Produce {
         let mut deliveries = Deliveries::new(self.producer(&client, &topic, &rules).await?);
         let mut notes = Notes::default();
         let sent = self.send_lines(&topic, &rules, &mut input, &mut deliveries, &mut notes);
+        // An audited producer must send its closing count, also when it is told to stop.
+        let stop = match self.audit {
+            true => shutdown::on_signal()?,
+            false => CancellationToken::new(),
+        };
+        let sent = stop.run_until_cancelled(sent).await;
         let stopped = sent
-            .await
-            .err()
+            .and_then(Result::err)
             .map(|failure| (input.line_number(), failure));
         let produced = deliveries.finish(stopped).await;
         notes.print_totals();
@@ -169,7 +177,7 @@ impl Produce {
             "{} produced to {topic}",
             counted(produced?, "record")
         ))?;
-        Ok(None)
+        Ok(stop.is_cancelled().then_some(Exit::Stopped))
     }
 
     async fn producer(

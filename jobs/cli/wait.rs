@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use loader_audit::{Question, Scope, Summary, TopicReport, Verdict, audit};
+use loader_audit::{Cause, Question, Scope, Summary, TopicReport, Verdict, audit};
 use loader_pipeline::error::Exit;
 use loader_pipeline::quantity::Period;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -50,7 +50,9 @@ impl Wait {
                 .try_this("run `logferry audit` regularly, so that each audit has little to read")
             })??;
             let is_mistake = |error: &_| matches!(error, loader_audit::Error::Usage { .. });
+            let mut findings = incomplete.iter().flat_map(|topic| &topic.findings);
             if summary.verdict == Verdict::Complete
+                || findings.any(|finding| finding.cause == Cause::Forgotten)
                 || summary.errors.iter().any(is_mistake)
                 || Instant::now() >= deadline
             {

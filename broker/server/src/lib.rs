@@ -66,7 +66,8 @@ mod topic_config;
 mod topics;
 
 pub use admin::{
-    AUDIT_FORMAT, Admin, AdminHosts, AuditPage, MAX_AUDIT_BYTES, Pages, mirror_metrics,
+    AUDIT_FORMAT, AUDIT_VERSION, Admin, AdminHosts, AuditPage, MAX_AUDIT_BYTES, Pages,
+    mirror_metrics,
 };
 pub use broker::Broker;
 pub use broker_log::RecoveryReport;

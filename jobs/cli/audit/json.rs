@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 
-use broker_server::{AUDIT_FORMAT, MAX_AUDIT_BYTES};
+use broker_server::{AUDIT_FORMAT, AUDIT_VERSION, MAX_AUDIT_BYTES};
 use loader_audit::{Summary, TopicReport, Verdict};
 use serde::Serialize;
 
@@ -33,7 +33,7 @@ pub(super) struct Saved {
 }
 
 fn start() -> String {
-    format!(r#"{{"format":"{AUDIT_FORMAT}","version":1,"topics":["#)
+    format!(r#"{{"format":"{AUDIT_FORMAT}","version":{AUDIT_VERSION},"topics":["#)
 }
 
 fn end(summary: &Summary, topics_left_out: usize) -> io::Result<String> {

@@ -36,7 +36,7 @@ pub(in crate::cli) fn print_findings(topic: &TopicReport) -> io::Result<()> {
 pub(in crate::cli) fn print_summary(summary: &Summary) -> io::Result<()> {
     summary.warnings.iter().for_each(|text| warn(text));
     let verdicts = summary.verdicts.each();
-    let all: u64 = verdicts.iter().map(|(_, topics)| topics).sum();
+    let all = summary.verdicts.total();
     let some = verdicts
         .iter()
         .filter(|(_, topics)| (1..all).contains(topics));

@@ -11,33 +11,25 @@ use broker_client::{BatchKind, FetchedBatch};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::clusters::Cluster;
+use crate::clusters::{Cluster, MAX_DECOMPRESSED, Source};
 use crate::error::Error;
-use crate::read::{MAX_DECOMPRESSED, Source};
-use crate::scope::{ClusterScope, Rules, Scope};
-use crate::state::State;
-use crate::topic::open_ledger;
-use crate::{DAY_MS, floor, unsigned};
+use crate::ledger::{Arrival, Ledger, Unread};
+use crate::rules::Rules;
+use crate::scope::{ClusterScope, Scope};
+use crate::state::{Name, State};
+use crate::{DAY_MS, HOUR_MS, floor, unsigned};
 
 /// The counts that are held in memory before they go into the ledgers.
-const MOST_HELD: usize = 300_000;
+const MOST_HELD: usize = 500_000;
 /// The size limit of a count.
-const MOST_BYTES: usize = 64 << 10;
-
-/// A valid count with the timestamp of its record.
-#[derive(Debug)]
-pub(crate) struct Arrival {
-    pub(crate) count: Count,
-    pub(crate) timestamp_ms: i64,
-    pub(crate) is_stamped_by_broker: bool,
-}
+const MOST_COUNT_BYTES: usize = 64 << 10;
 
 /// Counts on their way into a ledger.
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
     /// The generation that the ledger has unless it lost an earlier delivery.
-    pub(crate) generation: u64,
-    pub(crate) counts: Vec<Arrival>,
+    generation: u64,
+    counts: Vec<Arrival>,
 }
 
 /// The state that belongs to no single topic.
@@ -45,11 +37,22 @@ pub(crate) struct Delivery {
 pub(crate) struct Head {
     /// See [`Scope::fingerprint`].
     fingerprint: u32,
-    /// The id of each cluster's counts topic, and the next offset of its partitions.
-    cursors: BTreeMap<String, (Option<Uuid>, BTreeMap<i32, u64>)>,
+    /// By cluster.
+    positions: BTreeMap<String, Position>,
+    /// The counts that were deleted before a pass read them, with their cluster.
+    pub(crate) unread: Vec<(String, Unread)>,
     /// The topics that have a ledger, with its generation.
     pub(crate) generations: BTreeMap<String, u64>,
     ignored: Option<Ignored>,
+}
+
+/// The audit's position in one cluster's counts topic.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct Position {
+    topic_id: Option<Uuid>,
+    /// The next offset of each partition.
+    offsets: BTreeMap<i32, u64>,
+    read_ms: i64,
 }
 
 /// The records of the counts topics that were no valid counts.
@@ -63,7 +66,10 @@ struct Ignored {
 
 /// The counts that this pass has read.
 #[derive(Debug)]
-pub(crate) struct Inbox {
+pub(crate) struct Inbox<'a> {
+    scope: &'a Scope,
+    rules: &'a Rules,
+    state: &'a State,
     pub(crate) head: Head,
     held: BTreeMap<TopicName, Vec<Arrival>>,
     size: usize,
@@ -72,7 +78,7 @@ pub(crate) struct Inbox {
 impl Head {
     /// Makes the next pass read all counts again.
     pub(crate) fn start_over(&mut self) {
-        self.cursors.clear();
+        self.positions.clear();
         self.generations
             .values_mut()
             .for_each(|generation| *generation = 0);
@@ -87,19 +93,63 @@ impl Head {
     }
 }
 
-impl Inbox {
-    pub(crate) fn new(mut head: Head, scope: &Scope, rules: &Rules) -> Self {
-        if head.fingerprint != scope.fingerprint {
+impl Delivery {
+    /// Reads a topic's ledger and adds the counts to it. A ledger that is too large loses them, and says so.
+    pub(crate) fn into_ledger(
+        self,
+        topic: &TopicName,
+        state: &State,
+        rules: &Rules,
+    ) -> Result<Ledger, Error> {
+        let mut ledger: Ledger = state.read(Name::Ledger(topic))?;
+        if ledger.generation < self.generation {
+            let topic = topic.to_string();
+            return Err(Error::Stale { topic });
+        }
+        ledger.generation = self.generation + u64::from(!self.counts.is_empty());
+        ledger.check_clock(rules);
+        ledger.expire(rules.since_ms);
+        for arrival in self.counts {
+            if ledger.make_room(topic).is_err() {
+                ledger.unread = vec![Unread {
+                    from_ms: Some(rules.since_ms),
+                    to_ms: rules.now_ms,
+                }];
+                break;
+            }
+            ledger.add_count(&arrival, rules);
+        }
+        Ok(ledger)
+    }
+}
+
+impl<'a> Inbox<'a> {
+    pub(crate) fn open(
+        scope: &'a Scope,
+        rules: &'a Rules,
+        state: &'a State,
+    ) -> Result<Self, Error> {
+        let mut head: Head = state.read(Name::Head)?;
+        let mut passes = head.positions.values().map(|position| position.read_ms);
+        let had_wrong_clock =
+            passes.any(|read_ms| rules.distrusts(read_ms, || head.ignored.is_some()));
+        if had_wrong_clock || head.fingerprint != scope.fingerprint {
             head.start_over();
             head.fingerprint = scope.fingerprint;
         }
         head.ignored
             .take_if(|ignored| ignored.read_ms < rules.since_ms);
-        Self {
+        head.unread.retain(|(_, unread)| {
+            (rules.since_ms..=rules.now_ms + HOUR_MS).contains(&unread.to_ms)
+        });
+        Ok(Self {
+            scope,
+            rules,
+            state,
             head,
             held: BTreeMap::new(),
             size: 0,
-        }
+        })
     }
 
     /// The topics that have counts or a ledger.
@@ -124,19 +174,19 @@ impl Inbox {
     /// Reads a cluster's counts topic to its end.
     pub(crate) async fn read(
         &mut self,
-        (cluster, chosen): (&Cluster, &ClusterScope),
-        (scope, rules, state): (&Scope, &Rules, &State),
+        cluster: &Cluster,
+        chosen: &ClusterScope,
     ) -> Result<(), Error> {
         let mut topics = cluster.topics.iter();
         let Some((topic, listed)) =
-            topics.find(|(name, _)| name.as_str() == scope.config.counts_topic)
+            topics.find(|(name, _)| name.as_str() == self.scope.config.counts_topic)
         else {
             return Ok(());
         };
-        let known = self.head.cursors.get(&cluster.name);
-        let known = known.filter(|(id, _)| *id == listed.id);
-        let mut cursors = known
-            .map(|(_, cursors)| cursors.clone())
+        let known = self.head.positions.get(&cluster.name);
+        let mut position = known
+            .filter(|known| known.topic_id == listed.id)
+            .cloned()
             .unwrap_or_default();
         for (partition, log) in cluster.logs(topic).await? {
             let source = Source {
@@ -144,40 +194,65 @@ impl Inbox {
                 topic,
                 partition,
             };
-            let start = match cursors.get(&partition).filter(|next| **next <= log.end) {
-                Some(next) => log.start.max(*next),
-                // The counts of a clock that is ahead arrive before their window.
-                None => source.offset_at(rules.since_ms - DAY_MS, &log).await?,
-            };
-            let mut fetch = source.fetch(start..log.end);
+            let offsets = self.start(&source, &log, &position).await?..log.end;
+            let mut fetch = source.fetch(offsets.clone());
             while let Some(fetched) = fetch.next().await.map_err(|error| source.failure(error))? {
-                let is_wanted = |topic: &TopicName| scope.takes(topic) && chosen.takes(topic);
-                self.add_batch((&source, &fetched), &(start..log.end), is_wanted, rules);
+                self.add_batch(&source, &fetched, &offsets, chosen);
                 if self.size >= MOST_HELD {
-                    self.spill(state, rules);
+                    self.spill();
                 }
             }
-            cursors.insert(partition, log.end);
+            position.offsets.insert(partition, log.end);
         }
-        self.head
-            .cursors
-            .insert(cluster.name.clone(), (listed.id, cursors));
+        (position.topic_id, position.read_ms) = (listed.id, self.rules.now_ms);
+        self.head.positions.insert(cluster.name.clone(), position);
         Ok(())
+    }
+
+    /// Returns the offset at which to continue, and notes any counts that were deleted before it.
+    async fn start(
+        &mut self,
+        source: &Source<'_>,
+        log: &Range<u64>,
+        position: &Position,
+    ) -> Result<u64, Error> {
+        let rules = self.rules;
+        let (start, unread) = match position.offsets.get(&source.partition) {
+            Some(next) if *next < log.start => {
+                let from_ms = Some(rules.due_before(position.read_ms));
+                (
+                    log.start,
+                    Some(Unread {
+                        from_ms,
+                        to_ms: rules.now_ms,
+                    }),
+                )
+            }
+            Some(next) if *next <= log.end => (*next, None),
+            // The counts of a clock that is ahead arrive before their window.
+            _ => source.begin(rules.since_ms - DAY_MS, log, rules).await?,
+        };
+        self.head
+            .unread
+            .extend(unread.map(|unread| (source.cluster.name.clone(), unread)));
+        Ok(start)
     }
 
     fn add_batch(
         &mut self,
-        (source, fetched): (&Source<'_>, &FetchedBatch),
+        source: &Source<'_>,
+        fetched: &FetchedBatch,
         offsets: &Range<u64>,
-        is_wanted: impl Fn(&TopicName) -> bool,
-        rules: &Rules,
+        chosen: &ClusterScope,
     ) {
+        let (scope, rules) = (self.scope, self.rules);
+        let is_wanted = |topic: &TopicName| scope.takes(topic) && chosen.takes(topic);
         let header = fetched.batch.header();
         let records = match fetched.batch.records(MAX_DECOMPRESSED) {
             _ if fetched.kind != BatchKind::Data => return,
             Ok(records) => records,
             Err(error) => {
-                return self.ignore(source, header.base_offset, &error.to_string(), rules);
+                return self.ignore(source, header.base_offset, &error.to_string());
             }
         };
         for record in &records {
@@ -185,17 +260,22 @@ impl Inbox {
                 Ok(record) if offsets.contains(&unsigned(record.offset)) => record,
                 Ok(_) => continue,
                 Err(error) => {
-                    return self.ignore(source, header.base_offset, &error.to_string(), rules);
+                    return self.ignore(source, header.base_offset, &error.to_string());
                 }
             };
-            match parse(record.value.unwrap_or_default(), &is_wanted, rules) {
-                Err(fault) => self.ignore(source, record.offset, &fault, rules),
+            match parse(record.value.unwrap_or_default(), is_wanted) {
+                Err(fault) => self.ignore(source, record.offset, &fault),
                 Ok(None) => {}
                 Ok(Some((topic, count))) => {
+                    let fault = fault_of(&count, rules);
+                    if let Some(fault) = fault {
+                        self.ignore(source, record.offset, fault);
+                    }
                     self.size += 1;
                     self.held.entry(topic).or_default().push(Arrival {
                         count,
                         timestamp_ms: record.timestamp,
+                        is_valid: fault.is_none(),
                         is_stamped_by_broker: header.timestamp_type()
                             == TimestampType::LogAppendTime,
                     });
@@ -204,7 +284,7 @@ impl Inbox {
         }
     }
 
-    fn ignore(&mut self, source: &Source<'_>, offset: i64, fault: &str, rules: &Rules) {
+    fn ignore(&mut self, source: &Source<'_>, offset: i64, fault: &str) {
         let Source {
             cluster,
             topic,
@@ -217,32 +297,22 @@ impl Inbox {
                 "at offset {offset} of {topic}-{partition} in {}: {fault}",
                 cluster.name
             ),
-            read_ms: rules.now_ms,
+            read_ms: self.rules.now_ms,
         });
     }
 
     /// Moves the held counts into their ledgers.
-    fn spill(&mut self, state: &State, rules: &Rules) {
+    fn spill(&mut self) {
         while let Some(topic) = self.held.keys().next().cloned() {
-            let opened = open_ledger(state, &topic, self.take(&topic), rules);
             // After a failure the ledger's generation is too low, which the audit of the topic reports.
-            if let Ok((ledger, None)) = opened {
-                drop(state.write(&format!("topics/{topic}"), &ledger));
+            if let Ok(ledger) = self
+                .take(&topic)
+                .into_ledger(&topic, self.state, self.rules)
+            {
+                drop(self.state.write(Name::Ledger(&topic), &ledger));
             }
         }
         self.size = 0;
-    }
-}
-
-impl Arrival {
-    pub(crate) fn sequences(&self) -> Range<u64> {
-        let first = unsigned(self.count.first_sequence);
-        let is_empty = self.count.count == 0;
-        first..if is_empty {
-            first
-        } else {
-            unsigned(self.count.last_sequence) + 1
-        }
     }
 }
 
@@ -250,18 +320,18 @@ impl Arrival {
 fn parse(
     json: &[u8],
     is_wanted: impl Fn(&TopicName) -> bool,
-    rules: &Rules,
 ) -> Result<Option<(TopicName, Count)>, String> {
-    if json.len() > MOST_BYTES {
+    if json.len() > MOST_COUNT_BYTES {
         return Err("it is larger than 64 KiB".to_owned());
     }
     let count = serde_json::from_slice::<Count>(bytes_without_bom(json));
     let mut count = count.map_err(|error| error.to_string())?;
     let topic =
         TopicName::new(std::mem::take(&mut count.topic)).map_err(|error| error.to_string())?;
-    if !is_wanted(&topic) {
-        return Ok(None);
-    }
+    Ok(is_wanted(&topic).then_some((topic, count)))
+}
+
+fn fault_of(count: &Count, rules: &Rules) -> Option<&'static str> {
     let (start, end) = (count.window_start_ms, count.window_end_ms);
     let span = i128::from(count.last_sequence) - i128::from(count.first_sequence) + 1;
     let fault = if count.version != 1 {
@@ -272,10 +342,12 @@ fn parse(
         "its window does not lie within one window of the audit; see `audit.window`"
     } else if end < 100_000_000_000 {
         "its window is before 1974, so its times are probably not milliseconds"
+    } else if count.sent_ms.unwrap_or(end) > rules.until_ms() {
+        "it was sent more than a day in the future, or its times are not milliseconds"
     } else if count.first_sequence < 0 || span < count.count.into() {
         "its sequences are negative, or fewer than its count"
     } else {
-        return Ok(Some((topic, count)));
+        return None;
     };
-    Err(fault.to_owned())
+    Some(fault)
 }

@@ -43,6 +43,21 @@ pub enum Error {
         #[source]
         source: std::io::Error,
     },
+    /// Another audit does not end.
+    #[error("another audit has used {} for ten minutes", directory.display())]
+    Busy {
+        /// The state directory.
+        directory: PathBuf,
+    },
+    /// The task of a topic panicked.
+    #[error("internal error in the audit of topic {topic}")]
+    Internal {
+        /// The topic.
+        topic: String,
+        /// The panic.
+        #[source]
+        source: tokio::task::JoinError,
+    },
     /// A topic's ledger is damaged, absent or outdated, so it lacks counts that were read.
     #[error("the audit's state of topic {topic} was lost or damaged; the next audit rebuilds it")]
     Stale {
@@ -69,7 +84,7 @@ pub enum Error {
         /// The offset after the batch.
         offset: u64,
     },
-    /// The caller could not take a topic's report, or a task failed.
+    /// The caller could not take a topic's report.
     #[error("cannot write the report")]
     Report(#[source] std::io::Error),
 }

@@ -5,10 +5,34 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use crate::report::Verdict;
-
 /// The servers, ranges of sequences or ranges of offsets that a sentence lists.
 const SHOWN: usize = 8;
+
+/// The state of a span of time, from the best to the worst.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// Every record that was produced is in the last tier.
+    #[default]
+    Complete,
+    /// Records or counts are still expected.
+    NotYet,
+    /// The counts or the records that would prove it are overdue or gone.
+    Unproven,
+    /// Records that were produced are lost.
+    Missing,
+}
+
+impl std::fmt::Display for Verdict {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Complete => "complete",
+            Self::NotYet => "not yet",
+            Self::Unproven => "unproven",
+            Self::Missing => "missing",
+        })
+    }
+}
 
 /// The class of a finding, from the worst. Only the first three affect the verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -51,12 +75,16 @@ pub enum Cause {
     Gap,
     /// Counts and records of one server contradict each other.
     Contradiction,
-    /// Records were gone before the audit read them.
+    /// Records or counts were gone before the audit read them.
     Unread,
     /// A run may hold other records at these offsets than the log does.
     Uncertain,
     /// A cluster has another topic of the same name.
     NotACopy,
+    /// The first tier is a mirror's copy, which may lag.
+    NoOriginal,
+    /// A count of records could not be used.
+    InvalidCount,
     /// The windows are older than `audit.keep`.
     Forgotten,
     /// The deadline has not passed.
@@ -169,6 +197,8 @@ impl Cause {
             | Self::Unread
             | Self::Uncertain
             | Self::NotACopy
+            | Self::NoOriginal
+            | Self::InvalidCount
             | Self::Forgotten => Kind::Unproven,
             Self::Open | Self::CountAwaited | Self::InFlight | Self::Behind | Self::Unobserved => {
                 Kind::NotYet
@@ -228,19 +258,19 @@ impl Finding {
         }
     }
 
-    /// Writes its sentence.
-    pub(crate) fn explain(&mut self) {
+    /// Returns the sentence without servers and offsets.
+    fn sentence(&self) -> String {
         let Self {
             tier,
             last_seen,
             detail,
             ..
-        } = &*self;
+        } = self;
         let records = match self.records {
             1 => "1 record".to_owned(),
             records => format!("{records} records"),
         };
-        let mut text = match self.cause {
+        match self.cause {
             Cause::Lost => format!("{records} never reached {tier}, last seen at the producer"),
             Cause::Dropped => format!("{records} will not reach {tier}, last seen in {last_seen}"),
             Cause::Pruned => format!("{records} went with a pruned run, last seen in {tier}"),
@@ -256,7 +286,7 @@ impl Finding {
                     .to_owned()
             }
             Cause::Unread => {
-                "records were deleted or skipped before the audit read them".to_owned()
+                "records or counts were deleted or skipped before the audit read them".to_owned()
             }
             Cause::Uncertain => {
                 format!("{tier} may lack {records}, because the log was compacted or truncated")
@@ -264,6 +294,12 @@ impl Finding {
             Cause::NotACopy => format!(
                 "{tier} has another topic of this name; if that is intended, set `topics` in its `audit.upstream`"
             ),
+            Cause::NoOriginal => format!(
+                "{tier} has only a mirror's copy; name the original's cluster in `audit.upstream`"
+            ),
+            Cause::InvalidCount => {
+                "a count of records was invalid; see the audit's warning".to_owned()
+            }
             Cause::Forgotten => "these windows are older than `audit.keep`".to_owned(),
             Cause::Open => {
                 format!("records are still expected; the next window closes at {detail}")
@@ -279,7 +315,12 @@ impl Finding {
             Cause::Undated => {
                 format!("{records} came without a time, or with one outside the days of the audit")
             }
-        };
+        }
+    }
+
+    /// Writes its text.
+    pub(crate) fn explain(&mut self) {
+        let mut text = self.sentence();
         if !self.servers.is_empty() {
             let _infallible = write!(text, ": {}", list(&self.servers, "; ", Named::text));
         }

@@ -17,15 +17,14 @@ mod tiers;
 use std::ops::Range;
 
 use self::findings::Findings;
+pub(crate) use self::holdings::Dataset;
 use self::holdings::Holdings;
-pub(crate) use self::holdings::{Dataset, loads};
-use self::servers::Servers;
 use self::sums::Sum;
 use crate::finding::{Cause, Finding, time};
-use crate::ledger::{Histogram, Ledger};
-use crate::pass::Question;
+use crate::ledger::{Histogram, Ledger, Unread};
 use crate::report::{Delay, Span, TopicReport};
-use crate::scope::{PRODUCERS, Rules, SOURCE};
+use crate::rules::{Question, Rules};
+use crate::scope::{PRODUCERS, SOURCE};
 use crate::{HOUR_MS, ceil, floor};
 
 /// The facts about one topic.
@@ -36,8 +35,10 @@ pub(crate) struct Case<'a> {
     pub(crate) rules: &'a Rules,
     /// The clusters that have another topic of this name.
     pub(crate) strangers: Vec<&'a str>,
-    /// The reason that this pass did not see everything.
+    /// The reason that this pass did not see the logs.
     pub(crate) problem: Option<String>,
+    /// The counts of its clusters that were deleted unread.
+    pub(crate) unread_counts: Vec<Unread>,
 }
 
 impl Case<'_> {
@@ -46,8 +47,7 @@ impl Case<'_> {
         let range = self.range(question);
         let holdings = Holdings::of(self);
         let mut findings = Findings::new(range.clone(), self.first_hop());
-        let servers = Servers::new(self);
-        servers.judge_lives(&mut findings);
+        servers::judge_lives(self, &mut findings);
         self.judge_time(&range, &mut findings);
 
         let mut total = Sum::new(range.clone(), &holdings);
@@ -58,7 +58,7 @@ impl Case<'_> {
             let mut of_hour = Sum::new(hour.from_ms..hour.to_ms, &holdings);
             while let Some((start, window)) = kept.next_if(|(start, _)| **start < hour.to_ms) {
                 sum.reset(*start..start + window_ms);
-                servers.judge_window(window, &mut sum, &mut findings);
+                servers::judge_window(self, window, &mut sum, &mut findings);
                 tiers::judge_window((self, &holdings), window, &mut sum, &mut findings);
                 of_hour.add(&sum);
                 windows.extend(question.windows.then(|| sum.span(ledger, &holdings)));
@@ -153,11 +153,37 @@ impl Case<'_> {
                 time(rules.deadline(open_ms.min(rules.until_ms()))),
             ),
         });
-        for unread in &self.ledger.unread {
-            if let Some(from_ms) = unread.from_ms {
-                let time = floor(from_ms, rules.window_ms)..ceil(unread.to_ms + 1, rules.window_ms);
-                findings.add(Finding::new(Cause::Unread, time, hop));
-            }
+        if let Some(problem) = self.dataset.as_ref().and_then(|dataset| dataset.problem) {
+            findings.add(with(Cause::Unobserved, range.clone(), problem.to_owned()));
+        }
+        // Counts reveal the windows of deleted records. Unmarked records may have been in any window.
+        let deleted = self
+            .ledger
+            .unread
+            .iter()
+            .filter_map(|unread| match rules.allow_unmarked {
+                true => Some(Unread {
+                    from_ms: None,
+                    ..*unread
+                }),
+                false => unread.from_ms.is_some().then_some(*unread),
+            });
+        for unread in deleted.chain(self.unread_counts.iter().copied()) {
+            findings.add(Finding::new(
+                Cause::Unread,
+                unread.windows(rules.window_ms),
+                hop,
+            ));
+        }
+        for time in self.ledger.invalid.iter() {
+            findings.add(Finding::new(
+                Cause::InvalidCount,
+                time.start.cast_signed()..time.end.cast_signed(),
+                hop,
+            ));
+        }
+        if self.ledger.begins_with_copy {
+            findings.add(Finding::new(Cause::NoOriginal, range.clone(), hop));
         }
         for stranger in &self.strangers {
             findings.add(Finding::new(

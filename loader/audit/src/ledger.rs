@@ -5,28 +5,37 @@ mod tier;
 mod window;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 
+use broker_client::audit::Count;
+use broker_client::protocol::ids::TopicName;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub(crate) use self::delays::{Delays, Histogram};
 pub(crate) use self::tier::{Looks, Tier};
 pub(crate) use self::window::{Counted, Part, Share, Window};
-use crate::counts::Arrival;
-use crate::floor;
+use crate::error::Error;
 use crate::marks::Marks;
 use crate::numbers::Numbers;
-use crate::scope::Rules;
+use crate::ranges::Ranges;
+use crate::rules::Rules;
+use crate::{ceil, floor, unsigned};
 
 /// The size above which the oldest windows keep only the lowest and highest sequence of each server.
 const DETAIL_BYTES: usize = 16 << 20;
 /// The size above which a topic is refused.
-pub(crate) const MOST_BYTES: usize = 64 << 20;
+const MOST_BYTES: usize = 256 << 20;
 /// The approximate size of a server, a count or a server's share of a window.
 const ENTRY_BYTES: usize = 160;
 /// The growth after which the ledger is compacted and measured.
 const GROWTH_BYTES: usize = 8 << 20;
+
+/// The distance between two sequences from which a set needs a new container for the second.
+const FAR: u64 = 1 << 16;
+/// The leader epochs that a partition remembers.
+const MOST_EPOCHS: usize = 1024;
 
 /// A server's key in its ledger.
 pub(crate) type ServerId = u32;
@@ -35,17 +44,23 @@ pub(crate) type ServerId = u32;
 pub(crate) struct Ledger {
     /// The number of deliveries of counts that it has taken. The head has the same number.
     pub(crate) generation: u64,
+    /// The fingerprint of the scope with which `looked_ms` was reached.
+    pub(crate) scope: u32,
     pub(crate) topic_id: Option<Uuid>,
     /// The start of the last pass that saw all counts and all logs.
     pub(crate) looked_ms: Option<i64>,
     pub(crate) servers: BTreeMap<ServerId, Server>,
     /// The windows that have counts or records, by their start.
-    pub(crate) windows: BTreeMap<i64, Window>,
+    pub(crate) windows: BTreeMap<i64, Box<Window>>,
     pub(crate) cursors: BTreeMap<i32, Cursor>,
     /// The clusters, starting with the one that producers write to.
     pub(crate) tiers: Vec<Tier>,
     pub(crate) dataset_delays: Delays,
     pub(crate) unread: Vec<Unread>,
+    /// The times of the windows that an invalid count named.
+    pub(crate) invalid: Ranges,
+    /// True if a mirror writes the first tier.
+    pub(crate) begins_with_copy: bool,
     #[serde(skip)]
     ids: HashMap<String, ServerId>,
     /// The server of the previous record.
@@ -71,6 +86,9 @@ pub(crate) struct Server {
     pub(crate) is_closed: bool,
     /// A time at or after which its newest record or count arrived.
     pub(crate) heard_ms: i64,
+    /// The sequence of the previous record.
+    #[serde(skip)]
+    recent: u64,
 }
 
 /// The audit's position in a partition.
@@ -81,23 +99,50 @@ pub(crate) struct Cursor {
     /// The CRC of the batch that ends at `next`, which shows whether the log was rewritten.
     pub(crate) crc: Option<u32>,
     /// The first offset that was read of each leader epoch.
-    pub(crate) epochs: Vec<(u64, i32)>,
+    epochs: Vec<(u64, i32)>,
     /// The time of the last record.
     pub(crate) time_ms: Option<i64>,
 }
 
 /// The time span of records that were deleted or skipped before the audit read them.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Unread {
     /// `None` before a partition's first record: those records may be of any age.
     pub(crate) from_ms: Option<i64>,
     pub(crate) to_ms: i64,
 }
 
+/// A count with the timestamp of its record.
+#[derive(Debug)]
+pub(crate) struct Arrival {
+    pub(crate) count: Count,
+    pub(crate) timestamp_ms: i64,
+    pub(crate) is_stamped_by_broker: bool,
+    /// False if only its topic and its window can be used.
+    pub(crate) is_valid: bool,
+}
+
+impl Arrival {
+    pub(crate) fn sequences(&self) -> Range<u64> {
+        let first = unsigned(self.count.first_sequence);
+        let is_empty = self.count.count == 0;
+        first..if is_empty {
+            first
+        } else {
+            unsigned(self.count.last_sequence) + 1
+        }
+    }
+}
+
 impl Ledger {
     /// Adds a count, unless it is known or its window is not kept.
     pub(crate) fn add_count(&mut self, arrival: &Arrival, rules: &Rules) {
         let count = &arrival.count;
+        if !arrival.is_valid {
+            let from = floor(count.window_start_ms.max(rules.since_ms), rules.window_ms);
+            let to = ceil(count.window_end_ms.min(rules.until_ms()), rules.window_ms);
+            return self.invalid.add(unsigned(from)..unsigned(to));
+        }
         let sent_ms = count.sent_ms.unwrap_or(count.window_end_ms);
         let id = self.server_id(&count.server, sent_ms);
         let counted = Counted {
@@ -118,10 +163,11 @@ impl Ledger {
         self.growth += ENTRY_BYTES;
         let server = self.servers.entry(id).or_default();
         if is_new || server.through_ms < Some(sent_ms) {
+            // The newest count decides, because a clock may have been set back.
+            server.through_ms = Some(sent_ms);
             server.sign(sent_ms, arrived_ms);
         }
         server.is_closed = count.closing || (server.is_closed && end <= server.counted_to);
-        server.through_ms = server.through_ms.max(Some(sent_ms));
         server.counted_to = server.counted_to.max(end);
     }
 
@@ -158,12 +204,20 @@ impl Ledger {
         time_ms: i64,
         rules: &Rules,
     ) -> (ServerId, u64, bool) {
+        let time_ms = if time_ms < rules.until_ms() {
+            time_ms
+        } else {
+            rules.now_ms
+        };
         let (id, heard_ms) = (
             self.server_id(name, time_ms),
             self.arrival_ms(time_ms, rules),
         );
         let server = self.servers.entry(id).or_default();
         server.sign(time_ms, heard_ms);
+        if std::mem::replace(&mut server.recent, *sequence).abs_diff(*sequence) > FAR {
+            self.growth += 4 * ENTRY_BYTES;
+        }
         (id, *sequence, server.seen.insert(*sequence))
     }
 
@@ -202,7 +256,9 @@ impl Ledger {
 
     /// Forgets the records and the looks, because the offsets now mean other records. The counts stay.
     pub(crate) fn forget_records(&mut self) {
-        self.windows.values_mut().for_each(Window::forget_records);
+        self.windows
+            .values_mut()
+            .for_each(|window| window.forget_records());
         for server in self.servers.values_mut() {
             server.seen = Numbers::default();
         }
@@ -211,27 +267,62 @@ impl Ledger {
         self.looked_ms = None;
     }
 
+    /// Notes records that are gone unread. All spans without a start become one.
+    pub(crate) fn note_unread(&mut self, from_ms: Option<i64>, to_ms: i64) {
+        match self
+            .unread
+            .iter_mut()
+            .find(|known| known.from_ms == from_ms)
+        {
+            Some(known) => known.to_ms = known.to_ms.max(to_ms),
+            None => self.unread.push(Unread { from_ms, to_ms }),
+        }
+    }
+
+    /// Reads the records again if the previous pass had a wrong clock, and so may have put them into no window.
+    pub(crate) fn check_clock(&mut self, rules: &Rules) {
+        let has_undated = || self.windows.values().any(|window| window.outside > 0);
+        if self
+            .looked_ms
+            .is_some_and(|looked_ms| rules.distrusts(looked_ms, has_undated))
+        {
+            self.forget_records();
+            self.unread.retain(|unread| unread.to_ms <= rules.now_ms);
+        }
+    }
+
     /// Forgets everything from before `since_ms`.
     pub(crate) fn expire(&mut self, since_ms: i64) {
         self.windows = self.windows.split_off(&since_ms);
         self.unread.retain(|unread| unread.to_ms >= since_ms);
         self.tiers.iter_mut().for_each(|tier| tier.expire(since_ms));
         self.dataset_delays.expire(since_ms);
-        // Its last sign is at or after the start of each of its windows, unless its counts are wrong.
+        self.invalid.remove(0..unsigned(since_ms));
+        // A wrong count can put an old server into a kept window, so servers with a share stay.
         let is_old = |server: &Server| server.last_ms.max(server.heard_ms) < since_ms;
         if self.servers.values().any(is_old) {
             let shares = self.windows.values().flat_map(|window| &window.shares);
-            let used: std::collections::BTreeSet<_> = shares.map(|share| share.server).collect();
+            let used: BTreeSet<_> = shares.map(|share| share.server).collect();
             self.servers
                 .retain(|id, server| !is_old(server) || used.contains(id));
             (self.ids, self.recent) = (HashMap::new(), None);
         }
     }
 
-    /// Compacts the ledger if it has grown by `least` bytes. Returns false if it exceeds [`MOST_BYTES`].
-    fn compact(&mut self, least: usize) -> bool {
-        if self.growth < least {
-            return true;
+    /// Compacts the ledger now and then. Call it before adding anything.
+    #[inline]
+    pub(crate) fn make_room(&mut self, topic: &TopicName) -> Result<(), Error> {
+        if self.growth < GROWTH_BYTES {
+            Ok(())
+        } else {
+            self.compact(topic)
+        }
+    }
+
+    /// Compresses the sets and blurs the oldest trails. Fails if the ledger still exceeds [`MOST_BYTES`].
+    pub(crate) fn compact(&mut self, topic: &TopicName) -> Result<(), Error> {
+        if self.growth == 0 {
+            return Ok(());
         }
         let servers = self.servers.values_mut();
         let mut bytes: usize = servers
@@ -239,22 +330,50 @@ impl Ledger {
             .sum();
         let mut detail = 0;
         for window in self.windows.values_mut().rev() {
-            detail += window.compact_trails(detail > DETAIL_BYTES);
+            if detail > DETAIL_BYTES {
+                window.blur();
+            }
+            detail += window.compact_trails();
             bytes += window.compact() + window.entries() * ENTRY_BYTES;
         }
-        let fits = bytes <= MOST_BYTES;
-        self.growth = if fits { 0 } else { GROWTH_BYTES };
-        fits
+        if bytes > MOST_BYTES {
+            self.growth = GROWTH_BYTES;
+            return Err(Error::TooLarge {
+                topic: topic.to_string(),
+                limit_mib: MOST_BYTES >> 20,
+                servers: self.servers.len(),
+            });
+        }
+        self.growth = 0;
+        Ok(())
     }
 
-    /// Compacts the ledger now and then. Returns false if it is too large.
-    pub(crate) fn still_fits(&mut self) -> bool {
-        self.compact(GROWTH_BYTES)
+    /// Makes the clusters with these names its tiers, and forgets the records of a topic with another id.
+    pub(crate) fn adopt<'a>(
+        &mut self,
+        names: impl Iterator<Item = &'a str>,
+        topic_id: Option<Uuid>,
+        now_ms: i64,
+    ) {
+        if topic_id != self.topic_id && !self.cursors.is_empty() {
+            self.forget_records();
+            self.note_unread(None, now_ms);
+        }
+        self.topic_id = topic_id;
+        let mut known = std::mem::take(&mut self.tiers);
+        for name in names {
+            let same = known.extract_if(.., |tier| tier.name == name).next();
+            // A new tier has no previous look, against which records could be late.
+            self.looked_ms = self.looked_ms.filter(|_| same.is_some());
+            self.tiers.push(same.unwrap_or_else(|| Tier::new(name)));
+        }
     }
+}
 
-    /// Compacts the ledger if it has changed. Returns false if it is too large.
-    pub(crate) fn fits(&mut self) -> bool {
-        self.compact(1)
+impl Unread {
+    /// Returns the windows that it overlaps.
+    pub(crate) fn windows(&self, window_ms: i64) -> Range<i64> {
+        floor(self.from_ms.unwrap_or(0), window_ms)..floor(self.to_ms, window_ms) + window_ms
     }
 }
 
@@ -274,6 +393,15 @@ impl Server {
 }
 
 impl Cursor {
+    /// Notes the leader epoch from an offset on; -1 if it is unknown.
+    pub(crate) fn note_epoch(&mut self, offset: u64, epoch: i32) {
+        if self.epochs.last().is_none_or(|(_, last)| *last != epoch) {
+            self.epochs.push((offset, epoch));
+            self.epochs
+                .drain(..self.epochs.len().saturating_sub(MOST_EPOCHS));
+        }
+    }
+
     /// Returns the leader epoch of an offset that was read.
     pub(crate) fn epoch_at(&self, offset: u64) -> Option<i32> {
         let earlier = self.epochs.iter().take_while(|(first, _)| *first <= offset);

@@ -6,7 +6,7 @@
 //!  log ends ──────► clusters ────────────┼─► ledger (one file per topic, in `state`) ─► judge ─► report
 //!  new records ───► read ─► marks ───────┘
 //! ```
-//! - `pass` looks at everything once, and `topic` does so for one topic;
+//! - `pass` looks at everything once, and `topic` does so for one topic, in the pass's `context`;
 //! - the `ledger` maps each window to its servers' counts, and to the offsets of its records. Copies have the offsets
 //!   of their originals, so the numbers of every tier follow from the offsets that it holds;
 //! - `judge` is a pure function. It gives a reason for everything that is not complete, and verdicts come only from
@@ -16,6 +16,7 @@
 //! refers to is therefore visible in the next look.
 
 mod clusters;
+mod context;
 mod counts;
 mod error;
 mod finding;
@@ -28,18 +29,18 @@ mod pass;
 mod ranges;
 mod read;
 mod report;
+mod rules;
 mod runs;
 mod scope;
 mod state;
 mod topic;
 
 pub use error::Error;
-pub use finding::{Cause, Finding, Kind, Named, Offsets};
+pub use finding::{Cause, Finding, Kind, Named, Offsets, Verdict};
 pub use hour::hour_of;
-pub use pass::{Question, audit};
-pub use report::{
-    Delay, Run, ServerNumbers, Span, Summary, TierNumbers, TopicReport, Verdict, Verdicts,
-};
+pub use pass::audit;
+pub use report::{Delay, Run, ServerNumbers, Span, Summary, TierNumbers, TopicReport, Verdicts};
+pub use rules::Question;
 pub use scope::Scope;
 
 const HOUR_MS: i64 = 3_600_000;

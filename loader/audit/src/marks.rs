@@ -74,9 +74,20 @@ impl Fields {
     }
 }
 
+/// Reads RFC 3339, or a number since the epoch. Its size tells its unit, for all times after 1973.
 fn time_ms(text: &str) -> Option<i64> {
     let spelt = || Some(text.parse::<jiff::Timestamp>().ok()?.as_millisecond());
-    text.parse().ok().or_else(spelt)
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let Ok(number) = whole.parse::<i64>() else {
+        return spelt();
+    };
+    // As in loads, 0 and -1 mean "unknown".
+    Some(match number.checked_ilog10()? {
+        ..=10 => number * 1000 + format!("{fraction:0<3.3}").parse::<i64>().ok()?,
+        11..=13 => number,
+        14..=16 => number / 1000,
+        17.. => number / 1_000_000,
+    })
 }
 
 #[derive(Deserialize)]
@@ -144,13 +155,27 @@ mod tests {
     }
 
     #[test]
+    fn a_time_may_have_any_unit() {
+        for text in [
+            "1796043600.25",
+            "1796043600250",
+            "1796043600250999",
+            "1796043600250999999",
+            "2026-11-30T14:00:00.25+01:00",
+        ] {
+            assert_eq!(time_ms(text), Some(1_796_043_600_250), "{text}");
+        }
+        assert_eq!(["0", "-1", "noon", "1.x"].map(time_ms), [None; 4]);
+    }
+
+    #[test]
     fn fields_are_read_as_text_or_numbers_and_headers_stand_in() {
         let fields = Fields(["host", "n", "ts"].map(|name| Some(name.to_owned())));
         let origin = |server: &str, sequence| Some((server.to_owned(), sequence));
         let json = r#"{"x": {"n": 1}, "host": "w\u00e9b", "n": "5", "ts": "1970-01-01T00:00:01Z"}"#;
         assert_eq!(read(&fields, json, &[]), (1000, origin("wéb", 5)));
         let damaged = "\u{feff}{\"host\": 17, \"n\": 6, \"ts\": 99, oops";
-        assert_eq!(read(&fields, damaged, &[]), (99, origin("17", 6)));
+        assert_eq!(read(&fields, damaged, &[]), (99_000, origin("17", 6)));
         let headers = [(SERVER_HEADER, "h"), (SEQUENCE_HEADER, "2")];
         assert_eq!(
             read(&fields, r#"{"host": null}"#, &headers),

@@ -142,9 +142,11 @@ impl Numbers {
         match self {
             Self::Bits(bits) if hull.end - hull.start > len => {
                 bits.optimize();
-                // In memory, each container takes about 60 bytes more than its 10 in a file.
-                let containers = bits.bitmaps().map(|(_, map)| map.statistics().n_containers);
-                bits.serialized_size() + 60 * containers.sum::<u32>() as usize
+                // Memory takes more than a file: about 60 bytes for each container, and 200 for each map of them.
+                let maps = bits
+                    .bitmaps()
+                    .map(|(_, map)| 200 + 60 * map.statistics().n_containers as usize);
+                bits.serialized_size() + maps.sum::<usize>()
             }
             Self::Bits(_) | Self::Run(_) => {
                 *self = Self::Run(hull);

@@ -4,29 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::record::RecordBatch;
-use broker_client::{BatchKind, FetchOptions, FetchedBatch, OffsetSpec, RangeFetch};
+use broker_client::protocol::record::{self, RecordBatch};
+use broker_client::{BatchKind, FetchedBatch};
 
-use crate::clusters::Cluster;
+use crate::clusters::{Cluster, MAX_DECOMPRESSED, Source};
 use crate::error::Error;
 use crate::ledger::{Cursor, Ledger, Unread};
 use crate::ranges::Ranges;
-use crate::scope::Rules;
-use crate::topic::too_large;
+use crate::rules::Rules;
 use crate::unsigned;
 
-/// The size limit of a decompressed batch.
-pub(crate) const MAX_DECOMPRESSED: usize = 256 << 20;
-const PREFETCH_BYTES: usize = 2 << 20;
 /// The offsets of one partition that are read in a row. Taking turns keeps the set of seen sequences dense.
 const TURN: u64 = 1 << 22;
-
-/// A partition in one cluster.
-pub(crate) struct Source<'a> {
-    pub(crate) cluster: &'a Cluster,
-    pub(crate) topic: &'a TopicName,
-    pub(crate) partition: i32,
-}
 
 /// The logs of a topic in one cluster.
 pub(crate) type Logs<'a> = (&'a Cluster, BTreeMap<i32, Range<u64>>);
@@ -38,48 +27,6 @@ pub(crate) struct Reader<'a> {
     /// The offsets that the operator excluded from loads, by partition.
     pub(crate) skipped: &'a BTreeMap<i32, Ranges>,
     pub(crate) rules: &'a Rules,
-}
-
-impl Source<'_> {
-    pub(crate) fn fetch(&self, offsets: Range<u64>) -> RangeFetch {
-        let options = FetchOptions {
-            isolation: self.cluster.isolation,
-            prefetch_bytes: Some(PREFETCH_BYTES),
-        };
-        let offsets = offsets.start.cast_signed()..offsets.end.cast_signed();
-        let client = &self.cluster.client;
-        client.fetch_range(self.topic.clone(), self.partition, offsets, options)
-    }
-
-    /// Returns the first offset with this timestamp or a later one, or else the end.
-    pub(crate) async fn offset_at(&self, time_ms: i64, log: &Range<u64>) -> Result<u64, Error> {
-        if log.is_empty() {
-            return Ok(log.end);
-        }
-        let Cluster {
-            client, isolation, ..
-        } = self.cluster;
-        let (partitions, at) = ([self.partition], OffsetSpec::Timestamp(time_ms));
-        let listed = client
-            .list_offsets(self.topic, &partitions, at, *isolation)
-            .await;
-        let listed = listed.and_then(|mut listed| listed.remove(&self.partition).transpose());
-        let offset = listed.map_err(|error| self.failure(error))?;
-        let offset = offset.and_then(|listed| u64::try_from(listed.offset).ok());
-        Ok(offset.unwrap_or(log.end).clamp(log.start, log.end))
-    }
-
-    pub(crate) fn failure(&self, error: broker_client::Error) -> Error {
-        self.cluster.failure(self.topic, error)
-    }
-
-    fn diverged(&self, offset: u64) -> Error {
-        Error::Diverged {
-            topic: self.topic.to_string(),
-            partition: self.partition,
-            offset,
-        }
-    }
 }
 
 impl<'a> Reader<'a> {
@@ -131,17 +78,10 @@ impl<'a> Reader<'a> {
         let mut cursor = Cursor::default();
         let copies = self.copies(partition).into_iter();
         if let Some((source, log)) = copies.min_by_key(|(_, log)| (log.is_empty(), log.start)) {
-            cursor.next = source.offset_at(self.rules.since_ms, &log).await?;
-            if cursor.next == log.start && log.start > 0 {
-                let mut fetch = source.fetch(log.start..log.end.min(log.start + 1));
-                let first = fetch.next().await.ok().flatten();
-                let to_ms = first.map_or(self.rules.now_ms, |first| {
-                    first.batch.header().max_timestamp
-                });
-                ledger.unread.push(Unread {
-                    from_ms: None,
-                    to_ms,
-                });
+            let (next, unread) = source.begin(self.rules.since_ms, &log, self.rules).await?;
+            cursor.next = next;
+            if let Some(Unread { from_ms, to_ms }) = unread {
+                ledger.note_unread(from_ms, to_ms);
             }
         }
         Ok(cursor)
@@ -166,7 +106,7 @@ impl<'a> Reader<'a> {
                 .first()
                 .is_some_and(|(_, logs)| logs.contains_key(&partition));
             return if has_original {
-                Err(source.diverged(log.end))
+                Err(diverged(source, log.end))
             } else {
                 Ok(false)
             };
@@ -196,9 +136,8 @@ impl<'a> Reader<'a> {
     /// Moves the cursor over records that cannot be read.
     fn jump(&self, cursor: &mut Cursor, to: u64, ledger: &mut Ledger) {
         let from_ms = cursor.time_ms.or(ledger.looked_ms);
-        let to_ms = self.rules.now_ms;
-        ledger.unread.push(Unread { from_ms, to_ms });
-        cursor.epochs.push((cursor.next, -1));
+        ledger.note_unread(from_ms, self.rules.now_ms);
+        cursor.note_epoch(cursor.next, -1);
         (cursor.next, cursor.crc) = (to, None);
     }
 
@@ -220,16 +159,14 @@ impl<'a> Reader<'a> {
                 .take()
                 .is_some_and(|crc| is_the_same_place && crc != header.crc)
             {
-                return Err(source.diverged(cursor.next));
-            }
-            if !ledger.still_fits() {
-                return Err(too_large(self.topic, ledger));
+                return Err(diverged(source, cursor.next));
             }
             if unsigned(header.next_offset()) > cursor.next {
                 self.add_batch(source, &fetched, cursor, ledger)?;
             }
         }
         if cursor.next < log.end {
+            ledger.note_unread(None, self.rules.now_ms);
             (cursor.next, cursor.crc) = (log.end, None);
         }
         Ok(())
@@ -243,25 +180,16 @@ impl<'a> Reader<'a> {
         ledger: &mut Ledger,
     ) -> Result<(), Error> {
         let header = batch.header();
-        if cursor
-            .epochs
-            .last()
-            .is_none_or(|(_, epoch)| *epoch != header.partition_leader_epoch)
-        {
-            let first = unsigned(header.base_offset);
-            cursor.epochs.push((first, header.partition_leader_epoch));
+        cursor.note_epoch(unsigned(header.base_offset), header.partition_leader_epoch);
+        let is_thinned =
+            *kind == BatchKind::Data && header.records_count <= header.last_offset_delta;
+        if is_thinned || unsigned(header.base_offset) > cursor.next {
+            // Compaction, or a gap that a mirror accepted, has removed records.
+            ledger.note_unread(None, header.max_timestamp.min(self.rules.now_ms));
         }
         cursor.crc = None;
         if *kind == BatchKind::Data {
-            self.add_records(source.partition, batch, cursor, ledger)
-                .map_err(|fault| {
-                    source.failure(broker_client::Error::CorruptBatch {
-                        topic: self.topic.clone(),
-                        partition: source.partition,
-                        offset: header.base_offset,
-                        source: fault.into(),
-                    })
-                })?;
+            self.add_records(source, batch, cursor, ledger)?;
         }
         (cursor.next, cursor.crc) = (unsigned(header.next_offset()), Some(header.crc));
         Ok(())
@@ -269,15 +197,23 @@ impl<'a> Reader<'a> {
 
     fn add_records(
         &self,
-        partition: i32,
+        source: &Source<'_>,
         batch: &RecordBatch,
         cursor: &mut Cursor,
         ledger: &mut Ledger,
-    ) -> Result<(), broker_client::protocol::record::Error> {
+    ) -> Result<(), Error> {
         let rules = self.rules;
         let resolution_ms = ledger.looked_ms.map(|previous| rules.now_ms - previous);
-        for record in &batch.records(MAX_DECOMPRESSED)? {
-            let record = record?;
+        let corrupt = |fault: record::Error| {
+            source.failure(broker_client::Error::CorruptBatch {
+                topic: self.topic.clone(),
+                partition: source.partition,
+                offset: batch.header().base_offset,
+                source: fault.into(),
+            })
+        };
+        for record in &batch.records(MAX_DECOMPRESSED).map_err(corrupt)? {
+            let record = record.map_err(corrupt)?;
             let offset = unsigned(record.offset);
             if offset < cursor.next {
                 continue;
@@ -285,7 +221,8 @@ impl<'a> Reader<'a> {
             let marks = rules
                 .fields
                 .marks(record.timestamp, record.value, record.headers.iter());
-            ledger.add_record((partition, offset), &marks, rules);
+            ledger.make_room(self.topic)?;
+            ledger.add_record((source.partition, offset), &marks, rules);
             cursor.next = offset + 1;
             if rules.window_of(marks.time_ms).is_some() {
                 cursor.time_ms = Some(marks.time_ms.min(rules.now_ms));
@@ -296,6 +233,14 @@ impl<'a> Reader<'a> {
             }
         }
         Ok(())
+    }
+}
+
+fn diverged(source: &Source<'_>, offset: u64) -> Error {
+    Error::Diverged {
+        topic: source.topic.to_string(),
+        partition: source.partition,
+        offset,
     }
 }
 

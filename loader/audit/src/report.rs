@@ -1,35 +1,14 @@
 //! The result of an audit, as `logferry audit --json` prints it. Times are milliseconds since the epoch.
 
+use broker_client::protocol::causes::in_full;
 use serde::Serialize;
 
 use crate::error::Error;
-use crate::finding::Finding;
+use crate::finding::{Finding, Verdict};
+use crate::rules::{Question, Rules};
 
-/// The state of a span of time, from the best to the worst.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Verdict {
-    /// Every record that was produced is in the last tier.
-    #[default]
-    Complete,
-    /// Records or counts are still expected.
-    NotYet,
-    /// The counts or the records that would prove it are overdue or gone.
-    Unproven,
-    /// Records that were produced are lost.
-    Missing,
-}
-
-impl std::fmt::Display for Verdict {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Complete => "complete",
-            Self::NotYet => "not yet",
-            Self::Unproven => "unproven",
-            Self::Missing => "missing",
-        })
-    }
-}
+/// The errors that a summary keeps.
+const MOST_ERRORS: usize = 20;
 
 /// The result for all topics.
 #[derive(Debug, Serialize)]
@@ -187,6 +166,48 @@ pub struct Run {
     pub rejected: u64,
 }
 
+impl Summary {
+    pub(crate) fn new(name: &str, question: &Question, rules: &Rules) -> Self {
+        let range = question.range(rules, 0);
+        Self {
+            name: name.to_owned(),
+            audited_at_ms: rules.now_ms,
+            from_ms: range.start,
+            to_ms: range.end,
+            window_ms: rules.window_ms,
+            verdict: Verdict::Complete,
+            complete_through_ms: Some(range.end),
+            verdicts: Verdicts::default(),
+            problems: Vec::new(),
+            warnings: Vec::new(),
+            errors: Vec::new(),
+        }
+    }
+
+    pub(crate) fn add(&mut self, topic: &TopicReport) {
+        self.to_ms = self.to_ms.max(topic.total.to_ms);
+        self.verdict = self.verdict.max(topic.total.verdict);
+        self.complete_through_ms = self.complete_through_ms.min(topic.complete_through_ms);
+        self.verdicts.add(topic.total.verdict);
+    }
+
+    /// Notes a failure. Topics that were not seen may lack anything, so there is no watermark.
+    pub(crate) fn fail(&mut self, error: Error) {
+        self.verdict = self.verdict.max(Verdict::NotYet);
+        self.complete_through_ms = None;
+        match self.problems.len() {
+            ..MOST_ERRORS => {
+                self.problems.push(in_full(&error));
+                self.errors.push(error);
+            }
+            MOST_ERRORS => self
+                .problems
+                .push("further problems are left out".to_owned()),
+            _ => {}
+        }
+    }
+}
+
 impl Verdicts {
     pub(crate) const fn add(&mut self, verdict: Verdict) {
         *match verdict {
@@ -195,6 +216,12 @@ impl Verdicts {
             Verdict::Unproven => &mut self.unproven,
             Verdict::Missing => &mut self.missing,
         } += 1;
+    }
+
+    /// The number of all topics.
+    #[must_use]
+    pub const fn total(&self) -> u64 {
+        self.complete + self.not_yet + self.unproven + self.missing
     }
 
     /// Returns the numbers with their verdicts, from the best to the worst.

@@ -8,17 +8,24 @@ use loader_pipeline::error::Error;
 use loader_pipeline::history::{Rejected, RunState, Runs, fold_rejected};
 use loader_pipeline::layout::RunNumber;
 use loader_pipeline::manifest::{FileKind, GapReason, LoadedRange, Manifest, PartitionState};
-use loader_pipeline::skip::Skip;
-use loader_pipeline::untaken::Kind;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::numbers::Numbers;
-use crate::scope::Rules;
+use crate::rules::Rules;
 use crate::{DAY_MS, unsigned};
 
-/// The servers per run, window and partition whose rejected records are named.
-const MOST_SERVERS: usize = 100;
+/// The rejected records per run, window and partition above which their sequences are not kept.
+pub(crate) const MOST_NAMED_REJECTS: u64 = 10_000;
+
+/// A dataset as one pass sees it.
+#[derive(Debug)]
+pub(crate) struct Loads {
+    pub(crate) location: String,
+    pub(crate) digest: Digest,
+    /// The reason that it cannot be read. The digest is then empty.
+    pub(crate) problem: Option<String>,
+}
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Digest {
@@ -104,7 +111,12 @@ impl Digest {
         }
         let before = self.runs.len();
         self.runs.truncate(known);
-        self.runs.retain(|run| run.planned_ms >= oldest_ms);
+        let newest_known = self.runs.last().map(|run| run.number);
+        let is_listed = |number| {
+            Some(number) == newest_known || runs.unread().binary_search(&RunNumber(number)).is_ok()
+        };
+        self.runs
+            .retain(|run| run.planned_ms >= oldest_ms && is_listed(run.number));
         for run in &mut self.runs {
             run.is_pruned |= runs.is_removed(RunNumber(run.number));
         }
@@ -128,7 +140,7 @@ impl Run {
         state: RunState,
         rules: &Rules,
     ) -> Result<Self, Error> {
-        let is_pruned = state == RunState::Pruned;
+        let (is_pruned, counts) = (state == RunState::Pruned, manifest.counts());
         let mut folded = (topics_of(manifest), rules.clone());
         let rejected = manifest
             .files
@@ -157,8 +169,8 @@ impl Run {
             published_ms: written.map_or(manifest.planned_at_ms, |file| file.modified_ms),
             is_pruned,
             cluster_id: manifest.cluster_id.clone(),
-            rows: manifest.counts().rows,
-            rejected: manifest.counts().rejected,
+            rows: counts.rows,
+            rejected: counts.rejected,
             topics,
         })
     }
@@ -170,8 +182,7 @@ fn topics_of(manifest: &Manifest) -> BTreeMap<String, Loaded> {
         let topic = topics.entry(range.topic.to_string()).or_default();
         topic.ranges.push(Taken::of(range));
     }
-    let skips = manifest.untaken.names(Kind::SkippedOffsets);
-    for skip in skips.filter_map(|(name, _)| name.parse::<Skip>().ok()) {
+    for skip in manifest.skips() {
         let topic = topics.entry(skip.topic.to_string()).or_default();
         topic
             .skipped
@@ -230,9 +241,9 @@ fn add_rejected((topics, rules): &mut (BTreeMap<String, Loaded>, Rules), record:
         rejects.reason = record.reason.chars().take(200).collect();
     }
     rejects.offsets.insert(unsigned(record.offset));
-    if let Some((server, sequence)) = marks.origin
-        && (rejects.sequences.len() < MOST_SERVERS || rejects.sequences.contains_key(&*server))
-    {
+    if rejects.offsets.len() > MOST_NAMED_REJECTS {
+        rejects.sequences.clear();
+    } else if let Some((server, sequence)) = marks.origin {
         rejects
             .sequences
             .entry(server.into_owned())

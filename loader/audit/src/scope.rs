@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use broker_client::selection::{Selection, is_pattern};
-use loader_pipeline::config::{AuditConfig, JobConfig, OWN_TIERS, RecordFormat};
+use loader_pipeline::config::{AuditConfig, JobConfig, OWN_TIERS};
 use loader_pipeline::load::client_config;
-use loader_pipeline::targets::TOPIC;
+use loader_pipeline::targets::{TOPIC, location};
 
 use crate::error::Error;
 use crate::marks::Fields;
-use crate::{DAY_MS, HOUR_MS, floor};
+use crate::rules::Rules;
+use crate::{HOUR_MS, floor};
 
 pub(crate) const PRODUCERS: &str = OWN_TIERS[0];
 pub(crate) const SOURCE: &str = OWN_TIERS[1];
@@ -70,7 +71,7 @@ impl Scope {
         config: AuditConfig,
     ) -> Result<Self, Error> {
         let wrong = |problem: String| Error::usage(problem, "see `logferry docs audit`");
-        if let Some(problem) = config.problems(RecordFormat::Json).into_iter().next() {
+        if let Some(problem) = config.problems().into_iter().next() {
             return Err(wrong(problem));
         }
         let select = |topics: &[String], exclude: &[String]| {
@@ -146,11 +147,8 @@ impl Scope {
 
     /// Returns the location of a topic's dataset, and true if all topics share it.
     pub(crate) fn dataset(&self, topic: &TopicName) -> Option<(String, bool)> {
-        let template = &self.job.as_ref()?.output.dataset;
-        Some((
-            template.replace(TOPIC, topic.as_str()),
-            !template.contains(TOPIC),
-        ))
+        let job = self.job.as_ref()?;
+        Some((location(job, topic), !job.output.dataset.contains(TOPIC)))
     }
 
     /// Returns the rules for a pass that begins at `now_ms`.
@@ -167,7 +165,7 @@ impl Scope {
         }
     }
 
-    /// Stands for the settings that give a ledger its meaning. After a change, the audit starts over.
+    /// Stands for the settings that give a ledger its meaning.
     pub(crate) fn ledger_fingerprint(&self) -> u32 {
         let config = &self.config;
         let fields = [
@@ -191,41 +189,4 @@ impl ClusterScope {
 
 fn checksum(texts: &[String]) -> u32 {
     crc32c::crc32c(texts.join("\n").as_bytes())
-}
-
-/// The settings and the time of one pass.
-#[derive(Debug, Clone)]
-pub(crate) struct Rules {
-    pub(crate) window_ms: i64,
-    pub(crate) grace_ms: i64,
-    pub(crate) silence_ms: i64,
-    pub(crate) allow_unmarked: bool,
-    /// The start of the oldest window that is kept.
-    pub(crate) since_ms: i64,
-    /// The start of the pass. Every look comes after it.
-    pub(crate) now_ms: i64,
-    pub(crate) fields: Fields,
-}
-
-impl Rules {
-    /// The end of the newest window that is kept.
-    pub(crate) const fn until_ms(&self) -> i64 {
-        floor(self.now_ms + DAY_MS, HOUR_MS)
-    }
-
-    /// Returns the start of a time's window, if it is kept.
-    pub(crate) fn window_of(&self, ms: i64) -> Option<i64> {
-        let is_kept = (self.since_ms..self.until_ms()).contains(&ms);
-        is_kept.then(|| floor(ms, self.window_ms))
-    }
-
-    /// Returns the time by which a window's records are expected.
-    pub(crate) const fn deadline(&self, window_start_ms: i64) -> i64 {
-        window_start_ms + self.window_ms + self.grace_ms
-    }
-
-    /// Returns the end of the newest window whose deadline has passed at `ms`.
-    pub(crate) const fn due_before(&self, ms: i64) -> i64 {
-        floor(ms.saturating_sub(self.grace_ms), self.window_ms)
-    }
 }

@@ -6,37 +6,61 @@
 //! topics/NAME   the ledger of a topic
 //! runs/NAME     the digest of a topic's dataset, or `@all` for a shared one
 //! ```
-//! A file is `LFA`, a version byte, a CRC-32C, and its body in postcard's encoding. The CRC also covers the settings
-//! that give the body its meaning. The tiers can replace most of it, so a file that does not fit counts
-//! as absent, and no file is synced: the head notices a ledger that a power cut has set back.
+//! These lie in a directory that is named after the settings that give them their meaning, so that an audit with other
+//! settings leaves them alone. A file is `LFA`, a version byte, a CRC-32C, and its body in postcard's encoding. The
+//! tiers can replace most of it, so a damaged file counts as absent, and no file is synced: the head notices a ledger
+//! that has lost counts.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use broker_client::protocol::ids::TopicName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 
-const NAME: &[u8] = b"LFA";
+const MAGIC: &[u8] = b"LFA";
 const VERSION: u8 = 1;
+const USUAL_BYTES: usize = 32 << 10;
 /// The longest wait for another pass.
 const LOCK_PATIENCE: Duration = Duration::from_secs(600);
 const LOCK_POLL: Duration = Duration::from_millis(50);
+
+/// A file of the state.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Name<'a> {
+    Head,
+    Ledger(&'a TopicName),
+    /// The digest of a topic's own dataset, or of the shared one.
+    Runs(Option<&'a TopicName>),
+}
+
+impl Name<'_> {
+    fn below(self, directory: &Path) -> PathBuf {
+        match self {
+            Self::Head => directory.join("head"),
+            Self::Ledger(topic) => directory.join("topics").join(topic.as_str()),
+            Self::Runs(topic) => directory
+                .join("runs")
+                .join(topic.map_or("@all", TopicName::as_str)),
+        }
+    }
+}
 
 /// A locked state directory.
 #[derive(Debug)]
 pub(crate) struct State {
     directory: PathBuf,
-    settings: u32,
     _lock: File,
 }
 
 impl State {
     /// Creates the directory if necessary, and waits for any other pass in it.
     pub(crate) async fn open(directory: PathBuf, settings: u32) -> Result<Self, Error> {
+        let directory = directory.join(format!("{settings:08x}"));
         for part in ["topics", "runs", "new/topics", "new/runs"] {
             fs::create_dir_all(directory.join(part)).map_err(at(&directory))?;
         }
@@ -51,63 +75,84 @@ impl State {
             }
         };
         let locked = tokio::time::timeout(LOCK_PATIENCE, locking).await;
-        let busy = |_| {
-            Err(io::Error::other(
-                "another audit has held it for ten minutes",
-            ))
-        };
-        locked.unwrap_or_else(busy).map_err(at(&path))?;
+        locked
+            .map_err(|_| Error::Busy {
+                directory: directory.clone(),
+            })?
+            .map_err(at(&path))?;
         Ok(Self {
             directory,
-            settings,
             _lock: lock,
         })
     }
 
-    pub(crate) fn read<T: DeserializeOwned + Default>(&self, name: &str) -> Result<T, Error> {
-        let path = self.directory.join(name);
+    pub(crate) fn read<T: DeserializeOwned + Default>(&self, name: Name<'_>) -> Result<T, Error> {
+        let path = name.below(&self.directory);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             read => read.map_err(at(&path))?,
         };
-        match bytes.strip_prefix(NAME) {
-            Some([VERSION, rest @ ..]) => Ok(self.decode(rest).unwrap_or_default()),
+        match bytes.strip_prefix(MAGIC) {
+            Some([VERSION, rest @ ..]) => Ok(decode(rest).unwrap_or_default()),
             Some([version, ..]) if *version > VERSION => {
-                let newer = format!("it has version {version}, but this build reads up to version {VERSION}");
-                Err(at(&path)(io::Error::other(newer)))
+                let problem = format!(
+                    "{} has version {version}, but this build reads up to version {VERSION}",
+                    path.display()
+                );
+                Err(Error::usage(
+                    problem,
+                    "use the build that wrote it, or another state directory",
+                ))
             }
             _ => Ok(T::default()),
         }
     }
 
-    fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Option<T> {
-        let (crc, body) = bytes.split_first_chunk()?;
-        (*crc == self.crc(body)).then(|| postcard::from_bytes(body).ok())?
-    }
-
     /// Replaces a file atomically.
-    pub(crate) fn write(&self, name: &str, value: &impl Serialize) -> Result<(), Error> {
+    pub(crate) fn write(&self, name: Name<'_>, value: &impl Serialize) -> Result<(), Error> {
         let (new, path) = (
-            self.directory.join("new").join(name),
-            self.directory.join(name),
+            name.below(&self.directory.join("new")),
+            name.below(&self.directory),
         );
-        let body = postcard::to_allocvec(value).map_err(io::Error::other);
-        let body = body.map_err(at(&path))?;
-        fs::write(&new, [NAME, &[VERSION], &self.crc(&body), &body].concat()).map_err(at(&new))?;
+        let body = postcard::serialize_with_flavor(value, Body(Vec::with_capacity(USUAL_BYTES)));
+        let body = body.map_err(io::Error::other).map_err(at(&path))?;
+        fs::write(&new, [MAGIC, &[VERSION], &crc(&body), &body].concat()).map_err(at(&new))?;
         fs::rename(&new, &path).map_err(at(&path))
     }
 
-    pub(crate) fn remove(&self, name: &str) -> Result<(), Error> {
-        let path = self.directory.join(name);
+    pub(crate) fn remove(&self, name: Name<'_>) -> Result<(), Error> {
+        let path = name.below(&self.directory);
         match fs::remove_file(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed.map_err(at(&path)),
         }
     }
+}
 
-    fn crc(&self, body: &[u8]) -> [u8; 4] {
-        crc32c::crc32c_append(self.settings, body).to_be_bytes()
+/// Collects an encoding. Nearly every piece is a number of a few bytes, for which pushing is faster than copying.
+struct Body(Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Body {
+    type Output = Vec<u8>;
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
     }
+
+    fn finalize(self) -> postcard::Result<Vec<u8>> {
+        Ok(self.0)
+    }
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    let (stored, body) = bytes.split_first_chunk()?;
+    (*stored == crc(body)).then(|| postcard::from_bytes(body).ok())?
+}
+
+fn crc(body: &[u8]) -> [u8; 4] {
+    crc32c::crc32c(body).to_be_bytes()
 }
 
 fn at(path: &Path) -> impl FnOnce(io::Error) -> Error {

@@ -2,18 +2,17 @@
 
 use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
-use uuid::Uuid;
 
 use crate::clusters::Cluster;
+use crate::context::Context;
 use crate::counts::Delivery;
 use crate::error::Error;
-use crate::judge::{Case, Dataset, loads};
-use crate::ledger::{Ledger, MOST_BYTES, Tier, Unread};
-use crate::pass::Pass;
+use crate::judge::{Case, Dataset};
+use crate::ledger::{Ledger, Tier};
 use crate::read::{Logs, Reader};
 use crate::report::TopicReport;
-use crate::scope::{Rules, SOURCE};
-use crate::state::State;
+use crate::scope::SOURCE;
+use crate::state::Name;
 
 /// The result for one topic.
 pub(crate) struct Audited {
@@ -23,155 +22,151 @@ pub(crate) struct Audited {
     pub(crate) is_forgotten: bool,
 }
 
-/// Reads a topic's ledger and adds the new counts. The second result is set if earlier counts are lost.
-pub(crate) fn open_ledger(
-    state: &State,
-    topic: &TopicName,
-    delivery: Delivery,
-    rules: &Rules,
-) -> Result<(Ledger, Option<Error>), Error> {
-    let mut ledger: Ledger = state.read(&format!("topics/{topic}"))?;
-    if ledger.generation < delivery.generation {
-        let topic = topic.to_string();
-        return Ok((Ledger::default(), Some(Error::Stale { topic })));
-    }
-    ledger.generation = delivery.generation + u64::from(!delivery.counts.is_empty());
-    ledger.expire(rules.since_ms);
-    for arrival in delivery.counts {
-        ledger.add_count(&arrival, rules);
-        if !ledger.still_fits() {
-            return Err(too_large(topic, &ledger));
-        }
-    }
-    Ok((ledger, None))
+/// The clusters that a topic passes.
+#[derive(Default)]
+struct Chain<'a> {
+    /// The original first.
+    clusters: Vec<&'a Cluster>,
+    /// The clusters with another topic of its name.
+    strangers: Vec<&'a str>,
 }
 
-pub(crate) fn too_large(topic: &TopicName, ledger: &Ledger) -> Error {
-    Error::TooLarge {
-        topic: topic.to_string(),
-        limit_mib: MOST_BYTES >> 20,
-        servers: ledger.servers.len(),
-    }
+/// The reason that a pass cannot look at a topic.
+enum Obstacle<'a> {
+    /// A cluster that may be a tier does not answer. The pass has reported that.
+    Down(&'a str),
+    Failed(Error),
 }
 
 /// Audits a topic. After a failure, the report rests on the passes before.
-pub(crate) async fn audit_topic(pass: &Pass, topic: &TopicName, delivery: Delivery) -> Audited {
-    let opened = open_ledger(&pass.state, topic, delivery, &pass.rules);
-    let (mut ledger, broken) = opened.unwrap_or_else(|error| (Ledger::default(), Some(error)));
-    let is_broken = broken.is_some();
-    let (digest, unreadable) = pass.digest(topic).await;
-    let (chain, strangers, down) = chain(pass, topic, &mut ledger);
-    let source_id = pass
-        .clusters
-        .last()
-        .and_then(|source| source.as_ref()?.id.as_deref());
-    let dataset = digest.as_ref().map(|(location, digest)| {
-        loads(
-            (location, digest),
-            topic.as_str(),
-            (ledger.topic_id, source_id),
-        )
-    });
-
-    let mut errors: Vec<Error> = broken.into_iter().collect();
-    if !is_broken {
-        if down.is_none() {
-            errors.extend(
-                look(pass, (topic, &chain), dataset.as_ref(), &mut ledger)
-                    .await
-                    .err(),
-            );
+pub(crate) async fn audit_topic(
+    context: &Context,
+    topic: &TopicName,
+    delivery: Delivery,
+) -> Audited {
+    let Context { rules, state, .. } = context;
+    let (loads, unreadable) = context.loads(topic).await;
+    let mut ledger = Ledger::default();
+    let opened = delivery
+        .into_ledger(topic, state, rules)
+        .map(|found| ledger = found);
+    let is_open = opened.is_ok();
+    let chain = opened
+        .map_err(Obstacle::Failed)
+        .and_then(|()| join_chain(context, topic, &mut ledger));
+    let dataset = loads
+        .as_ref()
+        .map(|loads| Dataset::new(loads, topic.as_str(), ledger.topic_id, context.source_id()));
+    let (chain, obstacle) = match chain {
+        Ok(chain) => {
+            let looked = look(
+                context,
+                (topic, &chain.clusters),
+                dataset.as_ref(),
+                &mut ledger,
+            )
+            .await;
+            let compacted = ledger.compact(topic);
+            (chain, looked.and(compacted).err().map(Obstacle::Failed))
         }
-        if !ledger.fits() && errors.is_empty() {
-            errors.push(too_large(topic, &ledger));
-        }
-        errors.extend(pass.state.write(&format!("topics/{topic}"), &ledger).err());
+        Err(obstacle) => (Chain::default(), Some(obstacle)),
+    };
+    let mut errors: Vec<Error> = unreadable.into_iter().collect();
+    if is_open {
+        errors.extend(state.write(Name::Ledger(topic), &ledger).err());
     }
+    let problem = obstacle.map(|obstacle| match obstacle {
+        Obstacle::Down(tier) => format!("{tier} cannot be read"),
+        Obstacle::Failed(error) => in_full(errors.push_mut(error)),
+    });
     let exists = chain
+        .clusters
         .iter()
         .any(|cluster| cluster.topics.contains_key(topic));
-    let is_forgotten = !exists && down.is_none() && errors.is_empty() && ledger.windows.is_empty();
-    let problem = down.map(|tier| format!("{tier} cannot be read"));
+    let is_forgotten = !exists && problem.is_none() && ledger.windows.is_empty();
     let case = Case {
         topic: topic.as_str(),
         ledger: &ledger,
         dataset,
-        rules: &pass.rules,
-        strangers,
-        problem: problem.or_else(|| errors.first().map(|error| in_full(error))),
+        rules,
+        strangers: chain.strangers,
+        problem,
+        unread_counts: context.unread_counts(&ledger),
     };
-    let report = case.report(&pass.question);
-    errors.extend(unreadable);
     Audited {
-        report,
+        report: case.report(&context.question),
         errors,
         is_forgotten,
     }
 }
 
-/// Finds the clusters that hold the topic, and makes them the ledger's tiers. Also returns the clusters with another
-/// topic of its name, and a cluster that may be a tier and does not answer.
-fn chain<'a>(
-    pass: &'a Pass,
+/// Finds the clusters that hold the topic, and makes them the ledger's tiers.
+fn join_chain<'a>(
+    context: &'a Context,
     topic: &TopicName,
     ledger: &mut Ledger,
-) -> (Vec<&'a Cluster>, Vec<&'a str>, Option<&'a str>) {
-    let clusters = pass.scope.clusters.iter().zip(&pass.clusters);
-    let clusters = clusters.filter(|(chosen, _)| chosen.takes(topic));
+) -> Result<Chain<'a>, Obstacle<'a>> {
+    if std::mem::replace(&mut ledger.scope, context.scope.fingerprint) != context.scope.fingerprint
+    {
+        ledger.looked_ms = None;
+    }
     let was_tier = |name: &str| name == SOURCE || ledger.tiers.iter().any(|tier| tier.name == name);
-    let mut down = clusters.clone().filter(|(_, cluster)| cluster.is_none());
-    let down = down.find(|(chosen, _)| was_tier(&chosen.name) || ledger.looked_ms.is_none());
-    if let Some((chosen, _)) = down {
-        return (Vec::new(), Vec::new(), Some(&chosen.name));
-    }
-    let clusters = clusters.filter_map(|(_, cluster)| cluster.as_ref());
-    let id_in = |cluster: &Cluster| cluster.topics.get(topic).map(|listed| listed.id);
-    let id: Option<Option<Uuid>> = clusters.clone().rev().find_map(id_in);
-    let (chain, strangers): (Vec<_>, Vec<_>) = clusters
-        .filter(|cluster| id_in(cluster).is_some() || was_tier(&cluster.name))
-        .partition(|cluster| id_in(cluster).is_none() || id_in(cluster) == id);
-    if let Some(id) = id.filter(|id| *id != ledger.topic_id) {
-        if !ledger.cursors.is_empty() {
-            ledger.forget_records();
-            ledger.unread.push(Unread {
-                from_ms: None,
-                to_ms: pass.rules.now_ms,
-            });
+    let mut clusters = Vec::new();
+    for (chosen, cluster) in context.scope.clusters.iter().zip(&context.clusters) {
+        match cluster {
+            _ if !chosen.takes(topic) => {}
+            Some(cluster) if cluster.topics.contains_key(topic) || was_tier(&cluster.name) => {
+                cluster.check(topic).map_err(Obstacle::Failed)?;
+                clusters.push(cluster);
+            }
+            None if was_tier(&chosen.name) || ledger.looked_ms.is_none() => {
+                return Err(Obstacle::Down(&chosen.name));
+            }
+            Some(_) | None => {}
         }
-        ledger.topic_id = id;
     }
-    let mut known = std::mem::take(&mut ledger.tiers);
-    for cluster in &chain {
-        let same = known
-            .extract_if(.., |tier| tier.name == cluster.name)
-            .next();
-        // A new tier has no previous look, against which records could be late.
-        ledger.looked_ms = ledger.looked_ms.filter(|_| same.is_some());
-        ledger
-            .tiers
-            .push(same.unwrap_or_else(|| Tier::new(&cluster.name)));
-    }
-    (
-        chain,
-        strangers
-            .into_iter()
-            .map(|cluster| &*cluster.name)
-            .collect(),
-        None,
-    )
+    let id_in = |cluster: &&Cluster| cluster.topics.get(topic).map(|listed| listed.id);
+    let topic_id = clusters
+        .iter()
+        .rev()
+        .find_map(id_in)
+        .unwrap_or(ledger.topic_id);
+    let strangers = clusters.extract_if(.., |cluster| {
+        id_in(cluster).is_some_and(|id| id != topic_id)
+    });
+    let strangers = strangers.map(|cluster| &*cluster.name).collect();
+    ledger.adopt(
+        clusters.iter().map(|cluster| &*cluster.name),
+        topic_id,
+        context.rules.now_ms,
+    );
+    Ok(Chain {
+        clusters,
+        strangers,
+    })
 }
 
 /// Looks at the logs from the last tier to the first, reads the new records, and measures the delays.
 async fn look(
-    pass: &Pass,
+    context: &Context,
     (topic, chain): (&TopicName, &[&Cluster]),
     dataset: Option<&Dataset<'_>>,
     ledger: &mut Ledger,
 ) -> Result<(), Error> {
-    let rules = &pass.rules;
+    let rules = &context.rules;
+    if let Some(first) = chain
+        .first()
+        .filter(|_| ledger.looked_ms.is_none() || ledger.begins_with_copy)
+    {
+        ledger.begins_with_copy = first.has_copy(topic).await?;
+    }
     let mut tiers: Vec<Logs<'_>> = Vec::new();
     for cluster in chain.iter().rev() {
         tiers.insert(0, (cluster, cluster.logs(topic).await?));
+    }
+    if ledger.cursors.is_empty() && tiers.iter().all(|(_, logs)| logs.is_empty()) {
+        // The topic may have been deleted with its records.
+        ledger.note_unread(None, rules.now_ms);
     }
     let reader = Reader {
         topic,

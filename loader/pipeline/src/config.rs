@@ -362,11 +362,7 @@ impl JobConfig {
         let mut problems = self.records.problems(self.source.registry.as_ref());
         problems.extend(self.source.topic_problems());
         problems.extend(services::problems(self));
-        problems.extend(
-            self.audit
-                .iter()
-                .flat_map(|audit| audit.problems(self.records.format)),
-        );
+        problems.extend(self.audit.iter().flat_map(AuditConfig::problems));
         let mut check = |fits: bool, problem: &str| {
             if !fits {
                 problems.push(problem.to_owned());
@@ -403,6 +399,11 @@ impl JobConfig {
             self.records.headers != Some(false)
                 || !self.schema.as_ref().is_some_and(|schema| schema.headers),
             "`records.headers` and `schema.headers` contradict each other",
+        );
+        check(
+            self.records.format != RecordFormat::Avro
+                || !self.audit.as_ref().is_some_and(AuditConfig::has_fields),
+            "`audit` cannot read fields of Avro records; use the headers and the record timestamp",
         );
         let percent = limits.max_rejected_percent;
         let is_share = (0.0..=100.0).contains(&percent);

@@ -12,7 +12,8 @@ use crate::layout::RunNumber;
 use crate::partitioner::Grouping;
 use crate::schema::TableSchema;
 use crate::sealed::{self, Document};
-use crate::untaken::Untaken;
+use crate::skip::Skip;
+use crate::untaken::{Kind, Untaken};
 
 /// A reference to a published run. The uuid distinguishes it from another run with the same number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -348,6 +349,15 @@ impl Manifest {
     #[must_use]
     pub fn partition(&self, key: &PartitionKey) -> Option<&PartitionState> {
         self.partitions.iter().find(|state| state.key == *key)
+    }
+
+    /// Returns the offsets that the operator skipped in this run, sorted.
+    #[must_use]
+    pub fn skips(&self) -> Vec<Skip> {
+        let names = self.untaken.names(Kind::SkippedOffsets);
+        let mut skips: Vec<Skip> = names.filter_map(|(name, _)| name.parse().ok()).collect();
+        skips.sort();
+        skips
     }
 
     /// Sum over all ranges of this run.

@@ -400,7 +400,8 @@ fn unplannable(error: broker_client::Error) -> Result<String, Error> {
 }
 
 /// Converts the job's isolation level to the client's.
-pub(crate) const fn isolation(isolation: Isolation) -> IsolationLevel {
+#[must_use]
+pub const fn isolation(isolation: Isolation) -> IsolationLevel {
     match isolation {
         Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
         Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,

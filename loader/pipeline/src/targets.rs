@@ -162,7 +162,9 @@ fn targets(
     Ok(topics.into_iter().map(own).collect())
 }
 
-fn location(job: &JobConfig, topic: &TopicName) -> String {
+/// Returns the location of a topic's dataset.
+#[must_use]
+pub fn location(job: &JobConfig, topic: &TopicName) -> String {
     job.output.dataset.replace(TOPIC, topic.as_str())
 }
 

@@ -197,6 +197,6 @@ fn a_pattern_finds_topics_with_their_own_datasets_and_one_that_only_counts_name(
     assert_eq!(found, expected);
     assert_eq!(
         report["verdicts"],
-        json!({"complete": 1, "not_yet": 1, "unproven": 0, "missing": 1})
+        json!({"complete": 1, "not_yet": 1, "unproven": 1, "missing": 0})
     );
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use super::*;
-use crate::harness::{assert_has, assert_success, files_below};
+use crate::harness::{assert_has, assert_success, files_below, list};
 use crate::mirror::wait_for;
 
 fn copy_directory(from: &Path, to: &Path) {
@@ -113,7 +113,12 @@ fn a_live_cluster_that_is_down_or_has_another_topic_proves_nothing() {
     job.edit(&live.address, &unrelated.address);
     assert_eq!(findings(&audit(&job, &[]).expect(65)), ["not_a_copy dc1 0"]);
     job.edit("name = 'dc1'", "name = 'dc1'\ntopics = ['other*']");
-    audit(&job, &[]).expect(0);
+    let alone = audit(&job, &[]).expect(65);
+    assert_eq!(findings(&alone), ["no_original source 0"]);
+    assert_has(
+        &alone.json["warnings"].to_string(),
+        "dc1 has none of the job's topics",
+    );
 }
 
 #[test]
@@ -122,8 +127,9 @@ fn state_that_is_damaged_absent_or_outdated_is_noticed_and_rebuilt() {
     let job = job(&broker, "");
     let state = job.dir.path().join("own");
     let run = || audit(&job, &["--grace=0s", "--state", state.to_str().unwrap()]);
-    let ledger = state.join("topics/t");
     run().expect(0);
+    let state = state.join(&list(&state)[0]);
+    let ledger = state.join("topics/t");
     let outdated = fs::read(&ledger).unwrap();
     // Only the count knows of these records.
     Server::new(&broker, "web/1").count(*PAST_MS, 1..=5);
@@ -144,6 +150,100 @@ fn state_that_is_damaged_absent_or_outdated_is_noticed_and_rebuilt() {
     }
     fs::write(state.join("head"), "garbage").unwrap();
     assert_eq!(findings(&run().expect(65)), lost);
+}
+
+#[test]
+fn an_audit_with_a_wrong_clock_or_other_settings_erases_no_loss() {
+    let broker = broker_with(&[]);
+    let web = Server::new(&broker, "web/1");
+    web.send(*PAST_MS, 1..=2);
+    web.count(*PAST_MS, 1..=3);
+    for time in ["+4 days", "-2 days"] {
+        let job = job(&broker, "");
+        job.load().expect(0);
+        at_time(time, &job.command("audit")).output().unwrap();
+        let lost = || findings(&audit(&job, &[]).expect(65));
+        assert_eq!(lost(), ["lost source 1 web:[[3,3]]"], "{time}");
+        if time.starts_with('-') {
+            delete_records(&broker, 2);
+            audit(&job, &["--window=5m"]).expect(65);
+            assert_eq!(lost(), ["lost source 1 web:[[3,3]]"]);
+        }
+    }
+}
+
+#[test]
+fn deleted_counts_and_deleted_runs_are_noticed() {
+    let broker = broker_with(&[]);
+    let (job, web) = (job(&broker, ""), Server::new(&broker, "web/1"));
+    for sequence in 1..=2 {
+        web.send_and_count(*PAST_MS, sequence..=sequence);
+        job.load().expect(0);
+    }
+    audit(&job, &[]).expect(0);
+    fs::remove_dir_all(Path::new(&job.dataset).join("run=000001")).unwrap();
+    let dropped = "dropped dataset 1 web:[[1,1]]";
+    assert_eq!(findings(&audit(&job, &[]).expect(65)), [dropped]);
+
+    Server::new(&broker, "web/2").count(now_ms(), 1..=9);
+    block_on(async {
+        let client = connect(&broker.address).await;
+        client
+            .delete_records(&COUNTS_TOPIC.parse().unwrap(), 0, 3)
+            .await
+            .unwrap();
+    });
+    let later = at_time("+1 hour", job.command("audit").arg("--json"))
+        .output()
+        .unwrap();
+    assert_eq!(findings(&Loaded::from(later)), [dropped, "unread source 0"]);
+}
+
+#[test]
+fn the_state_the_report_and_the_count_of_version_1_still_open() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/samples/audit-1");
+    let broker = OurBroker::start();
+    broker.create_topic(COUNTS_TOPIC, 1, &["retention.ms=-1"]);
+    broker.produce(
+        COUNTS_TOPIC,
+        0,
+        &[fs::read_to_string(sample.join("count.json"))
+            .unwrap()
+            .trim()
+            .to_owned()],
+    );
+    let state = broker.folder().join("state");
+    copy_directory(&sample.join("state"), &state);
+    let mut audit = logferry();
+    audit
+        .args([
+            "audit",
+            "t",
+            "--json",
+            "--brokers",
+            &broker.address,
+            "--state",
+        ])
+        .arg(&state);
+    let run = || Loaded::from(at_time("2026-11-30 15:00 UTC", &audit).output().unwrap());
+    let report = run().expect(65);
+    assert_eq!(
+        findings(&report)[..3],
+        [
+            "lost source 1 web:[[4,4]]",
+            "in_flight source 2 other:[[1,2]]",
+            "doubled source 1 web:[[2,2]]"
+        ]
+    );
+    assert_eq!(numbers(&report.json["topics"][0]), [[4, 1, 1, 0, 0, 2]]);
+
+    let mut page = broker_server::AuditPage::new(0);
+    page.add_report(&fs::read_to_string(sample.join("report.json")).unwrap())
+        .unwrap();
+    fs::write(state.join(&list(&state)[0]).join("head"), b"LFA\x02").unwrap();
+    run()
+        .expect(2)
+        .says(&["has version 2, but this build reads up to version 1"]);
 }
 
 #[test]

@@ -83,6 +83,22 @@ fn a_producer_that_is_killed_in_mid_window_leaves_it_unproven() {
 }
 
 #[test]
+fn a_producer_that_is_told_to_stop_sends_its_closing_count() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let mut producer = fed(producer(&broker, "web", "1s"));
+    let _still_open = producer.stdin.take();
+    wait_until(PATIENCE, || end_of(&broker.address, "t", 0) == 3).unwrap();
+    test_support::process::send(producer.id(), rustix::process::Signal::TERM).unwrap();
+    let output = crate::harness::wait(producer, PATIENCE);
+    assert_eq!(
+        (output.status.code(), &*output.stdout),
+        (Some(143), &b"3 records produced to t\n"[..])
+    );
+    complete(&broker.address, "t", 3);
+}
+
+#[test]
 fn counts_wait_out_an_outage_of_the_broker() {
     let mut broker = OurBroker::start();
     broker.create_topic("t", 1, &[]);
@@ -142,7 +158,9 @@ fn a_count_of_zero_proves_nothing_and_an_invalid_one_is_reported() {
         0,
         &[format!("{valid}"), format!("\u{feff}{valid} ")],
     );
-    let report = audit(&job, &[]).expect(0).json;
+    let report = audit(&job, &[]).expect(65);
+    assert_eq!(findings(&report), ["invalid_count source 0"]);
+    let report = report.json;
     assert_eq!(report["topics"][0]["produced"], 3);
     assert_has(&report["warnings"][0].to_string(), "(6)");
 }

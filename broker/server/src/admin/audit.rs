@@ -6,13 +6,16 @@ use std::collections::BTreeMap;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
+use broker_protocol::saved_text::without_bom;
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 
 use crate::{mirrored::MirrorReport, shared::Shared};
 
 /// The value of `format` in a saved report.
 pub const AUDIT_FORMAT: &str = "logferry-audit";
+/// Its `version`.
+pub const AUDIT_VERSION: u32 = 1;
 /// The size limit of all saved reports of a page.
 pub const MAX_AUDIT_BYTES: usize = 32 << 20;
 
@@ -70,22 +73,21 @@ impl AuditPage {
     ///
     /// # Errors
     /// Fails if the text is something else. The error quotes none of it.
-    pub fn add_report(&mut self, json: String) -> io::Result<()> {
+    pub fn add_report(&mut self, json: &str) -> io::Result<()> {
         #[derive(Deserialize)]
         struct Kind {
             format: String,
             version: u32,
+            #[serde(rename = "topics")]
+            _topics: Vec<IgnoredAny>,
         }
         let foreign =
             || io::Error::other("it is not a report of `logferry audit --save`, version 1");
-        let json = match json.strip_prefix('\u{feff}') {
-            Some(rest) => rest.to_owned(),
-            None => json,
-        };
-        let kind = serde_json::from_str::<Kind>(&json).ok();
-        kind.filter(|kind| kind.format == AUDIT_FORMAT && kind.version == 1)
+        let json = without_bom(json);
+        let kind = serde_json::from_str::<Kind>(json).ok();
+        kind.filter(|kind| kind.format == AUDIT_FORMAT && kind.version == AUDIT_VERSION)
             .ok_or_else(foreign)?;
-        self.audits.push(RawValue::from_string(json)?);
+        self.audits.push(RawValue::from_string(json.to_owned())?);
         Ok(())
     }
 
@@ -146,7 +148,7 @@ impl AuditPage {
         let mut room = MAX_AUDIT_BYTES;
         for file in files {
             let json = read(file, room).inspect(|json| room -= json.len());
-            if let Err(error) = json.and_then(|json| self.add_report(json)) {
+            if let Err(error) = json.and_then(|json| self.add_report(&json)) {
                 let file = file.display();
                 self.problems.push(format!(
                     "cannot show {file} of `broker.admin_audits`: {error}"

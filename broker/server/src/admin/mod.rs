@@ -33,7 +33,7 @@ use tokio_util::{
 };
 use tracing::{debug, info};
 
-pub use self::audit::{AUDIT_FORMAT, AuditPage, MAX_AUDIT_BYTES};
+pub use self::audit::{AUDIT_FORMAT, AUDIT_VERSION, AuditPage, MAX_AUDIT_BYTES};
 pub(crate) use self::health::Health;
 pub use self::hosts::AdminHosts;
 pub use self::mirrors::mirror_metrics;

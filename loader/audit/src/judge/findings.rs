@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::finding::{Cause, Finding, Kind, Named};
+use crate::finding::{Cause, Finding, Kind, Named, Verdict};
+use crate::ledger::Server;
 use crate::numbers::Numbers;
-use crate::report::{Span, Verdict};
+use crate::report::Span;
 
 /// The findings that a topic's report lists.
 const MOST_LISTED: usize = 1000;
 /// The ranges of sequences that a topic's findings list. Beyond them, a single range stands for each set.
 const MOST_RANGES: usize = 100_000;
-/// The same for one server in one finding.
+/// The ranges that one finding lists for one server.
 const MOST_RANGES_EACH: usize = 2000;
 
 pub(super) struct Findings<'a> {
@@ -75,8 +76,18 @@ impl<'a> Findings<'a> {
         self.name_in(server, (set, true), &[set.hull()], exact)
     }
 
+    /// Names a server's sequences in some sorted ranges that no log has.
+    pub(super) fn name_unseen(
+        &mut self,
+        server: &Server,
+        ranges: &[Range<u64>],
+        exact: bool,
+    ) -> Named {
+        self.name_in(&server.name, (&server.seen, false), ranges, exact)
+    }
+
     /// Names the sequences of some sorted ranges that are in a set, or else those that are not.
-    pub(super) fn name_in(
+    fn name_in(
         &mut self,
         server: &str,
         (set, present): (&Numbers, bool),

@@ -8,8 +8,9 @@ use super::Case;
 use crate::ledger::{Ledger, Looks};
 use crate::ranges::{END, Ranges};
 use crate::report;
-use crate::runs::{Digest, Loaded, Rejects, Run, Taken};
-use crate::scope::{DATASET, PRODUCERS, Rules};
+use crate::rules::Rules;
+use crate::runs::{Loaded, Loads, Rejects, Run, Taken};
+use crate::scope::{DATASET, PRODUCERS};
 use crate::unsigned;
 
 /// The runs that a topic's report lists.
@@ -18,6 +19,7 @@ const RUNS_LISTED: usize = 3;
 /// A topic in its dataset.
 pub(crate) struct Dataset<'a> {
     pub(crate) location: &'a str,
+    pub(super) problem: Option<&'a str>,
     /// The runs that loaded from it, oldest first.
     pub(crate) runs: Vec<(&'a Run, &'a Loaded)>,
     /// The offset at which the next load continues, by partition.
@@ -29,8 +31,10 @@ pub(crate) struct Dataset<'a> {
 pub(super) struct Holding {
     pub(super) held: Ranges,
     pub(super) coming: Ranges,
-    /// The held offsets that may stand for other records, or for none.
-    pub(super) uncertain: Ranges,
+    /// The held offsets that may stand for other records than the log's.
+    pub(super) rewritten: Ranges,
+    /// The held offsets of which some had no record any more.
+    pub(super) compacted: Ranges,
     pub(super) pruned: Ranges,
     pub(super) looks: Looks,
 }
@@ -42,37 +46,44 @@ pub(super) struct Holdings<'a> {
     pub(super) rejects: BTreeMap<(i64, i32), Vec<&'a Rejects>>,
 }
 
-/// Finds a topic in a digest. It is known by its id, or without ids by the id of the source cluster.
-pub(crate) fn loads<'a>(
-    (location, digest): (&'a str, &'a Digest),
-    topic: &str,
-    (topic_id, cluster_id): (Option<Uuid>, Option<&str>),
-) -> Dataset<'a> {
-    let is_it = |id: Option<Uuid>, cluster: &str| match id.zip(topic_id) {
-        Some((one, other)) => one == other,
-        None => cluster_id == Some(cluster),
-    };
-    let runs = digest
-        .runs
-        .iter()
-        .filter_map(|run| Some((run, run.topics.get(topic)?)));
-    let mut ends = BTreeMap::new();
-    for state in digest.positions.get(topic).into_iter().flatten() {
-        if is_it(state.topic_id.map(|id| id.0), &state.key.cluster_id) {
-            let end = ends.entry(state.key.partition).or_default();
-            *end = unsigned(state.end).max(*end);
+impl<'a> Dataset<'a> {
+    /// Finds a topic in a digest. It is known by its id, or without ids by the id of the source cluster.
+    pub(crate) fn new(
+        loads: &'a Loads,
+        topic: &str,
+        topic_id: Option<Uuid>,
+        cluster_id: Option<&str>,
+    ) -> Self {
+        let Loads {
+            location,
+            digest,
+            problem,
+        } = loads;
+        let is_it = |id: Option<Uuid>, cluster: &str| match id.zip(topic_id) {
+            Some((one, other)) => one == other,
+            None => cluster_id == Some(cluster),
+        };
+        let runs = digest
+            .runs
+            .iter()
+            .filter_map(|run| Some((run, run.topics.get(topic)?)));
+        let mut ends = BTreeMap::new();
+        for state in digest.positions.get(topic).into_iter().flatten() {
+            if is_it(state.topic_id.map(|id| id.0), &state.key.cluster_id) {
+                let end = ends.entry(state.key.partition).or_default();
+                *end = unsigned(state.end).max(*end);
+            }
+        }
+        Self {
+            location,
+            problem: problem.as_deref(),
+            runs: runs
+                .filter(|(run, loaded)| is_it(loaded.topic_id, &run.cluster_id))
+                .collect(),
+            ends,
         }
     }
-    Dataset {
-        location,
-        runs: runs
-            .filter(|(run, loaded)| is_it(loaded.topic_id, &run.cluster_id))
-            .collect(),
-        ends,
-    }
-}
 
-impl Dataset<'_> {
     pub(super) fn newest_runs(&self) -> Vec<report::Run> {
         let newest = self.runs.iter().rev().take(RUNS_LISTED);
         let listed = newest.map(|(run, _)| report::Run {
@@ -100,8 +111,12 @@ impl Dataset<'_> {
             for (partition, from) in &loaded.reused {
                 let holding = holdings.entry(*partition).or_default();
                 // The load has confirmed that the log kept the offsets below.
-                holding.uncertain = Ranges::default();
-                for offsets in [&mut holding.held, &mut holding.pruned] {
+                holding.rewritten = Ranges::default();
+                for offsets in [
+                    &mut holding.held,
+                    &mut holding.pruned,
+                    &mut holding.compacted,
+                ] {
                     offsets.remove(*from..END);
                 }
             }
@@ -113,8 +128,11 @@ impl Dataset<'_> {
                     &mut holding.held
                 };
                 place.add(taken.offsets.clone());
-                if taken.has_holes || is_rewritten(taken, ledger, rules) {
-                    holding.uncertain.add(taken.offsets.clone());
+                if taken.has_holes {
+                    holding.compacted.add(taken.offsets.clone());
+                }
+                if is_rewritten(taken, ledger, rules) {
+                    holding.rewritten.add(taken.offsets.clone());
                 }
                 ends.insert(taken.partition, taken.offsets.end);
             }
@@ -201,7 +219,7 @@ impl<'a> Holdings<'a> {
             holding.coming = available.within(offsets.end..END).without(&holding.held);
             available = Ranges::of(offsets).with(&holding.coming);
         }
-        // A record has passed all tiers before one that has it, and the first tier had every record that was read.
+        // A record in a later tier has passed all earlier tiers. The first tier had every record that the audit read.
         let mut later = Ranges::default();
         for (index, (_, holdings)) in self.tiers.iter_mut().enumerate().rev() {
             let holding = holdings.entry(partition).or_default();

@@ -7,15 +7,11 @@ use super::Case;
 use super::findings::Findings;
 use super::sums::Sum;
 use crate::finding::{Cause, Finding, Named, time};
-use crate::ledger::{Counted, Server, ServerId, Share, Window};
+use crate::ledger::{Server, ServerId, Share, Window};
 use crate::{ceil, floor};
 
 /// The least difference between a server's clock and the broker's that is reported.
 const LEAST_SKEW_MS: i64 = 60_000;
-
-pub(super) struct Servers<'a> {
-    case: &'a Case<'a>,
-}
 
 /// A server's counts in one window, compared with its records.
 #[derive(Default)]
@@ -30,219 +26,229 @@ struct Balance {
     is_contradictory: bool,
 }
 
-impl<'a> Servers<'a> {
-    pub(super) const fn new(case: &'a Case<'a>) -> Self {
-        Self { case }
-    }
+/// Returns true if the server's next count may still be on its way.
+fn is_running(case: &Case<'_>, server: &Server) -> bool {
+    !server.is_closed && case.looked_ms() < case.rules.deadline(server.heard_ms)
+}
 
-    /// Returns true if the server's next count may still be on its way.
-    fn is_running(&self, server: &Server) -> bool {
-        !server.is_closed && self.case.looked_ms() < self.case.rules.deadline(server.heard_ms)
+/// Finds the windows in which a server may have produced records of which the audit knows nothing.
+pub(super) fn judge_lives(case: &Case<'_>, findings: &mut Findings<'_>) {
+    let (ledger, rules) = (case.ledger, case.rules);
+    let mut starts: Vec<_> = ledger
+        .servers
+        .values()
+        .map(|s| (s.host(), s.first_ms))
+        .collect();
+    starts.sort_unstable();
+    for server in ledger.servers.values().filter(|server| !server.is_closed) {
+        let named = Named::new(&server.name, Vec::new(), true);
+        let from_ms = floor(
+            server.through_ms.unwrap_or(server.first_ms),
+            rules.window_ms,
+        );
+        if is_running(case, server) {
+            findings.add_of(Cause::CountAwaited, from_ms..i64::MAX, 0, named);
+            continue;
+        }
+        let next = starts.partition_point(|start| *start <= (server.host(), server.last_ms));
+        let successor = starts.get(next).filter(|(host, _)| *host == server.host());
+        let given_up_ms = server.last_ms.saturating_add(rules.silence_ms);
+        let to_ms = successor.map_or(given_up_ms, |(_, first_ms)| given_up_ms.min(*first_ms));
+        let to_ms = ceil(to_ms.saturating_add(1), rules.window_ms);
+        findings.add(Finding {
+            servers: vec![named],
+            detail: time(server.last_ms),
+            ..Finding::new(Cause::Silent, from_ms..to_ms, findings.first_hop)
+        });
     }
-
-    /// Finds the windows in which a server may have produced records of which the audit knows nothing.
-    pub(super) fn judge_lives(&self, findings: &mut Findings<'_>) {
-        let (ledger, rules) = (self.case.ledger, self.case.rules);
-        let mut starts: Vec<_> = ledger
-            .servers
-            .values()
-            .map(|s| (s.host(), s.first_ms))
-            .collect();
-        starts.sort_unstable();
-        for server in ledger.servers.values().filter(|server| !server.is_closed) {
-            let named = Named::new(&server.name, Vec::new(), true);
-            let from_ms = floor(server.through_ms.unwrap_or(server.last_ms), rules.window_ms);
-            if self.is_running(server) {
-                findings.add_of(Cause::CountAwaited, from_ms..i64::MAX, 0, named);
-                continue;
-            }
-            let next = starts.partition_point(|start| *start <= (server.host(), server.last_ms));
-            let successor = starts.get(next).filter(|(host, _)| *host == server.host());
-            let given_up_ms = server.last_ms.saturating_add(rules.silence_ms);
-            let to_ms = successor.map_or(given_up_ms, |(_, first_ms)| given_up_ms.min(*first_ms));
-            let to_ms = ceil(to_ms.saturating_add(1), rules.window_ms);
-            findings.add(Finding {
-                servers: vec![named],
-                detail: time(server.last_ms),
-                ..Finding::new(Cause::Silent, from_ms..to_ms, findings.first_hop)
-            });
-        }
-        let mut chains = BTreeMap::<ServerId, Vec<(i64, &Share)>>::new();
-        for (start, window) in &ledger.windows {
-            for share in window
-                .shares
-                .iter()
-                .filter(|share| !share.counts.is_empty())
-            {
-                chains
-                    .entry(share.server)
-                    .or_default()
-                    .push((*start, share));
-            }
-        }
-        for (id, chain) in chains {
-            if let Some(server) = ledger.servers.get(&id) {
-                self.judge_chain(server, &chain, findings);
-            }
-        }
-    }
-
-    /// Finds the sequences that were lost together with their count.
-    fn judge_chain(&self, server: &Server, chain: &[(i64, &Share)], findings: &mut Findings<'_>) {
-        let window_ms = self.case.rules.window_ms;
-        let counts = chain
-            .iter()
-            .flat_map(|(start, share)| share.counts.iter().map(|count| (*start, count)));
-        let mut counts: Vec<(i64, &Counted)> = counts.collect();
-        counts.sort_by_key(|(start, count)| (count.sequences.start, count.sequences.end, *start));
-        let Some(&(mut before_ms, first)) = counts.first() else {
-            return;
-        };
-        let (mut end, mut explained) = (first.sequences.start, 0_u64);
-        for (start, count) in counts {
-            let gap = end..count.sequences.start;
-            let absent = unseen(server, &gap);
-            if absent > 0 {
-                let named = findings.name_in(&server.name, (&server.seen, false), &[gap], true);
-                let time = before_ms.min(start)..before_ms.max(start) + window_ms;
-                findings.add_of(Cause::Gap, time, absent, named);
-                explained += absent;
-            }
-            if count.sequences.end >= end {
-                (end, before_ms) = (count.sequences.end, start);
-            }
-        }
-        // A count that spans other windows can hide such sequences.
-        let all = unseen(server, &(first.sequences.start..end));
-        if all > explained {
-            let balances = chain
-                .iter()
-                .map(|(start, share)| (*start, Balance::of(server, share)));
-            let absent = balances.clone().map(|(_, balance)| balance.absent);
-            if all > absent.fold(explained, u64::saturating_add) {
-                for (start, _) in balances.filter(|(_, balance)| balance.unseen > balance.absent) {
-                    let named = Named::new(&server.name, Vec::new(), true);
-                    findings.add_of(Cause::Gap, start..start + window_ms, 0, named);
-                }
-            }
-        }
-    }
-
-    /// Compares each server's counts with its records. Records that the first tier lacks are lacking in all tiers.
-    pub(super) fn judge_window(&self, window: &Window, sum: &mut Sum, findings: &mut Findings<'_>) {
+    let mut chains = BTreeMap::<ServerId, Vec<(i64, &Share)>>::new();
+    for (start, window) in &ledger.windows {
         for share in &window.shares {
-            let Some(server) = self.case.ledger.servers.get(&share.server) else {
-                continue;
-            };
-            let balance = Balance::of(server, share);
-            sum.produced = sum.produced.saturating_add(balance.counted);
-            let bytes = share.counts.iter().map(|count| count.bytes);
-            sum.bytes = bytes.fold(sum.bytes, u64::saturating_add);
-            sum.servers
-                .push((share.server, balance.counted, share.records()));
-            if balance.absent > 0 {
-                self.judge_absent((server, share), &balance, sum, findings);
+            chains
+                .entry(share.server)
+                .or_default()
+                .push((*start, share));
+        }
+    }
+    for (id, chain) in chains {
+        if let Some(server) = ledger.servers.get(&id) {
+            judge_chain(case, server, &chain, findings);
+        }
+    }
+}
+
+/// Finds the sequences that were lost together with their count.
+fn judge_chain(
+    case: &Case<'_>,
+    server: &Server,
+    chain: &[(i64, &Share)],
+    findings: &mut Findings<'_>,
+) {
+    let window_ms = case.rules.window_ms;
+    // Records without a count are links too.
+    let mut links: Vec<(i64, Range<u64>)> = Vec::new();
+    for (start, share) in chain {
+        links.extend(
+            share
+                .counts
+                .iter()
+                .map(|count| (*start, count.sequences.clone())),
+        );
+        let uncounted = share.start().filter(|_| share.counts.is_empty());
+        links.extend(uncounted.map(|first| (*start, first..share.end())));
+    }
+    links.sort_by_key(|(start, sequences)| (sequences.start, sequences.end, *start));
+    let Some((mut before_ms, Range { start: first, .. })) = links.first().cloned() else {
+        return;
+    };
+    let (mut end, mut explained) = (first, 0_u64);
+    for (start, sequences) in links {
+        let gap = end..sequences.start;
+        let absent = unseen(server, &gap);
+        if absent > 0 {
+            let named = findings.name_unseen(server, &[gap], true);
+            let time = before_ms.min(start)..before_ms.max(start) + window_ms;
+            findings.add_of(Cause::Gap, time, absent, named);
+            explained += absent;
+        }
+        if sequences.end >= end {
+            (end, before_ms) = (sequences.end, start);
+        }
+    }
+    // A count that spans other windows can hide such sequences.
+    let all = unseen(server, &(first..end));
+    if all > explained {
+        let balances = chain
+            .iter()
+            .map(|(start, share)| (*start, Balance::of(server, share)));
+        let absent = balances.clone().map(|(_, balance)| balance.absent);
+        if all > absent.fold(explained, u64::saturating_add) {
+            for (start, _) in balances.filter(|(_, balance)| balance.unseen > balance.absent) {
+                let named = Named::new(&server.name, Vec::new(), true);
+                findings.add_of(Cause::Gap, start..start + window_ms, 0, named);
             }
-            self.judge_surplus((server, share), &balance, &sum.time, findings);
-            self.remark(server, share, &sum.time, findings);
-        }
-        if window.outside > 0 {
-            findings.add(Finding {
-                records: window.outside,
-                ..Finding::new(Cause::Undated, sum.time.clone(), findings.first_hop)
-            });
         }
     }
+}
 
-    fn judge_absent(
-        &self,
-        (server, share): (&Server, &Share),
-        balance: &Balance,
-        sum: &mut Sum,
-        findings: &mut Findings<'_>,
-    ) {
-        let Case { ledger, rules, .. } = self.case;
-        let lacking = share
-            .counts
-            .iter()
-            .filter(|count| unseen(server, &count.sequences) > 0);
-        let counted_ms = lacking
-            .clone()
-            .map(|count| count.arrived_ms)
-            .fold(sum.time.end, i64::max);
-        let cause = if self.case.looked_ms() <= counted_ms + rules.grace_ms {
-            Cause::InFlight
-        } else if ledger
-            .unread
-            .iter()
-            .any(|unread| sum.time.start <= unread.to_ms)
-        {
-            Cause::Unread
-        } else {
-            Cause::Lost
+/// Compares each server's counts with its records. Records that the first tier lacks are lacking in all tiers.
+pub(super) fn judge_window(
+    case: &Case<'_>,
+    window: &Window,
+    sum: &mut Sum,
+    findings: &mut Findings<'_>,
+) {
+    for share in &window.shares {
+        let Some(server) = case.ledger.servers.get(&share.server) else {
+            continue;
         };
-        for tier in &mut sum.tiers {
-            let lack = if cause == Cause::InFlight {
-                &mut tier.not_yet
-            } else {
-                &mut tier.missing
-            };
-            *lack = lack.saturating_add(balance.absent);
+        let balance = Balance::of(server, share);
+        sum.produced = sum.produced.saturating_add(balance.counted);
+        let bytes = share.counts.iter().map(|count| count.bytes);
+        sum.bytes = bytes.fold(sum.bytes, u64::saturating_add);
+        sum.servers
+            .push((share.server, balance.counted, share.records()));
+        if balance.absent > 0 {
+            judge_absent(case, (server, share), &balance, sum, findings);
         }
-        let ranges: Vec<_> = lacking.map(|count| count.sequences.clone()).collect();
-        let is_exact = balance.unseen == balance.absent;
-        let named = findings.name_in(&server.name, (&server.seen, false), &ranges, is_exact);
-        findings.add_of(cause, sum.time.clone(), balance.absent, named);
+        judge_surplus(case, (server, share), &balance, &sum.time, findings);
+        remark(case, server, share, &sum.time, findings);
     }
-
-    fn judge_surplus(
-        &self,
-        (server, share): (&Server, &Share),
-        balance: &Balance,
-        time: &Range<i64>,
-        findings: &mut Findings<'_>,
-    ) {
-        let named = || Named::new(&server.name, Vec::new(), true);
-        if balance.is_contradictory {
-            findings.add_of(Cause::Contradiction, time.clone(), 0, named());
-        } else if balance.uncounted > 0 {
-            let is_open = self.case.looked_ms() < self.case.rules.deadline(time.start);
-            let is_awaited =
-                is_open || (self.is_running(server) && share.end() > server.counted_to);
-            let cause = if is_awaited {
-                Cause::CountAwaited
-            } else {
-                Cause::Uncounted
-            };
-            findings.add_of(cause, time.clone(), balance.uncounted, named());
-        }
+    if window.outside > 0 {
+        findings.add(Finding {
+            records: window.outside,
+            ..Finding::new(Cause::Undated, sum.time.clone(), findings.first_hop)
+        });
     }
+}
 
-    /// Notes doubles and a wrong clock.
-    fn remark(
-        &self,
-        server: &Server,
-        share: &Share,
-        time: &Range<i64>,
-        findings: &mut Findings<'_>,
-    ) {
-        if share.copies > 0 {
-            let named = findings.name(&server.name, &share.doubled, true);
-            findings.add_of(Cause::Doubled, time.clone(), share.copies, named);
-        }
-        if share.skew_ms.saturating_abs() > self.case.rules.grace_ms.max(LEAST_SKEW_MS) {
-            let minutes = (share.skew_ms.unsigned_abs() + 30_000) / 60_000;
-            findings.add(Finding {
-                servers: vec![Named::new(&server.name, Vec::new(), true)],
-                detail: match share.skew_ms > 0 {
-                    true => format!("{minutes} min ahead of the broker's"),
-                    false => {
-                        format!("{minutes} min behind the broker's, or its counts took that long")
-                    }
-                },
-                ..Finding::new(Cause::Skew, time.clone(), findings.first_hop)
-            });
-        }
+fn judge_absent(
+    case: &Case<'_>,
+    (server, share): (&Server, &Share),
+    balance: &Balance,
+    sum: &mut Sum,
+    findings: &mut Findings<'_>,
+) {
+    let Case { ledger, rules, .. } = case;
+    let lacking = share
+        .counts
+        .iter()
+        .filter(|count| unseen(server, &count.sequences) > 0);
+    let counted_ms = lacking
+        .clone()
+        .map(|count| count.arrived_ms)
+        .fold(sum.time.end, i64::max);
+    let cause = if case.looked_ms() <= counted_ms + rules.grace_ms {
+        Cause::InFlight
+    } else if ledger
+        .unread
+        .iter()
+        .any(|unread| unread.windows(rules.window_ms).contains(&sum.time.start))
+    {
+        Cause::Unread
+    } else {
+        Cause::Lost
+    };
+    for tier in &mut sum.tiers {
+        let lack = if cause == Cause::InFlight {
+            &mut tier.not_yet
+        } else {
+            &mut tier.missing
+        };
+        *lack = lack.saturating_add(balance.absent);
+    }
+    let ranges: Vec<_> = lacking.map(|count| count.sequences.clone()).collect();
+    let is_exact = balance.unseen == balance.absent;
+    let named = findings.name_unseen(server, &ranges, is_exact);
+    findings.add_of(cause, sum.time.clone(), balance.absent, named);
+}
+
+fn judge_surplus(
+    case: &Case<'_>,
+    (server, share): (&Server, &Share),
+    balance: &Balance,
+    time: &Range<i64>,
+    findings: &mut Findings<'_>,
+) {
+    let named = || Named::new(&server.name, Vec::new(), true);
+    if balance.is_contradictory {
+        findings.add_of(Cause::Contradiction, time.clone(), 0, named());
+    } else if balance.uncounted > 0 {
+        let is_open = case.looked_ms() < case.rules.deadline(time.start);
+        let is_awaited = is_open || (is_running(case, server) && share.end() > server.counted_to);
+        let cause = if is_awaited {
+            Cause::CountAwaited
+        } else {
+            Cause::Uncounted
+        };
+        findings.add_of(cause, time.clone(), balance.uncounted, named());
+    }
+}
+
+/// Notes doubles and a wrong clock.
+fn remark(
+    case: &Case<'_>,
+    server: &Server,
+    share: &Share,
+    time: &Range<i64>,
+    findings: &mut Findings<'_>,
+) {
+    if share.copies > 0 {
+        let named = findings.name(&server.name, &share.doubled, true);
+        findings.add_of(Cause::Doubled, time.clone(), share.copies, named);
+    }
+    if share.skew_ms.saturating_abs() > case.rules.grace_ms.max(LEAST_SKEW_MS) {
+        let minutes = (share.skew_ms.unsigned_abs() + 30_000) / 60_000;
+        findings.add(Finding {
+            servers: vec![Named::new(&server.name, Vec::new(), true)],
+            detail: match share.skew_ms > 0 {
+                true => format!("{minutes} min ahead of the broker's"),
+                false => {
+                    format!("{minutes} min behind the broker's, or its counts took that long")
+                }
+            },
+            ..Finding::new(Cause::Skew, time.clone(), findings.first_hop)
+        });
     }
 }
 

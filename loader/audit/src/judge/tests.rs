@@ -7,10 +7,9 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::counts::Arrival;
-use crate::ledger::{Cursor, Tier};
+use crate::finding::Verdict;
+use crate::ledger::{Arrival, Cursor, Tier};
 use crate::marks::{Fields, Marks};
-use crate::report::Verdict;
 
 const ZERO_MS: i64 = 500_000 * HOUR_MS;
 
@@ -106,6 +105,7 @@ impl World {
             count: serde_json::from_value(count).unwrap(),
             timestamp_ms: ms(minute + 10),
             is_stamped_by_broker: true,
+            is_valid: true,
         };
         self.ledger.add_count(&arrival, &self.rules);
         self
@@ -119,7 +119,7 @@ impl World {
             tier.look(logs, self.ledger.looked_ms, &self.rules);
         }
         self.ledger.looked_ms = Some(self.rules.now_ms);
-        assert!(self.ledger.fits());
+        self.ledger.compact(&"t".parse().unwrap()).unwrap();
         self.ledger = postcard::from_bytes(&postcard::to_allocvec(&self.ledger).unwrap()).unwrap();
         let case = Case {
             topic: "t",
@@ -128,6 +128,7 @@ impl World {
             rules: &self.rules,
             strangers: Vec::new(),
             problem: None,
+            unread_counts: Vec::new(),
         };
         case.report(&Question {
             from_ms: Some(ms(0)),
@@ -235,6 +236,17 @@ fn records_that_were_lost_with_their_count_leave_a_gap() {
     world.records("a", 21, 8..=9).close("a", 20, 8..=9);
     assert_eq!(world.findings(40), ["0-30 Gap 4 a:[[4, 7]]"]);
 
+    let mut headless = World::new();
+    headless
+        .at(60)
+        .records("a", 1, 1..=3)
+        .records("a", 21, 8..=9)
+        .close("a", 20, 8..=9);
+    assert_eq!(
+        headless.findings(40),
+        ["0-10 Uncounted 3 a:[]", "0-30 Gap 4 a:[[4, 7]]"]
+    );
+
     let mut interleaved = World::new();
     interleaved
         .at(60)
@@ -313,6 +325,53 @@ fn unmarked_records_need_permission_and_undated_ones_are_mentioned() {
 }
 
 #[test]
+fn unmarked_records_that_a_truncation_removed_are_remembered() {
+    let mut world = World::new();
+    world.rules.allow_unmarked = true;
+    for minute in [1, 11] {
+        world.at(30).record(0, minute, None);
+    }
+    assert_eq!(world.findings(20), NONE);
+    world.ledger.forget_records();
+    world.live.clear();
+    world.at(31).record(0, 1, None);
+    assert_eq!(world.findings(20), ["10-20 Unread 0"]);
+}
+
+#[test]
+fn a_topic_with_a_server_for_each_record_is_refused() {
+    let (mut world, topic) = (World::new(), "t".parse().unwrap());
+    let refused = (0..1_000_000).find_map(|server| {
+        world.record(0, 1, Some((&server.to_string(), 1)));
+        world.ledger.make_room(&topic).err()
+    });
+    let refusal = refused.unwrap().to_string();
+    assert!(refusal.contains("exceeds 256 MiB"), "{refusal}");
+    assert!(world.ledger.servers.len() < 450_000);
+}
+
+#[test]
+fn many_servers_in_many_partitions_fit() {
+    let (mut world, topic) = (World::new(), "t".parse().unwrap());
+    for (minute, partition, server) in
+        (0..40).flat_map(|w| (0..100).flat_map(move |p| (0..100).map(move |s| (w * 10, p, s))))
+    {
+        let sequence = u64::try_from(minute * 10 + i64::from(partition)).unwrap();
+        world.record(partition, minute, Some((&format!("{server}"), sequence)));
+    }
+    world.ledger.compact(&topic).unwrap();
+    let entries = |minute| world.ledger.windows[&ms(minute)].entries();
+    assert_eq!((entries(0), entries(390)), (300, 10_200));
+}
+
+#[test]
+fn a_time_far_ahead_does_not_keep_a_server_alive() {
+    let mut world = World::new();
+    world.records("a", 50_000_000, [1]).report(10);
+    assert_eq!(world.at(500).findings(200)[..1], ["0-70 Silent 0 a:[]"]);
+}
+
+#[test]
 fn a_copy_is_behind_until_retention_takes_the_records_and_then_they_are_named() {
     let mut world = World::new();
     world.at(16);
@@ -357,9 +416,12 @@ fn blurred_windows_keep_their_numbers_and_name_a_range() {
         .insert(0, 1..8);
     world.live.insert(0, 1..8);
     for window in world.ledger.windows.values_mut() {
-        window.compact_trails(true);
+        window.blur();
     }
-    assert_eq!(world.findings(10), ["0-10 Dropped 1 a:~[[1, 4]]"]);
+    assert_eq!(
+        world.findings(10),
+        ["0-10 Dropped 1 a:~[[1, 4]] b:~[[1, 4]]"]
+    );
 }
 
 #[test]

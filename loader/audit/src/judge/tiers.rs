@@ -11,7 +11,7 @@ use crate::ledger::{Part, Window};
 use crate::numbers::Numbers;
 use crate::ranges::{END, Ranges};
 use crate::report::TierNumbers;
-use crate::runs::Rejects;
+use crate::runs::{MOST_NAMED_REJECTS, Rejects};
 
 /// The servers and the ranges of offsets that one finding names.
 const MOST_NAMED: usize = 100;
@@ -77,7 +77,7 @@ fn count(part: &Part, holding: &Holding, late_from: u64, numbers: &mut TierNumbe
         not_yet: coming,
         ..TierNumbers::default()
     });
-    present == all && late == 0 && holding.uncertain.is_empty()
+    present == all && late == 0 && holding.rewritten.is_empty() && holding.compacted.is_empty()
 }
 
 /// Returns the offsets with a fault that the tier before does not have.
@@ -97,7 +97,10 @@ fn arisen(
     [
         (Cause::Dropped, passed_over.without(&holding.pruned)),
         (Cause::Pruned, holding.pruned.clone()),
-        (Cause::Uncertain, holding.uncertain.clone()),
+        (
+            Cause::Uncertain,
+            holding.rewritten.clone().with(&holding.compacted),
+        ),
         (Cause::Behind, holding.coming.clone().without(&awaited)),
         (Cause::Late, holding.held.clone().within(late)),
     ]
@@ -148,7 +151,14 @@ const fn at(part: &Part, offsets: std::ops::Range<u64>) -> Offsets {
 }
 
 fn judge_unmarked(case: &Case<'_>, window: &Window, sum: &mut Sum, findings: &mut Findings<'_>) {
-    let records: u64 = window.parts.iter().map(|part| part.unmarked.len()).sum();
+    let records = window.unmarked();
+    if records < window.unmarked_before {
+        findings.add(Finding::new(
+            Cause::Unread,
+            sum.time.clone(),
+            findings.first_hop,
+        ));
+    }
     if case.rules.allow_unmarked {
         sum.produced = sum.produced.saturating_add(records);
     } else if records > 0 {
@@ -178,7 +188,7 @@ fn judge_rejects(
         return;
     };
     let mut finding = Finding::new(Cause::Rejected, sum.time.clone(), hop);
-    let mut servers = BTreeMap::<&str, Numbers>::new();
+    let (mut servers, mut are_all_named) = (BTreeMap::<&str, Numbers>::new(), true);
     for part in &window.parts {
         let found = holdings.rejects.get(&(sum.time.start, part.partition));
         for Rejects {
@@ -187,6 +197,7 @@ fn judge_rejects(
             reason,
         } in found.into_iter().flatten()
         {
+            are_all_named &= offsets.len() <= MOST_NAMED_REJECTS;
             finding.records += part.firsts.count_common(offsets);
             numbers.doubled = numbers
                 .doubled
@@ -204,7 +215,7 @@ fn judge_rejects(
         numbers.rejected = finding.records.min(numbers.present);
         numbers.present -= numbers.rejected;
         finding.offsets.truncate(MOST_NAMED);
-        let servers = servers.iter().take(MOST_NAMED);
+        let servers = servers.iter().filter(|_| are_all_named).take(MOST_NAMED);
         finding.servers = servers
             .map(|(server, set)| findings.name(server, set, true))
             .collect();

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Delays;
 use crate::ranges::{END, Ranges};
-use crate::scope::Rules;
+use crate::rules::Rules;
 
 /// The arrivals that are timed while the next tier stands still. Later ones share the time of the last.
 const MOST_ARRIVALS: usize = 1024;

@@ -3,19 +3,25 @@
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
+use smallvec::{SmallVec, smallvec};
 
 use super::ServerId;
 use crate::numbers::Numbers;
 use crate::ranges::Ranges;
 
+/// A list that often has one item. An audit of many topics decodes millions of them.
+type Few<T> = SmallVec<[T; 1]>;
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Window {
     /// Sorted by server.
-    pub(crate) shares: Vec<Share>,
+    pub(crate) shares: Few<Share>,
     /// Sorted by partition.
-    pub(crate) parts: Vec<Part>,
+    pub(crate) parts: Few<Part>,
     /// The records that were read in this window, and whose own time is in no window.
     pub(crate) outside: u64,
+    /// The unmarked records that it had before its logs were rewritten. No count would reveal their loss.
+    pub(crate) unmarked_before: u64,
     /// The number of trails.
     trails: usize,
 }
@@ -37,9 +43,9 @@ pub(crate) struct Part {
 pub(crate) struct Share {
     pub(crate) server: ServerId,
     /// Sorted by sequences.
-    pub(crate) counts: Vec<Counted>,
+    pub(crate) counts: Few<Counted>,
     /// Sorted by partition.
-    trails: Vec<Trail>,
+    trails: Few<Trail>,
     /// The sequences that came again, and the number of their further copies.
     pub(crate) doubled: Numbers,
     pub(crate) copies: u64,
@@ -66,30 +72,22 @@ struct Trail {
     sequences: Numbers,
     /// The sequence after the highest one.
     end: u64,
-    detail: Detail,
+    /// False if the nth offset holds the nth sequence.
+    is_unordered: bool,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-enum Detail {
-    /// The nth offset holds the nth sequence.
-    #[default]
-    Ordered,
-    Unordered,
-    /// Both sets were replaced by their hulls.
-    Blurred,
-}
+/// The partition of a trail that stands for all partitions, and has no offsets.
+const BLURRED: i32 = -1;
 
 /// Returns the item with a key in a sorted list, after adding it if necessary.
 #[expect(clippy::indexing_slicing, reason = "the search found the index")]
 fn entry<'a, T, K: Ord>(
-    list: &'a mut Vec<T>,
+    list: &'a mut Few<T>,
     key: &K,
     of: fn(&T) -> K,
     new: impl FnOnce() -> T,
 ) -> &'a mut T {
     let index = list.binary_search_by_key(key, of).unwrap_or_else(|index| {
-        // Most lists have one item.
-        list.reserve_exact(usize::from(list.is_empty()));
         list.insert(index, new());
         index
     });
@@ -160,12 +158,17 @@ impl Window {
         part.unmarked.insert(offset);
     }
 
+    pub(crate) fn unmarked(&self) -> u64 {
+        self.parts.iter().map(|part| part.unmarked.len()).sum()
+    }
+
     pub(super) fn forget_records(&mut self) {
+        self.unmarked_before = self.unmarked_before.max(self.unmarked());
         self.shares.retain(|share| !share.counts.is_empty());
         for share in &mut self.shares {
-            (share.trails, share.doubled, share.copies) = (Vec::new(), Numbers::default(), 0);
+            (share.trails, share.doubled, share.copies) = (Few::new(), Numbers::default(), 0);
         }
-        (self.parts, self.outside, self.trails) = (Vec::new(), 0, 0);
+        (self.parts, self.outside, self.trails) = (Few::new(), 0, 0);
     }
 
     /// Returns true if anything was produced in the window.
@@ -174,7 +177,7 @@ impl Window {
         !self.parts.is_empty() || self.outside > 0 || counts.any(|count| count.records > 0)
     }
 
-    pub(super) const fn entries(&self) -> usize {
+    pub(crate) fn entries(&self) -> usize {
         self.shares.len() + self.parts.len() + self.trails
     }
 
@@ -188,17 +191,44 @@ impl Window {
         parts.map(Numbers::compact).chain(shares).sum()
     }
 
-    /// Compresses or blurs the trails, and returns their size.
-    pub(crate) fn compact_trails(&mut self, blur: bool) -> usize {
+    /// Compresses the trails, and returns their size.
+    pub(super) fn compact_trails(&mut self) -> usize {
         let trails = self.shares.iter_mut().flat_map(|share| &mut share.trails);
-        trails.map(|trail| trail.compact(blur)).sum()
+        trails
+            .map(|trail| size_of::<Trail>() + trail.offsets.compact() + trail.sequences.compact())
+            .sum()
+    }
+
+    /// Replaces the trails of each server by one, which has only the range of its sequences.
+    pub(crate) fn blur(&mut self) {
+        for share in &mut self.shares {
+            if let Some(start) = share.start() {
+                let (records, end) = (share.records(), share.end());
+                let sequences = Numbers::Run(start..end);
+                share.trails = smallvec![Trail {
+                    partition: BLURRED,
+                    records,
+                    sequences,
+                    end,
+                    ..Trail::default()
+                }];
+            }
+        }
+        self.trails = self.shares.len();
     }
 }
 
 impl Share {
     /// Adds a count. Returns false if it is known.
     pub(super) fn add_count(&mut self, new: Counted) -> bool {
-        let key = |count: &Counted| (count.sequences.start, count.sequences.end, count.records);
+        let key = |count: &Counted| {
+            (
+                count.sequences.start,
+                count.sequences.end,
+                count.records,
+                count.bytes,
+            )
+        };
         let before = self.counts.len();
         entry(&mut self.counts, &key(&new), key, || new);
         self.counts.len() > before
@@ -209,23 +239,36 @@ impl Share {
         self.trails.iter().map(|trail| trail.records).sum()
     }
 
+    /// The lowest sequence in the logs.
+    pub(crate) fn start(&self) -> Option<u64> {
+        self.trails
+            .iter()
+            .map(|trail| trail.sequences.hull().start)
+            .min()
+    }
+
     /// The sequence after the highest one in the logs.
     pub(crate) fn end(&self) -> u64 {
         self.trails.iter().map(|trail| trail.end).max().unwrap_or(0)
     }
 
-    /// Returns the sequences at some offsets of each partition. With `false`, they are only a range around these.
+    /// Returns the sequences at some offsets of each partition. The second result is false if the set is only a
+    /// range around them.
     pub(crate) fn sequences_at<'a>(
         &self,
         offsets: impl Fn(i32) -> Option<&'a Ranges>,
     ) -> (Numbers, bool) {
         let (mut parts, mut is_exact) = (Vec::new(), true);
         for trail in &self.trails {
+            if trail.partition == BLURRED {
+                is_exact = false;
+                parts.push(trail.sequences.clone());
+            }
             let Some(offsets) = offsets(trail.partition) else {
                 continue;
             };
             let hits = trail.offsets.count_in(offsets);
-            if hits > 0 && trail.detail == Detail::Ordered {
+            if hits > 0 && !trail.is_unordered {
                 let rank = |offset| trail.offsets.count(0..offset);
                 let positions = offsets
                     .iter()
@@ -233,7 +276,7 @@ impl Share {
                 let positions = positions.filter(|positions| !positions.is_empty());
                 parts.extend(positions.map(|positions| trail.sequences.at(positions)));
             } else if hits > 0 {
-                is_exact &= trail.detail == Detail::Unordered && hits == trail.records;
+                is_exact &= hits == trail.records;
                 parts.push(trail.sequences.clone());
             }
         }
@@ -249,29 +292,11 @@ impl Share {
 
 impl Trail {
     fn add(&mut self, offset: u64, sequence: u64) {
-        if self.detail == Detail::Blurred {
-            self.offsets = Numbers::Run(around(self.offsets.hull(), offset..offset + 1));
-            self.sequences = Numbers::Run(around(self.sequences.hull(), sequence..sequence + 1));
-        } else {
-            if sequence < self.end {
-                self.detail = Detail::Unordered;
-            }
-            self.offsets.insert(offset);
-            self.sequences.insert(sequence);
-        }
+        self.is_unordered |= sequence < self.end;
+        self.offsets.insert(offset);
+        self.sequences.insert(sequence);
         self.end = self.end.max(sequence + 1);
         self.records += 1;
-    }
-
-    fn compact(&mut self, blur: bool) -> usize {
-        let bytes = self.offsets.compact() + self.sequences.compact();
-        if !blur || bytes == 0 {
-            return bytes;
-        }
-        self.offsets = Numbers::Run(self.offsets.hull());
-        self.sequences = Numbers::Run(self.sequences.hull());
-        self.detail = Detail::Blurred;
-        0
     }
 }
 

@@ -9,7 +9,6 @@ use broker_client::selection::Selection;
 use broker_client::{SaslConfig, TlsConfig};
 use serde::{Deserialize, Serialize};
 
-use super::RecordFormat;
 use crate::quantity::Period;
 
 /// The names of the tiers that every job has, in the order in which records pass them.
@@ -81,9 +80,14 @@ impl Default for AuditConfig {
 }
 
 impl AuditConfig {
-    /// Returns the mistakes in the table, for records of this format.
+    /// Returns true if it names a field of the records.
+    pub(super) const fn has_fields(&self) -> bool {
+        self.server_field.is_some() || self.sequence_field.is_some() || self.time_field.is_some()
+    }
+
+    /// Returns the mistakes in the table.
     #[must_use]
-    pub fn problems(&self, format: RecordFormat) -> Vec<String> {
+    pub fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let mut check =
             |fits: bool, problem: &str| problems.extend((!fits).then(|| problem.to_owned()));
@@ -98,11 +102,6 @@ impl AuditConfig {
         check(
             self.grace < self.keep && self.silence <= Period::days(90),
             "`audit.grace` must be shorter than `audit.keep`, and `audit.silence` at most 90d",
-        );
-        let fields = [&self.server_field, &self.sequence_field, &self.time_field];
-        check(
-            format != RecordFormat::Avro || fields.iter().all(|field| field.is_none()),
-            "`audit` cannot read fields of Avro records; use the headers and the record timestamp",
         );
         let counts = TopicName::new(&*self.counts_topic).err();
         problems.extend(counts.map(|why| format!("`audit.counts_topic`: {why}")));

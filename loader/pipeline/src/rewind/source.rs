@@ -15,10 +15,9 @@ use crate::load::client_config;
 use crate::manifest::{GapReason, LoadedRange, Manifest, PartitionKey, PartitionState};
 use crate::plan::break_after;
 use crate::quantity::in_bytes;
-use crate::skip::{self, Skip};
+use crate::skip;
 use crate::snapshot::{self, isolation};
 use crate::task::{count_in, decompressed_cap};
-use crate::untaken::Kind;
 
 /// A cluster, and the job that reaches it.
 #[derive(Clone)]
@@ -178,9 +177,7 @@ impl Source {
     /// Counts the records in a range, except at the offsets that its run skipped.
     async fn count(&self, loaded: &Loaded<'_>) -> Result<u64, Error> {
         let (source, range) = (&self.job.source, loaded.range);
-        let skipped = loaded.run.untaken.names(Kind::SkippedOffsets);
-        let mut skips: Vec<Skip> = skipped.filter_map(|(name, _)| name.parse().ok()).collect();
-        skips.sort();
+        let skips = loaded.run.skips();
         let options = FetchOptions {
             isolation: isolation(source.isolation),
             prefetch_bytes: None,

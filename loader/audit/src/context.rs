@@ -1,0 +1,95 @@
+//! The things that the topics of one pass share.
+
+use std::sync::Arc;
+
+use broker_client::protocol::causes::in_full;
+use broker_client::protocol::ids::TopicName;
+use loader_pipeline::session::Session;
+use tokio::sync::OnceCell;
+
+use crate::clusters::Cluster;
+use crate::error::Error;
+use crate::ledger::{Ledger, Unread};
+use crate::rules::{Question, Rules};
+use crate::runs::{Digest, Loads};
+use crate::scope::Scope;
+use crate::state::{Name, State};
+
+pub(crate) struct Context {
+    pub(crate) scope: Scope,
+    pub(crate) question: Question,
+    pub(crate) rules: Rules,
+    pub(crate) state: Arc<State>,
+    /// One for each cluster of the scope; `None` if it cannot be read.
+    pub(crate) clusters: Vec<Option<Cluster>>,
+    /// The counts that were deleted unread, with their cluster.
+    pub(crate) unread: Vec<(String, Unread)>,
+    pub(crate) session: Option<Session>,
+    /// The dataset that all topics share.
+    pub(crate) shared: OnceCell<Arc<Loads>>,
+}
+
+impl Context {
+    /// The cluster id of the source.
+    pub(crate) fn source_id(&self) -> Option<&str> {
+        self.clusters.last()?.as_ref()?.id.as_deref()
+    }
+
+    /// Returns the counts that a topic's clusters deleted unread.
+    pub(crate) fn unread_counts(&self, ledger: &Ledger) -> Vec<Unread> {
+        let is_tier = |name: &str| ledger.tiers.iter().any(|tier| tier.name == name);
+        self.unread
+            .iter()
+            .filter(|(cluster, _)| is_tier(cluster))
+            .map(|(_, unread)| *unread)
+            .collect()
+    }
+
+    /// Returns a topic's dataset, if the scope has datasets. Only the first topic of a dataset gets its error.
+    pub(crate) async fn loads(&self, topic: &TopicName) -> (Option<Arc<Loads>>, Option<Error>) {
+        let Some((session, (location, is_shared))) =
+            self.session.as_ref().zip(self.scope.dataset(topic))
+        else {
+            return (None, None);
+        };
+        let mut failure = None;
+        let read = async {
+            let read = self
+                .digest(
+                    session,
+                    &location,
+                    Name::Runs((!is_shared).then_some(topic)),
+                )
+                .await;
+            let digest = read
+                .map_err(|error| failure = Some(error))
+                .unwrap_or_default();
+            let problem = failure.as_ref().map(|error| in_full(error));
+            Arc::new(Loads {
+                location,
+                digest,
+                problem,
+            })
+        };
+        let loads = match is_shared {
+            true => Arc::clone(self.shared.get_or_init(|| read).await),
+            false => read.await,
+        };
+        (Some(loads), failure)
+    }
+
+    async fn digest(
+        &self,
+        session: &Session,
+        location: &str,
+        file: Name<'_>,
+    ) -> Result<Digest, Error> {
+        let failed = |error| Error::dataset(location, error);
+        let place = session.place(location).await.map_err(failed)?;
+        let mut digest: Digest = self.state.read(file)?;
+        if digest.update(&place, &self.rules).await.map_err(failed)? {
+            self.state.write(file, &digest)?;
+        }
+        Ok(digest)
+    }
+}

@@ -1,0 +1,81 @@
+//! The settings and the time of one pass, and the windows that its report covers.
+
+use std::ops::Range;
+
+use crate::marks::Fields;
+use crate::{DAY_MS, HOUR_MS, ceil, floor};
+
+/// The hours that a report covers by default.
+const HOURS: i64 = 48;
+
+/// The settings and the time of one pass.
+#[derive(Debug, Clone)]
+pub(crate) struct Rules {
+    pub(crate) window_ms: i64,
+    pub(crate) grace_ms: i64,
+    pub(crate) silence_ms: i64,
+    pub(crate) allow_unmarked: bool,
+    /// The start of the oldest window that is kept.
+    pub(crate) since_ms: i64,
+    /// The start of the pass. Every look comes after it.
+    pub(crate) now_ms: i64,
+    pub(crate) fields: Fields,
+}
+
+impl Rules {
+    /// The end of the newest window that is kept.
+    pub(crate) const fn until_ms(&self) -> i64 {
+        floor(self.now_ms + DAY_MS, HOUR_MS)
+    }
+
+    /// Returns the start of a time's window, if it is kept.
+    pub(crate) fn window_of(&self, ms: i64) -> Option<i64> {
+        let is_kept = (self.since_ms..self.until_ms()).contains(&ms);
+        is_kept.then(|| floor(ms, self.window_ms))
+    }
+
+    /// Returns true if a pass at `earlier_ms` may have dropped things that belong into the windows: its clock was ahead,
+    /// or it was more than a day back and found times that it could not place.
+    pub(crate) fn distrusts(&self, earlier_ms: i64, has_undated: impl FnOnce() -> bool) -> bool {
+        earlier_ms > self.now_ms + HOUR_MS || (earlier_ms < self.now_ms - DAY_MS && has_undated())
+    }
+
+    /// Returns the time by which a window's records are expected.
+    pub(crate) const fn deadline(&self, window_start_ms: i64) -> i64 {
+        window_start_ms + self.window_ms + self.grace_ms
+    }
+
+    /// Returns the end of the newest window whose deadline has passed at `ms`.
+    pub(crate) const fn due_before(&self, ms: i64) -> i64 {
+        floor(ms.saturating_sub(self.grace_ms), self.window_ms)
+    }
+}
+
+/// The windows that a report covers. Times are rounded outwards to whole windows.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Question {
+    /// The start. Default: 48 hours before the end.
+    pub from_ms: Option<i64>,
+    /// The exclusive end. Default: the last window that has records or is past its deadline.
+    pub to_ms: Option<i64>,
+    /// List each window, besides each hour.
+    pub windows: bool,
+}
+
+impl Question {
+    /// Returns the windows of the answer. `last_ms` is the end of the last window with records.
+    pub(crate) fn range(&self, rules: &Rules, last_ms: i64) -> Range<i64> {
+        let newest = self.to_ms.unwrap_or(rules.now_ms);
+        let usual = floor(newest.saturating_sub(HOURS * HOUR_MS), HOUR_MS);
+        let usual = if newest > rules.since_ms {
+            usual.max(rules.since_ms)
+        } else {
+            usual
+        };
+        let from = floor(self.from_ms.unwrap_or(usual), rules.window_ms);
+        let to = self
+            .to_ms
+            .unwrap_or_else(|| last_ms.max(rules.due_before(rules.now_ms)));
+        from..ceil(to, rules.window_ms).max(from + rules.window_ms)
+    }
+}
