@@ -57,7 +57,8 @@ fn resolves(page: &Path, link: &str) -> bool {
     } else {
         page.with_file_name(file)
     };
-    fs::read_to_string(target).is_ok_and(|text| {
+    fs::read(target).is_ok_and(|bytes| {
+        let text = String::from_utf8_lossy(&bytes);
         let mut headings = text.lines().filter(|line| line.starts_with('#'));
         wanted.is_empty() || headings.any(|heading| anchor(heading) == wanted)
     })
