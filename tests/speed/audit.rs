@@ -181,7 +181,7 @@ async fn fill(
             let count = json!({
                 "topic": topic.as_str(), "server": SERVER, "window_start_ms": start_ms,
                 "window_end_ms": start_ms + WINDOW_MS, "count": RECORDS_PER_WINDOW, "bytes": 10,
-                "first_sequence": window * RECORDS_PER_WINDOW + 1, "last_sequence": (window + 1) * RECORDS_PER_WINDOW,
+                "closing": true, "first_sequence": window * RECORDS_PER_WINDOW + 1, "last_sequence": (window + 1) * RECORDS_PER_WINDOW,
             });
             producer
                 .send(ProducerRecord::new(counts.clone(), count.to_string()))

@@ -53,9 +53,10 @@ pub(in crate::cli) fn print_summary(summary: &Summary) -> io::Result<()> {
         None => "no watermark".to_owned(),
     };
     out::line(&format!(
-        "{}: {}{parts}, {}; {watermark}",
+        "{}: {}{parts}, {} counted, {}; {watermark}",
         summary.verdict,
         counted(all, "topic"),
+        counted(summary.produced, "record"),
         span(summary.from_ms, summary.to_ms),
     ))
 }

@@ -88,7 +88,7 @@ impl Context {
         let place = session.place(location).await.map_err(failed)?;
         let mut digest: Digest = self.state.read(file)?;
         if digest.update(&place, &self.rules).await.map_err(failed)? {
-            self.state.write(file, &digest)?;
+            self.state.write_aside(file, &digest).await?;
         }
         Ok(digest)
     }

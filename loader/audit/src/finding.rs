@@ -276,7 +276,9 @@ impl Finding {
             Cause::Pruned => format!("{records} went with a pruned run, last seen in {tier}"),
             Cause::Uncounted => format!("no count covers {records}"),
             Cause::Unmarked => {
-                format!("no server or no sequence is in {records}; see `audit.allow_unmarked`")
+                format!(
+                    "{records} came without a server or a sequence; see `logferry docs audit-producers`"
+                )
             }
             Cause::Silent => format!("a server fell silent after {detail} without a closing count"),
             Cause::Gap => "sequences have neither a record nor a count".to_owned(),
@@ -302,7 +304,7 @@ impl Finding {
             }
             Cause::Forgotten => "these windows are older than `audit.keep`".to_owned(),
             Cause::Open => {
-                format!("records are still expected; the next window closes at {detail}")
+                format!("records are still expected; the next deadline is {detail}")
             }
             Cause::CountAwaited => "a running server has not sent its count".to_owned(),
             Cause::InFlight => format!("{tier} still lacks {records} that the producer counted"),
@@ -337,7 +339,7 @@ fn list<T>(items: &[T], separator: &str, text: impl Fn(&T) -> String) -> String 
     let shown: Vec<String> = items.iter().take(SHOWN).map(text).collect();
     match items.len() - shown.len() {
         0 => shown.join(separator),
-        more => format!("{} and {more} more", shown.join(separator)),
+        more => format!("{} and {more} more in --json", shown.join(separator)),
     }
 }
 

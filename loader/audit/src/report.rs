@@ -28,6 +28,8 @@ pub struct Summary {
     pub verdict: Verdict,
     /// The watermark: all windows from `from_ms` up to this time are complete in all topics.
     pub complete_through_ms: Option<i64>,
+    /// The records that producers have counted.
+    pub produced: u64,
     /// The number of topics with each verdict.
     pub verdicts: Verdicts,
     /// The text of each error.
@@ -177,6 +179,7 @@ impl Summary {
             window_ms: rules.window_ms,
             verdict: Verdict::Complete,
             complete_through_ms: Some(range.end),
+            produced: 0,
             verdicts: Verdicts::default(),
             problems: Vec::new(),
             warnings: Vec::new(),
@@ -188,6 +191,7 @@ impl Summary {
         self.to_ms = self.to_ms.max(topic.total.to_ms);
         self.verdict = self.verdict.max(topic.total.verdict);
         self.complete_through_ms = self.complete_through_ms.min(topic.complete_through_ms);
+        self.produced = self.produced.saturating_add(topic.total.produced);
         self.verdicts.add(topic.total.verdict);
     }
 

@@ -14,6 +14,7 @@
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
@@ -110,14 +111,35 @@ impl State {
 
     /// Replaces a file atomically.
     pub(crate) fn write(&self, name: Name<'_>, value: &impl Serialize) -> Result<(), Error> {
-        let (new, path) = (
-            name.below(&self.directory.join("new")),
-            name.below(&self.directory),
-        );
+        self.prepare(name, value)?.write()
+    }
+
+    /// Like [`Self::write`], but leaves the thread to other topics: the rename waits for the disk.
+    pub(crate) async fn write_aside(
+        self: &Arc<Self>,
+        name: Name<'_>,
+        value: &(impl Serialize + Sync),
+    ) -> Result<(), Error> {
+        let (replacement, locked) = (self.prepare(name, value)?, Arc::clone(self));
+        let write = move || {
+            let _until_written = locked;
+            replacement.write()
+        };
+        let written = tokio::task::spawn_blocking(write).await;
+        written
+            .map_err(io::Error::other)
+            .map_err(at(&self.directory))?
+    }
+
+    fn prepare(&self, name: Name<'_>, value: &impl Serialize) -> Result<Replacement, Error> {
+        let path = name.below(&self.directory);
         let body = postcard::serialize_with_flavor(value, Body(Vec::with_capacity(USUAL_BYTES)));
         let body = body.map_err(io::Error::other).map_err(at(&path))?;
-        fs::write(&new, [MAGIC, &[VERSION], &crc(&body), &body].concat()).map_err(at(&new))?;
-        fs::rename(&new, &path).map_err(at(&path))
+        Ok(Replacement {
+            bytes: [MAGIC, &[VERSION], &crc(&body), &body].concat(),
+            new: name.below(&self.directory.join("new")),
+            path,
+        })
     }
 
     pub(crate) fn remove(&self, name: Name<'_>) -> Result<(), Error> {
@@ -126,6 +148,20 @@ impl State {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed.map_err(at(&path)),
         }
+    }
+}
+
+/// The next content of a file.
+struct Replacement {
+    bytes: Vec<u8>,
+    new: PathBuf,
+    path: PathBuf,
+}
+
+impl Replacement {
+    fn write(self) -> Result<(), Error> {
+        fs::write(&self.new, self.bytes).map_err(at(&self.new))?;
+        fs::rename(&self.new, &self.path).map_err(at(&self.path))
     }
 }
 

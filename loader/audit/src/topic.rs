@@ -73,7 +73,7 @@ pub(crate) async fn audit_topic(
     };
     let mut errors: Vec<Error> = unreadable.into_iter().collect();
     if is_open {
-        errors.extend(state.write(Name::Ledger(topic), &ledger).err());
+        errors.extend(state.write_aside(Name::Ledger(topic), &ledger).await.err());
     }
     let problem = obstacle.map(|obstacle| match obstacle {
         Obstacle::Down(tier) => format!("{tier} cannot be read"),

@@ -5,6 +5,7 @@ Usage: python3 audited_producer.py BROKERS TOPIC [WINDOW_MS] < lines
 
 import json
 import secrets
+import signal
 import socket
 import sys
 import threading
@@ -36,7 +37,7 @@ class AuditedProducer:
                 raise RuntimeError("the producer is closed")
             now, sequence = self._advance(), self._next
             headers = {"logferry.server": self.server, "logferry.sequence": str(sequence)}
-            self._records.produce(self.topic, value, key, timestamp=now, headers=headers)
+            self._records.produce(self.topic, value, key, timestamp=now, headers=headers, on_delivery=self._log)
             self._next += 1
             self._bytes += len(key or b"") + len(value or b"")
             return sequence
@@ -79,6 +80,11 @@ class AuditedProducer:
         self._first, self._bytes = self._next, 0
         self._undelivered += 1
 
+    @staticmethod
+    def _log(error, message):
+        if error is not None:
+            print(f"a record for {message.topic()} was not delivered: {error}", file=sys.stderr)
+
     def _delivered(self, error, _message):
         if error is None:
             self._undelivered -= 1
@@ -89,6 +95,7 @@ if __name__ == "__main__":
         sys.exit("usage: audited_producer.py BROKERS TOPIC [WINDOW_MS]")
     config = {"bootstrap.servers": sys.argv[1]}
     producer = AuditedProducer(config, config, sys.argv[2], window_ms=int(sys.argv[3]) if sys.argv[3:] else 600_000)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # Without the closing count, the audit proves nothing.
     try:
         for line in sys.stdin.buffer:
             while True:
