@@ -58,21 +58,7 @@ impl Client {
     pub fn connect(config: ClientConfig) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
             config.validate()?;
-            let tls = match &config.tls {
-                Some(tls) => Some(tls.connector().await?),
-                None => None,
-            };
-            let login = match &config.sasl {
-                Some(sasl) => Some(Arc::new(sasl.login().await?)),
-                None => None,
-            };
-            let settings = Settings {
-                tls,
-                login,
-                client_id: ByteString::from(config.client_id.as_str()),
-                connect_timeout: config.connect_timeout,
-                max_response_bytes: config.max_response_bytes(),
-            };
+            let settings = Settings::of(&config).await?;
             let tasks = Tasks::new();
             let bootstrap = config
                 .bootstrap

@@ -36,7 +36,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::split_address;
+use crate::config::{ClientConfig, split_address};
 use crate::error::{Error, Result};
 use crate::handshake;
 use crate::sasl::Login;
@@ -61,6 +61,27 @@ pub(crate) struct Settings {
     pub(crate) login: Option<Arc<Login>>,
     pub(crate) connect_timeout: Duration,
     pub(crate) max_response_bytes: usize,
+}
+
+impl Settings {
+    /// Reads the certificates and credentials that `config` names.
+    pub(crate) async fn of(config: &ClientConfig) -> Result<Self> {
+        let tls = match &config.tls {
+            Some(tls) => Some(tls.connector().await?),
+            None => None,
+        };
+        let login = match &config.sasl {
+            Some(sasl) => Some(Arc::new(sasl.login().await?)),
+            None => None,
+        };
+        Ok(Self {
+            tls,
+            login,
+            client_id: ByteString::from(config.client_id.as_str()),
+            connect_timeout: config.connect_timeout,
+            max_response_bytes: config.max_response_bytes(),
+        })
+    }
 }
 
 impl std::fmt::Debug for Settings {

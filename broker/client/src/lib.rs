@@ -38,6 +38,7 @@ mod leader;
 mod metadata;
 mod mirror;
 mod offsets;
+mod peer;
 mod pool;
 mod producer;
 mod range;
@@ -52,6 +53,7 @@ mod tests;
 mod tls;
 mod turns;
 mod versions;
+pub mod zookeeper;
 
 pub use broker_protocol as protocol;
 
@@ -70,6 +72,7 @@ pub use mirror::{
     MirrorTopic,
 };
 pub use offsets::{EpochEnd, IsolationLevel, ListedOffset, OffsetSpec};
+pub use peer::{Dialer, Peer};
 pub use producer::{
     Delivery, DeliveryHandle, Producer, ProducerRecord, TransactionalWriter, Written,
 };

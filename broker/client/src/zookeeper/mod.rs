@@ -1,0 +1,62 @@
+//! Sessions with a `ZooKeeper` ensemble, for brokers in a cluster and for consumers that coordinate themselves.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use broker_protocol::sasl::Secret;
+pub use zookeeper_client as api;
+use zookeeper_client::{Acl, Acls, AuthId, CreateMode, CreateOptions, Permission, SaslOptions};
+
+/// The place of an ensemble and the terms of a session with it.
+#[derive(Debug, Clone)]
+pub struct Ensemble {
+    /// The servers and an optional chroot: `zk1:2181,zk2:2181/logferry`.
+    pub address: String,
+    /// The session timeout to ask for. The servers clamp it to between 2 and 20 of their ticks.
+    pub session_timeout: Duration,
+    /// The user and password for SASL DIGEST-MD5.
+    pub login: Option<(String, Secret)>,
+}
+
+/// Apache Kafka's ACL under `zookeeper.set.acl`: everyone reads, and only the creator changes.
+static PROTECTED: LazyLock<[Acl; 2]> = LazyLock::new(|| {
+    [
+        Acl::new(Permission::ALL, AuthId::authed()),
+        Acl::new(Permission::READ, AuthId::anyone()),
+    ]
+});
+
+impl Ensemble {
+    /// Splits the address into the servers, without white space, and the chroot, which is `/` if there is none.
+    #[must_use]
+    pub fn servers_and_chroot(&self) -> (String, String) {
+        let address = self.address.trim();
+        let (servers, chroot) = address.split_once('/').unwrap_or((address, ""));
+        let servers = servers.split(|c: char| c == ',' || c.is_whitespace());
+        let servers: Vec<&str> = servers.filter(|server| !server.is_empty()).collect();
+        (servers.join(","), format!("/{}", chroot.trim_matches('/')))
+    }
+
+    /// Opens a session inside the chroot, which need not exist. Gives up after about one session timeout.
+    ///
+    /// # Errors
+    /// `BadArguments` for a malformed address, `AuthFailed` for wrong credentials, `Timeout` if no server answers.
+    pub async fn connect(&self) -> Result<api::Client, api::Error> {
+        let mut connector = api::Client::connector().with_session_timeout(self.session_timeout);
+        if let Some((user, password)) = &self.login {
+            let password = password.expose().to_owned();
+            connector = connector.with_sasl(SaslOptions::digest_md5(user.clone(), password));
+        }
+        let (servers, chroot) = self.servers_and_chroot();
+        Box::pin(connector.connect(&format!("{servers}{chroot}"))).await
+    }
+
+    /// Returns the options for a new node. With a login, only that user may change the node.
+    #[must_use]
+    pub fn options(&self, mode: CreateMode) -> CreateOptions<'static> {
+        mode.with_acls(match self.login {
+            Some(_) => Acls::new(&*PROTECTED),
+            None => Acls::anyone_all(),
+        })
+    }
+}
