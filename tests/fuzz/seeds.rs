@@ -166,7 +166,7 @@ fn main() -> io::Result<()> {
             save("logs", &name, &[file % 2, file, kind, 0, 70, 2, 1, 255])?;
         }
     }
-    // Two members join, sync and leave; see `Bench::step` in broker/server/src/group/fuzzing.rs.
+    // Two members join, sync and leave; see `Bench::step` in broker/server/src/coordinator/fuzzing.rs.
     let join = [0, 0, 1, 0, 0, 0, 4, 9, 2, 0, 3, 1, 2, 0, 0];
     let again = [0, 2, 1, 0, 0, 0, 4, 9, 2, 0, 3, 1, 2, 0, 0];
     let sync = [3, 1, 2, 2, 0, 0, 2, 2, 7, 7];

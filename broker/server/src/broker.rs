@@ -16,28 +16,31 @@ use tracing::{error, info, warn};
 
 use crate::{
     clock::{Clock, SystemClock},
+    cluster::{
+        file_store::EmbeddedMetadata,
+        topic_config::{Overrides, TopicConfig},
+        topics::Topics,
+    },
     config::Config,
-    connection::RequestMemory,
+    coordinator::Coordinator,
     descriptors,
     error::Error,
-    fetch_sessions::FetchSessions,
-    group::Coordinator,
-    housekeeping,
-    listener::{self, Listeners},
-    metadata_store::EmbeddedMetadata,
     metrics::Metrics,
     mirrored::{Claims, MirrorTarget, Rights, finish_promotions},
     pool::Pool,
-    security::{
-        Security,
-        reload::{self, Reloader},
-    },
+    replica::{housekeeping, space::Space},
     seldom::OnceEach,
     shared::{Shared, budget},
-    space::Space,
     steady_clock::SteadyClock,
-    topic_config::{Overrides, TopicConfig},
-    topics::Topics,
+    wire::{
+        connection::RequestMemory,
+        fetch_sessions::FetchSessions,
+        listener::{self, Listeners},
+        security::{
+            Security,
+            reload::{self, Reloader},
+        },
+    },
 };
 
 /// Limit on batches being decompressed concurrently.

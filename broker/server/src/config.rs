@@ -6,9 +6,11 @@ use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    group,
+    coordinator,
     quantity::{exact_size, text_duration},
-    security::config::{self as security, ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig},
+    wire::security::config::{
+        self as security, ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig,
+    },
 };
 
 /// The batch overhead that Apache Kafka adds to 1 MiB in its default of `message.max.bytes`.
@@ -152,7 +154,7 @@ pub struct Config {
     #[serde(with = "text_duration")]
     pub drain_timeout: Duration,
     /// Consumer groups.
-    pub groups: group::Config,
+    pub groups: coordinator::Config,
 }
 
 impl Default for Config {
@@ -198,7 +200,7 @@ impl Default for Config {
             min_free_bytes: ByteSize::mib(64),
             flush_on_shutdown: true,
             drain_timeout: Duration::from_secs(10),
-            groups: group::Config::default(),
+            groups: coordinator::Config::default(),
         }
     }
 }

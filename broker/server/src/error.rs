@@ -38,7 +38,7 @@ pub enum Error {
         path: PathBuf,
         /// The cause.
         #[source]
-        source: crate::security::FileFault,
+        source: crate::wire::security::FileFault,
     },
     /// The logs could not be opened, flushed or closed.
     #[error("cannot use the logs in {}", path.display())]
@@ -92,7 +92,7 @@ pub enum Error {
     /// The directory has records of a partition that the metadata does not know.
     #[error(
         "{} holds records of {partition}, which {} does not list; restore that file from a backup, or move the \
-         partition's directory away", path.display(), crate::metadata_store::FILE_NAME
+         partition's directory away", path.display(), crate::cluster::file_store::FILE_NAME
     )]
     UnknownPartition {
         /// The data directory.

@@ -7,8 +7,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Broker,
-    handlers::{self, Answers, Context, Reply},
-    security::Principal,
+    wire::{
+        handlers::{self, Answers, Context, Reply},
+        security::Principal,
+    },
 };
 
 /// Plays the bytes as requests against one group.
@@ -16,7 +18,7 @@ use crate::{
 /// # Panics
 /// The group violates an invariant.
 pub fn run_group(input: &[u8]) {
-    crate::group::fuzzing::run(input);
+    crate::coordinator::fuzzing::run(input);
 }
 
 /// Loads the groups, so that a broker that is not serving can handle group requests.

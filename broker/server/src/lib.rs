@@ -34,36 +34,25 @@
 //! configuration files (`jobs`).
 
 mod admin;
-mod admission;
 mod broker;
 mod clock;
-mod compaction;
+mod cluster;
 mod config;
-mod connection;
+mod coordinator;
 mod descriptors;
 mod durable;
 mod error;
-mod fetch_sessions;
 #[cfg(fuzzing)]
 pub mod fuzzing;
-mod group;
-mod handlers;
-mod housekeeping;
-mod listener;
-mod metadata_store;
 mod metrics;
 mod mirrored;
-mod partition;
 mod pool;
 mod quantity;
-mod security;
+mod replica;
 mod seldom;
 mod shared;
-mod space;
 mod steady_clock;
-mod stream;
-mod topic_config;
-mod topics;
+mod wire;
 
 pub use admin::{
     AUDIT_FORMAT, AUDIT_VERSION, Admin, AdminHosts, AuditPage, MAX_AUDIT_BYTES, Pages,
@@ -73,14 +62,14 @@ pub use broker::Broker;
 pub use broker_log::RecoveryReport;
 pub use clock::{Clock, SystemClock};
 pub use config::{Config, Problem, host_and_port};
+pub use coordinator::Config as GroupConfig;
 pub use error::{Error, Kind as ErrorKind};
-pub use group::Config as GroupConfig;
-pub use listener::Listeners;
 pub use mirrored::{
     FollowedTopic, GroupPosition, MirrorError, MirrorErrorKind, MirrorReport, MirrorStatus,
     MirrorTarget, MirroredAt, MirroredPartition, MirroredTopic,
 };
-pub use security::{
+pub use wire::listener::Listeners;
+pub use wire::security::{
     FileFault,
     config::{ClientAuth, ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig, TlsVersion},
     reload::Reloader,

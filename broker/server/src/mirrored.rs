@@ -18,13 +18,15 @@ use broker_protocol::{TopicId, TopicName, record::RecordBatch};
 use uuid::Uuid;
 
 use crate::{
+    cluster::{
+        file_store::MirrorOf,
+        topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides, VISIBILITY},
+        topics::{ChangeError, Topic, Topics},
+    },
     config::Config,
-    metadata_store::MirrorOf,
-    partition::{Partition, Unavailable},
     pool::Failed,
+    replica::partition::{Partition, Unavailable},
     shared::Shared,
-    topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides, VISIBILITY},
-    topics::{ChangeError, Topic, Topics},
 };
 
 mod claims;

@@ -10,20 +10,20 @@ use tokio_util::task::TaskTracker;
 
 use crate::{
     clock::Clock,
+    cluster::topics::Topics,
     config::Config,
-    connection::RequestMemory,
+    coordinator::Coordinator,
     error::Error,
-    fetch_sessions::FetchSessions,
-    group::Coordinator,
     metrics::Metrics,
     mirrored::{Claims, Rights},
-    partition::Now,
     pool::{Failed, Pool},
-    security::Security,
+    replica::{
+        partition::Now,
+        space::{Full, Space},
+    },
     seldom::OnceEach,
-    space::{Full, Space},
     steady_clock::SteadyClock,
-    topics::Topics,
+    wire::{connection::RequestMemory, fetch_sessions::FetchSessions, security::Security},
 };
 
 /// Producer ids taken from the metadata at a time; those not given out when the broker stops are lost.

@@ -1,7 +1,7 @@
 //! Samples the gauges for logs, disk, groups and file descriptors.
 
 use super::mirrors;
-use crate::{descriptors, partition::Partition, shared::Shared, topics::Topic};
+use crate::{cluster::topics::Topic, descriptors, replica::partition::Partition, shared::Shared};
 
 /// Sums over all partitions.
 #[derive(Debug, Default)]

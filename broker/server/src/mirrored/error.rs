@@ -3,9 +3,8 @@
 use broker_protocol::{ErrorCode, TopicId, TopicName};
 
 use crate::{
-    partition::{Partition, Unavailable},
-    topic_config::MIRROR_PAUSED,
-    topics::ChangeError,
+    cluster::{topic_config::MIRROR_PAUSED, topics::ChangeError},
+    replica::partition::{Partition, Unavailable},
 };
 
 /// The reason that a mirror cannot write.

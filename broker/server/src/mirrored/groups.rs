@@ -3,7 +3,7 @@
 use broker_protocol::{ByteString, ErrorCode, TopicName};
 
 use super::{MirrorError, MirrorTarget};
-use crate::group::{Caller, Committed};
+use crate::coordinator::{Caller, Committed};
 
 /// A group's position in a mirrored partition.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,11 +13,13 @@ use broker_protocol::TopicName;
 use super::{MirrorError, check_origin, failed, run};
 use crate::{
     clock::Clock,
-    metadata_store::MirrorOf,
-    partition::{Now, Partition},
+    cluster::{
+        file_store::MirrorOf,
+        topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, TopicConfig},
+        topics::{Topic, Topics},
+    },
+    replica::partition::{Now, Partition},
     shared::Shared,
-    topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, TopicConfig},
-    topics::{Topic, Topics},
 };
 
 /// Promotes a copy: fences its mirror, aborts open transactions and admits producers.

@@ -17,7 +17,7 @@ use super::{
     FollowedTopic, MirrorError, MirrorTarget, MirroredAt, MirroredPartition, MirroredTopic, Source,
     check_copy, check_paused, check_source, offline, overrides, stand,
 };
-use crate::{partition::Partition, shared::Shared, topics::Topic};
+use crate::{cluster::topics::Topic, replica::partition::Partition, shared::Shared};
 
 /// Maximum number of batches parsed per write, however small they are.
 const BATCHES_AT_ONCE: usize = 1024;

@@ -23,8 +23,8 @@ use uuid::Uuid;
 
 use super::MirrorError;
 use crate::{
-    config::Config, durable::replace_file, error::Error, security::Principal, seldom::warn_seldom,
-    shared::Shared, topics::Topics,
+    cluster::topics::Topics, config::Config, durable::replace_file, error::Error,
+    seldom::warn_seldom, shared::Shared, wire::security::Principal,
 };
 
 const FILE_NAME: &str = "mirror-owners.json";

@@ -1,0 +1,659 @@
+//! Cluster metadata storage: a trait, and the embedded implementation in two files.
+//!
+//! `meta.properties` identifies the cluster and node, like Apache Kafka's file of that name. `topics.json`
+//! holds topics, settings, leader epochs and allocated producer ids. Both are replaced atomically and carry a
+//! format, version and checksum.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    fmt::Debug,
+    fs, io,
+    ops::Range,
+    path::{Path, PathBuf},
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use broker_protocol::{TopicId, TopicName};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+use serde_json::Value;
+use tracing::{error, info};
+use uuid::Uuid;
+
+use crate::{
+    cluster::topic_config::Overrides,
+    durable::{replace_file, replace_file_with, sync_folder},
+    error::Error,
+};
+
+/// The file of topics in the data directory.
+pub(crate) const FILE_NAME: &str = "topics.json";
+/// The file that names cluster and node.
+const PROPERTIES: &str = "meta.properties";
+const FORMAT: &str = "logferry-topics";
+const VERSION: u64 = 1;
+
+/// The stored form of a topic.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TopicRecord {
+    /// Assigned at creation and never reused.
+    pub(crate) topic_id: Uuid,
+    /// Leader epoch of each partition, by index.
+    pub(crate) leader_epochs: Vec<i32>,
+    /// Settings that differ from the broker's.
+    #[serde(default, skip_serializing_if = "Overrides::is_empty")]
+    pub(crate) configs: Overrides,
+    /// The source of a mirrored topic; `None` for a regular topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) mirror: Option<MirrorOf>,
+}
+
+/// The source of a mirrored topic.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MirrorOf {
+    /// Id of the cluster that is copied from.
+    pub(crate) cluster_id: String,
+    /// Incremented for each mirror that starts writing, which fences earlier mirrors. A new copy starts above
+    /// all earlier epochs, so the writer of a deleted copy cannot write its successor.
+    pub(crate) mirror_epoch: i32,
+}
+
+impl MirrorOf {
+    /// The mirror epoch of a topic that has become a copy, and that no mirror has begun to write.
+    pub(crate) const NOT_BEGUN: i32 = 0;
+}
+
+/// A topic that is deleted in the metadata while its directories may still be there.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Deleting {
+    /// The deleted topic's name.
+    pub(crate) topic: String,
+    /// The deleted topic's id. A recreated topic has a different one.
+    pub(crate) topic_id: Uuid,
+}
+
+/// The cluster's metadata. Every change is atomic: durable if it returns `Ok`, and not applied otherwise.
+///
+/// Calls block on the disk or the network: not for a runtime thread. The embedded broker keeps it in a file
+/// ([`EmbeddedMetadata`]); a cluster keeps it in ZooKeeper.
+pub(crate) trait MetadataStore: Debug + Send + Sync {
+    /// Returns the cluster id, which never changes.
+    fn cluster_id(&self) -> String;
+    /// All topics.
+    fn topics(&self) -> BTreeMap<TopicName, TopicRecord>;
+    /// Topics whose directories are still to be removed.
+    fn deleting(&self) -> Vec<Deleting>;
+    /// Adds a topic. Fails if it exists.
+    fn create_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error>;
+    /// Replaces a topic's record. Fails if it does not exist.
+    fn update_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error>;
+    /// Removes topics atomically and records them in [`Self::deleting`].
+    fn delete_topics(&self, names: &[TopicName]) -> Result<(), Error>;
+    /// Forgets topics whose directories are gone.
+    fn finish_delete(&self, topic_ids: &HashSet<Uuid>) -> Result<(), Error>;
+    /// Raises the leader epoch of every partition, to `at_least` or by one, in one step.
+    fn raise_leader_epochs(&self, at_least: i32) -> Result<(), Error>;
+    /// The highest mirror epoch that any topic ever had.
+    fn newest_mirror_epoch(&self) -> i32;
+    /// Reserves `count` unique producer ids.
+    fn reserve_producer_ids(&self, count: u32) -> Result<Range<i64>, Error>;
+}
+
+/// Metadata of a single broker, in its data directory.
+#[derive(Debug)]
+pub(crate) struct EmbeddedMetadata {
+    path: PathBuf,
+    cluster_id: String,
+    body: Mutex<Body>,
+    /// Fsyncs a directory. Tests replace it to inject failures.
+    sync_folder: fn(&Path) -> io::Result<()>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Body {
+    next_producer_id: i64,
+    #[serde(deserialize_with = "named")]
+    topics: BTreeMap<String, TopicRecord>,
+    deleting: Vec<Deleting>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    newest_mirror_epoch: i32,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde's signature")]
+const fn is_zero(number: &i32) -> bool {
+    *number == 0
+}
+
+impl Body {
+    /// Inserts or replaces a topic.
+    fn put(&mut self, name: &TopicName, record: &TopicRecord) {
+        let epoch = record
+            .mirror
+            .as_ref()
+            .map_or(0, |mirror| mirror.mirror_epoch);
+        self.newest_mirror_epoch = self.newest_mirror_epoch.max(epoch);
+        self.topics.insert(name.to_string(), record.clone());
+    }
+}
+
+impl EmbeddedMetadata {
+    /// Reads the metadata in `data_dir`, which the caller has locked, or creates it.
+    ///
+    /// # Errors
+    /// A file that cannot be read, is damaged, has another version or belongs to another node.
+    pub(crate) fn open(data_dir: &Path, node_id: i32) -> Result<Self, Error> {
+        let path = data_dir.join(FILE_NAME);
+        let properties = data_dir.join(PROPERTIES);
+        let there = |path: &Path| {
+            path.try_exists().map_err(|source| Error::File {
+                operation: "inspect",
+                path: path.to_owned(),
+                source,
+            })
+        };
+        if there(&path)? && !there(&properties)? {
+            return Err(Error::Damaged {
+                path: properties,
+                reason: format!(
+                    "it is missing although {FILE_NAME} exists, and recreating it would change the cluster id"
+                ),
+            });
+        }
+        let is_new = !there(&properties)?;
+        let cluster_id = open_properties(&properties, node_id)?;
+        if is_new {
+            info!(
+                %cluster_id, data_dir = %data_dir.display(),
+                "creating a new cluster: the data directory has none"
+            );
+        }
+        let body = match fs::read(&path) {
+            Ok(content) => parse(&content).map_err(|reason| Error::Damaged {
+                path: path.clone(),
+                reason,
+            })?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Body::default(),
+            Err(source) => {
+                return Err(Error::File {
+                    operation: "read",
+                    path,
+                    source,
+                });
+            }
+        };
+        Ok(Self {
+            path,
+            cluster_id,
+            body: Mutex::new(body),
+            sync_folder,
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Body> {
+        // A change is made on a copy and put in place whole, so a panic elsewhere leaves nothing half done.
+        self.body.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn change<T>(&self, edit: impl FnOnce(&mut Body) -> Result<T, Error>) -> Result<T, Error> {
+        let mut body = self.lock();
+        let mut changed = body.clone();
+        let result = edit(&mut changed)?;
+        let written = replace_file_with(&self.path, render(&changed).as_bytes(), self.sync_folder);
+        if let Err(failed) = written {
+            if failed.new_content {
+                self.take_back(&body);
+            }
+            return Err(self.not_written(failed.source));
+        }
+        *body = changed;
+        Ok(result)
+    }
+
+    /// Restores the file after a change that did not become durable, so that a restart does not apply it.
+    fn take_back(&self, body: &Body) {
+        if let Err(failed) =
+            replace_file_with(&self.path, render(body).as_bytes(), self.sync_folder)
+            && !failed.new_content
+        {
+            error!(
+                path = %self.path.display(), error = &failed.source as &dyn std::error::Error,
+                "a change that was reported as failed remains in the file and will take effect at the next start; \
+                 check the disk, then change any topic to rewrite the file"
+            );
+        }
+    }
+
+    fn not_written(&self, source: io::Error) -> Error {
+        Error::File {
+            operation: "write",
+            path: self.path.clone(),
+            source,
+        }
+    }
+}
+
+impl MetadataStore for EmbeddedMetadata {
+    fn cluster_id(&self) -> String {
+        self.cluster_id.clone()
+    }
+
+    fn topics(&self) -> BTreeMap<TopicName, TopicRecord> {
+        let body = self.lock();
+        let named = |(name, record): (&String, &TopicRecord)| {
+            Some((TopicName::new(name.as_str()).ok()?, record.clone()))
+        };
+        body.topics.iter().filter_map(named).collect()
+    }
+
+    fn deleting(&self) -> Vec<Deleting> {
+        self.lock().deleting.clone()
+    }
+
+    fn create_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error> {
+        self.change(|body| {
+            if body.topics.contains_key(name.as_str()) {
+                return Err(Error::TopicExists {
+                    topic: name.to_string(),
+                });
+            }
+            body.put(name, record);
+            Ok(())
+        })
+    }
+
+    fn update_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error> {
+        self.change(|body| {
+            if !body.topics.contains_key(name.as_str()) {
+                return Err(Error::NoSuchTopic {
+                    topic: name.to_string(),
+                });
+            }
+            body.put(name, record);
+            Ok(())
+        })
+    }
+
+    fn delete_topics(&self, names: &[TopicName]) -> Result<(), Error> {
+        self.change(|body| {
+            for name in names {
+                let topic = name.to_string();
+                let Some(TopicRecord {
+                    topic_id, mirror, ..
+                }) = body.topics.remove(&topic)
+                else {
+                    return Err(Error::NoSuchTopic { topic });
+                };
+                // Older files do not record the newest mirror epoch.
+                let epoch = mirror.map_or(0, |mirror| mirror.mirror_epoch);
+                body.newest_mirror_epoch = body.newest_mirror_epoch.max(epoch);
+                body.deleting.push(Deleting { topic, topic_id });
+            }
+            Ok(())
+        })
+    }
+
+    fn finish_delete(&self, topic_ids: &HashSet<Uuid>) -> Result<(), Error> {
+        self.change(|body| {
+            body.deleting
+                .retain(|deleting| !topic_ids.contains(&deleting.topic_id));
+            Ok(())
+        })
+    }
+
+    fn raise_leader_epochs(&self, at_least: i32) -> Result<(), Error> {
+        self.change(|body| {
+            for epoch in body
+                .topics
+                .values_mut()
+                .flat_map(|topic| &mut topic.leader_epochs)
+            {
+                *epoch = epoch.saturating_add(1).max(at_least);
+            }
+            Ok(())
+        })
+    }
+
+    fn newest_mirror_epoch(&self) -> i32 {
+        self.lock().newest_mirror_epoch
+    }
+
+    fn reserve_producer_ids(&self, count: u32) -> Result<Range<i64>, Error> {
+        self.change(|body| {
+            let start = body.next_producer_id;
+            body.next_producer_id = start.saturating_add(i64::from(count));
+            Ok(start..body.next_producer_id)
+        })
+    }
+}
+
+/// `{"format":…,"version":…,"checksum":"crc32c:…","body":{…}}`; the checksum is over the body as
+/// `serde_json` prints it without white space, so that re-indenting the file does no harm.
+fn render(body: &Body) -> String {
+    let text = serde_json::json!(body).to_string();
+    format!(
+        "{{\"format\":\"{FORMAT}\",\"version\":{VERSION},\"checksum\":\"{}\",\n\"body\":{text}}}\n",
+        checksum(text.as_bytes())
+    )
+}
+
+fn checksum(bytes: &[u8]) -> String {
+    format!("crc32c:{:08x}", crc32c::crc32c(bytes))
+}
+
+fn parse(content: &[u8]) -> Result<Body, String> {
+    let value: Value =
+        serde_json::from_slice(content).map_err(|error| format!("it is not JSON: {error}"))?;
+    let field = |name: &str| {
+        value
+            .get(name)
+            .ok_or_else(|| format!("`{name}` is missing"))
+    };
+    if field("format")?.as_str() != Some(FORMAT) {
+        return Err(format!("`format` is not {FORMAT}"));
+    }
+    let version = field("version")?;
+    if version.as_u64() != Some(VERSION) {
+        return Err(format!(
+            "unsupported version {version}: this build reads version {VERSION}"
+        ));
+    }
+    let body = field("body")?;
+    let expected = checksum(body.to_string().as_bytes());
+    let stored = field("checksum")?;
+    if stored.as_str() != Some(&expected) {
+        return Err(format!(
+            "checksum mismatch: stored {stored}, computed {expected}"
+        ));
+    }
+    Body::deserialize(body).map_err(|error| format!("its body is invalid: {error}"))
+}
+
+/// Deserializes topics one by one, so that an error can name the topic.
+fn named<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, TopicRecord>, D::Error> {
+    let topics = BTreeMap::<String, Value>::deserialize(deserializer)?;
+    let topics = topics.into_iter().map(|(name, record)| {
+        if TopicName::new(name.as_str()).is_err() {
+            return Err(D::Error::custom(format!(
+                "`{name}` is not a valid topic name"
+            )));
+        }
+        match TopicRecord::deserialize(record) {
+            Ok(record) => Ok((name, record)),
+            Err(error) => Err(D::Error::custom(format!("topic {name}: {error}"))),
+        }
+    });
+    topics.collect()
+}
+
+/// Reads `meta.properties`, or creates it with a new cluster id; returns the cluster id.
+fn open_properties(path: &Path, node_id: i32) -> Result<String, Error> {
+    let content = match fs::read_to_string(path) {
+        Ok(content) => content,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let cluster_id = TopicId(Uuid::new_v4()).to_string();
+            let text = render_properties(&cluster_id, node_id);
+            replace_file(path, text.as_bytes()).map_err(|failed| Error::File {
+                operation: "write",
+                path: path.to_owned(),
+                source: failed.source,
+            })?;
+            return Ok(cluster_id);
+        }
+        Err(source) => {
+            return Err(Error::File {
+                operation: "read",
+                path: path.to_owned(),
+                source,
+            });
+        }
+    };
+    let (cluster_id, stored) = parse_properties(&content).map_err(|reason| Error::Damaged {
+        path: path.to_owned(),
+        reason,
+    })?;
+    if stored != node_id {
+        return Err(Error::OtherNode {
+            path: path.to_owned(),
+            stored,
+            configured: node_id,
+        });
+    }
+    Ok(cluster_id)
+}
+
+fn render_properties(cluster_id: &str, node_id: i32) -> String {
+    let body = format!("version=1\ncluster.id={cluster_id}\nnode.id={node_id}\n");
+    let checksum = checksum(body.as_bytes());
+    format!("#logferry broker: whose directory this is\n{body}checksum={checksum}\n")
+}
+
+fn parse_properties(content: &str) -> Result<(String, i32), String> {
+    let value = |key: &str| {
+        let mut lines = content.lines().filter_map(|line| line.split_once('='));
+        lines
+            .find_map(|(name, value)| (name.trim() == key).then(|| value.trim()))
+            .ok_or_else(|| format!("`{key}` is missing"))
+    };
+    let version = value("version")?;
+    if version != "1" {
+        return Err(format!(
+            "unsupported version {version}: this build reads version 1"
+        ));
+    }
+    let cluster_id = value("cluster.id")?;
+    let node_id = value("node.id")?;
+    let node_id = node_id
+        .parse()
+        .map_err(|_| format!("node.id `{node_id}` is not a number"))?;
+    let expected = render_properties(cluster_id, node_id);
+    if expected.lines().next_back() != Some(&format!("checksum={}", value("checksum")?)) {
+        return Err("its checksum does not match its content".to_owned());
+    }
+    Ok((cluster_id.to_owned(), node_id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topic(name: &str) -> TopicName {
+        TopicName::new(name).unwrap()
+    }
+
+    fn record(partitions: usize) -> TopicRecord {
+        TopicRecord {
+            topic_id: Uuid::new_v4(),
+            leader_epochs: vec![0; partitions],
+            configs: Overrides::of([("retention.ms", Some("5"))]).unwrap(),
+            mirror: None,
+        }
+    }
+
+    #[test]
+    fn everything_survives_reopening() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = EmbeddedMetadata::open(folder.path(), 7).unwrap();
+        let (kept, gone) = (record(2), record(1));
+        store.create_topic(&topic("kept"), &kept).unwrap();
+        store.create_topic(&topic("gone"), &gone).unwrap();
+        store.delete_topics(&[topic("gone")]).unwrap();
+        store.raise_leader_epochs(0).unwrap();
+        store.raise_leader_epochs(7).unwrap();
+        assert_eq!(store.reserve_producer_ids(10).unwrap(), 0..10);
+
+        let again = EmbeddedMetadata::open(folder.path(), 7).unwrap();
+        assert_eq!(again.cluster_id(), store.cluster_id());
+        let expected = TopicRecord {
+            leader_epochs: vec![7, 7],
+            ..kept
+        };
+        assert_eq!(again.topics(), [(topic("kept"), expected)].into());
+        let deleting = Deleting {
+            topic: "gone".to_owned(),
+            topic_id: gone.topic_id,
+        };
+        assert_eq!(again.deleting(), [deleting]);
+        assert_eq!(again.reserve_producer_ids(5).unwrap(), 10..15);
+        again.finish_delete(&[gone.topic_id].into()).unwrap();
+        assert_eq!(
+            EmbeddedMetadata::open(folder.path(), 7).unwrap().deleting(),
+            []
+        );
+    }
+
+    #[test]
+    fn a_setting_that_is_not_understood_is_reported_by_name() {
+        for (key, value) in [("retention.ms", "soon"), ("of.a.later.version", "1")] {
+            let folder = tempfile::tempdir().unwrap();
+            let store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
+            store.create_topic(&topic("orders"), &record(1)).unwrap();
+            let path = folder.path().join(FILE_NAME);
+            let mut stored: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+            stored["body"]["topics"]["orders"]["configs"] = serde_json::json!({ key: value });
+            stored["checksum"] = checksum(stored["body"].to_string().as_bytes()).into();
+            fs::write(&path, stored.to_string()).unwrap();
+            let error = EmbeddedMetadata::open(folder.path(), 1).unwrap_err();
+            let text = error.to_string();
+            assert!(
+                text.contains("topic orders") && text.contains(key),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn changes_of_the_wrong_topic_are_refused_and_change_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
+        store.create_topic(&topic("a"), &record(1)).unwrap();
+        let before = fs::read(folder.path().join(FILE_NAME)).unwrap();
+        let exists = store.create_topic(&topic("a"), &record(1)).unwrap_err();
+        assert!(matches!(exists, Error::TopicExists { .. }), "{exists}");
+        let missing = store.update_topic(&topic("b"), &record(1)).unwrap_err();
+        assert!(matches!(missing, Error::NoSuchTopic { .. }), "{missing}");
+        let missing = store.delete_topics(&[topic("b")]).unwrap_err();
+        assert!(matches!(missing, Error::NoSuchTopic { .. }), "{missing}");
+        assert_eq!(fs::read(folder.path().join(FILE_NAME)).unwrap(), before);
+    }
+
+    #[test]
+    fn a_change_that_cannot_be_written_is_not_made() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
+        fs::create_dir(folder.path().join("topics.new")).unwrap();
+        let error = store.create_topic(&topic("a"), &record(1)).unwrap_err();
+        assert!(
+            matches!(
+                error,
+                Error::File {
+                    operation: "write",
+                    ..
+                }
+            ),
+            "{error}"
+        );
+        assert!(store.topics().is_empty());
+    }
+
+    #[test]
+    fn a_change_that_is_not_durable_is_absent_after_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
+        store.create_topic(&topic("kept"), &record(1)).unwrap();
+        store.sync_folder = |_| Err(io::Error::other("the disk fails"));
+        store.delete_topics(&[topic("kept")]).unwrap_err();
+        store.create_topic(&topic("new"), &record(1)).unwrap_err();
+        assert_eq!(store.topics().len(), 1);
+        let again = EmbeddedMetadata::open(folder.path(), 1).unwrap();
+        assert_eq!(again.topics(), store.topics());
+        assert_eq!(again.deleting(), []);
+    }
+
+    #[test]
+    fn a_lost_identity_is_not_recreated_beside_topics() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
+        store.create_topic(&topic("a"), &record(1)).unwrap();
+        fs::remove_file(folder.path().join(PROPERTIES)).unwrap();
+        let error = EmbeddedMetadata::open(folder.path(), 1).unwrap_err();
+        let text = error.to_string();
+        assert!(
+            text.contains(PROPERTIES) && text.contains("restore"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn damage_is_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(FILE_NAME);
+        let store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
+        store.create_topic(&topic("a"), &record(1)).unwrap();
+        let good = fs::read_to_string(&path).unwrap();
+        for (bad, reason) in [
+            (good.replace("retention.ms", "retention.MS"), "checksum"),
+            (good.replace("\"version\":1", "\"version\":2"), "version 2"),
+            (good.replace(FORMAT, "other"), "format"),
+            (good.chars().take(good.len() / 2).collect(), "not JSON"),
+            (String::new(), "not JSON"),
+        ] {
+            fs::write(&path, bad).unwrap();
+            let error = EmbeddedMetadata::open(folder.path(), 1)
+                .unwrap_err()
+                .to_string();
+            assert!(
+                error.contains(reason) && error.contains(FILE_NAME),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn another_nodes_directory_and_damaged_properties_are_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        EmbeddedMetadata::open(folder.path(), 1).unwrap();
+        let error = EmbeddedMetadata::open(folder.path(), 2).unwrap_err();
+        assert!(
+            matches!(
+                error,
+                Error::OtherNode {
+                    stored: 1,
+                    configured: 2,
+                    ..
+                }
+            ),
+            "{error}"
+        );
+        let path = folder.path().join(PROPERTIES);
+        let good = fs::read_to_string(&path).unwrap();
+        fs::write(&path, good.replace("cluster.id=", "cluster.id=x")).unwrap();
+        let error = EmbeddedMetadata::open(folder.path(), 1)
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains("checksum"), "{error}");
+    }
+
+    #[test]
+    fn version_one_still_opens() {
+        let folder = tempfile::tempdir().unwrap();
+        let golden = include_bytes!("../../tests/data/v1/topics.json");
+        fs::write(folder.path().join(FILE_NAME), golden).unwrap();
+        let properties = include_bytes!("../../tests/data/v1/meta.properties");
+        fs::write(folder.path().join(PROPERTIES), properties).unwrap();
+        let store = EmbeddedMetadata::open(folder.path(), 1).unwrap();
+        assert_eq!(store.cluster_id(), "AAAAAAAAAAAAAAAAAAAAAQ");
+        let topics = store.topics();
+        assert_eq!(topics["orders"].leader_epochs, [0, 2]);
+        assert_eq!(
+            topics["orders"].configs.get("cleanup.policy"),
+            Some("compact")
+        );
+        assert_eq!(store.deleting()[0].topic, "old");
+        assert_eq!(store.reserve_producer_ids(1).unwrap(), 3000..3001);
+    }
+}

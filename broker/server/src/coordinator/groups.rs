@@ -1,0 +1,643 @@
+//! The group coordinator: looks up groups, runs their timers and awaits their responses.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use broker_protocol::{
+    ByteString, ErrorCode,
+    messages::{
+        JoinGroupResponse, SyncGroupResponse, leave_group::MemberIdentity, list_groups::ListedGroup,
+    },
+};
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot},
+    time::{Instant, sleep_until},
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tracing::warn;
+
+use super::{
+    config::Config,
+    journal::{OffsetsTopic, Owed},
+    member::{Answer, own},
+    offsets::Offsets,
+    records::{Committed, Entry, StoredGroup},
+    relocation::read_and_relocate,
+    requests::{Caller, Join, Sync},
+    state::{At, Described, Group, State, refused_join, refused_sync},
+};
+use crate::{clock::Clock, cluster::topics::Topics, pool::Pool, seldom::warn_seldom};
+
+#[cfg(test)]
+mod tests;
+
+/// The coordinator of all groups.
+#[derive(Debug)]
+pub(crate) struct Coordinator {
+    config: Arc<crate::Config>,
+    clock: Arc<dyn Clock>,
+    pool: Pool,
+    tasks: TaskTracker,
+    topic: Arc<OffsetsTopic>,
+    loaded: AtomicBool,
+    /// Topics deleted while the groups were loading. The lock is held while loading finishes.
+    gone: Mutex<BTreeSet<String>>,
+    stop: CancellationToken,
+    groups: RwLock<HashMap<ByteString, Arc<Cell>>>,
+    /// The remaining budget of `groups.max_members_bytes`.
+    members_bytes: Arc<Semaphore>,
+}
+
+/// A group and its lock.
+#[derive(Debug)]
+struct Cell {
+    inner: Mutex<Inner>,
+    /// Notified when the next deadline may have moved earlier.
+    sooner: Notify,
+}
+
+#[derive(Debug)]
+struct Inner {
+    group: Group,
+    /// True while the group's timer is running.
+    timed: bool,
+    /// The flush that the group's last record requires.
+    owed: Option<Owed>,
+}
+
+impl Cell {
+    fn new(group: Group) -> Arc<Self> {
+        Arc::new(Self {
+            inner: Mutex::new(Inner {
+                group,
+                timed: false,
+                owed: None,
+            }),
+            sooner: Notify::new(),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        // A transition that panicked may have left members without a response; their timers resolve that.
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Coordinator {
+    pub(crate) fn new(
+        config: Arc<crate::Config>,
+        clock: Arc<dyn Clock>,
+        topics: Arc<Topics>,
+        pool: Pool,
+        tasks: TaskTracker,
+    ) -> Self {
+        let partitions = config.groups.offsets_partitions;
+        let topic = OffsetsTopic::new(topics, Arc::clone(&clock), partitions);
+        let members_bytes = config.groups.max_members_bytes.as_u64();
+        let members_bytes = usize::try_from(members_bytes).unwrap_or(usize::MAX);
+        let members_bytes = Semaphore::new(members_bytes.min(Semaphore::MAX_PERMITS));
+        Self {
+            config,
+            clock,
+            pool,
+            tasks,
+            topic: Arc::new(topic),
+            loaded: AtomicBool::new(false),
+            gone: Mutex::default(),
+            stop: CancellationToken::new(),
+            groups: RwLock::default(),
+            members_bytes: Arc::new(members_bytes),
+        }
+    }
+
+    fn config(&self) -> &Config {
+        &self.config.groups
+    }
+
+    /// Loads the persisted groups. Until then, requests get a retriable error.
+    pub(crate) async fn load(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        if self.pool.run(move || this.load_blocking()).await.is_err() {
+            warn!("internal error while loading groups; group requests are not served");
+        }
+    }
+
+    fn load_blocking(self: &Arc<Self>) {
+        let mut found: HashMap<ByteString, (Option<StoredGroup>, Offsets)> = HashMap::new();
+        read_and_relocate(&self.topic).for_each(|entry| match entry {
+            Entry::Group { group, stored } => found.entry(group).or_default().0 = stored,
+            Entry::Offset {
+                group,
+                topic,
+                partition,
+                committed,
+            } => {
+                let offsets = &mut found.entry(group).or_default().1;
+                match committed {
+                    Some(committed) => offsets.insert(topic, partition, committed),
+                    None => offsets.remove(&topic, partition),
+                }
+            }
+        });
+        let (now, wall_ms) = (Instant::now(), self.clock.now_ms());
+        // Topics that were deleted just before a shutdown or crash, and still have offsets.
+        let mut unknown = BTreeSet::new();
+        for (id, (stored, offsets)) in found {
+            let topics = offsets.topics().map(|(name, _)| name);
+            unknown.extend(topics.filter(|name| !self.topic.knows(name)).cloned());
+            let mut group = match stored {
+                Some(stored) => Group::restored(id.clone(), stored, now),
+                None => Group::new(id.clone(), wall_ms),
+            };
+            group.offsets = offsets;
+            if !group.is_vacant() {
+                let cell = Cell::new(group);
+                self.arm(&cell);
+                self.write_groups().insert(id, cell);
+            }
+        }
+        let gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
+        for topic in gone
+            .iter()
+            .map(String::as_str)
+            .chain(unknown.iter().map(|name| &**name))
+        {
+            self.forget_loaded(topic);
+        }
+        self.loaded.store(true, Ordering::Release);
+    }
+
+    /// Completes all pending requests and stops the timers, for shutdown.
+    pub(crate) fn stop(&self) {
+        self.stop.cancel();
+    }
+
+    fn read_groups(&self) -> std::sync::RwLockReadGuard<'_, HashMap<ByteString, Arc<Cell>>> {
+        self.groups.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write_groups(&self) -> std::sync::RwLockWriteGuard<'_, HashMap<ByteString, Arc<Cell>>> {
+        self.groups.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks that groups can be served.
+    ///
+    /// # Errors
+    /// The groups are still loading, or the broker is stopping.
+    pub(crate) fn check_ready(&self) -> Result<(), ErrorCode> {
+        if self.stop.is_cancelled() {
+            Err(ErrorCode::CoordinatorNotAvailable)
+        } else if self.loaded.load(Ordering::Acquire) {
+            Ok(())
+        } else {
+            Err(ErrorCode::CoordinatorLoadInProgress)
+        }
+    }
+
+    /// Checks that this group can be served.
+    ///
+    /// # Errors
+    /// See [`Self::check_ready`]. Also fails if the group's persisted state is unavailable.
+    pub(crate) fn check_served(&self, group: &str) -> Result<(), ErrorCode> {
+        self.check_ready()?;
+        self.topic.check(group)
+    }
+
+    /// Returns true once the persisted groups are loaded.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.loaded.load(Ordering::Acquire)
+    }
+
+    /// Returns the total numbers of groups and members.
+    pub(crate) fn count(&self) -> (usize, usize) {
+        let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();
+        let members = cells.iter().map(|cell| cell.lock().group.count_members());
+        (cells.len(), members.sum())
+    }
+
+    fn find(&self, id: &str) -> Option<Arc<Cell>> {
+        self.read_groups().get(id).cloned()
+    }
+
+    fn find_or_make(&self, id: &ByteString) -> Result<Arc<Cell>, ErrorCode> {
+        if let Some(cell) = self.find(id) {
+            return Ok(cell);
+        }
+        let mut groups = self.write_groups();
+        if let Some(cell) = groups.get(id) {
+            return Ok(Arc::clone(cell));
+        }
+        let limit = self.config().max_groups;
+        if groups.len() >= limit {
+            warn_seldom!(group = %id, limit, "group refused: groups.max_groups reached");
+            return Err(ErrorCode::PolicyViolation);
+        }
+        let id = own(id);
+        let cell = Cell::new(Group::new(id.clone(), self.clock.now_ms()));
+        groups.insert(id, Arc::clone(&cell));
+        Ok(cell)
+    }
+
+    /// Runs a transition under the group's lock.
+    fn change<T>(&self, cell: &Cell, transition: impl FnOnce(&mut Group, &At<'_>) -> T) -> T {
+        let mut inner = cell.lock();
+        let journal = self.topic.of_group(inner.group.id.clone());
+        let at = At {
+            now: Instant::now(),
+            wall_ms: self.clock.now_ms(),
+            config: self.config(),
+            journal: &journal,
+        };
+        let changed = transition(&mut inner.group, &at);
+        if let Some(owed) = journal.into_owed() {
+            inner.owed = Some(owed);
+        }
+        changed
+    }
+
+    /// Waits for the flush that a group's records require (by `flush.messages` or flushed visibility). Cancel
+    /// safe: a started flush runs to completion.
+    async fn settle(&self, cell: &Cell) -> Result<(), ErrorCode> {
+        let owed = cell.lock().owed.clone();
+        let Some(owed) = owed else { return Ok(()) };
+        let monotonic = self.clock.monotonic();
+        let flushed = owed
+            .partition
+            .flush_to(&self.pool, owed.end_offset, monotonic);
+        flushed.await.map_err(|error| {
+            let partition = owed.partition.id();
+            warn_seldom!(%partition, error = error.message(), "cannot flush group state");
+            ErrorCode::CoordinatorNotAvailable
+        })?;
+        let mut inner = cell.lock();
+        inner
+            .owed
+            .take_if(|later| later.end_offset == owed.end_offset);
+        Ok(())
+    }
+
+    /// Starts the group's timer if needed, and makes it recheck the deadlines.
+    fn arm(self: &Arc<Self>, cell: &Arc<Cell>) {
+        let mut inner = cell.lock();
+        if inner.group.next_deadline().is_none() {
+            return;
+        }
+        if inner.timed {
+            cell.sooner.notify_one();
+            return;
+        }
+        inner.timed = true;
+        drop(inner);
+        let (this, cell) = (Arc::clone(self), Arc::clone(cell));
+        self.tasks.spawn(async move { this.keep_time(&cell).await });
+    }
+
+    async fn keep_time(&self, cell: &Cell) {
+        loop {
+            let Some(deadline) = next_deadline_or_untimed(cell) else {
+                return;
+            };
+            tokio::select! {
+                () = self.stop.cancelled() => return,
+                () = cell.sooner.notified() => {}
+                () = sleep_until(deadline) => self.change(cell, Group::tick),
+            }
+        }
+    }
+
+    /// Creates the offsets topic if it is missing. Runs off the runtime's threads, before any group is
+    /// locked.
+    ///
+    /// # Errors
+    /// The topic cannot be created; clients retry.
+    pub(crate) async fn make_topic(&self) -> Result<(), ErrorCode> {
+        if self.topic.is_there() {
+            return Ok(());
+        }
+        let topic = Arc::clone(&self.topic);
+        let made = self.pool.run(move || topic.make()).await;
+        made.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+    }
+
+    /// Reserves `bytes` for a member's protocols.
+    ///
+    /// # Errors
+    /// The budget shared by all groups is exhausted.
+    pub(crate) fn hold(&self, bytes: usize) -> Result<Arc<OwnedSemaphorePermit>, ErrorCode> {
+        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let held = Arc::clone(&self.members_bytes).try_acquire_many_owned(permits);
+        held.map(Arc::new).map_err(|_| {
+            warn_seldom!("member refused: groups.max_members_bytes reached");
+            ErrorCode::GroupMaxSizeReached
+        })
+    }
+
+    /// Joins a group and waits for the generation to complete. If cancelled, the member stays until its
+    /// session times out.
+    pub(crate) async fn join(
+        self: &Arc<Self>,
+        group: &ByteString,
+        join: Join,
+    ) -> JoinGroupResponse {
+        let member_id = join.member_id.clone();
+        let refuse = |code| refused_join(code, member_id.clone());
+        // An invalid join must not create a group.
+        if self.check_served(group).is_ok() && self.find(group).is_none() {
+            if !member_id.is_empty() {
+                return refuse(ErrorCode::UnknownMemberId);
+            }
+            if join.protocol_type.is_empty() || join.profile.protocols.is_empty() {
+                return refuse(ErrorCode::InconsistentGroupProtocol);
+            }
+        }
+        let cell = match self.cell_to_change(group).await {
+            Ok(cell) => cell,
+            Err(code) => return refuse(code),
+        };
+        let ask = |group: &mut Group, answer, at: &At<'_>| group.join(join, answer, at);
+        self.answer(&cell, ask).await.unwrap_or_else(refuse)
+    }
+
+    /// Waits for a member's assignment. If cancelled, the member stays until its session times out.
+    pub(crate) async fn sync(self: &Arc<Self>, group: &str, sync: Sync) -> SyncGroupResponse {
+        let cell = match self.cell(group) {
+            Ok(cell) => cell,
+            Err(code) => return refused_sync(code),
+        };
+        let ask = |group: &mut Group, answer, at: &At<'_>| group.sync(sync, answer, at);
+        self.answer(&cell, ask).await.unwrap_or_else(refused_sync)
+    }
+
+    /// Submits a request whose response the group may defer.
+    async fn answer<T>(
+        self: &Arc<Self>,
+        cell: &Arc<Cell>,
+        ask: impl FnOnce(&mut Group, Answer<T>, &At<'_>),
+    ) -> Result<T, ErrorCode> {
+        let (answer, answered) = oneshot::channel();
+        self.change(cell, |group, at| ask(group, answer, at));
+        self.arm(cell);
+        let mut leaving = Leaving {
+            coordinator: self,
+            cell,
+            answered: false,
+        };
+        let response = tokio::select! {
+            biased;
+            response = answered => response.map_err(|_| ErrorCode::CoordinatorNotAvailable),
+            () = self.stop.cancelled() => Err(ErrorCode::CoordinatorNotAvailable),
+        };
+        leaving.answered = true;
+        self.settle(cell).await?;
+        response
+    }
+
+    /// Returns the group, creating it and the offsets topic if needed.
+    async fn cell_to_change(&self, group: &ByteString) -> Result<Arc<Cell>, ErrorCode> {
+        self.check_served(group)?;
+        self.make_topic().await?;
+        self.topic.settled(group).await;
+        self.find_or_make(group)
+    }
+
+    /// Returns an existing group.
+    fn cell(&self, group: &str) -> Result<Arc<Cell>, ErrorCode> {
+        self.check_served(group)?;
+        self.find(group).ok_or(ErrorCode::UnknownMemberId)
+    }
+
+    /// Handles a member's heartbeat.
+    ///
+    /// # Errors
+    /// See [`Group::heartbeat`].
+    pub(crate) fn heartbeat(&self, group: &str, caller: &Caller) -> Result<(), ErrorCode> {
+        let cell = self.cell(group)?;
+        self.change(&cell, |group, at| group.heartbeat(caller, at))
+    }
+
+    /// Removes members from a group and returns a code for each.
+    ///
+    /// # Errors
+    /// The group is unavailable or does not exist.
+    pub(crate) fn leave(
+        self: &Arc<Self>,
+        group: &str,
+        members: &[MemberIdentity],
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        let cell = self.cell(group)?;
+        let codes = self.change(&cell, |group, at| group.leave(members, at));
+        self.arm(&cell);
+        Ok(codes)
+    }
+
+    /// Commits offsets, all or none.
+    ///
+    /// # Errors
+    /// See [`Group::check_commit`]; or they could not be written.
+    pub(crate) async fn commit(
+        &self,
+        group: &ByteString,
+        caller: &Caller,
+        offsets: Vec<(ByteString, i32, Committed)>,
+    ) -> Result<(), ErrorCode> {
+        self.check_served(group)?;
+        if caller.generation >= 0 && self.find(group).is_none() {
+            return Err(ErrorCode::IllegalGeneration);
+        }
+        let cell = self.cell_to_change(group).await?;
+        self.change(&cell, |group, at| {
+            group.check_commit(caller, at)?;
+            group.commit(offsets, at)
+        })?;
+        self.settle(&cell).await
+    }
+
+    /// Inspects a group. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// The group is unavailable.
+    pub(crate) fn look<T>(
+        &self,
+        group: &str,
+        look: impl FnOnce(&Group) -> T,
+    ) -> Result<Option<T>, ErrorCode> {
+        self.check_served(group)?;
+        let cell = self.find(group);
+        Ok(cell.map(|cell| look(&cell.lock().group)))
+    }
+
+    /// State and members of a group; `None` if there is none.
+    ///
+    /// # Errors
+    /// The group is unavailable.
+    pub(crate) fn describe(&self, group: &str) -> Result<Option<Described>, ErrorCode> {
+        let described = self.look(group, Group::describe)?;
+        Ok(described.filter(|described| described.state != State::Dead.name()))
+    }
+
+    /// All groups.
+    ///
+    /// # Errors
+    /// The coordinator is unavailable.
+    pub(crate) fn list(&self) -> Result<Vec<ListedGroup>, ErrorCode> {
+        self.check_ready()?;
+        let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();
+        let listed = cells.iter().filter_map(|cell| cell.lock().group.listed());
+        Ok(listed.collect())
+    }
+
+    /// Deletes a group without members.
+    ///
+    /// # Errors
+    /// No such group, it has members, or it could not be written.
+    pub(crate) async fn delete(&self, group: &str) -> Result<(), ErrorCode> {
+        self.check_served(group)?;
+        let cell = self.find(group).ok_or(ErrorCode::GroupIdNotFound)?;
+        self.change(&cell, Group::delete)?;
+        self.drop_dead(group, &cell);
+        self.settle(&cell).await
+    }
+
+    /// Returns the topics whose offsets must not be deleted from the group.
+    ///
+    /// # Errors
+    /// The group does not exist, or none of its offsets may be deleted.
+    pub(crate) fn check_delete_offsets(
+        &self,
+        group: &str,
+    ) -> Result<BTreeSet<ByteString>, ErrorCode> {
+        let checked = self.look(group, Group::check_delete_offsets)?;
+        checked.unwrap_or(Err(ErrorCode::GroupIdNotFound))
+    }
+
+    /// Deletes offsets of a group.
+    ///
+    /// # Errors
+    /// No such group, or it could not be written.
+    pub(crate) async fn delete_offsets(
+        &self,
+        group: &str,
+        offsets: &[(ByteString, i32)],
+    ) -> Result<(), ErrorCode> {
+        self.check_served(group)?;
+        let cell = self.find(group).ok_or(ErrorCode::GroupIdNotFound)?;
+        self.change(&cell, |group, at| group.delete_offsets(offsets, at))?;
+        self.settle(&cell).await
+    }
+
+    /// Removes a deleted topic's offsets from all groups. Deferred while the groups are loading.
+    pub(crate) fn forget_topic(&self, topic: &str) {
+        let mut gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.is_loaded() {
+            drop(gone);
+            self.forget_loaded(topic);
+        } else {
+            gone.insert(topic.to_owned());
+        }
+    }
+
+    /// Returns true if some groups are not served because their state is unreadable.
+    pub(crate) fn are_damaged(&self) -> bool {
+        self.is_loaded() && self.topic.is_damaged()
+    }
+
+    /// Calls `delete` to remove the offsets topic, and deletes all groups. Meanwhile, requests get a
+    /// retriable error.
+    ///
+    /// # Errors
+    /// Any error from `delete`, in which case the groups remain.
+    pub(crate) fn reset_all<E>(&self, delete: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        // Blocks `forget_topic` until this is done.
+        let _gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
+        self.loaded.store(false, Ordering::Release);
+        let deleted = delete();
+        if deleted.is_ok() {
+            let groups = std::mem::take(&mut *self.write_groups());
+            for cell in groups.values() {
+                cell.lock().group.disband();
+            }
+            warn!(groups = groups.len(), "all groups were deleted");
+        }
+        self.loaded.store(true, Ordering::Release);
+        deleted
+    }
+
+    fn forget_loaded(&self, topic: &str) {
+        self.for_each(
+            "cannot remove the offsets of a deleted topic",
+            |group, at| group.forget_topic(topic, at),
+        );
+    }
+
+    /// Removes expired offsets and vacant groups. `steady_ms` comes from the clock that does not jump.
+    pub(crate) fn expire(&self, steady_ms: i64) {
+        if self.check_ready().is_err() {
+            return;
+        }
+        self.for_each("cannot remove expired offsets", |group, at| {
+            let steady = At {
+                wall_ms: steady_ms,
+                ..*at
+            };
+            group.expire_offsets(&steady)?;
+            group.bury_if_vacant(at).map(|_| ())
+        });
+    }
+
+    fn for_each(
+        &self,
+        failure: &'static str,
+        change: impl Fn(&mut Group, &At<'_>) -> Result<(), ErrorCode>,
+    ) {
+        let groups = self.read_groups();
+        let cells: Vec<_> = groups
+            .iter()
+            .map(|(id, cell)| (id.clone(), Arc::clone(cell)))
+            .collect();
+        drop(groups);
+        for (id, cell) in cells {
+            if let Err(code) = self.change(&cell, &change) {
+                warn!(group = %id, ?code, "{failure}");
+            }
+            self.drop_dead(&id, &cell);
+        }
+    }
+
+    fn drop_dead(&self, id: &str, cell: &Arc<Cell>) {
+        if cell.lock().group.state() == State::Dead {
+            let mut groups = self.write_groups();
+            if groups.get(id).is_some_and(|now| Arc::ptr_eq(now, cell)) {
+                groups.remove(id);
+            }
+        }
+    }
+}
+
+/// The group's next deadline; without one its timer ends.
+fn next_deadline_or_untimed(cell: &Cell) -> Option<Instant> {
+    let mut inner = cell.lock();
+    let deadline = inner.group.next_deadline();
+    inner.timed = deadline.is_some();
+    deadline
+}
+
+/// A guard for a pending request. Dropping it before the response means that the client disconnected.
+struct Leaving<'a> {
+    coordinator: &'a Arc<Coordinator>,
+    cell: &'a Arc<Cell>,
+    answered: bool,
+}
+
+impl Drop for Leaving<'_> {
+    fn drop(&mut self) {
+        if !self.answered {
+            self.coordinator.change(self.cell, Group::abandon);
+            self.coordinator.arm(self.cell);
+        }
+    }
+}

@@ -1,0 +1,473 @@
+//! One connection: requests in, responses out, in order.
+//!
+//! Requests are handled in arrival order, as in Apache Kafka, so clients can pipeline them. A malformed frame
+//! closes only its own connection.
+//!
+//! Pipelined requests share one read and one write. Buffered produce requests are handled together, and short
+//! responses collect in the outbox as long as further buffered requests complete without waiting.
+//!
+//! ```text
+//!  TLS handshake ─► SASL ─┐
+//!                         ▼
+//!  socket ─► Inbox ─► requests ─► handlers::dispatch_all ─► outbox ─► socket
+//! ```
+//!
+//! The TLS handshake and SASL authentication must finish within `authentication_timeout` of the accept. Until
+//! then, only small requests are allowed.
+
+use std::{io, net::SocketAddr, pin::pin, sync::Arc, task::Poll, time::Duration};
+
+use broker_log::LogSlice;
+use broker_protocol::frame;
+use bytes::{Buf, Bytes, BytesMut};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, timeout, timeout_at},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, error};
+
+use self::inbox::Inbox;
+use crate::{
+    shared::Shared,
+    wire::{
+        admission::Ticket,
+        handlers::{self, Answers, Context, Reply},
+        security::{Principal, Refusal, Session, config::ListenerConfig, subject},
+        stream::Stream,
+    },
+};
+
+mod inbox;
+
+pub(crate) use self::inbox::RequestMemory;
+
+/// Timeout for the TLS shutdown.
+const GOODBYE: Duration = Duration::from_secs(1);
+
+/// File bytes sent per call, so that other connections are served in between.
+const SENT_AT_ONCE: usize = 1024 * 1024;
+
+/// Maximum number of requests handled together.
+const TOGETHER: usize = 64;
+
+/// Outbox capacity; a longer response is written directly.
+const OUTBOX: usize = 16 * 1024;
+
+/// The reason that the broker closed a connection.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Closed {
+    /// The frame length is invalid.
+    #[error(transparent)]
+    BadLength(#[from] frame::Error),
+    /// The client neither sent a request nor read a response for too long.
+    #[error("idle for too long")]
+    Idle,
+    /// A request stalled midway.
+    #[error("the request did not arrive in time")]
+    Stalled,
+    /// The client closed the connection in the middle of a frame, or while its response was awaited.
+    #[error("the client disconnected")]
+    ClientLeft,
+    /// The TLS handshake failed.
+    #[error("the TLS handshake failed: {0}")]
+    Handshake(io::Error),
+    /// A TLS handshake arrived on a listener without TLS.
+    #[error("the client uses TLS, but this listener does not")]
+    UnexpectedTls,
+    /// The TLS handshake or authentication timed out.
+    #[error("authentication timed out")]
+    Unauthenticated,
+    /// The client could not authenticate.
+    #[error("not authenticated: {0}")]
+    NotAuthenticated(Refusal),
+    /// The user was removed.
+    #[error("the user was removed")]
+    UserRemoved,
+    /// The request was refused without a response.
+    #[error(transparent)]
+    Refused(#[from] handlers::Refused),
+    /// The network failed.
+    #[error("the connection failed")]
+    Io(#[from] io::Error),
+}
+
+impl Closed {
+    /// Returns the cause of an authentication failure, with the client's identity if known.
+    fn refusal(&self) -> Refusal {
+        if let Self::NotAuthenticated(refusal) = self {
+            return refusal.clone();
+        }
+        Refusal::new(self.to_string())
+    }
+
+    /// Returns true for handshake and authentication failures.
+    const fn is_rejection(&self) -> bool {
+        matches!(
+            self,
+            Self::Handshake(_)
+                | Self::UnexpectedTls
+                | Self::Unauthenticated
+                | Self::NotAuthenticated(_)
+                | Self::Refused(handlers::Refused::Unauthenticated { .. })
+        )
+    }
+}
+
+/// A newly accepted connection.
+#[derive(Debug)]
+pub(crate) struct Accepted {
+    /// Its socket.
+    pub(crate) socket: TcpStream,
+    /// The client's address.
+    pub(crate) peer: SocketAddr,
+    /// The listener that accepted it.
+    pub(crate) listener: Arc<ListenerConfig>,
+    /// Its slot within `max_connections`.
+    pub(crate) ticket: Ticket,
+}
+
+/// Serves one connection until the client disconnects, `stop` is cancelled or an error occurs.
+pub(crate) async fn run(
+    shared: Arc<Shared>,
+    accepted: Accepted,
+    stop: CancellationToken,
+) -> Result<(), Closed> {
+    let (peer, listener) = (accepted.peer, Arc::clone(&accepted.listener));
+    let _panic_log = PanicLog(peer);
+    let ended = serve(Arc::clone(&shared), accepted, stop).await;
+    if let Err(reason) = &ended
+        && reason.is_rejection()
+    {
+        let security = &shared.security;
+        security.note_failure(peer, &listener.name, &reason.refusal());
+        shared.metrics.unauthenticated.inc();
+    }
+    ended
+}
+
+async fn serve(
+    shared: Arc<Shared>,
+    accepted: Accepted,
+    stop: CancellationToken,
+) -> Result<(), Closed> {
+    let deadline = Instant::now() + shared.config.authentication_timeout;
+    let Accepted {
+        socket,
+        peer,
+        listener,
+        ticket,
+    } = accepted;
+    socket.set_nodelay(true)?;
+    let local = socket.local_addr()?;
+    debug!(%peer, listener = %listener.name, "connection accepted");
+    let secured = tokio::select! {
+        () = stop.cancelled() => return Ok(()),
+        secured = timeout_at(deadline, secure(&shared, socket, &listener)) => secured,
+    };
+    let (stream, principal) = secured.map_err(|_| Closed::Unauthenticated)??;
+    let inbox = Inbox::new(&shared, &stop);
+    let mut connection = Connection {
+        origin: Origin {
+            shared,
+            listener,
+            principal,
+            local,
+            peer,
+            stop,
+        },
+        stream,
+        inbox,
+        outbox: BytesMut::new(),
+    };
+    let ended = connection.serve(deadline, &ticket).await;
+    // Best effort: the client may have disconnected.
+    let _said = timeout(GOODBYE, connection.stream.shutdown()).await;
+    ended
+}
+
+/// Performs the TLS handshake if the listener has TLS, and identifies the client by its certificate.
+async fn secure(
+    shared: &Shared,
+    socket: TcpStream,
+    listener: &ListenerConfig,
+) -> Result<(Stream, Principal), Closed> {
+    let tls = shared.security.tls();
+    let Some(tls) = tls.filter(|_| listener.protocol.has_tls()) else {
+        return Ok((Stream::Plain(socket), Principal::anonymous()));
+    };
+    let accepted = tls.acceptor(listener.protocol).accept(socket).await;
+    let stream = accepted.map_err(Closed::Handshake)?;
+    let certificate = stream.get_ref().1.peer_certificates();
+    let principal = match certificate.and_then(<[_]>::first) {
+        None => Principal::anonymous(),
+        Some(certificate) => {
+            let unnamed = || Closed::NotAuthenticated("a certificate without a subject".into());
+            Principal::user(&subject(certificate).ok_or_else(unnamed)?)
+        }
+    };
+    Ok((Stream::Tls(Box::new(stream)), principal))
+}
+
+/// The origin of a connection's requests, for the handlers.
+struct Origin {
+    shared: Arc<Shared>,
+    listener: Arc<ListenerConfig>,
+    principal: Principal,
+    local: SocketAddr,
+    peer: SocketAddr,
+    stop: CancellationToken,
+}
+
+impl Origin {
+    fn context(&self) -> Context<'_> {
+        Context {
+            broker: &self.shared,
+            stop: &self.stop,
+            listener: &self.listener,
+            principal: &self.principal,
+            local: self.local,
+            peer: self.peer,
+        }
+    }
+}
+
+struct Connection {
+    origin: Origin,
+    stream: Stream,
+    /// Requests not yet handled.
+    inbox: Inbox,
+    /// Responses not yet written.
+    outbox: BytesMut,
+}
+
+impl Connection {
+    /// Authenticates the client, then serves it until it disconnects or the broker stops.
+    async fn serve(&mut self, deadline: Instant, ticket: &Ticket) -> Result<(), Closed> {
+        if !self.origin.listener.protocol.has_sasl() {
+            return self.answer_all(Some(ticket)).await;
+        }
+        let known = timeout_at(deadline, self.authenticate(ticket)).await;
+        let Some(principal) = known.map_err(|_| Closed::Unauthenticated)?? else {
+            return Ok(());
+        };
+        debug!(peer = %self.origin.peer, %principal, "client authenticated");
+        let users = self.origin.shared.security.users();
+        let removal = users.and_then(|users| users.removal_of(principal.name()));
+        let removal = removal.ok_or(Closed::UserRemoved)?;
+        self.origin.principal = principal;
+        tokio::select! {
+            biased;
+            () = removal.cancelled() => Err(Closed::UserRemoved),
+            ended = self.answer_all(None) => ended,
+        }
+    }
+
+    /// Serves an admitted client. Its first request confirms the ticket if authentication has not.
+    async fn answer_all(&mut self, mut unconfirmed: Option<&Ticket>) -> Result<(), Closed> {
+        self.inbox.trust();
+        loop {
+            if !self.inbox.has_request() {
+                self.send().await?;
+            }
+            let Some(request) = self.inbox.next(&mut self.stream).await? else {
+                return self.send().await;
+            };
+            if let Some(ticket) = unconfirmed.take() {
+                ticket.confirm();
+            }
+            let requests = self.together(request);
+            let Answers { reply, refused } = self.answer(requests).await?;
+            match reply {
+                None => {}
+                Some(reply) if self.may_wait(&reply) => {
+                    if self.outbox.is_empty() {
+                        self.outbox = reply.frame;
+                    } else {
+                        self.outbox.extend_from_slice(&reply.frame);
+                    }
+                }
+                Some(reply) => {
+                    self.send().await?;
+                    self.write(reply).await?;
+                }
+            }
+            if let Some(refused) = refused {
+                self.send().await?;
+                return Err(refused.into());
+            }
+        }
+    }
+
+    /// Returns true if a response can wait in the outbox: it is short and has nothing attached.
+    fn may_wait(&self, reply: &Reply) -> bool {
+        reply.files.is_empty() && self.outbox.len() + reply.len() <= OUTBOX
+    }
+
+    /// Returns the request and the buffered requests after it that can be handled with it.
+    fn together(&mut self, request: Bytes) -> Vec<Bytes> {
+        let is_produce = handlers::is_produce(&request);
+        let mut requests = vec![request];
+        while is_produce
+            && requests.len() < TOGETHER
+            && let Some(request) = self.inbox.ready_if(handlers::is_produce)
+        {
+            requests.push(request);
+        }
+        requests
+    }
+
+    /// Writes the pending responses.
+    async fn send(&mut self) -> Result<(), Closed> {
+        let patience = self.origin.shared.config.idle_timeout;
+        write_all(&mut self.stream, &mut self.outbox, patience).await
+    }
+
+    /// Authenticates the client. Returns `None` if it disconnects or the broker stops.
+    async fn authenticate(&mut self, ticket: &Ticket) -> Result<Option<Principal>, Closed> {
+        let mut session = Session::Start;
+        while let Some(frame) = self.inbox.next(&mut self.stream).await? {
+            let reply = handlers::authenticate(&self.origin.context(), &mut session, frame)?;
+            match session {
+                Session::Done(principal) => {
+                    ticket.confirm();
+                    self.write(reply).await?;
+                    return Ok(Some(principal));
+                }
+                Session::Failed(reason) => {
+                    let sasl = self.origin.shared.config.sasl.as_ref();
+                    tokio::time::sleep(sasl.map_or(Duration::ZERO, |sasl| sasl.failure_delay))
+                        .await;
+                    self.write(reply).await?;
+                    return Err(Closed::NotAuthenticated(reason));
+                }
+                Session::Start | Session::Chosen(_) | Session::Challenged { .. } => {
+                    self.write(reply).await?;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Handles requests, first sending pending responses if they have to wait. A disconnect releases the
+    /// request's resources, but produced records are still appended, because the client may have used acks=0.
+    async fn answer(&mut self, requests: Vec<Bytes>) -> Result<Answers, Closed> {
+        let Self {
+            origin,
+            stream,
+            inbox,
+            outbox,
+        } = self;
+        let context = origin.context();
+        let produces = requests
+            .first()
+            .is_some_and(|request| handlers::is_produce(request));
+        let mut dispatch = pin!(handlers::dispatch_all(&context, requests));
+        if let Poll::Ready(answers) = futures::poll!(dispatch.as_mut()) {
+            return Ok(answers);
+        }
+        let answers_before = write_all(stream, outbox, origin.shared.config.idle_timeout);
+        if produces {
+            let (written, answers) = futures::join!(answers_before, dispatch);
+            return written.map(|()| answers);
+        }
+        answers_before.await?;
+        tokio::select! {
+            biased;
+            answers = dispatch => Ok(answers),
+            () = stream.client_left(inbox.unread()) => Err(Closed::ClientLeft),
+        }
+    }
+
+    async fn write(&mut self, reply: Reply) -> Result<(), Closed> {
+        let Reply {
+            mut frame,
+            files,
+            permits,
+            ..
+        } = reply;
+        let patience = self.origin.shared.config.idle_timeout;
+        let mut written = 0;
+        for (position, slice) in files {
+            let mut before = frame.split_to(position.saturating_sub(written));
+            written = position;
+            while before.has_remaining() {
+                let sending = self.stream.write_before_file(&mut before);
+                if at_once_or_within(patience, sending).await? == 0 {
+                    return Err(Closed::ClientLeft);
+                }
+            }
+            send_file(&mut self.stream, &slice, patience).await?;
+        }
+        write_all(&mut self.stream, &mut frame, patience).await?;
+        drop(permits);
+        Ok(())
+    }
+}
+
+/// Writes all of `bytes`, failing if there is no progress within `patience`.
+async fn write_all(
+    stream: &mut Stream,
+    bytes: &mut BytesMut,
+    patience: Duration,
+) -> Result<(), Closed> {
+    if bytes.is_empty() {
+        return Ok(());
+    }
+    while bytes.has_remaining() {
+        let sending = async {
+            let written = stream.write_buf(bytes).await?;
+            stream.flush().await?;
+            Ok::<_, io::Error>(written)
+        };
+        if at_once_or_within(patience, sending).await? == 0 {
+            return Err(Closed::ClientLeft);
+        }
+    }
+    Ok(())
+}
+
+/// Awaits `sending` with a timeout of `patience`. Creates a timer only if it has to wait.
+async fn at_once_or_within<T>(
+    patience: Duration,
+    sending: impl Future<Output = io::Result<T>>,
+) -> Result<T, Closed> {
+    let mut sending = pin!(sending);
+    if let Poll::Ready(sent) = futures::poll!(sending.as_mut()) {
+        return Ok(sent?);
+    }
+    let sent = timeout(patience, sending).await;
+    Ok(sent.map_err(|_| Closed::Idle)??)
+}
+
+/// Sends a slice of a log, failing if there is no progress within `patience`.
+async fn send_file(
+    stream: &mut Stream,
+    slice: &LogSlice,
+    patience: Duration,
+) -> Result<(), Closed> {
+    let Some(file) = slice.file() else {
+        return Ok(());
+    };
+    let mut done = 0;
+    while done < slice.len() {
+        let (position, len) = (slice.position() + done as u64, slice.len() - done);
+        let sending = stream.send_file(file, position, len.min(SENT_AT_ONCE));
+        match at_once_or_within(patience, sending).await? {
+            0 => return Err(Closed::Io(io::ErrorKind::UnexpectedEof.into())),
+            sent => done += sent,
+        }
+    }
+    Ok(())
+}
+
+/// Logs a connection's panic, which the runtime confines to its task.
+struct PanicLog(SocketAddr);
+
+impl Drop for PanicLog {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            error!(peer = %self.0, "internal error while handling a request; closing the connection");
+        }
+    }
+}

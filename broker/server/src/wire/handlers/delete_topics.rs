@@ -1,0 +1,135 @@
+//! `DeleteTopics` 1–6: by name, or by id from version 6. The deletion is durable before the response.
+
+use std::{collections::HashSet, sync::Arc};
+
+use broker_protocol::{
+    ByteString, ErrorCode,
+    causes::in_full,
+    messages::{
+        DeleteTopicsRequest, DeleteTopicsResponse,
+        delete_topics::{DeletableTopicResult, DeleteTopicState},
+    },
+};
+use uuid::Uuid;
+
+use super::{Context, alter_configs::Refusal};
+use crate::{
+    cluster::topics::{ChangeError, Topic},
+    pool::Failed,
+    shared::Shared,
+};
+
+/// First version that has topics as pairs of name and id.
+const BY_ID: i16 = 6;
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    version: i16,
+    request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
+    let topics = if version >= BY_ID {
+        request.topics
+    } else {
+        let named = |name: ByteString| DeleteTopicState {
+            name: Some(name),
+            topic_id: Uuid::nil(),
+        };
+        request.topic_names.into_iter().map(named).collect()
+    };
+    let mut responses = Vec::with_capacity(topics.len());
+    let mut doomed = HashSet::new();
+    let found: Vec<_> = topics
+        .iter()
+        .map(|topic| find(context, topic, &mut doomed))
+        .collect();
+    let together = change(context, move |broker| {
+        for name in broker.topics.delete_all(&doomed)? {
+            broker.groups.forget_topic(name.as_str());
+        }
+        Ok(())
+    })
+    .await;
+    for (topic, found) in topics.into_iter().zip(found) {
+        let deleted = match found {
+            Ok(found) if found.is_internal() => delete_own(context, &found).await.map(|()| found),
+            Ok(found) => together.clone().map(|()| found),
+            Err(refusal) => Err(refusal),
+        };
+        let answer = DeletableTopicResult {
+            name: topic.name,
+            topic_id: topic.topic_id,
+            error_message: None,
+            ..DeletableTopicResult::default()
+        };
+        responses.push(match deleted {
+            Ok(deleted) => DeletableTopicResult {
+                name: Some(deleted.name.clone().into()),
+                topic_id: deleted.topic_id,
+                ..answer
+            },
+            Err((code, message)) => DeletableTopicResult {
+                error_code: code.code(),
+                error_message: Some(message.into()),
+                ..answer
+            },
+        });
+    }
+    DeleteTopicsResponse {
+        responses,
+        ..DeleteTopicsResponse::default()
+    }
+}
+
+/// Looks a topic up and adds it to `doomed`, unless it is internal.
+fn find(
+    context: &Context<'_>,
+    wanted: &DeleteTopicState,
+    doomed: &mut HashSet<Uuid>,
+) -> Result<Arc<Topic>, Refusal> {
+    let topics = &context.broker.topics;
+    let found = match (&wanted.name, wanted.topic_id) {
+        (Some(_), id) if !id.is_nil() => {
+            let message = "specify either the topic name or the topic id, not both".to_owned();
+            return Err((ErrorCode::InvalidRequest, message));
+        }
+        (Some(name), _) => topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition),
+        (None, id) => topics.by_id(id).ok_or(ErrorCode::UnknownTopicId),
+    };
+    let topic = found.map_err(|code| (code, "no such topic".to_owned()))?;
+    if !topic.is_internal() && !doomed.insert(topic.topic_id) {
+        return Err((
+            ErrorCode::UnknownTopicOrPartition,
+            "this request has already deleted the topic".to_owned(),
+        ));
+    }
+    Ok(topic)
+}
+
+async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal> {
+    if !context.broker.groups.are_damaged() {
+        let message = "an internal topic can be deleted only if it is damaged".to_owned();
+        return Err((ErrorCode::InvalidRequest, message));
+    }
+    let name = topic.name.clone();
+    change(context, move |broker| {
+        broker
+            .groups
+            .reset_all(|| broker.topics.delete(name.as_str()))
+    })
+    .await
+}
+
+async fn change(
+    context: &Context<'_>,
+    work: impl FnOnce(&Shared) -> Result<(), ChangeError> + Send + 'static,
+) -> Result<(), Refusal> {
+    let broker = Arc::clone(context.broker);
+    match context.broker.pool.run(move || work(&broker)).await {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(error)) => Err((error.error_code(), in_full(&error))),
+        Err(Failed) => {
+            let message = "the change failed with an internal broker error".to_owned();
+            Err((ErrorCode::KafkaStorageError, message))
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Request handlers, one file per API. This module lists the supported versions, `dispatch` routes frames to
+//! handlers, and `reply` encodes responses.
+//!
+//! A handler turns a decoded request into a response, including per-topic and per-partition error codes. A
+//! malformed request or an unsupported API or version closes the connection, as in Apache Kafka; clients
+//! learn the supported versions from `ApiVersions`.
+
+use std::{collections::HashSet, hash::Hash, net::SocketAddr, sync::Arc};
+
+use broker_protocol::messages::ApiKey;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    config,
+    mirrored::Applicant,
+    shared::Shared,
+    wire::security::{Principal, config::ListenerConfig},
+};
+
+mod absent_features;
+mod alter_configs;
+mod alter_partition_reassignments;
+mod api_versions;
+mod create_partitions;
+mod create_topics;
+mod delete_groups;
+mod delete_records;
+mod delete_topics;
+mod describe_cluster;
+mod describe_configs;
+mod describe_groups;
+mod describe_log_dirs;
+mod describe_producers;
+mod describe_topic_partitions;
+mod dispatch;
+mod elect_leaders;
+mod fetch;
+mod find_coordinator;
+mod heartbeat;
+mod incremental_alter_configs;
+mod init_producer_id;
+mod join_group;
+mod leave_group;
+mod list_groups;
+mod list_offsets;
+mod list_partition_reassignments;
+mod metadata;
+mod mirror_append;
+mod mirror_begin;
+mod mirror_move_start;
+mod offset_commit;
+mod offset_delete;
+mod offset_fetch;
+mod offset_for_leader_epoch;
+mod produce;
+mod reply;
+mod sasl_authenticate;
+mod sasl_handshake;
+mod sync_group;
+
+pub(crate) use dispatch::{Answers, authenticate, dispatch_all, has_records, is_produce};
+pub(crate) use reply::{Refused, Reply};
+
+/// One row of the table of served versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Served {
+    /// The API.
+    pub(crate) api: ApiKey,
+    /// Lowest supported version.
+    pub(crate) min: i16,
+    /// Highest supported version.
+    pub(crate) max: i16,
+}
+
+const fn served(api: ApiKey, min: i16, max: i16) -> Served {
+    Served { api, min, max }
+}
+
+/// The APIs that `ApiVersions` advertises and [`dispatch`] handles. logferry's own APIs are advertised only
+/// to its own client. Produce below version 3 returns an error, but is advertised because clients choose
+/// codecs by the minimum version.
+pub(crate) const SERVED: &[Served] = &[
+    served(ApiKey::Produce, 0, produce::MAX_VERSION),
+    served(ApiKey::Fetch, 4, 18),
+    served(ApiKey::ListOffsets, 1, 10),
+    served(ApiKey::Metadata, 0, 13),
+    served(ApiKey::OffsetCommit, 2, 9),
+    served(ApiKey::OffsetFetch, 1, 9),
+    served(ApiKey::FindCoordinator, 0, 4),
+    served(ApiKey::JoinGroup, 0, 9),
+    served(ApiKey::Heartbeat, 0, 4),
+    served(ApiKey::LeaveGroup, 0, 5),
+    served(ApiKey::SyncGroup, 0, 5),
+    served(ApiKey::DescribeGroups, 0, 6),
+    served(ApiKey::ListGroups, 0, 5),
+    served(ApiKey::SaslHandshake, 0, 1),
+    served(ApiKey::ApiVersions, 0, 4),
+    served(ApiKey::CreateTopics, 2, 7),
+    served(ApiKey::DeleteTopics, 1, 6),
+    served(ApiKey::DeleteRecords, 0, 2),
+    served(ApiKey::InitProducerId, 0, 4),
+    served(ApiKey::OffsetForLeaderEpoch, 2, 4),
+    served(ApiKey::DescribeAcls, 1, 3),
+    served(ApiKey::CreateAcls, 1, 3),
+    served(ApiKey::DeleteAcls, 1, 3),
+    served(ApiKey::DescribeConfigs, 1, 4),
+    served(ApiKey::AlterConfigs, 0, 2),
+    served(ApiKey::DescribeLogDirs, 1, 4),
+    served(ApiKey::SaslAuthenticate, 0, 2),
+    served(ApiKey::CreatePartitions, 0, 3),
+    served(ApiKey::DeleteGroups, 0, 2),
+    served(ApiKey::ElectLeaders, 0, 2),
+    served(ApiKey::IncrementalAlterConfigs, 0, 1),
+    served(ApiKey::AlterPartitionReassignments, 0, 1),
+    served(ApiKey::ListPartitionReassignments, 0, 0),
+    served(ApiKey::OffsetDelete, 0, 0),
+    served(ApiKey::DescribeClientQuotas, 0, 1),
+    served(ApiKey::AlterClientQuotas, 0, 1),
+    served(ApiKey::DescribeUserScramCredentials, 0, 0),
+    served(ApiKey::AlterUserScramCredentials, 0, 0),
+    served(ApiKey::DescribeCluster, 0, 2),
+    served(ApiKey::DescribeProducers, 0, 0),
+    served(ApiKey::DescribeTopicPartitions, 0, 0),
+    served(ApiKey::MirrorBegin, 0, 0),
+    served(ApiKey::MirrorAppend, 0, 0),
+    served(ApiKey::MirrorMoveStart, 0, 0),
+];
+
+/// A request's origin and the resources available to it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Context<'a> {
+    /// The shared broker state.
+    pub(crate) broker: &'a Arc<Shared>,
+    /// Cancelled at shutdown; waiting handlers then respond immediately.
+    pub(crate) stop: &'a CancellationToken,
+    /// The listener that the client connected to.
+    pub(crate) listener: &'a ListenerConfig,
+    /// The client's identity.
+    pub(crate) principal: &'a Principal,
+    /// The address of this broker that the client reached.
+    pub(crate) local: SocketAddr,
+    /// The client's address.
+    pub(crate) peer: SocketAddr,
+}
+
+impl Context<'_> {
+    /// Returns the client's identity for mirror permission checks.
+    fn applicant(&self) -> Applicant<'_> {
+        Applicant {
+            principal: self.principal,
+            listener: &self.listener.name,
+            address: self.peer.ip(),
+        }
+    }
+
+    /// Returns the advertised host and port of the client's listener.
+    fn advertised(&self) -> (String, i32) {
+        let configured = self
+            .listener
+            .advertised
+            .as_deref()
+            .and_then(config::host_and_port);
+        configured.map_or_else(
+            || {
+                (
+                    self.local.ip().to_canonical().to_string(),
+                    i32::from(self.local.port()),
+                )
+            },
+            |(host, port)| (host.to_owned(), i32::from(port)),
+        )
+    }
+}
+
+/// Deduplicates a request's items, so a small request cannot produce an arbitrarily large response. Apache
+/// Kafka mostly responds once per occurrence.
+fn once_each<T, K: Eq + Hash>(mut named: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
+    let mut seen = HashSet::new();
+    named.retain(|one| seen.insert(key(one)));
+    named
+}
+
+/// Builds Kafka's bit mask of authorized ACL operations.
+fn operations(allowed: &[u32]) -> i32 {
+    allowed
+        .iter()
+        .fold(0, |bits, operation| bits | (1 << operation))
+}
+
+/// ACL operations on a topic: read, write, create, delete, alter, describe, describe and alter configs.
+fn topic_operations() -> i32 {
+    operations(&[3, 4, 5, 6, 7, 8, 10, 11])
+}
+
+/// ACL operations on a group: read, delete, describe.
+fn group_operations() -> i32 {
+    operations(&[3, 6, 8])
+}
+
+/// ACL operations on a cluster: create, alter, describe, cluster action, describe and alter configs,
+/// idempotent write.
+fn cluster_operations() -> i32 {
+    operations(&[5, 7, 8, 9, 10, 11, 12])
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_protocol::messages::TABLE;
+
+    use super::*;
+
+    #[test]
+    fn the_table_is_sorted_and_lies_within_what_the_codec_knows() {
+        assert!(SERVED.is_sorted_by_key(|row| row.api));
+        for row in SERVED {
+            let (_, min, max, _) = TABLE.iter().find(|known| known.0 == row.api).unwrap();
+            let lowest = if row.api == ApiKey::Produce {
+                produce::MIN_VERSION
+            } else {
+                row.min
+            };
+            assert!(
+                *min <= lowest && row.max <= *max && row.min <= row.max,
+                "{row:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Reloads certificates and users when their files change, and on request.
+
+use std::{fmt, sync::Arc};
+
+use broker_protocol::causes::in_full;
+use tokio::{
+    sync::Notify,
+    time::{MissedTickBehavior, interval},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use crate::{error::Error, pool::Failed, shared::Shared};
+
+/// A handle that makes a broker reload its certificates and users, changed or not. The broker logs the
+/// outcome.
+#[derive(Debug, Clone, Default)]
+pub struct Reloader(Arc<Notify>);
+
+impl Reloader {
+    /// Requests a reload. Requests are coalesced, and deferred until the broker is serving.
+    pub fn reload(&self) {
+        self.0.notify_one();
+    }
+}
+
+/// The trigger of a reload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Why {
+    /// The periodic check, which skips unchanged files.
+    Interval,
+    /// An explicit request, which reloads all files.
+    Asked,
+}
+
+/// The result of reloading one kind of file.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    /// Nothing of the kind is configured.
+    None,
+    /// The files are unchanged.
+    Unchanged,
+    /// The files were reloaded.
+    Read,
+    /// The files are unusable, so the previous content stays in effect.
+    Failed(Error),
+}
+
+impl Outcome {
+    pub(super) fn of(refreshed: Option<Result<bool, Error>>) -> Self {
+        match refreshed {
+            None => Self::None,
+            Some(Ok(false)) => Self::Unchanged,
+            Some(Ok(true)) => Self::Read,
+            Some(Err(error)) => Self::Failed(error),
+        }
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::None => f.write_str("none configured"),
+            Self::Unchanged => f.write_str("unchanged"),
+            Self::Read => f.write_str("reloaded"),
+            Self::Failed(error) => {
+                let why = in_full(error);
+                write!(f, "reload failed, keeping the previous ones: {why}")
+            }
+        }
+    }
+}
+
+/// Logs the outcome, unless a periodic check found no change.
+pub(super) fn log_outcomes(why: Why, certificates: &Outcome, users: &Outcome) {
+    let both = [certificates, users];
+    let failed = both.iter().any(|one| matches!(one, Outcome::Failed(_)));
+    let read = both.iter().any(|one| matches!(one, Outcome::Read));
+    let (certificates, users) = (certificates.to_string(), users.to_string());
+    if failed {
+        warn!(certificates, users, "cannot reload certificates or users");
+    } else if read || why == Why::Asked {
+        info!(certificates, users, "certificate and user reload finished");
+    }
+}
+
+/// Checks the files every `reload_interval` and on request, until `stop`.
+pub(crate) async fn run(shared: Arc<Shared>, reloader: Reloader, stop: CancellationToken) {
+    let has_files = shared.security.has_files();
+    let mut ticks = interval(shared.config.reload_interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticks.tick().await;
+    loop {
+        let why = tokio::select! {
+            () = stop.cancelled() => return,
+            () = reloader.0.notified() => Why::Asked,
+            _ = ticks.tick(), if has_files => Why::Interval,
+        };
+        let this = Arc::clone(&shared);
+        let look = move || this.security.refresh(why, this.clock.now_ms());
+        if shared.pool.run(look).await == Err(Failed) {
+            warn!("internal error while reloading certificates and users");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::security::FileFault;
+
+    #[test]
+    fn an_outcome_says_why_in_one_line() {
+        let failed = Outcome::of(Some(Err(Error::Security {
+            path: "/etc/users".into(),
+            source: FileFault::Unreadable(std::io::Error::other("gone")),
+        })));
+        assert_eq!(
+            failed.to_string(),
+            "reload failed, keeping the previous ones: cannot use /etc/users: it cannot be read: gone"
+        );
+        assert_eq!(Outcome::of(None).to_string(), "none configured");
+    }
+}
