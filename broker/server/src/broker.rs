@@ -6,7 +6,7 @@ use std::{
 };
 
 use broker_log::{
-    LogDir, LogDirConfig, RecoveryReport,
+    LogDir, LogDirConfig, Opened, RecoveryReport,
     disk::{Disk, RealDisk},
 };
 use futures::future::BoxFuture;
@@ -18,8 +18,10 @@ use crate::{
     clock::{Clock, SystemClock},
     cluster::{
         file_store::EmbeddedMetadata,
+        member::Member,
         topic_config::{Overrides, TopicConfig},
         topics::Topics,
+        zookeeper::Endpoint,
     },
     config::Config,
     coordinator::Coordinator,
@@ -49,7 +51,10 @@ const UNPACKING: usize = 2;
 /// Reports lost records. Gaps left by compaction, locally or at a mirror's source, are not losses.
 fn judge_holes(report: &mut RecoveryReport, topics: &Topics) {
     let topic = topics.get(report.partition.topic.as_str());
-    if topic.is_some_and(|topic| topic.config.log.compacted || topic.mirror.is_some()) {
+    // A member learns its topics' settings only later.
+    if topics.is_in_cluster()
+        || topic.is_some_and(|topic| topic.config.log.compacted || topic.mirror.is_some())
+    {
         report.excuse_gaps();
     }
     for hole in &report.holes {
@@ -59,6 +64,22 @@ fn judge_holes(report: &mut RecoveryReport, topics: &Topics) {
             "flushed records are missing; restore the segment files, or continue without them"
         );
     }
+}
+
+fn open_topics(
+    config: &Arc<Config>,
+    opened: Opened,
+    clock: &dyn Clock,
+    metrics: &Metrics,
+) -> Result<Topics, Error> {
+    let (config, flush_seconds) = (Arc::clone(config), metrics.flush_seconds.clone());
+    if config.cluster.is_some() {
+        return Topics::open_in_cluster(config, opened, flush_seconds);
+    }
+    let store = Box::new(EmbeddedMetadata::open(&config.data_dir, config.node_id)?);
+    let topics = Topics::open(config, opened, store, clock.now_ms(), flush_seconds)?;
+    finish_promotions(&topics, clock);
+    Ok(topics)
 }
 
 /// An open broker that is not serving yet. Dropping it leaves the directory as a crash would.
@@ -110,7 +131,7 @@ impl Broker {
         let mut opened = LogDir::open(&config.data_dir, dir_config)
             .map_err(|source| Error::logs(&config.data_dir, source))?;
         let mut warnings = security.protect(&config, is_new);
-        let store = EmbeddedMetadata::open(&config.data_dir, config.node_id)?;
+        let member = Member::open(&config, &opened, &clock)?;
         let reports = opened.partitions.iter().map(|(_, report)| report.clone());
         let mut recovery: Vec<RecoveryReport> = reports.collect();
         let seconds = begun.elapsed().as_secs_f64();
@@ -119,15 +140,7 @@ impl Broker {
         warnings.extend(warning);
         let last_written_ms = opened.last_written_ms;
         let config = Arc::new(config);
-        let topics = Topics::open(
-            Arc::clone(&config),
-            opened,
-            Box::new(store),
-            clock.now_ms(),
-            metrics.flush_seconds.clone(),
-        )?;
-        let topics = Arc::new(topics);
-        finish_promotions(&topics, &*clock);
+        let topics = Arc::new(open_topics(&config, opened, &*clock, &metrics)?);
         for report in &mut recovery {
             judge_holes(report, &topics);
         }
@@ -137,6 +150,7 @@ impl Broker {
             Arc::clone(&config),
             Arc::clone(&clock),
             Arc::clone(&topics),
+            member.clone(),
             pool.clone(),
             work.clone(),
         );
@@ -160,6 +174,7 @@ impl Broker {
             config,
             clock,
             topics,
+            member,
             work,
         };
         Ok(Self {
@@ -182,7 +197,6 @@ impl Broker {
         self.reloader.clone()
     }
 
-    #[cfg(any(test, fuzzing))]
     pub(crate) fn shared(&self) -> &Arc<Shared> {
         &self.shared
     }
@@ -197,7 +211,7 @@ impl Broker {
         &self.warnings
     }
 
-    /// Returns the cluster id, which is created with the data directory and stored in it.
+    /// Returns the cluster id, which is stored in the data directory. A new member of a cluster has none until it serves.
     pub fn cluster_id(&self) -> String {
         self.shared.topics.cluster_id()
     }
@@ -216,14 +230,15 @@ impl Broker {
         Listeners::bind(&self.shared.config).await
     }
 
-    /// Serves clients until `stop` is cancelled. Then stops accepting, gives each connection up to
+    /// Serves clients until `stop` is cancelled. A member of a cluster first waits for ZooKeeper, and hands its
+    /// leaderships over at the end. Then stops accepting, gives each connection up to
     /// `drain_timeout` to finish its current request, and closes the logs.
     ///
     /// Not cancel safe: dropping the future leaves the data directory as a crash would.
     ///
     /// # Errors
     /// The logs could not be flushed and closed; the next start recovers them. If disk failures take every
-    /// partition offline, the broker stops with [`Error::AllOffline`].
+    /// partition offline, the broker stops with [`Error::AllOffline`]. See also [`Error::Cluster`].
     pub fn serve(
         self,
         mut listeners: Listeners,
@@ -232,51 +247,34 @@ impl Broker {
         Box::pin(async move {
             let shared = self.shared;
             let config = Arc::clone(&shared.config);
-            for report in self.recovery.iter().filter(|report| !report.clean) {
-                info!(%report, "log recovered");
-            }
-            for warning in &self.warnings {
-                warn!("{warning}");
-            }
-            shared
-                .security
-                .warn_at_start(&config, shared.clock.now_ms());
-            // Log a full disk at startup rather than at the first append.
-            let _logged = shared.take_space(0, shared.clock.monotonic());
-            for (name, address) in listeners.addresses() {
-                info!(%address, listener = name, data_dir = %config.data_dir.display(), "broker is listening");
-            }
+            log_start(&shared, &self.recovery, &self.warnings, &listeners);
             let admin = listeners.take_admin();
             if let Some(admin) = &admin {
                 admin.pages.opened(&shared);
             }
-            let stop = stop.child_token();
+            // A member goes on serving after `stop`, until its leaderships have moved.
+            let (asked_to_stop, stop) = (stop, CancellationToken::new());
             let (connections, upkeep) = (TaskTracker::new(), TaskTracker::new());
             let abort = CancellationToken::new();
             housekeeping::spawn(&shared, &upkeep, &stop);
-            let groups = Arc::clone(&shared.groups);
-            let ready = self.ready;
-            upkeep.spawn(async move {
-                groups.load().await;
-                if !ready.send_replace(groups.is_loaded()) && groups.is_loaded() {
-                    info!("broker is ready");
-                }
-            });
+            upkeep.spawn(become_ready(Arc::clone(&shared), self.ready, stop.clone()));
             upkeep.spawn(reload::run(
                 Arc::clone(&shared),
                 self.reloader,
                 stop.clone(),
             ));
-            let serving = listener::run(&shared, listeners, &connections, &stop, &abort);
-            let watching = async {
-                let lost = housekeeping::disk_failed(&shared, &stop).await;
-                stop.cancel();
-                lost
+            let endpoints = listeners.endpoints();
+            let serving = async {
+                if stop.run_until_cancelled(entered(&shared)).await.is_some() {
+                    listener::run(&shared, listeners, &connections, &stop, &abort).await;
+                }
             };
-            let ((), lost) = tokio::join!(serving, watching);
-            if let Some(partitions) = lost {
-                error!(partitions, "every partition is offline, stopping");
-            }
+            let living = async {
+                let lived = live(&shared, &endpoints, &asked_to_stop).await;
+                stop.cancel();
+                lived
+            };
+            let ((), lived) = tokio::join!(serving, living);
             if let Some(admin) = &admin {
                 admin.pages.draining();
             }
@@ -291,10 +289,7 @@ impl Broker {
             shared.work.close();
             shared.work.wait().await;
             let closed = tokio::task::spawn_blocking(move || close(&shared)).await;
-            if let Some(partitions) = lost {
-                let path = config.data_dir.clone();
-                return Err(Error::AllOffline { path, partitions });
-            }
+            lived?;
             closed.unwrap_or_else(|_| {
                 Err(Error::Internal {
                     operation: "closing the logs",
@@ -302,6 +297,64 @@ impl Broker {
             })
         })
     }
+}
+
+fn log_start(
+    shared: &Shared,
+    recovery: &[RecoveryReport],
+    warnings: &[String],
+    listeners: &Listeners,
+) {
+    let config = &shared.config;
+    for report in recovery.iter().filter(|report| !report.clean) {
+        info!(%report, "log recovered");
+    }
+    for warning in warnings {
+        warn!("{warning}");
+    }
+    shared.security.warn_at_start(config, shared.clock.now_ms());
+    // Log a full disk at startup rather than at the first append.
+    let _logged = shared.take_space(0, shared.clock.monotonic());
+    for (name, address) in listeners.addresses() {
+        info!(%address, listener = name, data_dir = %config.data_dir.display(), "broker is listening");
+    }
+}
+
+/// Waits until a member's partitions have their first roles.
+async fn entered(shared: &Shared) {
+    if let Some(member) = &shared.member {
+        member.shows(|_| true).await;
+    }
+}
+
+/// Loads a single broker's groups, or waits for a member to enter its cluster, and reports readiness.
+async fn become_ready(shared: Arc<Shared>, ready: watch::Sender<bool>, stop: CancellationToken) {
+    let is_ready = if shared.member.is_some() {
+        stop.run_until_cancelled(entered(&shared)).await.is_some()
+    } else {
+        shared.groups.load().await;
+        shared.groups.is_loaded()
+    };
+    if !ready.send_replace(is_ready) && is_ready {
+        info!("broker is ready");
+    }
+}
+
+/// Returns when the broker must stop serving: at `stop`, or with the error that ends it.
+async fn live(
+    shared: &Arc<Shared>,
+    endpoints: &[Endpoint],
+    stop: &CancellationToken,
+) -> Result<(), Error> {
+    if let Some(member) = &shared.member {
+        return member.run(shared, endpoints, stop).await;
+    }
+    let Some(partitions) = housekeeping::disk_failed(shared, stop).await else {
+        return Ok(());
+    };
+    error!(partitions, "every partition is offline, stopping");
+    let path = shared.config.data_dir.clone();
+    Err(Error::AllOffline { path, partitions })
 }
 
 /// Waits up to `patience` for connections to finish, then aborts them.

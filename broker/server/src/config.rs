@@ -6,6 +6,7 @@ use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    cluster::config::ClusterConfig,
     coordinator,
     quantity::{exact_size, text_duration},
     wire::security::config::{
@@ -155,6 +156,9 @@ pub struct Config {
     pub drain_timeout: Duration,
     /// Consumer groups.
     pub groups: coordinator::Config,
+    /// The cluster that this broker belongs to. Default: none, which makes it a single broker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterConfig>,
 }
 
 impl Default for Config {
@@ -201,6 +205,7 @@ impl Default for Config {
             flush_on_shutdown: true,
             drain_timeout: Duration::from_secs(10),
             groups: coordinator::Config::default(),
+            cluster: None,
         }
     }
 }
@@ -278,6 +283,11 @@ impl Config {
             });
         }
         problems.extend(self.groups.problems());
+        problems.extend(
+            self.cluster
+                .iter()
+                .flat_map(|cluster| cluster.problems(self)),
+        );
         problems.extend(security::problems(self));
         problems.extend(self.addresses_taken_twice());
         if problems.is_empty() {

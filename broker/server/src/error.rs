@@ -8,7 +8,7 @@ use std::{
 
 use broker_log::TopicPartition;
 
-use crate::config::Problem;
+use crate::{cluster::error::ClusterError, config::Problem};
 
 /// A failure to start, run or stop the broker.
 #[derive(Debug, thiserror::Error)]
@@ -122,6 +122,9 @@ pub enum Error {
         /// The number of partitions.
         partitions: usize,
     },
+    /// The broker cannot enter or stay in its cluster.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The topic to create already exists.
     #[error("topic {topic} already exists")]
     TopicExists {
@@ -178,6 +181,7 @@ impl Error {
             | Self::UnknownPartition { .. }
             | Self::Descriptors { .. }
             | Self::AllOffline { .. }
+            | Self::Cluster(_)
             | Self::TopicExists { .. }
             | Self::NoSuchTopic { .. } => None,
         }
@@ -211,6 +215,7 @@ impl Error {
         match self {
             Self::Config { .. } | Self::OtherNode { .. } | Self::Security { .. } => Kind::Caller,
             Self::TopicExists { .. } | Self::NoSuchTopic { .. } => Kind::Caller,
+            Self::Cluster(error) => error.kind(),
             Self::Descriptors { .. } => Kind::Caller,
             Self::Listen { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 Kind::Caller

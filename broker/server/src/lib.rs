@@ -61,6 +61,11 @@ pub use admin::{
 pub use broker::Broker;
 pub use broker_log::RecoveryReport;
 pub use clock::{Clock, SystemClock};
+pub use cluster::{
+    config::ClusterConfig,
+    error::ClusterError,
+    join::{Joined, join_cluster},
+};
 pub use config::{Config, Problem, host_and_port};
 pub use coordinator::Config as GroupConfig;
 pub use error::{Error, Kind as ErrorKind};

@@ -25,7 +25,7 @@ use crate::{
     },
     config::Config,
     pool::Failed,
-    replica::partition::{Partition, Unavailable},
+    replica::partition::{Partition, Unavailable, Writer},
     shared::Shared,
 };
 
@@ -181,7 +181,7 @@ impl MirrorTarget {
     /// [`MirrorError::Gone`], [`MirrorError::Offline`]; [`MirrorError::Fenced`] if it is not this mirror's any more.
     pub fn look(&self, at: &MirroredPartition) -> Result<MirroredAt, MirrorError> {
         let standing = stand(at, false)?;
-        if at.partition.mirror_epoch() != at.mirror_epoch {
+        if at.partition.writer() != Writer::Mirror(at.mirror_epoch) {
             let what = at.partition.id().to_string();
             return Err(MirrorError::Fenced { what });
         }
@@ -402,7 +402,7 @@ impl Following<'_> {
     fn is_begun(&self, here: &Topic, newest: i32) -> bool {
         let since_start = || {
             let mut online = here.online();
-            online.any(|partition| partition.mirror_epoch() == newest)
+            online.any(|partition| partition.writer() == Writer::Mirror(newest))
         };
         let is_newest = self.holds == Some((here.topic_id, newest));
         is_newest && (!self.source.is_elsewhere || since_start())
@@ -480,15 +480,18 @@ fn set(shared: &Shared, here: &Topic, overrides: Overrides) -> Result<(), Change
     shared.topics.configure(&here.name, false, edit)
 }
 
+/// The mirror epoch on the wire for a topic that no mirror writes.
+const NO_MIRROR: i32 = -1;
+
 /// Lets the newest mirror write every partition, and no other.
 fn begin_all(topic: &Topic, is_new: bool) -> FollowedTopic {
     let mirror_epoch = topic
         .mirror
         .as_ref()
-        .map_or(Partition::NO_MIRROR, |mirror| mirror.mirror_epoch);
+        .map_or(NO_MIRROR, |mirror| mirror.mirror_epoch);
     let begun = topic.indexed().map(|(index, slot)| {
         let partition = slot.ok_or_else(|| offline(topic, index))?;
-        let begun = partition.let_mirror(mirror_epoch);
+        let begun = partition.admit(Writer::Mirror(mirror_epoch));
         begun.map_err(|error| failed(partition, &error))?;
         let partition = MirroredPartition {
             partition: Arc::clone(partition),
@@ -534,6 +537,12 @@ fn check_source(topics: &Topics, wanted: &MirroredTopic) -> Result<(), MirrorErr
 /// Checks that a topic with this name can be mirrored from that cluster.
 fn check_origin(topics: &Topics, name: &TopicName, cluster_id: &str) -> Result<(), MirrorError> {
     let refuse = |what: String| Err(MirrorError::Invalid(what));
+    if topics.is_in_cluster() {
+        return refuse(format!(
+            "{name} cannot be a copy on a broker with [broker.cluster]: copies are not replicated yet; mirror into a \
+             single broker"
+        ));
+    }
     if name.as_str().starts_with("__") {
         return refuse(format!("{name} is an internal topic and is not copied"));
     }

@@ -11,6 +11,7 @@ use tokio_util::task::TaskTracker;
 use crate::{
     clock::Clock,
     cluster::topics::Topics,
+    cluster::{error::ClusterError, member::Member},
     config::Config,
     coordinator::Coordinator,
     error::Error,
@@ -40,6 +41,8 @@ pub(crate) struct Shared {
     pub(crate) steady_clock: SteadyClock,
     /// Topics, their logs, the metadata.
     pub(crate) topics: Arc<Topics>,
+    /// The membership in a cluster; `None` for a single broker.
+    pub(crate) member: Option<Arc<Member>>,
     /// Consumer groups.
     pub(crate) groups: Arc<Coordinator>,
     /// The pool for blocking work.
@@ -112,17 +115,28 @@ impl Shared {
         if let Some(id) = take(&self.producer_ids) {
             return Ok(id);
         }
+        let mut block = self.reserve_producer_ids().await?;
+        let id = block.next().unwrap_or(block.start);
+        // Two concurrent callers each reserve a block, and one block is wasted.
+        *self
+            .producer_ids
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = block;
+        Ok(id)
+    }
+
+    async fn reserve_producer_ids(self: &Arc<Self>) -> Result<std::ops::Range<i64>, Error> {
+        if let Some(member) = &self.member {
+            let unreachable = || ClusterError::from(broker_client::zookeeper::api::Error::Timeout);
+            let session = member.session().ok_or_else(unreachable)?;
+            let reserved = session.reserve_producer_ids(member.id(), 0, PRODUCER_ID_BLOCK);
+            let reserved = tokio::time::timeout(session.timeout(), reserved).await;
+            return Ok(reserved.map_err(|_| unreachable())??);
+        }
         let this = Arc::clone(self);
-        let reserved = self.pool.run(move || {
-            let mut block = this.topics.reserve_producer_ids(PRODUCER_ID_BLOCK)?;
-            let id = block.next().unwrap_or(block.start);
-            // Two concurrent callers each reserve a block, and one block is wasted.
-            *this
-                .producer_ids
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner) = block;
-            Ok(id)
-        });
+        let reserved = self
+            .pool
+            .run(move || this.topics.reserve_producer_ids(PRODUCER_ID_BLOCK));
         reserved.await.unwrap_or_else(|Failed| {
             Err(Error::Internal {
                 operation: "reserving producer ids",

@@ -67,7 +67,13 @@ impl Pages for Health {
             }
             return reasons;
         };
-        if !broker.groups.is_loaded() {
+        if broker
+            .member
+            .as_ref()
+            .is_some_and(|member| !member.is_in_touch())
+        {
+            reasons.push("the broker has no session with ZooKeeper".to_owned());
+        } else if !broker.groups.is_loaded() {
             reasons.push("the consumer groups are being loaded".to_owned());
         }
         let (online, offline) = broker.topics.count_partitions();

@@ -1,4 +1,4 @@
-//! Cluster metadata storage: a trait, and the embedded implementation in two files.
+//! A single broker's metadata: a trait, and its implementation in two files.
 //!
 //! `meta.properties` identifies the cluster and node, like Apache Kafka's file of that name. `topics.json`
 //! holds topics, settings, leader epochs and allocated producer ids. Both are replaced atomically and carry a
@@ -14,7 +14,10 @@ use std::{
 };
 
 use broker_protocol::{TopicId, TopicName};
-use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{DeserializeOwned, Error as _},
+};
 use serde_json::Value;
 use tracing::{error, info};
 use uuid::Uuid;
@@ -28,7 +31,7 @@ use crate::{
 /// The file of topics in the data directory.
 pub(crate) const FILE_NAME: &str = "topics.json";
 /// The file that names cluster and node.
-const PROPERTIES: &str = "meta.properties";
+pub(crate) const PROPERTIES: &str = "meta.properties";
 const FORMAT: &str = "logferry-topics";
 const VERSION: u64 = 1;
 
@@ -76,8 +79,7 @@ pub(crate) struct Deleting {
 
 /// The cluster's metadata. Every change is atomic: durable if it returns `Ok`, and not applied otherwise.
 ///
-/// Calls block on the disk or the network: not for a runtime thread. The embedded broker keeps it in a file
-/// ([`EmbeddedMetadata`]); a cluster keeps it in ZooKeeper.
+/// Calls block on the disk: not for a runtime thread.
 pub(crate) trait MetadataStore: Debug + Send + Sync {
     /// Returns the cluster id, which never changes.
     fn cluster_id(&self) -> String;
@@ -162,14 +164,18 @@ impl EmbeddedMetadata {
                 ),
             });
         }
-        let is_new = !there(&properties)?;
-        let cluster_id = open_properties(&properties, node_id)?;
-        if is_new {
-            info!(
-                %cluster_id, data_dir = %data_dir.display(),
-                "creating a new cluster: the data directory has none"
-            );
-        }
+        let cluster_id = match read_cluster_id(data_dir, node_id)? {
+            Some(cluster_id) => cluster_id,
+            None => {
+                let cluster_id = TopicId(Uuid::new_v4()).to_string();
+                write_cluster_id(data_dir, &cluster_id, node_id)?;
+                info!(
+                    %cluster_id, data_dir = %data_dir.display(),
+                    "creating a new cluster: the data directory has none"
+                );
+                cluster_id
+            }
+        };
         let body = match fs::read(&path) {
             Ok(content) => parse(&content).map_err(|reason| Error::Damaged {
                 path: path.clone(),
@@ -331,19 +337,28 @@ impl MetadataStore for EmbeddedMetadata {
 
 /// `{"format":…,"version":…,"checksum":"crc32c:…","body":{…}}`; the checksum is over the body as
 /// `serde_json` prints it without white space, so that re-indenting the file does no harm.
-fn render(body: &Body) -> String {
+pub(crate) fn seal(format: &str, body: &impl Serialize) -> String {
     let text = serde_json::json!(body).to_string();
     format!(
-        "{{\"format\":\"{FORMAT}\",\"version\":{VERSION},\"checksum\":\"{}\",\n\"body\":{text}}}\n",
+        "{{\"format\":\"{format}\",\"version\":{VERSION},\"checksum\":\"{}\",\n\"body\":{text}}}\n",
         checksum(text.as_bytes())
     )
+}
+
+fn render(body: &Body) -> String {
+    seal(FORMAT, body)
+}
+
+fn parse(content: &[u8]) -> Result<Body, String> {
+    unseal(FORMAT, content)
 }
 
 fn checksum(bytes: &[u8]) -> String {
     format!("crc32c:{:08x}", crc32c::crc32c(bytes))
 }
 
-fn parse(content: &[u8]) -> Result<Body, String> {
+/// Checks the envelope that [`seal`] wrote, and decodes the body.
+pub(crate) fn unseal<T: DeserializeOwned>(format: &str, content: &[u8]) -> Result<T, String> {
     let value: Value =
         serde_json::from_slice(content).map_err(|error| format!("it is not JSON: {error}"))?;
     let field = |name: &str| {
@@ -351,8 +366,8 @@ fn parse(content: &[u8]) -> Result<Body, String> {
             .get(name)
             .ok_or_else(|| format!("`{name}` is missing"))
     };
-    if field("format")?.as_str() != Some(FORMAT) {
-        return Err(format!("`format` is not {FORMAT}"));
+    if field("format")?.as_str() != Some(format) {
+        return Err(format!("`format` is not {format}"));
     }
     let version = field("version")?;
     if version.as_u64() != Some(VERSION) {
@@ -368,7 +383,7 @@ fn parse(content: &[u8]) -> Result<Body, String> {
             "checksum mismatch: stored {stored}, computed {expected}"
         ));
     }
-    Body::deserialize(body).map_err(|error| format!("its body is invalid: {error}"))
+    T::deserialize(body).map_err(|error| format!("its body is invalid: {error}"))
 }
 
 /// Deserializes topics one by one, so that an error can name the topic.
@@ -390,20 +405,29 @@ fn named<'de, D: Deserializer<'de>>(
     topics.collect()
 }
 
-/// Reads `meta.properties`, or creates it with a new cluster id; returns the cluster id.
-fn open_properties(path: &Path, node_id: i32) -> Result<String, Error> {
+/// Writes `meta.properties`.
+pub(crate) fn write_cluster_id(
+    data_dir: &Path,
+    cluster_id: &str,
+    node_id: i32,
+) -> Result<(), Error> {
+    let (path, text) = (
+        data_dir.join(PROPERTIES),
+        render_properties(cluster_id, node_id),
+    );
+    replace_file(&path, text.as_bytes()).map_err(|failed| Error::File {
+        operation: "write",
+        path,
+        source: failed.source,
+    })
+}
+
+/// Returns the cluster id in `meta.properties`, or `None` if there is no such file.
+pub(crate) fn read_cluster_id(data_dir: &Path, node_id: i32) -> Result<Option<String>, Error> {
+    let path: &Path = &data_dir.join(PROPERTIES);
     let content = match fs::read_to_string(path) {
         Ok(content) => content,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let cluster_id = TopicId(Uuid::new_v4()).to_string();
-            let text = render_properties(&cluster_id, node_id);
-            replace_file(path, text.as_bytes()).map_err(|failed| Error::File {
-                operation: "write",
-                path: path.to_owned(),
-                source: failed.source,
-            })?;
-            return Ok(cluster_id);
-        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(source) => {
             return Err(Error::File {
                 operation: "read",
@@ -423,7 +447,7 @@ fn open_properties(path: &Path, node_id: i32) -> Result<String, Error> {
             configured: node_id,
         });
     }
-    Ok(cluster_id)
+    Ok(Some(cluster_id))
 }
 
 fn render_properties(cluster_id: &str, node_id: i32) -> String {

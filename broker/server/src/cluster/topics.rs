@@ -1,14 +1,14 @@
 //! The broker's topics: lookups, and changes that are durable before they are visible.
 //!
-//! Lookups take a read lock for the length of a map access. Changes run one at a time on a blocking thread,
-//! each in an order that a crash at any point leaves repairable at the next start:
+//! Lookups take a read lock for the length of a map access. In a cluster, `hosting` derives the topics from ZooKeeper.
+//! A single broker's changes run one at a time on a blocking thread, each in an order that a crash at any point leaves repairable at the next start:
 //!
 //! - create, grow: directories, then metadata. Directories without metadata are empty and are removed.
 //! - delete: metadata, then directories. The metadata remembers what is still to be removed.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError, RwLock},
 };
 
 use broker_log::{LogDir, Opened, PartitionLog, TopicPartition};
@@ -20,91 +20,17 @@ use uuid::Uuid;
 use crate::{
     cluster::{
         file_store::{Deleting, MetadataStore, MirrorOf, TopicRecord},
-        topic_config::{CONSUMER_OFFSETS, MIRROR, Overrides, TopicConfig},
+        topic_config::{CONSUMER_OFFSETS, Overrides, TopicConfig},
     },
     config::Config,
     error::Error,
     replica::partition::Partition,
 };
 
-/// A topic; replaced as a whole when it changes.
-#[derive(Debug, Clone)]
-pub(crate) struct Topic {
-    /// Its name.
-    pub(crate) name: TopicName,
-    /// Its id, on the wire from Metadata version 10.
-    pub(crate) topic_id: Uuid,
-    /// Settings that differ from the broker's.
-    pub(crate) overrides: Overrides,
-    /// Settings ready for use.
-    pub(crate) config: TopicConfig,
-    /// Partitions by index; `None` if the log could not be opened. A log can also fail later: see
-    /// [`Self::indexed`] for the usable ones.
-    pub(crate) partitions: Vec<Option<Arc<Partition>>>,
-    /// Leader epochs by index, including offline partitions.
-    pub(crate) leader_epochs: Vec<i32>,
-    /// The source, if the topic is a copy.
-    pub(crate) mirror: Option<MirrorOf>,
-}
+pub(crate) use self::topic::Topic;
 
-impl Topic {
-    /// The partition of an index from the wire.
-    ///
-    /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION` outside the topic, `KAFKA_STORAGE_ERROR` if its log could not be opened
-    /// or has gone offline.
-    pub(crate) fn partition(&self, index: i32) -> Result<&Arc<Partition>, ErrorCode> {
-        let slot = usize::try_from(index)
-            .ok()
-            .and_then(|index| self.partitions.get(index));
-        slot.ok_or(ErrorCode::UnknownTopicOrPartition)?
-            .as_ref()
-            .filter(|partition| !partition.is_offline())
-            .ok_or(ErrorCode::KafkaStorageError)
-    }
-
-    /// Partitions with their indexes as the wire has them; `None` is one that is offline.
-    pub(crate) fn indexed(&self) -> impl Iterator<Item = (i32, Option<&Arc<Partition>>)> {
-        let online =
-            |slot: &'_ Option<Arc<Partition>>| slot.as_ref().is_some_and(|p| !p.is_offline());
-        let slots = self.partitions.iter();
-        (0..).zip(slots.map(move |slot| slot.as_ref().filter(|_| online(slot))))
-    }
-
-    /// Partitions that can be used.
-    pub(crate) fn online(&self) -> impl Iterator<Item = &Arc<Partition>> {
-        let open = self.partitions.iter().flatten();
-        open.filter(|partition| !partition.is_offline())
-    }
-
-    /// See [`is_internal`].
-    pub(crate) fn is_internal(&self) -> bool {
-        is_internal(self.name.as_str())
-    }
-
-    /// Checks that clients may modify the topic's data.
-    ///
-    /// # Errors
-    /// The `POLICY_VIOLATION` message, if the topic is a mirror.
-    pub(crate) fn check_own(&self) -> Result<(), String> {
-        match &self.mirror {
-            None => Ok(()),
-            Some(MirrorOf { cluster_id, .. }) => Err(format!(
-                "topic {} is a mirror of a topic in cluster {cluster_id}; to promote it, delete its setting {MIRROR}",
-                self.name
-            )),
-        }
-    }
-
-    fn record(&self) -> TopicRecord {
-        TopicRecord {
-            topic_id: self.topic_id,
-            leader_epochs: self.leader_epochs.clone(),
-            configs: self.overrides.clone(),
-            mirror: self.mirror.clone(),
-        }
-    }
-}
+mod hosting;
+mod topic;
 
 /// Returns the minimum leader epoch at startup: the seconds since 2026. This keeps a restored backup from
 /// reusing an epoch that readers saw with records written after the backup.
@@ -137,7 +63,7 @@ pub(crate) enum ChangeError {
     /// A topic only grows.
     #[error("the topic already has {current} partitions, so it cannot grow to {wanted}")]
     NotMore { current: usize, wanted: usize },
-    /// A setting is invalid.
+    /// A setting or the request is invalid, or the cluster cannot store the change.
     #[error("{message}")]
     Setting { code: ErrorCode, message: String },
     /// The metadata could not be written.
@@ -155,6 +81,14 @@ impl From<broker_log::Error> for ChangeError {
 }
 
 impl ChangeError {
+    /// Returns the refusal with this code and message.
+    pub(crate) fn refusal(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self::Setting {
+            code,
+            message: message.into(),
+        }
+    }
+
     /// The code for the client.
     pub(crate) fn error_code(&self) -> ErrorCode {
         match self {
@@ -201,7 +135,12 @@ impl Index {
 pub(crate) struct Topics {
     config: Arc<Config>,
     dir: LogDir,
-    store: Box<dyn MetadataStore>,
+    /// A single broker's store; `None` in a cluster.
+    store: Option<Box<dyn MetadataStore>>,
+    /// Unset until a new member has read it from ZooKeeper.
+    cluster_id: OnceLock<String>,
+    /// Locked after `changing`.
+    loose: Mutex<hosting::Loose>,
     index: RwLock<Index>,
     /// Held for the length of a change; taken before `index`, never inside it.
     changing: Mutex<()>,
@@ -265,18 +204,43 @@ impl Topics {
             error!(%partition, error = cause as &dyn std::error::Error, "partition is offline");
         }
         finish_deletions(&opened, &*store, &deleting)?;
-        let topics = Self {
-            config,
-            dir: opened.dir,
-            store,
-            index: RwLock::default(),
-            changing: Mutex::new(()),
-            flush_seconds,
-        };
+        let topics = Self::new(config, opened.dir, Some(store), flush_seconds);
         for (name, record) in records {
             topics.publish(topics.assemble(name, record, &mut found));
         }
         Ok(topics)
+    }
+
+    fn new(
+        config: Arc<Config>,
+        dir: LogDir,
+        store: Option<Box<dyn MetadataStore>>,
+        flush_seconds: Histogram,
+    ) -> Self {
+        Self {
+            config,
+            dir,
+            cluster_id: store
+                .as_ref()
+                .map_or_else(OnceLock::new, |store| store.cluster_id().into()),
+            store,
+            loose: Mutex::default(),
+            index: RwLock::default(),
+            changing: Mutex::new(()),
+            flush_seconds,
+        }
+    }
+
+    /// Returns the store, for the changes that only a single broker makes here.
+    fn store(&self) -> Result<&dyn MetadataStore, Error> {
+        self.store.as_deref().ok_or(Error::Internal {
+            operation: "changing a topic without ZooKeeper",
+        })
+    }
+
+    /// Returns true if this broker belongs to a cluster.
+    pub(crate) fn is_in_cluster(&self) -> bool {
+        self.store.is_none()
     }
 
     fn assemble(
@@ -312,6 +276,8 @@ impl Topics {
             partitions,
             leader_epochs: record.leader_epochs,
             mirror: record.mirror,
+            view: None,
+            node_id: self.config.node_id,
         }
     }
 
@@ -323,11 +289,10 @@ impl Topics {
 
     /// Returns the numbers of online and offline partitions.
     pub(crate) fn count_partitions(&self) -> (usize, usize) {
-        self.read(|index| {
-            let topics = index.by_name.values();
-            let online = topics.map(|topic| topic.online().count()).sum();
-            (online, index.partitions - online)
-        })
+        let topics = self.all();
+        let here = || topics.iter().flat_map(|topic| topic.indexed());
+        let online = here().filter(|(_, slot)| slot.is_some()).count();
+        (online, here().count().saturating_sub(online))
     }
 
     /// Returns the partition count if failures since startup have taken all of them offline.
@@ -340,14 +305,19 @@ impl Topics {
         (online == 0 && open.any(|partition| partition.is_offline())).then_some(online + total)
     }
 
-    /// Identity of the cluster.
+    /// Returns the cluster id, which is empty until a new member has reached ZooKeeper.
     pub(crate) fn cluster_id(&self) -> String {
-        self.store.cluster_id()
+        self.cluster_id.get().cloned().unwrap_or_default()
+    }
+
+    /// Sets the cluster id of a member.
+    pub(crate) fn adopt_cluster_id(&self, cluster_id: String) {
+        self.cluster_id.get_or_init(|| cluster_id);
     }
 
     /// The highest mirror epoch that any topic ever had.
     pub(crate) fn newest_mirror_epoch(&self) -> i32 {
-        self.store.newest_mirror_epoch()
+        self.store().map_or(0, MetadataStore::newest_mirror_epoch)
     }
 
     /// The directory of the logs.
@@ -357,7 +327,7 @@ impl Topics {
 
     /// See [`MetadataStore::reserve_producer_ids`]. Blocks on the disk.
     pub(crate) fn reserve_producer_ids(&self, count: u32) -> Result<std::ops::Range<i64>, Error> {
-        self.store.reserve_producer_ids(count)
+        self.store()?.reserve_producer_ids(count)
     }
 
     fn read<T>(&self, look: impl FnOnce(&Index) -> T) -> T {
@@ -380,13 +350,13 @@ impl Topics {
         self.read(|index| index.by_name.values().cloned().collect())
     }
 
-    /// The partition of a name and an index from the wire.
+    /// The partition of a name and an index from the wire, if this broker leads it.
     ///
     /// # Errors
-    /// See [`Topic::partition`].
+    /// See [`Topic::led`].
     pub(crate) fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         let topic = self.get(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        topic.partition(index).cloned()
+        topic.led(index).cloned()
     }
 
     /// Checks whether [`Self::create`] would be refused.
@@ -481,8 +451,10 @@ impl Topics {
             leader_epochs: vec![0; partitions.len()],
             partitions,
             mirror,
+            view: None,
+            node_id: self.config.node_id,
         };
-        if let Err(error) = self.store.create_topic(name, &topic.record()) {
+        if let Err(error) = self.store()?.create_topic(name, &topic.record()) {
             self.unmake([&topic], 0);
             return Err(error.into());
         }
@@ -505,7 +477,7 @@ impl Topics {
             leader_epochs: grown(&old.leader_epochs, total),
             ..Topic::clone(&old)
         };
-        if let Err(error) = self.store.update_topic(&topic.name, &topic.record()) {
+        if let Err(error) = self.store()?.update_topic(&topic.name, &topic.record()) {
             self.unmake([&topic], old.partitions.len());
             return Err(error.into());
         }
@@ -527,7 +499,9 @@ impl Topics {
                 wanted: total,
             });
         }
-        self.check_limit(self.read(|index| index.partitions), total - current)?;
+        if !self.is_in_cluster() {
+            self.check_limit(self.read(|index| index.partitions), total - current)?;
+        }
         Ok(topic)
     }
 
@@ -553,7 +527,7 @@ impl Topics {
             overrides,
             ..Topic::clone(&old)
         };
-        self.store.update_topic(&topic.name, &topic.record())?;
+        self.store()?.update_topic(&topic.name, &topic.record())?;
         info!(topic = %name, "settings changed");
         let topic = self.publish(topic);
         for partition in topic.partitions.iter().flatten() {
@@ -584,8 +558,8 @@ impl Topics {
         let old = self.get(name.as_str()).ok_or(ChangeError::Unknown)?;
         let mut topic = Topic::clone(&old);
         edit(&mut topic)?;
-        self.store
-            .update_topic(&topic.name, &topic.record())
+        self.store()
+            .and_then(|store| store.update_topic(&topic.name, &topic.record()))
             .map_err(ChangeError::from)?;
         let done = before_it_shows(&topic)?;
         self.publish(topic);
@@ -631,7 +605,7 @@ impl Topics {
         if names.is_empty() {
             return Ok(names);
         }
-        let delete = || self.store.delete_topics(&names);
+        let delete = || self.store()?.delete_topics(&names);
         self.dir.write_in_reserve(delete, Error::is_full_disk)?;
         for name in &names {
             self.index
@@ -643,7 +617,7 @@ impl Topics {
         if self.unmake(topics.iter().map(|topic| &**topic), 0) {
             // The topics are gone either way, and the caller must still forget their committed offsets.
             let ids = topics.iter().map(|topic| topic.topic_id).collect();
-            if let Err(error) = self.store.finish_delete(&ids) {
+            if let Err(error) = self.store()?.finish_delete(&ids) {
                 warn!(%error, "cannot record that the topics' directories were removed; the next start will do so");
             }
         }
@@ -706,8 +680,10 @@ impl Topics {
         let partitions = topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().flatten());
+        let loose = std::mem::take(&mut self.loose().logs);
         partitions
             .filter_map(|partition| partition.close())
+            .chain(loose.into_values())
             .collect()
     }
 }

@@ -6,6 +6,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use broker_protocol::{
@@ -31,10 +32,17 @@ use super::{
     requests::{Caller, Join, Sync},
     state::{At, Described, Group, State, refused_join, refused_sync},
 };
-use crate::{clock::Clock, cluster::topics::Topics, pool::Pool, seldom::warn_seldom};
+use crate::{
+    clock::Clock, cluster::member::Member, cluster::topics::Topics, pool::Pool,
+    replica::partition::Unavailable, seldom::warn_seldom,
+};
 
+mod moving;
 #[cfg(test)]
 mod tests;
+
+/// The time that the replicas have to confirm a group's records. Kafka: `offsets.commit.timeout.ms`.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The coordinator of all groups.
 #[derive(Debug)]
@@ -93,11 +101,12 @@ impl Coordinator {
         config: Arc<crate::Config>,
         clock: Arc<dyn Clock>,
         topics: Arc<Topics>,
+        member: Option<Arc<Member>>,
         pool: Pool,
         tasks: TaskTracker,
     ) -> Self {
         let partitions = config.groups.offsets_partitions;
-        let topic = OffsetsTopic::new(topics, Arc::clone(&clock), partitions);
+        let topic = OffsetsTopic::new(topics, Arc::clone(&clock), partitions, member);
         let members_bytes = config.groups.max_members_bytes.as_u64();
         let members_bytes = usize::try_from(members_bytes).unwrap_or(usize::MAX);
         let members_bytes = Semaphore::new(members_bytes.min(Semaphore::MAX_PERMITS));
@@ -127,9 +136,10 @@ impl Coordinator {
         }
     }
 
-    fn load_blocking(self: &Arc<Self>) {
+    /// Adds the groups that the entries describe, and returns them without their timers.
+    fn restore(&self, entries: impl Iterator<Item = Entry>) -> Vec<Arc<Cell>> {
         let mut found: HashMap<ByteString, (Option<StoredGroup>, Offsets)> = HashMap::new();
-        read_and_relocate(&self.topic).for_each(|entry| match entry {
+        entries.for_each(|entry| match entry {
             Entry::Group { group, stored } => found.entry(group).or_default().0 = stored,
             Entry::Offset {
                 group,
@@ -145,11 +155,8 @@ impl Coordinator {
             }
         });
         let (now, wall_ms) = (Instant::now(), self.clock.now_ms());
-        // Topics that were deleted just before a shutdown or crash, and still have offsets.
-        let mut unknown = BTreeSet::new();
+        let mut cells = Vec::new();
         for (id, (stored, offsets)) in found {
-            let topics = offsets.topics().map(|(name, _)| name);
-            unknown.extend(topics.filter(|name| !self.topic.knows(name)).cloned());
             let mut group = match stored {
                 Some(stored) => Group::restored(id.clone(), stored, now),
                 None => Group::new(id.clone(), wall_ms),
@@ -157,10 +164,23 @@ impl Coordinator {
             group.offsets = offsets;
             if !group.is_vacant() {
                 let cell = Cell::new(group);
-                self.arm(&cell);
-                self.write_groups().insert(id, cell);
+                self.write_groups().insert(id, Arc::clone(&cell));
+                cells.push(cell);
             }
         }
+        cells
+    }
+
+    fn load_blocking(self: &Arc<Self>) {
+        // Topics that were deleted just before a shutdown or crash, and still have offsets.
+        let mut unknown = BTreeSet::new();
+        for cell in self.restore(read_and_relocate(&self.topic)) {
+            self.arm(&cell);
+            let inner = cell.lock();
+            let topics = inner.group.offsets.topics().map(|(name, _)| name);
+            unknown.extend(topics.filter(|name| !self.topic.knows(name)).cloned());
+        }
+
         let gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
         for topic in gone
             .iter()
@@ -206,6 +226,11 @@ impl Coordinator {
     pub(crate) fn check_served(&self, group: &str) -> Result<(), ErrorCode> {
         self.check_ready()?;
         self.topic.check(group)
+    }
+
+    /// Returns the partition of `__consumer_offsets` whose leader coordinates a group.
+    pub(crate) fn home_of(&self, group: &str) -> i32 {
+        self.topic.home_of(group)
     }
 
     /// Returns true once the persisted groups are loaded.
@@ -260,18 +285,35 @@ impl Coordinator {
         changed
     }
 
-    /// Waits for the flush that a group's records require (by `flush.messages` or flushed visibility). Cancel
-    /// safe: a started flush runs to completion.
+    /// Waits for the flush that a group's records require (by `flush.messages` or flushed visibility), and for their
+    /// replication. Cancel safe: a started flush runs to completion.
     async fn settle(&self, cell: &Cell) -> Result<(), ErrorCode> {
         let owed = cell.lock().owed.clone();
         let Some(owed) = owed else { return Ok(()) };
-        let monotonic = self.clock.monotonic();
-        let flushed = owed
-            .partition
-            .flush_to(&self.pool, owed.end_offset, monotonic);
-        flushed.await.map_err(|error| {
-            let partition = owed.partition.id();
-            warn_seldom!(%partition, error = error.message(), "cannot flush group state");
+        let Owed {
+            partition,
+            end_offset,
+            leader_epoch,
+            flush,
+        } = &owed;
+        let stored = async {
+            if *flush {
+                partition
+                    .flush_to(&self.pool, *end_offset, self.clock.monotonic())
+                    .await?;
+            }
+            if partition.is_replicated() {
+                partition
+                    .confirmed(*end_offset, *leader_epoch, Instant::now() + COMMIT_TIMEOUT)
+                    .await?;
+            }
+            Ok(())
+        };
+        stored.await.map_err(|error| {
+            if matches!(error, Unavailable::NotLeader) {
+                return ErrorCode::NotCoordinator;
+            }
+            warn_seldom!(partition = %partition.id(), error = error.message(), "cannot store group state");
             ErrorCode::CoordinatorNotAvailable
         })?;
         let mut inner = cell.lock();
@@ -318,6 +360,9 @@ impl Coordinator {
     pub(crate) async fn make_topic(&self) -> Result<(), ErrorCode> {
         if self.topic.is_there() {
             return Ok(());
+        }
+        if let Some(member) = self.topic.member() {
+            return OffsetsTopic::make_in_cluster(member, &self.config).await;
         }
         let topic = Arc::clone(&self.topic);
         let made = self.pool.run(move || topic.make()).await;
@@ -486,6 +531,9 @@ impl Coordinator {
     /// The coordinator is unavailable.
     pub(crate) fn list(&self) -> Result<Vec<ListedGroup>, ErrorCode> {
         self.check_ready()?;
+        if !self.topic.unloaded().is_empty() {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
+        }
         let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();
         let listed = cells.iter().filter_map(|cell| cell.lock().group.listed());
         Ok(listed.collect())

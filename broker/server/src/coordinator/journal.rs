@@ -4,7 +4,7 @@
 
 use std::{
     cell::RefCell,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -14,7 +14,7 @@ use broker_protocol::{
     record::{BatchBuilder, Compression, RecordBatch, batches},
 };
 use bytes::Bytes;
-use tracing::{error, info, warn};
+use tracing::{debug, error, warn};
 use uuid::Uuid;
 
 use super::{
@@ -24,6 +24,8 @@ use super::{
 use crate::{
     clock::Clock,
     cluster::{
+        changes::{Shape, Wish, create_in_cluster},
+        member::Member,
         topic_config::{CONSUMER_OFFSETS as TOPIC, Overrides},
         topics::{ChangeError, Topic, Topics},
     },
@@ -36,6 +38,17 @@ const READ_BYTES: usize = 1 << 20;
 /// Bound on one decompressed batch. Those written here are far smaller and not compressed.
 const MAX_DECOMPRESSED: usize = 128 << 20;
 
+/// Returns the settings of a new topic.
+pub(crate) fn offsets_topic_settings() -> Overrides {
+    let settings = Overrides::of([
+        ("cleanup.policy", Some("compact")),
+        ("compression.type", Some("producer")),
+        ("segment.bytes", Some("104857600")),
+    ]);
+    // The tests of groups fail if these constants become invalid.
+    settings.unwrap_or_default()
+}
+
 /// The topic.
 #[derive(Debug)]
 pub(crate) struct OffsetsTopic {
@@ -46,11 +59,22 @@ pub(crate) struct OffsetsTopic {
     making: Mutex<()>,
     /// Partitions, by topic id, that could not be read completely. Their groups' offsets are unknown.
     unread: Mutex<BTreeSet<(Uuid, i32)>>,
+    /// `None` on a single broker.
+    member: Option<Arc<Member>>,
+    /// In a cluster, the partitions whose groups are loaded, each with the leader epoch in which that happened.
+    held: Mutex<BTreeMap<i32, i32>>,
 }
 
 impl OffsetsTopic {
-    pub(crate) fn new(topics: Arc<Topics>, clock: Arc<dyn Clock>, partitions: usize) -> Self {
+    pub(crate) fn new(
+        topics: Arc<Topics>,
+        clock: Arc<dyn Clock>,
+        partitions: usize,
+        member: Option<Arc<Member>>,
+    ) -> Self {
         Self {
+            member,
+            held: Mutex::default(),
             topics,
             clock,
             partitions,
@@ -101,16 +125,88 @@ impl OffsetsTopic {
 
     fn create(&self) -> Result<Arc<Topic>, ChangeError> {
         let name = TopicName::new(TOPIC).map_err(|_| ChangeError::Unknown)?;
-        let overrides = Overrides::of([
-            ("cleanup.policy", Some("compact")),
-            ("compression.type", Some("producer")),
-            ("segment.bytes", Some("104857600")),
-        ]);
-        let overrides = overrides.map_err(|message| ChangeError::Setting {
-            code: ErrorCode::InvalidConfig,
-            message,
-        })?;
-        self.topics.create(&name, self.partitions, overrides)
+        self.topics
+            .create(&name, self.partitions, offsets_topic_settings())
+    }
+
+    /// Returns the membership in a cluster, if any.
+    pub(super) fn member(&self) -> Option<&Member> {
+        self.member.as_deref()
+    }
+
+    /// Creates the topic in a cluster, unless another broker does.
+    pub(super) async fn make_in_cluster(
+        member: &Member,
+        config: &crate::Config,
+    ) -> Result<(), ErrorCode> {
+        let wish = Wish {
+            name: TopicName::new(TOPIC).map_err(|_| ErrorCode::CoordinatorNotAvailable)?,
+            shape: Shape::Spread {
+                partitions: member.settings().offsets_partitions,
+                factor: None,
+            },
+            overrides: offsets_topic_settings(),
+            validate_only: false,
+        };
+        match create_in_cluster(member, config, wish).await {
+            Ok(_) | Err(ChangeError::Exists { .. }) => Ok(()),
+            Err(error) => {
+                warn_seldom!(%error, "cannot create {TOPIC}; groups are not served until it exists");
+                Err(ErrorCode::CoordinatorNotAvailable)
+            }
+        }
+    }
+
+    fn held(&self) -> MutexGuard<'_, BTreeMap<i32, i32>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that a partition's groups were loaded in this leader epoch.
+    pub(super) fn hold(&self, index: i32, leader_epoch: i32) {
+        self.held().insert(index, leader_epoch);
+    }
+
+    /// Returns the held partitions whose leadership has ended, and holds them no longer.
+    pub(super) fn give_up_ended(&self) -> Vec<i32> {
+        let topic = self.existing();
+        let present = |index| Some(topic.as_ref()?.led(index).ok()?.leader_epoch());
+        let mut held = self.held();
+        let ended = held.extract_if(.., |index, epoch| present(*index) != Some(*epoch));
+        ended.map(|(index, _)| index).collect()
+    }
+
+    /// Returns the partitions that this broker leads in a cluster and does not hold yet.
+    pub(super) fn unloaded(&self) -> Vec<Arc<Partition>> {
+        let Some(topic) = self.existing().filter(|_| self.member.is_some()) else {
+            return Vec::new();
+        };
+        let held = self.held().clone();
+        let led = topic.online().filter(|partition| partition.leads());
+        led.filter(|partition| !held.contains_key(&partition.id().partition))
+            .cloned()
+            .collect()
+    }
+
+    /// Reads one partition's records in order. Blocks on the disk.
+    pub(super) fn read(
+        &self,
+        partition: &Partition,
+        mut take: impl FnMut(Entry),
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        read_partition(partition.reader(), &mut take)
+    }
+
+    /// Checks that this broker coordinates a group in a cluster.
+    fn check_held(&self, member: &Member, group: &str) -> Result<(), ErrorCode> {
+        // Without a session, another broker may have taken the group over.
+        let topic = self.existing().filter(|_| member.is_in_touch());
+        let topic = topic.ok_or(ErrorCode::NotCoordinator)?;
+        let index = index_of(group, &topic);
+        let partition = topic.led(index).map_err(|_| ErrorCode::NotCoordinator)?;
+        let is_loaded = self.held().get(&index) == Some(&partition.leader_epoch());
+        is_loaded
+            .then_some(())
+            .ok_or(ErrorCode::CoordinatorLoadInProgress)
     }
 
     /// Reads all records in order. Blocks on the disk. Groups in a partition that cannot be read completely
@@ -165,9 +261,16 @@ impl OffsetsTopic {
             monotonic: self.clock.monotonic(),
         };
         let topic = self.existing().ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let held = self.held().get(&index).copied();
+        if self.member.is_some() && (held.is_none() || topic.led(index).is_err()) {
+            return Err(ErrorCode::NotCoordinator);
+        }
         let partition = Arc::clone(topic.partition(index)?);
+        if !partition.has_quorum() {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
         // Behaves like acks=all: flushed visibility requires a flush here too.
-        let placed = partition.append_one(batch, now).map_err(|error| {
+        let placed = partition.append_one(batch, held, now).map_err(|error| {
             let group = records.first().map(|(key, _)| key.group());
             warn_seldom!(group, error = error.message(), "cannot write group state");
             let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
@@ -178,7 +281,10 @@ impl OffsetsTopic {
                 ErrorCode::CoordinatorNotAvailable
             }
         })?;
-        Ok(placed.owes_flush(true).then_some(Owed {
+        let flush = placed.owes_flush(true);
+        Ok((flush || partition.is_replicated()).then_some(Owed {
+            flush,
+            leader_epoch: placed.leader_epoch,
             end_offset: placed.appended.end_offset,
             partition,
         }))
@@ -205,8 +311,11 @@ impl OffsetsTopic {
     /// Checks that a group's persisted state is available.
     ///
     /// # Errors
-    /// Its partition is offline or was not read completely.
+    /// Its partition is offline, was not read completely, or is led by another broker.
     pub(crate) fn check(&self, group: &str) -> Result<(), ErrorCode> {
+        if let Some(member) = &self.member {
+            return self.check_held(member, group);
+        }
         let Some(topic) = self.existing() else {
             return Ok(());
         };
@@ -229,10 +338,12 @@ impl OffsetsTopic {
 
     /// Returns true if [`Self::check`] fails for some groups.
     pub(crate) fn is_damaged(&self) -> bool {
-        self.existing().is_some_and(|topic| {
-            let mut partitions = topic.indexed();
-            partitions.any(|(index, _)| self.is_lost(&topic, index))
-        })
+        self.existing()
+            .filter(|_| self.member.is_none())
+            .is_some_and(|topic| {
+                let mut partitions = topic.indexed();
+                partitions.any(|(index, _)| self.is_lost(&topic, index))
+            })
     }
 
     fn is_lost(&self, topic: &Topic, index: i32) -> bool {
@@ -295,7 +406,7 @@ fn read_partition(
         }
         offset = next;
     }
-    info!(records_end = end, "group state loaded");
+    debug!(records_end = end, "group state loaded");
     Ok(())
 }
 
@@ -307,11 +418,14 @@ pub(crate) struct GroupJournal<'a> {
     owed: RefCell<Option<Owed>>,
 }
 
-/// A flush, up to an offset of a partition, that must complete before a write is acknowledged.
+/// The flush and the replication, up to an offset of a partition, that must complete before a write is acknowledged.
 #[derive(Debug, Clone)]
 pub(crate) struct Owed {
     pub(crate) partition: Arc<Partition>,
     pub(crate) end_offset: i64,
+    pub(crate) leader_epoch: i32,
+    /// False if only replication is owed.
+    pub(crate) flush: bool,
 }
 
 /// Maximum size of a single-record batch, excluding key and value.

@@ -1,4 +1,5 @@
-//! Consumer groups: membership, assignments and committed offsets. One coordinator serves all groups.
+//! Consumer groups: membership, assignments and committed offsets. A single broker coordinates all groups; in a
+//! cluster, a group moves with the leadership of its partition of `__consumer_offsets` (`groups/moving`).
 //!
 //! ```text
 //!  JoinGroup, SyncGroup, Heartbeat, LeaveGroup        OffsetCommit, OffsetFetch, …
@@ -37,6 +38,7 @@ mod tests;
 pub use config::Config;
 
 pub(crate) use groups::Coordinator;
+pub(crate) use journal::offsets_topic_settings;
 pub(crate) use member::{Profile, own};
 pub(crate) use records::Committed;
 pub(crate) use requests::{Caller, Join, Sync};

@@ -275,6 +275,14 @@ impl Group {
         self.state = State::Dead;
     }
 
+    /// Ends the group here because another broker coordinates it. Waiting members look for that broker.
+    pub(super) fn move_away(&mut self) {
+        for (member_id, member) in &mut self.members {
+            dismiss(member, member_id, ErrorCode::NotCoordinator);
+        }
+        self.disband();
+    }
+
     /// Begins a rebalance, unless one is being prepared.
     pub(super) fn rebalance(&mut self, at: &At<'_>) {
         let delay = at.config.initial_rebalance_delay;

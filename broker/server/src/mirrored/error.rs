@@ -265,7 +265,12 @@ pub(super) fn failed(partition: &Partition, error: &Unavailable) -> MirrorError 
                 message: error.message(),
             };
         }
-        Unavailable::Poisoned | Unavailable::NotEmpty | Unavailable::Log(_) => {}
+        Unavailable::Poisoned
+        | Unavailable::NotEmpty
+        | Unavailable::NotLeader
+        | Unavailable::TooFewReplicas
+        | Unavailable::Unconfirmed
+        | Unavailable::Log(_) => {}
     }
     if partition.is_offline() {
         return MirrorError::Offline { partition: named };

@@ -18,7 +18,7 @@ use crate::{
         topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, TopicConfig},
         topics::{Topic, Topics},
     },
-    replica::partition::{Now, Partition},
+    replica::partition::{Now, Writer},
     shared::Shared,
 };
 
@@ -66,7 +66,7 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), Mir
         let mirror = topic.mirror.as_ref();
         let is_begun = mirror.is_some_and(|mirror| mirror.mirror_epoch != MirrorOf::NOT_BEGUN);
         for partition in topic.online().filter(|_| !is_begun) {
-            let closed = partition.let_mirror(Partition::NO_WRITER);
+            let closed = partition.admit(Writer::Nobody);
             closed.map_err(|error| failed(partition, &error))?;
         }
         Ok(())

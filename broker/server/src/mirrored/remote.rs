@@ -13,10 +13,12 @@ use broker_protocol::{ErrorCode, TopicId, record};
 use bytes::Bytes;
 use uuid::Uuid;
 
+use super::NO_MIRROR;
 use super::{
     FollowedTopic, MirrorError, MirrorTarget, MirroredAt, MirroredPartition, MirroredTopic, Source,
     check_copy, check_paused, check_source, offline, overrides, stand,
 };
+use crate::replica::partition::Writer;
 use crate::{cluster::topics::Topic, replica::partition::Partition, shared::Shared};
 
 /// Maximum number of batches parsed per write, however small they are.
@@ -71,7 +73,7 @@ impl MirrorTarget {
             }
             let here = here.indexed().map(|(index, slot)| {
                 let partition = slot.ok_or_else(|| offline(&here, index))?;
-                stand(&partition_of(partition, Partition::NO_MIRROR), false)
+                stand(&partition_of(partition, NO_MIRROR), false)
             });
             partitions = here.chain(grown).collect();
         } else {
@@ -81,7 +83,7 @@ impl MirrorTarget {
         Ok(FollowedTopic {
             partitions,
             left_out,
-            mirror_epoch: Partition::NO_MIRROR,
+            mirror_epoch: NO_MIRROR,
         })
     }
 
@@ -159,12 +161,10 @@ fn partition_of(partition: &Arc<Partition>, mirror_epoch: i32) -> MirroredPartit
 /// Checks that this mirror epoch is the newest, and has begun since the partition was opened.
 fn check_right(topic: &Topic, partition: &Partition, mirror_epoch: i32) -> Result<(), MirrorError> {
     let what = || partition.id().to_string();
-    // Refuse negative epochs from the wire: a partition without a mirror has epoch -1, and a request with
-    // -1 must not match it.
     let newest = topic.mirror.as_ref().map(|mirror| mirror.mirror_epoch);
-    match newest.filter(|newest| mirror_epoch >= 0 && mirror_epoch >= *newest) {
+    match newest.filter(|newest| mirror_epoch >= *newest) {
         None => Err(MirrorError::Fenced { what: what() }),
-        Some(newest) if mirror_epoch > newest || partition.mirror_epoch() != newest => {
+        Some(newest) if mirror_epoch > newest || partition.writer() != Writer::Mirror(newest) => {
             Err(MirrorError::NotBegun { what: what() })
         }
         Some(_) => Ok(()),

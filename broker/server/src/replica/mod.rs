@@ -1,6 +1,8 @@
-//! The logs on this machine: appends, flushes, disk space and background work.
+//! The logs on this machine: appends, replication, flushes, disk space and background work.
 
 pub(crate) mod compaction;
+pub(crate) mod fetcher;
 pub(crate) mod housekeeping;
+pub(crate) mod in_sync;
 pub(crate) mod partition;
 pub(crate) mod space;

@@ -134,7 +134,8 @@ impl Cached {
         // After an error the client's view is uncertain, so resend the partition once the error clears.
         self.high_watermark = if failed { -1 } else { data.high_watermark };
         self.log_start_offset = data.log_start_offset;
-        moved || failed || has_records(data) || data.diverging_epoch.epoch >= 0
+        let redirects = data.diverging_epoch.epoch >= 0 || data.preferred_read_replica >= 0;
+        moved || failed || has_records(data) || redirects
     }
 }
 

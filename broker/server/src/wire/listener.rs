@@ -21,6 +21,7 @@ use tracing::debug;
 
 use crate::{
     admin::{Admin, AdminHosts, Health},
+    cluster::zookeeper::Endpoint,
     config::Config,
     error::Error,
     seldom::warn_seldom,
@@ -78,6 +79,20 @@ impl Listeners {
     /// Returns the address of the admin endpoint, if any.
     pub fn admin_addr(&self) -> Option<SocketAddr> {
         self.admin.as_ref().map(|admin| admin.address)
+    }
+
+    /// Returns the listeners as other brokers hand them out.
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
+        let each = self.sockets.iter().filter_map(|(listener, socket)| {
+            let (host, _) = listener.listen.rsplit_once(':')?;
+            let bound = format!("{host}:{}", socket.local_addr().ok()?.port());
+            Some(Endpoint {
+                name: listener.name.clone(),
+                protocol: listener.protocol.name(),
+                address: listener.advertised.clone().unwrap_or(bound),
+            })
+        });
+        each.collect()
     }
 
     /// Takes the admin endpoint, which serves until dropped.

@@ -23,9 +23,8 @@ use super::{
     describe_configs::{BROKER, TOPIC},
 };
 use crate::{
-    cluster::{topic_config::Overrides, topics::ChangeError},
+    cluster::{changes, topic_config::Overrides, topics::ChangeError},
     config::Config,
-    pool::Failed,
 };
 
 /// An error code and its message.
@@ -135,7 +134,7 @@ pub(super) fn check_names(
 pub(super) async fn change(
     context: &Context<'_>,
     target: &Target,
-    edit: impl FnOnce(&Config, &Overrides) -> Result<Overrides, Refusal> + Send + 'static,
+    edit: impl Fn(&Config, &Overrides) -> Result<Overrides, Refusal> + Send + 'static,
 ) -> Result<(), Refusal> {
     match target.kind {
         TOPIC => {}
@@ -151,27 +150,16 @@ pub(super) async fn change(
     }
     let name = TopicName::try_from(target.name.clone())
         .map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
-    let (broker, validate_only) = (Arc::clone(context.broker), target.validate_only);
-    let change = move || {
-        let edit = |overrides: &Overrides| {
-            let edited = edit(&broker.config, overrides).and_then(|edited| {
-                edited
-                    .check_for(name.as_str(), &broker.config)
-                    .map_err(|message| (ErrorCode::InvalidConfig, message))?;
-                Ok(edited)
-            });
-            edited.map_err(|(code, message)| ChangeError::Setting { code, message })
-        };
-        broker.topics.configure(&name, validate_only, edit)
+    let (config, topic) = (Arc::clone(&context.broker.config), name.clone());
+    let edit = move |overrides: &Overrides| {
+        let edited = edit(&config, overrides)
+            .map_err(|(code, message)| ChangeError::refusal(code, message))?;
+        let checked = edited.check_for(topic.as_str(), &config);
+        checked.map_err(|message| ChangeError::refusal(ErrorCode::InvalidConfig, message))?;
+        Ok(edited)
     };
-    match context.broker.pool.run(change).await {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(error)) => Err((error.error_code(), in_full(&error))),
-        Err(Failed) => Err((
-            ErrorCode::KafkaStorageError,
-            "the change failed with an internal broker error".to_owned(),
-        )),
-    }
+    let changed = changes::configure(context.broker, name, target.validate_only, edit).await;
+    changed.map_err(|error| (error.error_code(), in_full(&error)))
 }
 
 /// Converts a result to the code and message of either response.

@@ -1,7 +1,10 @@
-//! `AlterPartitionReassignments` 0–1: accepts only the existing assignment, which is this broker.
+//! `AlterPartitionReassignments` 0–1: the controller moves partitions between brokers. A single broker accepts only
+//! the existing assignment.
 
+use broker_log::TopicPartition;
 use broker_protocol::{
     ErrorCode,
+    causes::in_full,
     messages::{
         AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
         alter_partition_reassignments::{
@@ -9,53 +12,85 @@ use broker_protocol::{
         },
     },
 };
+use futures::future::join_all;
 
-use super::Context;
+use super::{
+    Context,
+    alter_configs::{Refusal, outcome},
+};
+use crate::cluster::{controller::requests, zookeeper::PIPELINE};
 
-/// An error code and its message.
-type Refusal = (ErrorCode, String);
-
-pub(super) fn handle(
+pub(super) async fn handle(
     context: &Context<'_>,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     let may_change_factor = request.allow_replication_factor_change;
-    let responses = request.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|wanted| {
-            let found = context
-                .broker
-                .topics
-                .get(&topic.name)
-                .ok_or(ErrorCode::UnknownTopicOrPartition);
-            let found = found.and_then(|topic| topic.partition(wanted.partition_index).map(|_| ()));
-            let moved = match found {
-                // An offline partition has the same assignment.
-                Ok(()) | Err(ErrorCode::KafkaStorageError) => {
-                    check(context.broker.config.node_id, wanted, may_change_factor)
-                }
-                Err(code) => Err((code, "no such partition".to_owned())),
-            };
-            let (code, message) = match moved {
-                Ok(()) => (ErrorCode::None, None),
-                Err((code, message)) => (code, Some(message)),
-            };
-            ReassignablePartitionResponse {
-                partition_index: wanted.partition_index,
-                error_code: code.code(),
-                error_message: message.map(Into::into),
-            }
-        });
-        ReassignableTopicResponse {
-            partitions: partitions.collect(),
-            name: topic.name,
-        }
-    });
-    AlterPartitionReassignmentsResponse {
+    let mut response = AlterPartitionReassignmentsResponse {
         error_message: None,
-        responses: responses.collect(),
         allow_replication_factor_change: may_change_factor,
         ..AlterPartitionReassignmentsResponse::default()
+    };
+    if let Some(Err(error)) = context
+        .broker
+        .member
+        .as_deref()
+        .map(requests::check_controller)
+    {
+        (response.error_code, response.error_message) =
+            (error.error_code().code(), Some(in_full(&error).into()));
+        return response;
     }
+    for topic in request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for some in topic.partitions.chunks(PIPELINE) {
+            let moves = some
+                .iter()
+                .map(|wanted| reassign(context, &topic.name, wanted, may_change_factor));
+            for (wanted, moved) in some.iter().zip(join_all(moves).await) {
+                let (error_code, error_message) = outcome(moved);
+                partitions.push(ReassignablePartitionResponse {
+                    partition_index: wanted.partition_index,
+                    error_code,
+                    error_message,
+                });
+            }
+        }
+        response.responses.push(ReassignableTopicResponse {
+            name: topic.name,
+            partitions,
+        });
+    }
+    response
+}
+
+async fn reassign(
+    context: &Context<'_>,
+    topic: &str,
+    wanted: &ReassignablePartition,
+    may_change_factor: bool,
+) -> Result<(), Refusal> {
+    let partition = wanted.partition_index;
+    let topic = context
+        .broker
+        .topics
+        .get(topic)
+        .filter(|topic| topic.indexes().contains(&partition));
+    let topic = topic.ok_or_else(|| {
+        (
+            ErrorCode::UnknownTopicOrPartition,
+            "no such partition".to_owned(),
+        )
+    })?;
+    let Some(member) = &context.broker.member else {
+        return check(context.broker.config.node_id, wanted, may_change_factor);
+    };
+    let id = TopicPartition {
+        topic: topic.name.clone(),
+        partition,
+    };
+    let moved =
+        requests::reassign(member, &id, wanted.replicas.as_deref(), may_change_factor).await;
+    moved.map_err(|error| (error.error_code(), in_full(&error)))
 }
 
 fn check(

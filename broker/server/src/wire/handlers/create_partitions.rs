@@ -1,6 +1,6 @@
 //! `CreatePartitions` 0–3: a topic grows; records stay where they are.
 
-use std::{collections::HashSet, sync::Arc};
+use std::collections::HashSet;
 
 use broker_protocol::{
     ErrorCode,
@@ -12,7 +12,7 @@ use broker_protocol::{
 };
 
 use super::Context;
-use crate::pool::Failed;
+use crate::cluster::{changes, topics::ChangeError};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -58,8 +58,7 @@ async fn grow(
         );
         return Err((ErrorCode::InvalidPartitions, message));
     };
-    let refused =
-        |error: crate::cluster::topics::ChangeError| (error.error_code(), in_full(&error));
+    let refused = |error: ChangeError| (error.error_code(), in_full(&error));
     let current = context
         .broker
         .topics
@@ -73,32 +72,27 @@ async fn grow(
     current
         .check_own()
         .map_err(|message| (ErrorCode::PolicyViolation, message))?;
-    if let Some(assignments) = &topic.assignments {
-        let node_id = context.broker.config.node_id;
-        let fits = assignments.len() == total - current.partitions.len()
-            && assignments
-                .iter()
-                .all(|assignment| assignment.broker_ids == [node_id]);
-        if !fits {
-            let message = format!("each new partition must be assigned to node {node_id} alone");
-            return Err((ErrorCode::InvalidReplicaAssignment, message));
-        }
-    }
-    if validate_only {
-        return Ok(());
-    }
-    let broker = Arc::clone(context.broker);
-    let name = topic.name.clone();
-    match context
-        .broker
-        .pool
-        .run(move || broker.topics.grow(&name, total))
-        .await
+    let added = total - current.partitions.len();
+    let assigned = topic.assignments.as_ref().map(|assignments| {
+        assignments
+            .iter()
+            .map(|one| one.broker_ids.clone())
+            .collect::<Vec<_>>()
+    });
+    if assigned
+        .as_ref()
+        .is_some_and(|assigned| assigned.len() != added)
     {
-        Ok(grown) => grown.map_err(refused),
-        Err(Failed) => {
-            let message = "the change failed with an internal broker error".to_owned();
-            Err((ErrorCode::KafkaStorageError, message))
-        }
+        let message = format!("each of the {added} new partitions needs one assignment");
+        return Err((ErrorCode::InvalidReplicaAssignment, message));
     }
+    changes::grow(
+        context.broker,
+        current.name.clone(),
+        total,
+        assigned,
+        validate_only,
+    )
+    .await
+    .map_err(refused)
 }

@@ -1,10 +1,10 @@
 //! `CreateTopics` 2–7.
 //!
-//! With one broker, the replication factor must be 1 or the default, and assignments must name only this
+//! On a single broker, the replication factor must be 1 or the default, and assignments must name only this
 //! broker. Deviation from Apache Kafka: unsupported settings are refused (see `topic_config`), as are
 //! settings of `__consumer_offsets` that would lose groups.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
@@ -16,7 +16,13 @@ use broker_protocol::{
 };
 
 use super::{Context, describe_configs};
-use crate::{cluster::topic_config::Overrides, pool::Failed, shared::Shared};
+use crate::{
+    cluster::{
+        changes::{self, Shape, Wish},
+        topic_config::Overrides,
+    },
+    shared::Shared,
+};
 
 /// An error code and its message.
 type Refusal = (ErrorCode, String);
@@ -64,7 +70,7 @@ async fn create(
 ) -> Result<CreatableTopicResult, Refusal> {
     let name = TopicName::try_from(topic.name.clone())
         .map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
-    let partitions = partitions(&context.broker.config, &topic)?;
+    let shape = shape(&context.broker.config, &topic)?;
     let settings = topic
         .configs
         .iter()
@@ -75,53 +81,39 @@ async fn create(
             Ok(overrides)
         })
         .map_err(|message| (ErrorCode::InvalidConfig, message))?;
-    let broker = Arc::clone(context.broker);
-    let configs = describe(&broker, &overrides);
-    let change = move || {
-        if validate_only {
-            return broker
-                .topics
-                .check_create(&name, partitions)
-                .map(|()| uuid::Uuid::nil());
-        }
-        broker
-            .topics
-            .create(&name, partitions, overrides)
-            .map(|topic| topic.topic_id)
+    let wish = Wish {
+        name,
+        shape,
+        overrides,
+        validate_only,
     };
-    let topic_id = context
-        .broker
-        .pool
-        .run(change)
-        .await
-        .map_err(|Failed| failed())?;
-    let topic_id = topic_id.map_err(|error| (error.error_code(), in_full(&error)))?;
+    let created = changes::create(context.broker, wish).await;
+    let created = created.map_err(|error| (error.error_code(), in_full(&error)))?;
     Ok(CreatableTopicResult {
         name: topic.name,
-        topic_id,
+        topic_id: created.topic_id,
         error_message: None,
-        // The count is bounded by max_partitions and by the request's 32-bit field.
-        num_partitions: i32::try_from(partitions).unwrap_or(i32::MAX),
-        replication_factor: 1,
-        configs: Some(configs),
+        // The counts are bounded by max_partitions and by the request's fields.
+        num_partitions: i32::try_from(created.partitions).unwrap_or(i32::MAX),
+        replication_factor: i16::try_from(created.factor).unwrap_or(i16::MAX),
+        configs: Some(describe(context.broker, &created.overrides)),
         ..CreatableTopicResult::default()
     })
 }
 
-/// Validates the counts and assignments, and returns the requested number of partitions.
-fn partitions(config: &crate::Config, topic: &CreatableTopic) -> Result<usize, Refusal> {
+/// Validates the counts and the numbering of assignments.
+fn shape(config: &crate::Config, topic: &CreatableTopic) -> Result<Shape, Refusal> {
     if !topic.assignments.is_empty() {
-        return assigned(config.node_id, topic);
+        return assigned(topic);
     }
-    match topic.replication_factor {
-        1 => {}
-        -1 => {}
+    let factor = match topic.replication_factor {
+        -1 => None,
+        factor @ 1.. => usize::try_from(factor).ok(),
         factor => {
-            let message =
-                format!("the replication factor must be 1, not {factor}: there is only one broker");
+            let message = format!("the replication factor must be positive, not {factor}");
             return Err((ErrorCode::InvalidReplicationFactor, message));
         }
-    }
+    };
     let wanted = match topic.num_partitions {
         -1 => config.num_partitions,
         wanted => wanted,
@@ -129,6 +121,7 @@ fn partitions(config: &crate::Config, topic: &CreatableTopic) -> Result<usize, R
     usize::try_from(wanted)
         .ok()
         .filter(|wanted| *wanted > 0)
+        .map(|partitions| Shape::Spread { partitions, factor })
         .ok_or_else(|| {
             (
                 ErrorCode::InvalidPartitions,
@@ -137,31 +130,26 @@ fn partitions(config: &crate::Config, topic: &CreatableTopic) -> Result<usize, R
         })
 }
 
-fn assigned(node_id: i32, topic: &CreatableTopic) -> Result<usize, Refusal> {
+fn assigned(topic: &CreatableTopic) -> Result<Shape, Refusal> {
     if topic.num_partitions != -1 || topic.replication_factor != -1 {
         let message = "with assignments, partitions and replication factor must be -1";
         return Err((ErrorCode::InvalidRequest, message.to_owned()));
     }
-    let refuse = |message: &str| Err((ErrorCode::InvalidReplicaAssignment, message.to_owned()));
-    let mut indexes: Vec<i32> = topic
-        .assignments
-        .iter()
-        .map(|assignment| assignment.partition_index)
-        .collect();
-    indexes.sort_unstable();
-    if !indexes.iter().copied().eq((0..).take(indexes.len())) {
-        return refuse("partitions must be numbered from 0, each once");
-    }
-    if topic
-        .assignments
-        .iter()
-        .any(|assignment| assignment.broker_ids != [node_id])
+    let mut assignments: Vec<_> = topic.assignments.iter().collect();
+    assignments.sort_unstable_by_key(|assignment| assignment.partition_index);
+    if !(0..)
+        .zip(&assignments)
+        .all(|(index, assignment)| assignment.partition_index == index)
     {
-        return refuse(&format!(
-            "each partition must be assigned to node {node_id} alone"
-        ));
+        let message = "partitions must be numbered from 0, each once".to_owned();
+        return Err((ErrorCode::InvalidReplicaAssignment, message));
     }
-    Ok(indexes.len())
+    Ok(Shape::Assigned(
+        assignments
+            .into_iter()
+            .map(|assignment| assignment.broker_ids.clone())
+            .collect(),
+    ))
 }
 
 fn describe(broker: &Shared, overrides: &Overrides) -> Vec<CreatableTopicConfigs> {
@@ -174,11 +162,4 @@ fn describe(broker: &Shared, overrides: &Overrides) -> Vec<CreatableTopicConfigs
         is_sensitive: false,
     };
     configs.map(config).collect()
-}
-
-fn failed() -> Refusal {
-    (
-        ErrorCode::KafkaStorageError,
-        "the change failed with an internal broker error".to_owned(),
-    )
 }

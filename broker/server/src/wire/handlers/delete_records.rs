@@ -1,6 +1,7 @@
 //! `DeleteRecords` 0–2: advances the log start to an offset, or to the high watermark for −1.
 //!
 //! Refused for internal topics, which would lose groups, and for compact-only topics, as in Apache Kafka.
+//! Deviation: the response does not wait for the followers, which delete the records after their next fetch.
 
 use std::sync::Arc;
 
@@ -67,7 +68,7 @@ async fn delete(
     if log.compacted && !log.deletes {
         return Err(ErrorCode::PolicyViolation);
     }
-    let partition = Arc::clone(topic.partition(wanted.partition_index)?);
+    let partition = Arc::clone(topic.led(wanted.partition_index)?);
     let offset = wanted.offset;
     if offset < ALL {
         return Err(ErrorCode::OffsetOutOfRange);

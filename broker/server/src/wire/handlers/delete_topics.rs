@@ -13,10 +13,9 @@ use broker_protocol::{
 use uuid::Uuid;
 
 use super::{Context, alter_configs::Refusal};
-use crate::{
-    cluster::topics::{ChangeError, Topic},
-    pool::Failed,
-    shared::Shared,
+use crate::cluster::{
+    changes,
+    topics::{ChangeError, Topic},
 };
 
 /// First version that has topics as pairs of name and id.
@@ -42,13 +41,9 @@ pub(super) async fn handle(
         .iter()
         .map(|topic| find(context, topic, &mut doomed))
         .collect();
-    let together = change(context, move |broker| {
-        for name in broker.topics.delete_all(&doomed)? {
-            broker.groups.forget_topic(name.as_str());
-        }
-        Ok(())
-    })
-    .await;
+    let together = changes::delete(context.broker, doomed)
+        .await
+        .map_err(|error| refusal(&error));
     for (topic, found) in topics.into_iter().zip(found) {
         let deleted = match found {
             Ok(found) if found.is_internal() => delete_own(context, &found).await.map(|()| found),
@@ -111,25 +106,14 @@ async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal>
         return Err((ErrorCode::InvalidRequest, message));
     }
     let name = topic.name.clone();
-    change(context, move |broker| {
+    let deleted = changes::on_disk(context.broker, move |broker| {
         broker
             .groups
             .reset_all(|| broker.topics.delete(name.as_str()))
-    })
-    .await
+    });
+    deleted.await.map_err(|error| refusal(&error))
 }
 
-async fn change(
-    context: &Context<'_>,
-    work: impl FnOnce(&Shared) -> Result<(), ChangeError> + Send + 'static,
-) -> Result<(), Refusal> {
-    let broker = Arc::clone(context.broker);
-    match context.broker.pool.run(move || work(&broker)).await {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(error)) => Err((error.error_code(), in_full(&error))),
-        Err(Failed) => {
-            let message = "the change failed with an internal broker error".to_owned();
-            Err((ErrorCode::KafkaStorageError, message))
-        }
-    }
+fn refusal(error: &ChangeError) -> Refusal {
+    (error.error_code(), in_full(error))
 }

@@ -1,4 +1,4 @@
-//! `DescribeCluster` 0–2: this broker, which is never fenced. There are no separate controllers to ask for.
+//! `DescribeCluster` 0–2: the live brokers, of which none is fenced. There are no separate controllers to ask for.
 
 use broker_protocol::{
     ErrorCode,
@@ -32,18 +32,19 @@ pub(super) fn handle(
             ..DescribeClusterResponse::default()
         };
     }
-    let node_id = context.broker.config.node_id;
-    let (host, port) = context.advertised();
+    let layout = context.layout();
+    let brokers = layout.nodes.into_iter().map(|node| DescribeClusterBroker {
+        broker_id: node.id,
+        host: node.host.into(),
+        port: node.port,
+        rack: node.rack.map(Into::into),
+        ..DescribeClusterBroker::default()
+    });
     DescribeClusterResponse {
         error_message: None,
         cluster_id: context.broker.topics.cluster_id().into(),
-        controller_id: node_id,
-        brokers: vec![DescribeClusterBroker {
-            broker_id: node_id,
-            host: host.into(),
-            port,
-            ..DescribeClusterBroker::default()
-        }],
+        controller_id: layout.controller,
+        brokers: brokers.collect(),
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
             cluster_operations()
         } else {

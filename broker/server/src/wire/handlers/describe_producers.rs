@@ -62,7 +62,7 @@ fn producers(
         .broker
         .topics
         .partition(topic.as_str(), index)
-        .map_err(|code| (code, "no such partition".to_owned()))?;
+        .map_err(|code| (code, "this broker leads no such partition".to_owned()))?;
     let producers = partition.with_log(|log| Ok(log.active_producers()));
     producers.map_err(|error| (error.error_code(), error.message()))
 }

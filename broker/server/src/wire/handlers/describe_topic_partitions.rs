@@ -1,6 +1,6 @@
 //! `DescribeTopicPartitions` 0: topics in the order of their names, a page of partitions at a time (KIP-966).
 //!
-//! With one replica, the lists of eligible leader replicas are empty. A negative cursor gives
+//! The list of last known eligible replicas is always empty. A negative cursor gives
 //! `INVALID_REQUEST` for every requested topic.
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -16,7 +16,7 @@ use broker_protocol::{
 };
 
 use super::{Context, topic_operations};
-use crate::{cluster::topics::Topic, replica::partition::Partition};
+use crate::cluster::{layout::Placement, topics::Topic};
 
 /// Limit on partitions per response. Kafka: `max.request.partition.size.limit`.
 const MAX_PARTITIONS: i32 = 2000;
@@ -44,6 +44,7 @@ pub(super) fn handle(
             ..DescribeTopicPartitionsResponse::default()
         };
     }
+    let layout = context.layout();
     let mut left = usize::try_from(limit).unwrap_or(1);
     let mut answer = DescribeTopicPartitionsResponse::default();
     let begin = |name: &ByteString| *name >= cursor.topic_name;
@@ -60,9 +61,9 @@ pub(super) fn handle(
         } else {
             0
         };
-        let rest = topic.indexed().filter(|(index, _)| *index >= first);
+        let rest = topic.indexes().filter(|index| *index >= first);
         let page: Vec<_> = rest.take(left + 1).collect();
-        let more = page.get(left).map(|(index, _)| *index);
+        let more = page.get(left).copied();
         if let Some(partition_index) = more {
             answer.next_cursor = Some(Box::new(Cursor {
                 topic_name: name.clone(),
@@ -71,9 +72,9 @@ pub(super) fn handle(
         }
         // If none of a topic's partitions fit, the topic starts the next page.
         if left > 0 {
-            let node_id = context.broker.config.node_id;
             let partitions = page.iter().take(left);
-            let partitions = partitions.map(|&(index, found)| partition(node_id, index, found));
+            let partitions =
+                partitions.map(|&index| partition(index, layout.placement(&topic, index)));
             answer.topics.push(DescribeTopicPartitionsResponseTopic {
                 name: Some(name),
                 topic_id: topic.topic_id,
@@ -106,29 +107,18 @@ fn unknown(name: ByteString, code: ErrorCode) -> DescribeTopicPartitionsResponse
 }
 
 fn partition(
-    node_id: i32,
     partition_index: i32,
-    found: Option<&Arc<Partition>>,
+    placement: Placement,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let answer = DescribeTopicPartitionsResponsePartition {
+    DescribeTopicPartitionsResponsePartition {
+        error_code: placement.error().code(),
         partition_index,
-        replica_nodes: vec![node_id],
-        eligible_leader_replicas: Some(Vec::new()),
+        leader_id: placement.leader.unwrap_or(-1),
+        leader_epoch: placement.leader_epoch,
+        replica_nodes: placement.replicas,
+        isr_nodes: placement.isr,
+        eligible_leader_replicas: Some(placement.eligible),
         last_known_elr: Some(Vec::new()),
-        ..DescribeTopicPartitionsResponsePartition::default()
-    };
-    match found {
-        Some(partition) => DescribeTopicPartitionsResponsePartition {
-            leader_id: node_id,
-            leader_epoch: partition.leader_epoch(),
-            isr_nodes: vec![node_id],
-            ..answer
-        },
-        None => DescribeTopicPartitionsResponsePartition {
-            error_code: ErrorCode::LeaderNotAvailable.code(),
-            leader_id: -1,
-            offline_replicas: vec![node_id],
-            ..answer
-        },
+        offline_replicas: placement.offline,
     }
 }

@@ -234,7 +234,9 @@ async fn call(
         ApiKey::ListOffsets => answer!(list_offsets::handle(context, version).await),
         ApiKey::Metadata => answer!(metadata::handle(context, version).await),
         ApiKey::ApiVersions => answer!(api_versions::handle(version)),
-        ApiKey::FindCoordinator => answer!(find_coordinator::handle(context, version, client_id)),
+        ApiKey::FindCoordinator => {
+            answer!(find_coordinator::handle(context, version, client_id).await)
+        }
         ApiKey::OffsetCommit => answer!(offset_commit::handle(context).await),
         ApiKey::OffsetFetch => answer!(offset_fetch::handle(context, version)),
         ApiKey::JoinGroup => {
@@ -258,17 +260,15 @@ async fn call(
         ApiKey::AlterConfigs => answer!(alter_configs::handle(context).await),
         ApiKey::DescribeLogDirs => answer!(describe_log_dirs::handle(context).await),
         ApiKey::CreatePartitions => answer!(create_partitions::handle(context).await),
-        ApiKey::ElectLeaders => answer!(elect_leaders::handle(context)),
+        ApiKey::ElectLeaders => answer!(elect_leaders::handle(context).await),
         ApiKey::IncrementalAlterConfigs => {
             answer!(incremental_alter_configs::handle(context).await)
         }
         ApiKey::AlterPartitionReassignments => {
-            answer!(alter_partition_reassignments::handle(context))
+            answer!(alter_partition_reassignments::handle(context).await)
         }
         ApiKey::ListPartitionReassignments => {
-            let request = Message::decode(&mut body, version)?;
-            let response = list_partition_reassignments::handle(&request);
-            answered(&response, version, header)
+            answer!(list_partition_reassignments::handle(context))
         }
         ApiKey::DescribeProducers => answer!(describe_producers::handle(context)),
         ApiKey::DescribeTopicPartitions => answer!(describe_topic_partitions::handle(context)),

@@ -1,16 +1,22 @@
-//! `ElectLeaders` 0–2: the only broker leads every online partition, so no election is ever needed.
+//! `ElectLeaders` 0–2: the preferred replica, or for a partition without a leader the longest live log.
 //!
-//! A partition whose log could not be opened, or has failed since, has no leader and no other replica to become one.
+//! A single broker leads every online partition, and an offline one has no other replica.
 
+use broker_log::TopicPartition;
 use broker_protocol::{
     ByteString, ErrorCode,
+    causes::in_full,
     messages::{
         ElectLeadersRequest, ElectLeadersResponse,
         elect_leaders::{PartitionResult, ReplicaElectionResult},
     },
 };
 
-use super::Context;
+use super::{
+    Context,
+    alter_configs::{Refusal, outcome},
+};
+use crate::cluster::controller::requests;
 
 /// Elects the first replica of the assignment.
 const PREFERRED: i8 = 0;
@@ -20,66 +26,95 @@ const UNCLEAN: i8 = 1;
 const NOT_NEEDED: &str = "this broker is the only replica and already leads the partition";
 const OFF_LINE: &str = "the only replica is offline after a disk failure; check the broker's log and restart the broker";
 
-pub(super) fn handle(context: &Context<'_>, request: ElectLeadersRequest) -> ElectLeadersResponse {
-    if !(PREFERRED..=UNCLEAN).contains(&request.election_type) {
-        return ElectLeadersResponse {
-            error_code: ErrorCode::InvalidRequest.code(),
-            ..ElectLeadersResponse::default()
-        };
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: ElectLeadersRequest,
+) -> ElectLeadersResponse {
+    let mut response = ElectLeadersResponse::default();
+    let kind = request.election_type;
+    if !(PREFERRED..=UNCLEAN).contains(&kind) {
+        response.error_code = ErrorCode::InvalidRequest.code();
+        return response;
     }
-    let code = if request.election_type == PREFERRED {
-        ErrorCode::PreferredLeaderNotAvailable
-    } else {
-        ErrorCode::EligibleLeadersNotAvailable
-    };
-    let off_line = (code, OFF_LINE);
-    let topics = &context.broker.topics;
-    let elect = |found: Result<(), ErrorCode>| match found {
-        Ok(()) => (ErrorCode::ElectionNotNeeded, NOT_NEEDED),
-        Err(ErrorCode::KafkaStorageError) => off_line,
-        Err(code) => (code, "no such partition"),
-    };
-    let results: Vec<_> = match request.topic_partitions {
+    if let Some(Err(error)) = context
+        .broker
+        .member
+        .as_deref()
+        .map(requests::check_controller)
+    {
+        response.error_code = error.error_code().code();
+        return response;
+    }
+    let is_for_all = request.topic_partitions.is_none();
+    let wanted: Vec<(ByteString, Vec<i32>)> = match request.topic_partitions {
         Some(named) => named
             .into_iter()
-            .map(|named| {
-                let topic = topics.get(&named.topic);
-                let results = named.partitions.iter().map(|&index| {
-                    let topic = topic.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition);
-                    let found = topic.and_then(|topic| topic.partition(index).map(|_| ()));
-                    result(index, elect(found))
-                });
-                ReplicaElectionResult {
-                    partition_result: results.collect(),
-                    topic: named.topic,
-                }
-            })
+            .map(|named| (named.topic, named.partitions))
             .collect(),
-        // A request for all partitions reports only the ones that would need an election.
         None => {
-            let all = topics.all();
-            let results = all.iter().map(|topic| {
-                let lost = topic.indexed().filter(|(_, found)| found.is_none());
-                ReplicaElectionResult {
-                    topic: ByteString::from(topic.name.clone()),
-                    partition_result: lost.map(|(index, _)| result(index, off_line)).collect(),
-                }
-            });
-            results
-                .filter(|topic| !topic.partition_result.is_empty())
+            let all = context.broker.topics.all().into_iter();
+            all.map(|topic| (topic.name.to_byte_string(), topic.indexes().collect()))
                 .collect()
         }
     };
-    ElectLeadersResponse {
-        replica_election_results: results,
-        ..ElectLeadersResponse::default()
+    for (topic, indexes) in wanted {
+        let mut partition_result = Vec::new();
+        for partition_id in indexes {
+            let (error_code, error_message) =
+                outcome(elect(context, &topic, partition_id, kind).await);
+            // A request for all partitions reports only the ones that needed an election.
+            if !is_for_all || error_code != ErrorCode::ElectionNotNeeded.code() {
+                partition_result.push(PartitionResult {
+                    partition_id,
+                    error_code,
+                    error_message,
+                });
+            }
+        }
+        if !is_for_all || !partition_result.is_empty() {
+            response
+                .replica_election_results
+                .push(ReplicaElectionResult {
+                    topic,
+                    partition_result,
+                });
+        }
     }
+    response
 }
 
-fn result(partition_id: i32, (code, message): (ErrorCode, &'static str)) -> PartitionResult {
-    PartitionResult {
-        partition_id,
-        error_code: code.code(),
-        error_message: Some(message.into()),
-    }
+async fn elect(
+    context: &Context<'_>,
+    topic: &str,
+    partition: i32,
+    kind: i8,
+) -> Result<(), Refusal> {
+    let broker = context.broker;
+    let topic = broker
+        .topics
+        .get(topic)
+        .filter(|topic| topic.indexes().contains(&partition));
+    let topic = topic.ok_or_else(|| {
+        (
+            ErrorCode::UnknownTopicOrPartition,
+            "no such partition".to_owned(),
+        )
+    })?;
+    let Some(member) = &broker.member else {
+        let (code, message) = match topic.partition(partition) {
+            Ok(_) => (ErrorCode::ElectionNotNeeded, NOT_NEEDED),
+            Err(_) if kind == PREFERRED => (ErrorCode::PreferredLeaderNotAvailable, OFF_LINE),
+            Err(_) => (ErrorCode::EligibleLeadersNotAvailable, OFF_LINE),
+        };
+        return Err((code, message.to_owned()));
+    };
+    let id = TopicPartition {
+        topic: topic.name.clone(),
+        partition,
+    };
+    let elected = match kind {
+        PREFERRED => requests::elect_preferred(member, &id).await,
+        _ => requests::elect_unclean(member, &broker.config, &id).await,
+    };
+    elected.map_err(|error| (error.error_code(), in_full(&error)))
 }

@@ -2,8 +2,8 @@
 //! id from 13.
 //!
 //! The id of a topic that was since recreated gives `INCONSISTENT_TOPIC_ID` in a session that knew it; any
-//! other unknown id gives `UNKNOWN_TOPIC_ID`. Deviations from Apache Kafka: followers are served like
-//! consumers; batches are never truncated; a request without partitions opens no session; sessions hold a
+//! other unknown id gives `UNKNOWN_TOPIC_ID`. Deviations from Apache Kafka: a follower is served like a
+//! consumer unless it uses version 15 or later in a cluster (`fetch_roles`); batches are never truncated; a request without partitions opens no session; sessions hold a
 //! bounded number of partitions (see `fetch_sessions`).
 //!
 //! A `read_committed` client gets only records below the last stable offset, with a list of the aborted
@@ -38,11 +38,15 @@ use tokio::sync::OwnedSemaphorePermit;
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{Context, reply::Permits};
+use super::{
+    Context,
+    fetch_roles::{Answer, Fetcher},
+    reply::Permits,
+};
 use crate::{
     cluster::topics::Topic,
     pool::Failed,
-    replica::partition::{Partition, Watch},
+    replica::partition::{Interest, Partition, Watch, Writer},
     seldom::warn_seldom,
     wire::fetch_sessions::{Answered, Asked, TopicRef},
 };
@@ -60,12 +64,36 @@ const READ_COMMITTED: i8 = 1;
 struct Wanted {
     partition: Result<Arc<Partition>, ErrorCode>,
     asked: Asked,
+    answer: Answer,
+}
+
+/// The end of the offsets that a client may read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    /// A `read_committed` consumer's.
+    LastStable,
+    /// Any other consumer's.
+    HighWatermark,
+    /// A follower's.
+    LogEnd,
+}
+
+impl Reach {
+    fn end(self, offsets: &Offsets) -> i64 {
+        match self {
+            Self::LastStable => offsets.last_stable,
+            Self::HighWatermark => offsets.high_watermark,
+            Self::LogEnd => offsets.log_end,
+        }
+    }
 }
 
 /// One partition's result, before its bytes are read.
 enum Found {
     Error(ErrorCode, Option<Offsets>),
     Diverging(EpochEndOffset, Offsets),
+    /// The consumer should ask this replica.
+    Nearer(i32, Offsets),
     Slice {
         slice: Option<LogSlice>,
         offsets: Offsets,
@@ -76,7 +104,7 @@ impl Found {
     fn slice(&self) -> Option<&LogSlice> {
         match self {
             Self::Slice { slice, .. } => slice.as_ref(),
-            Self::Error(..) | Self::Diverging(..) => None,
+            Self::Error(..) | Self::Diverging(..) | Self::Nearer(..) => None,
         }
     }
 }
@@ -87,8 +115,8 @@ struct Round {
     bytes: usize,
     /// True if the response must be sent immediately.
     urgent: bool,
-    /// True if an open transaction hides records. The wait must not count appended bytes then: they stay
-    /// invisible until one small marker reveals them all.
+    /// True if an open transaction or a follower holds records back. The wait must not count appended bytes then: they stay
+    /// invisible until one small marker or fetch reveals them all.
     held_back: bool,
     /// Permits for the slices' open files.
     files: Option<OwnedSemaphorePermit>,
@@ -143,31 +171,49 @@ pub(super) async fn handle(
         Ok(begun) => begun,
         Err(code) => return Fetched::refused(code),
     };
-    let committed = request.isolation_level == READ_COMMITTED;
+    let fetcher = Fetcher::of(context, &request);
+    let reach = match fetcher {
+        Fetcher::Follower(_) => Reach::LogEnd,
+        Fetcher::Consumer | Fetcher::InRack(_) if request.isolation_level == READ_COMMITTED => {
+            Reach::LastStable
+        }
+        Fetcher::Consumer | Fetcher::InRack(_) => Reach::HighWatermark,
+    };
     let max_bytes = at_most(
         request.max_bytes,
         context.broker.config.fetch_max_bytes.as_u64(),
     );
-    let wanted = resolve(context, asked);
+    let mut wanted = resolve(context, asked);
+    for wanted in wanted
+        .iter_mut()
+        .filter(|_| context.broker.member.is_some())
+    {
+        if let Ok(partition) = &wanted.partition {
+            match fetcher.admit(partition, &wanted.asked.request).await {
+                Ok(answer) => wanted.answer = answer,
+                Err(code) => wanted.partition = Err(code),
+            }
+        }
+    }
     let (max_wait_ms, min_bytes) = (request.max_wait_ms, request.min_bytes);
     let enough = Enough {
         max_wait_ms,
         min_bytes,
         max_bytes,
-        committed,
+        reach,
     };
     let round = wait_for_enough(context, &wanted, enough).await;
     let Read {
         records,
         apart,
         permits,
-    } = read(context, &wanted, round, committed).await;
+    } = read(context, &wanted, round, reach).await;
     let bytes: usize = records.iter().map(|part| part.records.len()).sum();
     context.broker.metrics.fetch_bytes.inc_by(bytes as u64);
 
     let answered = wanted.into_iter().zip(records);
     let answered = answered.map(|(wanted, part)| Answered {
-        data: describe(&wanted, part, committed),
+        data: describe(&wanted, part, reach),
         asked: wanted.asked,
     });
     let answer = sessions.finish(turn, answered.collect(), Instant::now());
@@ -243,7 +289,11 @@ fn resolve(context: &Context<'_>, asked: Vec<Asked>) -> Vec<Wanted> {
             asked.known_as = Some(topic.name.clone());
             Ok(Arc::clone(partition))
         });
-        Wanted { partition, asked }
+        Wanted {
+            partition,
+            asked,
+            answer: Answer::Alone,
+        }
     });
     resolved.collect()
 }
@@ -268,17 +318,7 @@ struct Enough {
     max_wait_ms: i32,
     min_bytes: i32,
     max_bytes: usize,
-    /// True for `read_committed`.
-    committed: bool,
-}
-
-/// Returns the end of the offsets that a client may read.
-fn visible_end(offsets: &Offsets, committed: bool) -> i64 {
-    if committed {
-        offsets.last_stable
-    } else {
-        offsets.high_watermark
-    }
+    reach: Reach,
 }
 
 /// Waits for `min_bytes`, an urgent result, the timeout or shutdown. Every append to one of the partitions
@@ -288,7 +328,7 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
         max_wait_ms,
         min_bytes,
         max_bytes,
-        committed,
+        reach,
     } = enough;
     // Use the same clock as the sleep.
     let began = tokio::time::Instant::now();
@@ -297,7 +337,7 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
     let mut watch: Option<Watch> = None;
     loop {
         let appended = watch.as_ref().map(Watch::appended_bytes);
-        let round = look(context, wanted, max_bytes, committed);
+        let round = look(context, wanted, max_bytes, reach);
         let enough = round.urgent || round.bytes >= min_bytes || wanted.is_empty();
         if enough || began.elapsed() >= max_wait || context.stop.is_cancelled() {
             return round;
@@ -307,7 +347,13 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
             let partitions = wanted
                 .iter()
                 .filter_map(|wanted| wanted.partition.clone().ok());
-            watch = Some(Watch::new(partitions.collect()));
+            let reports = |wanted: &Wanted| wanted.asked.request.high_watermark != i64::MAX;
+            let interest = match reach {
+                Reach::LogEnd if wanted.iter().any(reports) => Interest::Both,
+                Reach::LogEnd => Interest::Appends,
+                Reach::LastStable | Reach::HighWatermark => Interest::Commits,
+            };
+            watch = Some(Watch::new(partitions.collect(), interest));
             continue;
         };
         let missing = (min_bytes - round.bytes) as u64;
@@ -334,7 +380,7 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
 
 /// Locates each partition's records within the limits, without reading them. The first non-empty partition
 /// returns at least one whole batch, however large (KIP-74).
-fn look(context: &Context<'_>, wanted: &[Wanted], max_bytes: usize, committed: bool) -> Round {
+fn look(context: &Context<'_>, wanted: &[Wanted], max_bytes: usize, reach: Reach) -> Round {
     let files = u32::try_from(wanted.len().min(FILES)).unwrap_or(1);
     let files = Arc::clone(&context.broker.fetch_files).try_acquire_many_owned(files);
     let files = files.ok();
@@ -347,7 +393,12 @@ fn look(context: &Context<'_>, wanted: &[Wanted], max_bytes: usize, committed: b
         held_back: false,
         files,
     };
-    for Wanted { partition, asked } in wanted {
+    for Wanted {
+        partition,
+        asked,
+        answer,
+    } in wanted
+    {
         let request = &asked.request;
         let found = match partition {
             Ok(partition) => {
@@ -359,16 +410,14 @@ fn look(context: &Context<'_>, wanted: &[Wanted], max_bytes: usize, committed: b
                     round.urgent = true;
                     (max_bytes, min_one_batch) = (0, false);
                 }
-                look_at(
-                    partition,
-                    request,
-                    ReadLimits {
-                        max_bytes,
-                        min_one_batch,
-                        up_to_offset: i64::MAX,
-                    },
-                    committed,
-                )
+                let limits = ReadLimits {
+                    max_bytes,
+                    min_one_batch,
+                    up_to_offset: i64::MAX,
+                };
+                look_as(*answer, partition, || {
+                    look_at(partition, request, limits, reach)
+                })
             }
             Err(code) => Found::Error(*code, None),
         };
@@ -376,20 +425,53 @@ fn look(context: &Context<'_>, wanted: &[Wanted], max_bytes: usize, committed: b
             Found::Slice { slice, offsets } => {
                 files_left -= usize::from(slice.is_some());
                 round.bytes += slice.as_ref().map_or(0, LogSlice::len);
-                round.held_back |= visible_end(offsets, committed) < offsets.high_watermark;
+                round.held_back |= reach.end(offsets) < offsets.log_end;
+                // A follower that reports its high watermark wants each new one at once (KIP-1166).
+                round.urgent |=
+                    reach == Reach::LogEnd && request.high_watermark < offsets.high_watermark;
             }
-            Found::Error(..) | Found::Diverging(..) => round.urgent = true,
+            Found::Error(..) | Found::Diverging(..) | Found::Nearer(..) => round.urgent = true,
         }
         round.found.push(found);
     }
     round
 }
 
+/// Looks at a partition in the way that its role allows.
+fn look_as(answer: Answer, partition: &Partition, look: impl FnOnce() -> Found) -> Found {
+    let offsets = || partition.reader().offsets();
+    let not_leader = Found::Error(ErrorCode::NotLeaderOrFollower, None);
+    match answer {
+        Answer::Alone => look(),
+        // The role is checked after the look, because a former leader's log may hold other records.
+        Answer::AsLeader(epoch) => Some(look())
+            .filter(|_| {
+                partition.leads() && partition.leader_epoch() == epoch && !partition.is_closed()
+            })
+            .unwrap_or(not_leader),
+        // Only the leader may tell a consumer that its position is wrong.
+        Answer::AsFollower => Some(look())
+            .filter(|found| {
+                matches!(found, Found::Slice { .. }) && partition.writer() != Writer::Nobody
+            })
+            .unwrap_or(not_leader),
+        Answer::Diverges(common) => Found::Diverging(
+            EpochEndOffset {
+                epoch: common.epoch,
+                end_offset: common.end,
+            },
+            offsets(),
+        ),
+        Answer::Restart => Found::Error(ErrorCode::OffsetOutOfRange, Some(offsets())),
+        Answer::Nearer(broker) => Found::Nearer(broker, offsets()),
+    }
+}
+
 fn look_at(
     partition: &Partition,
     request: &FetchPartition,
     limits: ReadLimits,
-    committed: bool,
+    reach: Reach,
 ) -> Found {
     if partition.is_closed() {
         return Found::Error(ErrorCode::UnknownTopicOrPartition, None);
@@ -398,7 +480,8 @@ fn look_at(
         return Found::Error(ErrorCode::KafkaStorageError, None);
     }
     let reader = partition.reader();
-    if request.last_fetched_epoch >= 0 {
+    // A follower's position has been compared already.
+    if request.last_fetched_epoch >= 0 && reach != Reach::LogEnd {
         let end = partition.end_of_leader_epoch(request.last_fetched_epoch);
         if end.leader_epoch < 0 || end.end_offset < 0 {
             // The log cannot locate this epoch. Kafka also makes the client reset.
@@ -418,7 +501,7 @@ fn look_at(
     if offset < before.log_start || offset > before.log_end {
         return Found::Error(ErrorCode::OffsetOutOfRange, Some(before));
     }
-    let up_to_offset = visible_end(&before, committed);
+    let up_to_offset = reach.end(&before);
     if offset >= up_to_offset || (limits.max_bytes == 0 && !limits.min_one_batch) {
         return Found::Slice {
             slice: None,
@@ -478,7 +561,7 @@ struct Read {
 
 /// Reads a round's bytes within the in-flight budget. If that is exhausted, reads only the first batch of the
 /// first partition, so every client makes progress. Large slices stay in their files.
-async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, committed: bool) -> Read {
+async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, reach: Reach) -> Read {
     let Round {
         mut found, files, ..
     } = round;
@@ -494,11 +577,11 @@ async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, committed:
         let budget = Arc::clone(&context.broker.fetch_budget);
         permit = budget.try_acquire_many_owned(permits).ok();
         if permit.is_none() {
-            bytes = keep_one_batch(wanted, &mut found, committed);
+            bytes = keep_one_batch(wanted, &mut found, reach);
         }
     }
     let slices = found.iter_mut().zip(wanted);
-    let slices = slices.map(|(found, wanted)| to_read(found, wanted, committed));
+    let slices = slices.map(|(found, wanted)| to_read(found, wanted, reach));
     let slices: Vec<Option<ToRead>> = slices.collect();
     let is_cached = bytes <= INLINE_READ && slices.iter().flatten().all(ToRead::is_cached);
     let get = move |to_read: Option<ToRead>| match to_read {
@@ -559,12 +642,16 @@ struct ToRead {
     committed_from: Option<(PartitionReader, i64)>,
 }
 
-fn to_read(found: &mut Found, wanted: &Wanted, committed: bool) -> Option<ToRead> {
+fn to_read(found: &mut Found, wanted: &Wanted, reach: Reach) -> Option<ToRead> {
     let slice = match found {
         Found::Slice { slice, .. } => slice.take()?,
-        Found::Error(..) | Found::Diverging(..) => return None,
+        Found::Error(..) | Found::Diverging(..) | Found::Nearer(..) => return None,
     };
-    let partition = wanted.partition.as_ref().ok().filter(|_| committed);
+    let partition = wanted
+        .partition
+        .as_ref()
+        .ok()
+        .filter(|_| reach == Reach::LastStable);
     let from = wanted.asked.request.fetch_offset;
     let committed_from = partition.map(|partition| (partition.reader().clone(), from));
     Some(ToRead {
@@ -613,7 +700,7 @@ impl ToRead {
 }
 
 /// Reduces a round to its first batch and returns that batch's size.
-fn keep_one_batch(wanted: &[Wanted], found: &mut [Found], committed: bool) -> usize {
+fn keep_one_batch(wanted: &[Wanted], found: &mut [Found], reach: Reach) -> usize {
     let mut kept = 0;
     for (wanted, found) in wanted.iter().zip(found) {
         let Found::Slice { slice, offsets } = found else {
@@ -622,7 +709,7 @@ fn keep_one_batch(wanted: &[Wanted], found: &mut [Found], committed: bool) -> us
         let first = slice.take().filter(|_| kept == 0);
         let one = first.and_then(|_| {
             let reader: &PartitionReader = wanted.partition.as_ref().ok()?.reader();
-            let up_to_offset = visible_end(offsets, committed);
+            let up_to_offset = reach.end(offsets);
             let limits = ReadLimits {
                 max_bytes: 0,
                 min_one_batch: true,
@@ -636,7 +723,7 @@ fn keep_one_batch(wanted: &[Wanted], found: &mut [Found], committed: bool) -> us
     kept
 }
 
-fn describe(wanted: &Wanted, part: Part, committed: bool) -> PartitionData {
+fn describe(wanted: &Wanted, part: Part, reach: Reach) -> PartitionData {
     let Part {
         found,
         records,
@@ -644,7 +731,7 @@ fn describe(wanted: &Wanted, part: Part, committed: bool) -> PartitionData {
     } = part;
     let answer = PartitionData {
         partition_index: wanted.asked.request.partition,
-        aborted_transactions: committed.then_some(aborted),
+        aborted_transactions: (reach == Reach::LastStable).then_some(aborted),
         records: Some(records),
         ..PartitionData::default()
     };
@@ -669,6 +756,10 @@ fn describe(wanted: &Wanted, part: Part, committed: bool) -> PartitionData {
         }
         Found::Diverging(end, offsets) => PartitionData {
             diverging_epoch: end.clone(),
+            ..placed(offsets)
+        },
+        Found::Nearer(broker, offsets) => PartitionData {
+            preferred_read_replica: *broker,
             ..placed(offsets)
         },
         Found::Slice { offsets, .. } => placed(offsets),

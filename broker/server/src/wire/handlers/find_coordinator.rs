@@ -1,4 +1,4 @@
-//! `FindCoordinator` 0–4: this broker, for every group.
+//! `FindCoordinator` 0–4: the leader of the group's partition of `__consumer_offsets`, or the single broker.
 //!
 //! Deviation: there are no transactions, so a transactional id has no coordinator; the error is one that clients do not
 //! retry. The API is offered from version 0 on because librdkafka up to 2.x takes it for the sign of a broker that
@@ -10,6 +10,7 @@ use broker_protocol::{
 };
 
 use super::{Context, absent_features::warn_of_transactions};
+use crate::cluster::{layout::Layout, topic_config::CONSUMER_OFFSETS};
 
 /// First version that asks for several.
 const SEVERAL: i16 = 4;
@@ -23,7 +24,7 @@ const NOT_SERVED: ByteString = ByteString::from_static(
 );
 const NO_TRANSACTIONS: ByteString = ByteString::from_static("this broker has no transactions");
 
-pub(super) fn handle(
+pub(super) async fn handle(
     context: &Context<'_>,
     version: i16,
     client_id: Option<&ByteString>,
@@ -32,8 +33,13 @@ pub(super) fn handle(
     if request.key_type == TRANSACTION {
         warn_of_transactions(context, client_id);
     }
+    if request.key_type == GROUP && context.broker.member.is_some() {
+        // A failure is logged, and leaves every group without a coordinator.
+        let _made = context.broker.groups.make_topic().await;
+    }
+    let layout = context.layout();
     if version < SEVERAL {
-        let found = find(context, request.key_type, &request.key);
+        let found = find(context, &layout, request.key_type, &request.key);
         return FindCoordinatorResponse {
             error_code: found.error_code,
             error_message: found.error_message,
@@ -44,14 +50,14 @@ pub(super) fn handle(
         };
     }
     let coordinators = request.coordinator_keys.into_iter();
-    let coordinators = coordinators.map(|key| find(context, request.key_type, &key));
+    let coordinators = coordinators.map(|key| find(context, &layout, request.key_type, &key));
     FindCoordinatorResponse {
         coordinators: coordinators.collect(),
         ..FindCoordinatorResponse::default()
     }
 }
 
-fn find(context: &Context<'_>, key_type: i8, key: &ByteString) -> Coordinator {
+fn find(context: &Context<'_>, layout: &Layout, key_type: i8, key: &ByteString) -> Coordinator {
     let none = |code: ErrorCode, message| Coordinator {
         key: key.clone(),
         node_id: -1,
@@ -66,16 +72,28 @@ fn find(context: &Context<'_>, key_type: i8, key: &ByteString) -> Coordinator {
     if key_type != GROUP {
         return none(ErrorCode::InvalidRequest, UNKNOWN_TYPE);
     }
-    if context.broker.groups.check_served(key) == Err(ErrorCode::CoordinatorNotAvailable) {
+    let Some(node) = coordinator(context, layout, key).and_then(|id| layout.node(id)) else {
         return none(ErrorCode::CoordinatorNotAvailable, NOT_SERVED);
-    }
-    let (host, port) = context.advertised();
+    };
     Coordinator {
         key: key.clone(),
-        node_id: context.broker.config.node_id,
-        host: host.into(),
-        port,
+        node_id: node.id,
+        host: node.host.clone().into(),
+        port: node.port,
         error_message: None,
         ..Coordinator::default()
     }
+}
+
+fn coordinator(context: &Context<'_>, layout: &Layout, group: &str) -> Option<i32> {
+    let broker = context.broker;
+    if broker.member.is_none() {
+        let is_served =
+            broker.groups.check_served(group) != Err(ErrorCode::CoordinatorNotAvailable);
+        return is_served.then_some(layout.controller);
+    }
+    let topic = broker.topics.get(CONSUMER_OFFSETS)?;
+    layout
+        .placement(&topic, broker.groups.home_of(group))
+        .leader
 }

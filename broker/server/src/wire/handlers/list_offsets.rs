@@ -26,6 +26,8 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 /// First version that returns leader epochs.
 const WITH_LEADER_EPOCH: i16 = 4;
+/// First version with a code for a new leader whose high watermark may be too low (KIP-207).
+const WAITS: i16 = 5;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 /// The version that introduced each special timestamp.
@@ -128,6 +130,14 @@ async fn find(
         return Err(ErrorCode::UnsupportedVersion);
     }
     partition.check_leader_epoch(wanted.current_leader_epoch)?;
+    let is_start = [EARLIEST, EARLIEST_LOCAL, LATEST_TIERED].contains(&wanted.timestamp);
+    if !is_start && !partition.knows_high_watermark() {
+        return Err(if version >= WAITS {
+            ErrorCode::OffsetNotAvailable
+        } else {
+            ErrorCode::LeaderNotAvailable
+        });
+    }
     let offsets = partition.reader().offsets();
     let at = |offset, leader_epoch| {
         Ok(Listed {

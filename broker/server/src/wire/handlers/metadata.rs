@@ -20,10 +20,11 @@ use broker_protocol::{
 use super::{Context, cluster_operations, once_each, topic_operations};
 use crate::{
     cluster::{
+        changes::{self, Shape, Wish},
+        layout::Layout,
         topic_config::{CONSUMER_OFFSETS, Overrides},
         topics::{ChangeError, Topic, is_internal},
     },
-    pool::Failed,
     seldom::warn_seldom,
 };
 
@@ -42,9 +43,9 @@ pub(super) async fn handle(
     request: MetadataRequest,
 ) -> MetadataResponse {
     let topics = &context.broker.topics;
-    let node_id = context.broker.config.node_id;
+    let layout = context.layout();
     let operations = request.include_topic_authorized_operations;
-    let describe = |topic: &Topic| describe(topic, node_id, operations);
+    let describe = |topic: &Topic| describe(topic, &layout, operations);
     let named = request
         .topics
         .filter(|named| version >= NULL_IS_ALL || !named.is_empty());
@@ -64,17 +65,17 @@ pub(super) async fn handle(
             answers
         }
     };
-    let (host, port) = context.advertised();
+    let brokers = layout.nodes.into_iter().map(|node| MetadataResponseBroker {
+        node_id: node.id,
+        host: node.host.into(),
+        port: node.port,
+        rack: node.rack.map(Into::into),
+    });
     let ask_cluster = request.include_cluster_authorized_operations;
     MetadataResponse {
-        brokers: vec![MetadataResponseBroker {
-            node_id,
-            host: host.into(),
-            port,
-            ..MetadataResponseBroker::default()
-        }],
+        brokers: brokers.collect(),
         cluster_id: Some(topics.cluster_id().into()),
-        controller_id: node_id,
+        controller_id: layout.controller,
         topics: answers,
         cluster_authorized_operations: if ask_cluster && CLUSTER_OPERATIONS.contains(&version) {
             cluster_operations()
@@ -112,7 +113,7 @@ async fn find(
 }
 
 async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, ErrorCode> {
-    let broker = Arc::clone(context.broker);
+    let broker = context.broker;
     if name.as_str() == CONSUMER_OFFSETS {
         // Use the settings that groups need: default retention would delete them.
         broker.groups.make_topic().await?;
@@ -122,28 +123,28 @@ async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, Er
     if is_internal(name.as_str()) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let created = context.broker.pool.run(move || {
-        // Validated to be at least 1.
-        let partitions = usize::try_from(broker.config.num_partitions).unwrap_or(1);
-        match broker
+    // Validated to be at least 1.
+    let partitions = usize::try_from(broker.config.num_partitions).unwrap_or(1);
+    let wish = Wish {
+        name: name.clone(),
+        shape: Shape::Spread {
+            partitions,
+            factor: None,
+        },
+        overrides: Overrides::default(),
+        validate_only: false,
+    };
+    match changes::create(broker, wish).await {
+        Ok(_) | Err(ChangeError::Exists { .. }) => broker
             .topics
-            .create(&name, partitions, Overrides::default())
-        {
-            Err(ChangeError::Exists { topic }) => broker
-                .topics
-                .get(topic.as_str())
-                .ok_or(ErrorCode::UnknownTopicOrPartition),
-            Err(error) => {
-                let cause = &error as &dyn std::error::Error;
-                warn_seldom!(topic = %name, error = cause, "cannot create the topic");
-                Err(error.error_code())
-            }
-            Ok(topic) => Ok(topic),
+            .get(name.as_str())
+            .ok_or(ErrorCode::LeaderNotAvailable),
+        Err(error) => {
+            let cause = &error as &dyn std::error::Error;
+            warn_seldom!(topic = %name, error = cause, "cannot create the topic");
+            Err(error.error_code())
         }
-    });
-    created
-        .await
-        .unwrap_or_else(|Failed| Err(ErrorCode::KafkaStorageError))
+    }
 }
 
 fn unknown(wanted: MetadataRequestTopic, code: ErrorCode) -> MetadataResponseTopic {
@@ -161,26 +162,17 @@ fn unknown(wanted: MetadataRequestTopic, code: ErrorCode) -> MetadataResponseTop
     }
 }
 
-fn describe(topic: &Topic, node_id: i32, operations: bool) -> MetadataResponseTopic {
-    let partitions = topic.indexed().map(|(partition_index, partition)| {
-        let answer = MetadataResponsePartition {
+fn describe(topic: &Topic, layout: &Layout, operations: bool) -> MetadataResponseTopic {
+    let partitions = topic.indexes().map(|partition_index| {
+        let placement = layout.placement(topic, partition_index);
+        MetadataResponsePartition {
+            error_code: placement.error().code(),
             partition_index,
-            replica_nodes: vec![node_id],
-            ..MetadataResponsePartition::default()
-        };
-        match partition {
-            Some(partition) => MetadataResponsePartition {
-                leader_id: node_id,
-                leader_epoch: partition.leader_epoch(),
-                isr_nodes: vec![node_id],
-                ..answer
-            },
-            None => MetadataResponsePartition {
-                error_code: ErrorCode::LeaderNotAvailable.code(),
-                leader_id: -1,
-                offline_replicas: vec![node_id],
-                ..answer
-            },
+            leader_id: placement.leader.unwrap_or(-1),
+            leader_epoch: placement.leader_epoch,
+            replica_nodes: placement.replicas,
+            isr_nodes: placement.isr,
+            offline_replicas: placement.offline,
         }
     });
     MetadataResponseTopic {

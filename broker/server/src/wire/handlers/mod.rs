@@ -11,6 +11,7 @@ use broker_protocol::messages::ApiKey;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    cluster::layout::{Layout, Node},
     config,
     mirrored::Applicant,
     shared::Shared,
@@ -35,6 +36,7 @@ mod describe_topic_partitions;
 mod dispatch;
 mod elect_leaders;
 mod fetch;
+mod fetch_roles;
 mod find_coordinator;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -150,6 +152,36 @@ impl Context<'_> {
             principal: self.principal,
             listener: &self.listener.name,
             address: self.peer.ip(),
+        }
+    }
+
+    /// Returns the live brokers as this client reaches them.
+    fn layout(&self) -> Layout {
+        let Some(member) = &self.broker.member else {
+            let (id, (host, port)) = (self.broker.config.node_id, self.advertised());
+            return Layout {
+                nodes: vec![Node {
+                    id,
+                    host,
+                    port,
+                    rack: None,
+                }],
+                controller: id,
+            };
+        };
+        let view = member.view();
+        let nodes = view.brokers.iter().filter_map(|(id, broker)| {
+            let (host, port) = broker.node.host_and_port(&self.listener.name)?;
+            Some(Node {
+                id: *id,
+                host: host.to_owned(),
+                port: port.into(),
+                rack: broker.node.rack.clone(),
+            })
+        });
+        Layout {
+            nodes: nodes.collect(),
+            controller: view.controller.map_or(-1, |(node, _)| node.brokerid),
         }
     }
 

@@ -73,15 +73,11 @@ fn check(
     if note.is_some_and(|note| note.len() > limit) {
         return Err(ErrorCode::OffsetMetadataTooLarge);
     }
-    match context
-        .broker
-        .topics
-        .partition(topic, partition.partition_index)
-    {
-        // Offsets can be committed for an offline partition.
-        Ok(_) | Err(ErrorCode::KafkaStorageError) => Ok(()),
-        Err(code) => Err(code),
-    }
+    let topic = context.broker.topics.get(topic);
+    let exists = topic.is_some_and(|topic| topic.indexes().contains(&partition.partition_index));
+    exists
+        .then_some(())
+        .ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
 fn committed(partition: OffsetCommitRequestPartition, committed_ms: i64) -> Committed {

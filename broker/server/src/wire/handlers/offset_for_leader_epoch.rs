@@ -1,14 +1,21 @@
 //! `OffsetForLeaderEpoch` 2–4: the end offset of a leader epoch, which lets readers detect truncation.
+//!
+//! Deviation: a broker that asks about a partition without a leader gets the last epoch and the end of this replica's
+//! log. The controller compares them (R7).
 
+use broker_log::EpochEnd;
 use broker_protocol::{
     ErrorCode,
     messages::{
         OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
-        offset_for_leader_epoch::{EpochEndOffset, OffsetForLeaderTopicResult},
+        offset_for_leader_epoch::{
+            EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
+        },
     },
 };
 
 use super::Context;
+use crate::{cluster::topics::Topic, replica::partition::Writer};
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -16,14 +23,10 @@ pub(super) fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|wanted| {
-            let partition = context
-                .broker
-                .topics
-                .partition(&topic.topic, wanted.partition);
-            let end = partition.and_then(|partition| {
-                partition.check_leader_epoch(wanted.current_leader_epoch)?;
-                Ok(partition.end_of_leader_epoch(wanted.leader_epoch))
-            });
+            let found = context.broker.topics.get(&topic.topic);
+            let end = found
+                .ok_or(ErrorCode::UnknownTopicOrPartition)
+                .and_then(|found| end(&found, wanted, request.replica_id));
             let (code, leader_epoch, end_offset) = match end {
                 Ok(end) => (ErrorCode::None, end.leader_epoch, end.end_offset),
                 Err(code) => (code, -1, -1),
@@ -45,4 +48,30 @@ pub(super) fn handle(
         topics,
         ..OffsetForLeaderEpochResponse::default()
     }
+}
+
+fn end(
+    topic: &Topic,
+    wanted: &OffsetForLeaderPartition,
+    replica_id: i32,
+) -> Result<EpochEnd, ErrorCode> {
+    let stored = topic.stored(wanted.partition);
+    let is_election = replica_id >= 0 && stored.is_some_and(|stored| stored.state.leader.is_none());
+    let partition = if is_election {
+        topic.partition(wanted.partition)?
+    } else {
+        topic.led(wanted.partition)?
+    };
+    partition.check_leader_epoch(wanted.current_leader_epoch)?;
+    if replica_id < 0 || !partition.is_replicated() {
+        return Ok(partition.end_of_leader_epoch(wanted.leader_epoch));
+    }
+    if partition.writer() != Writer::Nobody {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    let position = partition.position();
+    Ok(EpochEnd {
+        leader_epoch: position.last_epoch.unwrap_or(-1),
+        end_offset: position.end,
+    })
 }

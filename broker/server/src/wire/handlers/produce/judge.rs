@@ -37,11 +37,16 @@ pub(super) async fn judge(
     topic: &Arc<Topic>,
     data: PartitionProduceData,
 ) -> Result<Piece, Refusal> {
-    check_acks(acks, topic)?;
+    if !(-1..=1).contains(&acks) {
+        return refuse(
+            ErrorCode::InvalidRequiredAcks,
+            format!("acks {acks} is not -1, 0 or 1"),
+        );
+    }
     if let Err(message) = topic.check_own() {
         return refuse(ErrorCode::PolicyViolation, message);
     }
-    let partition = match topic.partition(data.index) {
+    let partition = match topic.led(data.index) {
         Ok(partition) => partition,
         Err(code @ ErrorCode::KafkaStorageError) => {
             return refuse(
@@ -49,8 +54,14 @@ pub(super) async fn judge(
                 "the partition is offline after a disk failure; check the broker's log and restart the broker",
             );
         }
+        Err(code @ ErrorCode::NotLeaderOrFollower) => {
+            return refuse(code, "this broker does not lead the partition");
+        }
         Err(code) => return refuse(code, "no such partition"),
     };
+    if acks == -1 {
+        check_in_sync(topic, partition)?;
+    }
     let mut batch = check(data.records, version, topic)?;
     if restate::is_needed(batch.header()) {
         batch = restate::run(context, topic, batch).await?;
@@ -80,19 +91,20 @@ pub(super) async fn judge(
     })
 }
 
-fn check_acks(acks: i16, topic: &Topic) -> Result<(), Refusal> {
-    if !(-1..=1).contains(&acks) {
-        return refuse(
-            ErrorCode::InvalidRequiredAcks,
-            format!("acks {acks} is not -1, 0 or 1"),
-        );
-    }
+fn check_in_sync(topic: &Topic, partition: &Partition) -> Result<(), Refusal> {
     let wanted = topic.config.min_insync_replicas;
-    if acks == -1 && wanted > 1 {
-        let message = format!("min.insync.replicas is {wanted}, but this broker has one replica");
-        return refuse(ErrorCode::NotEnoughReplicas, message);
+    let in_sync = if wanted > 1 { partition.in_sync() } else { 1 };
+    if usize::try_from(wanted).is_ok_and(|wanted| wanted <= in_sync) {
+        return Ok(());
     }
-    Ok(())
+    let message = match topic.stored(partition.id().partition) {
+        None => format!("min.insync.replicas is {wanted}, but this broker has one replica"),
+        Some(stored) => format!(
+            "min.insync.replicas is {wanted}, but {in_sync} of the partition's {} replicas are in sync",
+            stored.state.replicas.len()
+        ),
+    };
+    refuse(ErrorCode::NotEnoughReplicas, message)
 }
 
 /// Runs the checks that need no decompression. The log checks size and CRC when it appends.

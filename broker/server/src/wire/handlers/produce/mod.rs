@@ -7,14 +7,14 @@
 //! `UNSUPPORTED_VERSION`, and a transactional batch `INVALID_TXN_STATE`. See also `timestamps`.
 //!
 //! If `flush.messages` is reached, or acks=all is used with flushed visibility, the response waits for a
-//! flush that all waiting requests share. The request's timeout does not end that wait.
-
+//! flush that all waiting requests share. The request's timeout does not end that wait. In a cluster, acks=all then waits
+//! for the in-sync replicas, up to the longest timeout among the requests that are handled together.
 //!
 //! ```text
-//!  requests ─► validate each partition's data ─► append per partition ─► required flushes ─► responses
+//!  requests ─► validate each partition's data ─► append per partition ─► flushes ─► replicas ─► responses
 //! ```
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
@@ -28,6 +28,7 @@ use broker_protocol::{
     record::RecordBatch,
 };
 use futures::future::join_all;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::judge::judge;
@@ -114,6 +115,7 @@ pub(super) async fn handle(
     requests: Vec<(i16, ProduceRequest)>,
 ) -> Vec<Result<Option<ProduceResponse>, Refused>> {
     let now = context.broker.now();
+    let timeout_ms = requests.iter().map(|(_, request)| request.timeout_ms).max();
     let mut pieces = Vec::with_capacity(requests.len());
     let mut waiting = Vec::with_capacity(requests.len());
     for (version, request) in requests {
@@ -124,6 +126,9 @@ pub(super) async fn handle(
     }
     let (mut appended, owing) = append(context, &pieces, now);
     flush(context, &mut appended, owing).await;
+    if context.broker.member.is_some() {
+        replicate(context, &pieces, &mut appended, timeout_ms.unwrap_or(0)).await;
+    }
     let answers = waiting
         .into_iter()
         .map(|request| answer(request, &mut appended));
@@ -211,7 +216,7 @@ struct Owing {
 }
 
 /// The result of each piece, by index.
-type Appended = Vec<Option<Result<broker_log::Appended, Refusal>>>;
+type Appended = Vec<Option<Result<Placed, Refusal>>>;
 
 /// Appends all pieces, with one write per partition.
 fn append(context: &Context<'_>, pieces: &[Piece], now: Now) -> (Appended, Vec<Owing>) {
@@ -239,7 +244,7 @@ fn append(context: &Context<'_>, pieces: &[Piece], now: Now) -> (Appended, Vec<O
                 }
             }
             if let Some(slot) = appended.get_mut(*at) {
-                *slot = Some(outcome.map(|placed| placed.appended));
+                *slot = Some(outcome);
             }
         }
         if !owes.pieces.is_empty() {
@@ -256,7 +261,7 @@ fn append_run(
     now: Now,
 ) -> Vec<Result<Placed, Refusal>> {
     let batches: Vec<RecordBatch> = run.iter().map(|(_, piece)| piece.batch.clone()).collect();
-    match partition.append(&batches, now) {
+    match partition.append(&batches, None, now) {
         Ok(outcomes) => {
             let outcomes = outcomes.into_iter();
             let outcomes =
@@ -309,6 +314,35 @@ async fn flush(context: &Context<'_>, appended: &mut Appended, owing: Vec<Owing>
     }
 }
 
+/// Waits until the pieces with acks=all are committed. That includes duplicates, whose originals may not be.
+async fn replicate(
+    context: &Context<'_>,
+    pieces: &[Piece],
+    appended: &mut Appended,
+    timeout_ms: i32,
+) {
+    let deadline = Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    for (piece, slot) in pieces
+        .iter()
+        .zip(appended)
+        .filter(|(piece, _)| piece.acks_all)
+    {
+        let Some(Ok(placed)) = slot else { continue };
+        let confirmed =
+            piece
+                .partition
+                .confirmed(placed.appended.end_offset, placed.leader_epoch, deadline);
+        let confirmed = tokio::select! {
+            biased;
+            confirmed = confirmed => confirmed,
+            () = context.stop.cancelled() => Err(Unavailable::NotLeader),
+        };
+        if let Err(error) = confirmed {
+            *slot = Some(Err(failed(&piece.partition, &error)));
+        }
+    }
+}
+
 /// Builds the response to one request.
 fn answer(request: Waiting, appended: &mut Appended) -> Result<Option<ProduceResponse>, Refused> {
     let mut failure = None;
@@ -321,7 +355,7 @@ fn answer(request: Waiting, appended: &mut Appended) -> Result<Option<ProduceRes
             }
         };
         match appended {
-            Ok(appended) => PartitionProduceResponse {
+            Ok(Placed { appended, .. }) => PartitionProduceResponse {
                 index,
                 base_offset: appended.base_offset,
                 log_append_time_ms: appended.log_append_time_ms,

@@ -8,12 +8,15 @@
 //!  fetch ───► reader ◄──────────────────────────────────────── Watch::changed
 //! ```
 //!
+//! `mirroring`, `leading` and `following` hold the operations of each kind of [`Writer`], and `watch` the waiting
+//! requests.
+//!
 //! The lock is never held across an `.await`. A panic while it is held poisons the partition: it takes no
 //! more writes until the broker is restarted, which recovers the log.
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
@@ -24,10 +27,21 @@ use broker_log::{
 };
 use broker_protocol::causes::in_full;
 use broker_protocol::{ErrorCode, record::RecordBatch};
+use broker_replication::{BrokerId, Leadership};
 use prometheus::Histogram;
-use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio::sync::OwnedMutexGuard;
 
+pub(crate) use self::{
+    following::Copied,
+    leading::Replication,
+    watch::{Interest, Watch},
+};
 use crate::pool::Pool;
+
+mod following;
+mod leading;
+mod mirroring;
+mod watch;
 
 /// The reason that a partition refused an operation.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +59,17 @@ pub(crate) enum Unavailable {
         "this writer no longer owns the partition: another mirror took over, or its role changed"
     )]
     Fenced,
+    /// Another broker leads, or the leader epoch has changed.
+    #[error("this broker does not lead the partition")]
+    NotLeader,
+    /// Too few replicas are in sync to commit records.
+    #[error(
+        "too few replicas are in sync for min.insync.replicas; `logferry cluster status` names the missing ones"
+    )]
+    TooFewReplicas,
+    /// The followers did not confirm the records in time.
+    #[error("the in-sync replicas did not confirm the records within the request's timeout")]
+    Unconfirmed,
     /// The log does not end at the offset that the mirror expects.
     #[error(
         "the log ends at offset {log_end_offset}, not at {believed} as the mirror expects; the mirror must \
@@ -68,7 +93,9 @@ impl Unavailable {
     /// The code for the client.
     pub(crate) fn error_code(&self) -> ErrorCode {
         match self {
-            Self::Closed => ErrorCode::NotLeaderOrFollower,
+            Self::Closed | Self::NotLeader => ErrorCode::NotLeaderOrFollower,
+            Self::TooFewReplicas => ErrorCode::NotEnoughReplicasAfterAppend,
+            Self::Unconfirmed => ErrorCode::RequestTimedOut,
             Self::Poisoned => ErrorCode::KafkaStorageError,
             Self::Fenced => ErrorCode::FencedLeaderEpoch,
             Self::NotTheEnd { .. } => ErrorCode::OffsetOutOfRange,
@@ -83,13 +110,35 @@ impl Unavailable {
     }
 }
 
-/// A partition that this broker leads.
+/// The party that may write a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writer {
+    /// Producers, in the partition's leader epoch.
+    Producers,
+    /// The leader on another broker, in the partition's leader epoch.
+    Leader(BrokerId),
+    /// The mirror with this mirror epoch.
+    Mirror(i32),
+    /// Nobody: a copy whose mirror has not begun, or a replica without a leader.
+    Nobody,
+}
+
+/// The writer, and this broker's knowledge as the leader of a replicated partition.
+#[derive(Debug)]
+struct Role {
+    writer: Writer,
+    leadership: Option<Box<Leadership>>,
+}
+
+/// A partition with a log on this broker.
 #[derive(Debug)]
 pub(crate) struct Partition {
     id: TopicPartition,
     leader_epoch: AtomicI32,
-    /// The mirror that may write it. Changed under the log's lock.
-    mirror_epoch: AtomicI32,
+    /// Locked after the log. The writer and the leader epoch change only under the log's lock.
+    role: Mutex<Role>,
+    /// `None` outside a cluster.
+    replication: Option<Arc<Replication>>,
     log: Mutex<Option<PartitionLog>>,
     reader: PartitionReader,
     closed: AtomicBool,
@@ -108,7 +157,7 @@ pub(crate) struct Partition {
     long_work: tokio::sync::Mutex<()>,
     /// The time of the last warning about old timestamps.
     warned: Mutex<Option<Duration>>,
-    waiting: Mutex<Vec<Arc<Notify>>>,
+    waiting: watch::Waiting,
     flush_seconds: Histogram,
 }
 
@@ -129,6 +178,8 @@ pub(crate) struct Now {
 pub(crate) struct Placed {
     /// The assigned offsets.
     pub(crate) appended: Appended,
+    /// The leader epoch of the append.
+    pub(crate) leader_epoch: i32,
     /// `flush.messages` records wait for a flush.
     flush_is_due: bool,
     /// True if the records stay hidden until a flush.
@@ -143,17 +194,16 @@ impl Placed {
 }
 
 impl Partition {
-    /// The mirror epoch of a partition that no mirror may write.
-    pub(crate) const NO_MIRROR: i32 = -1;
-    /// The mirror epoch until a mirror begins: neither producers nor mirrors may write.
-    pub(crate) const NO_WRITER: i32 = i32::MAX;
-
     /// Takes over an open log. `flush_seconds` counts its flushes.
     pub(crate) fn new(log: PartitionLog, leader_epoch: i32, flush_seconds: Histogram) -> Self {
         Self {
             id: log.id().clone(),
             leader_epoch: AtomicI32::new(leader_epoch),
-            mirror_epoch: AtomicI32::new(Self::NO_MIRROR),
+            role: Mutex::new(Role {
+                writer: Writer::Producers,
+                leadership: None,
+            }),
+            replication: None,
             reader: log.reader(),
             flushed: AtomicI64::new(log.recovery_point()),
             log: Mutex::new(Some(log)),
@@ -164,9 +214,29 @@ impl Partition {
             flush_turn: Arc::default(),
             long_work: tokio::sync::Mutex::default(),
             warned: Mutex::new(None),
-            waiting: Mutex::new(Vec::new()),
+            waiting: watch::Waiting::default(),
             flush_seconds,
         }
+    }
+
+    fn role(&self) -> MutexGuard<'_, Role> {
+        // A panic leaves at worst a follower's old progress, which only holds the high watermark back.
+        self.role.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the party that may write.
+    pub(crate) fn writer(&self) -> Writer {
+        self.role().writer
+    }
+
+    /// Returns true in a cluster.
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.replication.is_some()
+    }
+
+    /// Returns true if this broker serves the partition to clients. A single broker always does.
+    pub(crate) fn leads(&self) -> bool {
+        !self.is_replicated() || self.writer() == Writer::Producers
     }
 
     /// Topic and partition.
@@ -230,8 +300,7 @@ impl Partition {
         let log = guard.as_mut().ok_or(Unavailable::Closed)?;
         let changed = change(log);
         if log.is_offline() {
-            // Notify the waiting fetches.
-            self.wake();
+            self.wake_all();
         }
         Ok(changed?)
     }
@@ -254,7 +323,8 @@ impl Partition {
     }
 
     /// Appends batches in one write, validating each separately. With one replica they are committed
-    /// immediately, and visible unless the topic uses flushed visibility.
+    /// immediately, and visible unless the topic uses flushed visibility. A caller whose data depends on a leader
+    /// epoch passes it as `in_epoch`.
     ///
     /// Blocks on the page cache only.
     ///
@@ -263,17 +333,25 @@ impl Partition {
     pub(crate) fn append(
         &self,
         batches: &[RecordBatch],
+        in_epoch: Option<i32>,
         now: Now,
     ) -> Result<Vec<Result<Placed, Unavailable>>, Unavailable> {
         let (placed, moved) = self.with_log(|log| {
-            // The topic may have been demoted since the request was validated.
-            if self.mirror_epoch() != Self::NO_MIRROR {
-                return Ok(Err(Unavailable::Fenced));
+            // The role may have changed since the request was validated.
+            let leader_epoch = self.leader_epoch();
+            if self.writer() != Writer::Producers
+                || in_epoch.is_some_and(|epoch| epoch != leader_epoch)
+            {
+                return Ok(Err(if self.is_replicated() {
+                    Unavailable::NotLeader
+                } else {
+                    Unavailable::Fenced
+                }));
             }
-            let outcomes = log.append(batches, self.leader_epoch(), now.wall_ms)?;
+            let outcomes = log.append(batches, leader_epoch, now.wall_ms)?;
             let hides = log.config().visibility == Visibility::Flushed;
             let (recovery_point, owes) = (log.recovery_point(), log.owes_flush());
-            let moved = log.advance_high_watermark();
+            let moved = self.advance(log);
             let mut bytes = 0;
             let mut placed = Vec::with_capacity(batches.len());
             for (batch, outcome) in batches.iter().zip(outcomes) {
@@ -285,6 +363,7 @@ impl Partition {
                         let unflushed = appended.end_offset > recovery_point;
                         Ok(Placed {
                             appended,
+                            leader_epoch,
                             flush_is_due: unflushed && owes,
                             hidden: unflushed && hides,
                         })
@@ -295,6 +374,9 @@ impl Partition {
             self.note_bytes(bytes, hides, now.monotonic);
             Ok(Ok((placed, moved)))
         })??;
+        if self.is_replicated() {
+            self.wake_followers();
+        }
         if moved {
             self.wake();
         }
@@ -302,157 +384,14 @@ impl Partition {
     }
 
     /// [`Partition::append`] of one batch.
-    pub(crate) fn append_one(&self, batch: RecordBatch, now: Now) -> Result<Placed, Unavailable> {
-        let outcome = self.append(&[batch], now)?.pop();
+    pub(crate) fn append_one(
+        &self,
+        batch: RecordBatch,
+        in_epoch: Option<i32>,
+        now: Now,
+    ) -> Result<Placed, Unavailable> {
+        let outcome = self.append(&[batch], in_epoch, now)?.pop();
         outcome.unwrap_or(Err(Unavailable::Poisoned))
-    }
-
-    /// Lets the mirror with this epoch write, and no other.
-    ///
-    /// # Errors
-    /// The partition is closed or poisoned.
-    pub(crate) fn let_mirror(&self, mirror_epoch: i32) -> Result<(), Unavailable> {
-        self.with_log(|_| {
-            self.mirror_epoch.store(mirror_epoch, Ordering::Release);
-            Ok(())
-        })
-    }
-
-    /// The mirror that may write; [`Self::NO_MIRROR`] where none may, or none has begun since the partition was opened.
-    pub(crate) fn mirror_epoch(&self) -> i32 {
-        self.mirror_epoch.load(Ordering::Acquire)
-    }
-
-    /// [`Self::with_log`] for the mirror that may write.
-    fn as_mirror<T>(
-        &self,
-        mirror_epoch: i32,
-        change: impl FnOnce(&mut PartitionLog) -> Result<T, Unavailable>,
-    ) -> Result<T, Unavailable> {
-        self.with_log(|log| {
-            if self.mirror_epoch.load(Ordering::Acquire) != mirror_epoch {
-                return Ok(Err(Unavailable::Fenced));
-            }
-            Ok(change(log))
-        })?
-    }
-
-    /// Appends a mirror's batches at their own offsets, adopts the source's leader epoch, and returns the new
-    /// log end. A mirror whose position may be stale passes the expected log end as `believed`.
-    ///
-    /// Blocks on the page cache only.
-    ///
-    /// # Errors
-    /// The mirror is fenced, a batch cannot follow the log end, or the log fails. Nothing is appended.
-    pub(crate) fn append_replicated(
-        &self,
-        batches: &[RecordBatch],
-        mirror_epoch: i32,
-        believed: Option<i64>,
-        now: Now,
-    ) -> Result<i64, Unavailable> {
-        let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
-        let (log_end, moved) = self.as_mirror(mirror_epoch, |log| {
-            let log_end_offset = log.log_end_offset();
-            if let Some(believed) = believed.filter(|believed| *believed != log_end_offset) {
-                return Err(Unavailable::NotTheEnd {
-                    believed,
-                    log_end_offset,
-                });
-            }
-            log.append_replicated(batches, now.wall_ms)?;
-            let hides = log.config().visibility == Visibility::Flushed;
-            let moved = log.advance_high_watermark();
-            self.note_bytes(bytes as u64, hides, now.monotonic);
-            if let Some(epoch) = log.leader_epoch() {
-                self.leader_epoch.fetch_max(epoch, Ordering::AcqRel);
-            }
-            Ok((log.log_end_offset(), moved))
-        })?;
-        if moved {
-            self.wake();
-        }
-        Ok(log_end)
-    }
-
-    /// Advances a mirrored partition's log start, at most to its log end.
-    ///
-    /// # Errors
-    /// See [`Self::append_replicated`].
-    pub(crate) fn advance_mirrored_start(
-        &self,
-        offset: i64,
-        mirror_epoch: i32,
-    ) -> Result<(), Unavailable> {
-        self.as_mirror(mirror_epoch, |log| {
-            let offset = offset.min(log.high_watermark());
-            Ok(log.advance_log_start(offset).map(drop)?)
-        })
-    }
-
-    /// Promotes the partition under this leader epoch: fences the mirror, aborts the source's open
-    /// transactions, which would otherwise never end, and clears producer state.
-    ///
-    /// # Errors
-    /// The log fails, or the partition is closed or poisoned.
-    pub(crate) fn release(&self, leader_epoch: i32, now: Now) -> Result<(), Unavailable> {
-        let moved = self.with_log(|log| {
-            self.mirror_epoch.store(Self::NO_MIRROR, Ordering::Release);
-            self.leader_epoch.fetch_max(leader_epoch, Ordering::AcqRel);
-            log.abort_open_transactions(self.leader_epoch(), now.wall_ms)?;
-            log.forget_producers()?;
-            Ok(log.advance_high_watermark())
-        })?;
-        if moved {
-            self.wake();
-        }
-        Ok(())
-    }
-
-    /// Returns true if a transaction is open.
-    ///
-    /// # Errors
-    /// The partition is closed or poisoned.
-    pub(crate) fn has_open_transaction(&self) -> Result<bool, Unavailable> {
-        self.with_log(|log| Ok(log.has_open_transaction()))
-    }
-
-    /// Lets a mirror's empty partition begin at an offset.
-    ///
-    /// # Errors
-    /// It is not empty; otherwise as [`Self::append_replicated`].
-    pub(crate) fn begin_at(&self, offset: i64, mirror_epoch: i32) -> Result<(), Unavailable> {
-        self.as_mirror(mirror_epoch, |log| {
-            if log.log_end_offset() == offset {
-                return Ok(());
-            }
-            if log.size_in_bytes() > 0 {
-                return Err(Unavailable::NotEmpty);
-            }
-            Ok(log.truncate_fully_and_start_at(offset)?)
-        })
-    }
-
-    /// Skips a mirrored partition ahead to `offset`, past records that it will never receive. Open
-    /// transactions are aborted: their markers may be in the gap, and `read_committed` consumers would wait
-    /// forever.
-    ///
-    /// # Errors
-    /// See [`Self::append_replicated`].
-    pub(crate) fn skip_to(
-        &self,
-        offset: i64,
-        mirror_epoch: i32,
-        now: Now,
-    ) -> Result<(), Unavailable> {
-        let moved = self.as_mirror(mirror_epoch, |log| {
-            log.skip_to(offset, now.wall_ms)?;
-            Ok(log.advance_high_watermark())
-        })?;
-        if moved {
-            self.wake();
-        }
-        Ok(())
     }
 
     fn rejected(&self, source: Rejected) -> Unavailable {
@@ -521,7 +460,7 @@ impl Partition {
             Ok((flush, self.hidden_bytes.swap(0, Ordering::AcqRel)))
         })?;
         let timer = self.flush_seconds.start_timer();
-        let flushed = flush.run().inspect_err(|_| self.wake())?;
+        let flushed = flush.run().inspect_err(|_| self.wake_all())?;
         timer.observe_duration();
         let moved = self.with_log(|log| {
             let recovery_point = log.finish_flush(&flushed);
@@ -530,7 +469,7 @@ impl Partition {
             if log.unflushed_records() > 0 {
                 self.note_unflushed(monotonic);
             }
-            let moved = log.advance_high_watermark();
+            let moved = self.advance(log);
             self.appended_bytes.fetch_add(hidden, Ordering::Release);
             Ok(moved)
         })?;
@@ -584,70 +523,17 @@ impl Partition {
         self.reader.is_offline()
     }
 
+    /// Returns true if the log takes no more writes, after a disk failure or a panic.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.is_offline() || self.log.is_poisoned()
+    }
+
     /// Takes the log out for deletion or shutdown; later calls find the partition closed. Wakes the waiters.
     pub(crate) fn close(&self) -> Option<PartitionLog> {
         self.closed.store(true, Ordering::Release);
         // A poisoned log is not handed out: dropped as it is, it is recovered at the next start.
         let log = self.log.lock().ok().and_then(|mut guard| guard.take());
-        self.wake();
+        self.wake_all();
         log
-    }
-
-    /// Wakes every waiting fetch.
-    fn wake(&self) {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        for fetch in waiting.iter() {
-            fetch.notify_one();
-        }
-    }
-}
-
-/// One fetch's registration with the partitions it waits for; dropping it ends the registration.
-#[derive(Debug)]
-pub(crate) struct Watch {
-    wake: Arc<Notify>,
-    partitions: Vec<Arc<Partition>>,
-}
-
-impl Watch {
-    /// Registers with all of `partitions`. An append after this returns wakes [`Self::changed`], also when that
-    /// is not being awaited yet.
-    pub(crate) fn new(partitions: Vec<Arc<Partition>>) -> Self {
-        let wake = Arc::new(Notify::new());
-        for partition in &partitions {
-            let mut waiting = partition
-                .waiting
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
-            waiting.push(Arc::clone(&wake));
-        }
-        Self { wake, partitions }
-    }
-
-    /// Bytes appended to all of them since the broker started.
-    pub(crate) fn appended_bytes(&self) -> u64 {
-        self.partitions
-            .iter()
-            .map(|partition| partition.appended_bytes())
-            .sum()
-    }
-
-    /// Waits up to `limit` for a partition to change, and returns true if one did. Cancel safe.
-    pub(crate) async fn changed(&self, limit: Duration) -> bool {
-        tokio::time::timeout(limit, self.wake.notified())
-            .await
-            .is_ok()
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        for partition in &self.partitions {
-            let mut waiting = partition
-                .waiting
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
-            waiting.retain(|fetch| !Arc::ptr_eq(fetch, &self.wake));
-        }
     }
 }

@@ -1,0 +1,181 @@
+//! The changes of topics that clients ask for, on a single broker or in a cluster. Each is durable, and visible on
+//! this broker, when it returns.
+
+use std::{collections::HashSet, sync::Arc};
+
+use broker_protocol::{ErrorCode, TopicName};
+use broker_replication::BrokerId;
+use uuid::Uuid;
+
+pub(crate) use self::in_cluster::{check_replicas, create as create_in_cluster};
+use super::{topic_config::Overrides, topics::ChangeError};
+use crate::{pool::Failed, shared::Shared};
+
+mod in_cluster;
+
+/// The partitions and replicas of a new topic.
+#[derive(Debug, Clone)]
+pub(crate) enum Shape {
+    /// The broker chooses the replicas; `factor` is `None` for the default.
+    Spread {
+        partitions: usize,
+        factor: Option<usize>,
+    },
+    /// The client has chosen the replicas of each partition.
+    Assigned(Vec<Vec<BrokerId>>),
+}
+
+/// A topic to create.
+#[derive(Debug, Clone)]
+pub(crate) struct Wish {
+    pub(crate) name: TopicName,
+    pub(crate) shape: Shape,
+    pub(crate) overrides: Overrides,
+    /// Checks the wish without creating anything.
+    pub(crate) validate_only: bool,
+}
+
+/// A topic that was created or validated.
+#[derive(Debug)]
+pub(crate) struct Created {
+    /// Nil after a validation.
+    pub(crate) topic_id: Uuid,
+    pub(crate) partitions: usize,
+    pub(crate) factor: usize,
+    pub(crate) overrides: Overrides,
+}
+
+/// Creates a topic.
+pub(crate) async fn create(broker: &Arc<Shared>, wish: Wish) -> Result<Created, ChangeError> {
+    if let Some(member) = &broker.member {
+        return in_cluster::create(member, &broker.config, wish).await;
+    }
+    let partitions = match &wish.shape {
+        Shape::Spread {
+            partitions,
+            factor: None | Some(1),
+        } => *partitions,
+        Shape::Spread {
+            factor: Some(factor),
+            ..
+        } => {
+            let message =
+                format!("the replication factor must be 1, not {factor}: there is only one broker");
+            return Err(ChangeError::refusal(
+                ErrorCode::InvalidReplicationFactor,
+                message,
+            ));
+        }
+        Shape::Assigned(replicas) => {
+            check_alone(broker, replicas)?;
+            replicas.len()
+        }
+    };
+    on_disk(broker, move |broker| {
+        let topic_id = if wish.validate_only {
+            broker.topics.check_create(&wish.name, partitions)?;
+            Uuid::nil()
+        } else {
+            broker
+                .topics
+                .create(&wish.name, partitions, wish.overrides.clone())?
+                .topic_id
+        };
+        Ok(Created {
+            topic_id,
+            partitions,
+            factor: 1,
+            overrides: wish.overrides,
+        })
+    })
+    .await
+}
+
+/// Adds partitions up to `total`, on the `assigned` brokers if given.
+pub(crate) async fn grow(
+    broker: &Arc<Shared>,
+    name: TopicName,
+    total: usize,
+    assigned: Option<Vec<Vec<BrokerId>>>,
+    validate_only: bool,
+) -> Result<(), ChangeError> {
+    if let Some(member) = &broker.member {
+        return in_cluster::grow(
+            member,
+            &broker.config,
+            &name,
+            total,
+            assigned,
+            validate_only,
+        )
+        .await;
+    }
+    check_alone(broker, assigned.as_deref().unwrap_or_default())?;
+    if validate_only {
+        return Ok(());
+    }
+    on_disk(broker, move |broker| {
+        broker.topics.grow(name.as_str(), total)
+    })
+    .await
+}
+
+/// Replaces a topic's settings with the result of `edit`, which may be called more than once.
+pub(crate) async fn configure(
+    broker: &Arc<Shared>,
+    name: TopicName,
+    validate_only: bool,
+    edit: impl Fn(&Overrides) -> Result<Overrides, ChangeError> + Send + 'static,
+) -> Result<(), ChangeError> {
+    match &broker.member {
+        Some(member) => in_cluster::configure(member, &name, validate_only, edit).await,
+        None => {
+            on_disk(broker, move |broker| {
+                broker.topics.configure(&name, validate_only, edit)
+            })
+            .await
+        }
+    }
+}
+
+/// Deletes topics and their committed offsets.
+pub(crate) async fn delete(
+    broker: &Arc<Shared>,
+    topic_ids: HashSet<Uuid>,
+) -> Result<(), ChangeError> {
+    if let Some(member) = &broker.member {
+        return in_cluster::delete(member, &topic_ids).await;
+    }
+    on_disk(broker, move |broker| {
+        for name in broker.topics.delete_all(&topic_ids)? {
+            broker.groups.forget_topic(name.as_str());
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Runs a single broker's change on the pool.
+pub(crate) async fn on_disk<T: Send + 'static>(
+    broker: &Arc<Shared>,
+    change: impl FnOnce(&Shared) -> Result<T, ChangeError> + Send + 'static,
+) -> Result<T, ChangeError> {
+    let this = Arc::clone(broker);
+    let changed = broker.pool.run(move || change(&this)).await;
+    changed.unwrap_or_else(|Failed| {
+        let message = "the change failed with an internal broker error";
+        Err(ChangeError::refusal(ErrorCode::KafkaStorageError, message))
+    })
+}
+
+fn check_alone(broker: &Shared, replicas: &[Vec<BrokerId>]) -> Result<(), ChangeError> {
+    let node_id = broker.config.node_id;
+    if replicas.iter().all(|replicas| *replicas == [node_id]) {
+        return Ok(());
+    }
+    let message = format!("each new partition must be assigned to node {node_id} alone");
+    Err(ChangeError::refusal(
+        ErrorCode::InvalidReplicaAssignment,
+        message,
+    ))
+}

@@ -1,0 +1,197 @@
+//! The election by the longest log: after all last members have lost data, or when an operator allows it (R7).
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use broker_client::Dialer;
+use broker_log::TopicPartition;
+use broker_protocol::{
+    ErrorCode, TopicName,
+    causes::in_full,
+    messages::{
+        OffsetForLeaderEpochRequest,
+        offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic},
+    },
+};
+use broker_replication::{BrokerId, Event, Life, Position, longest_log, needs_longest_log, next};
+use futures::future::join_all;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::note;
+use crate::{
+    cluster::{
+        member::Member,
+        zookeeper::{PIPELINE, Session, Stored, Term, View},
+    },
+    seldom::warn_seldom,
+};
+
+/// The time between two looks for such partitions.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// The time that a replica has for its answer.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// A partition without a leader.
+#[derive(Debug)]
+pub(super) struct Leaderless {
+    pub(super) id: TopicPartition,
+    pub(super) stored: Arc<Stored>,
+    pub(super) min_isr: usize,
+}
+
+/// The answers by partition and replica: the end of the log, or `None` if the replica has no usable log.
+type Answers = HashMap<(TopicPartition, BrokerId), Option<Position>>;
+
+/// Holds the elections that are due, until the future is dropped.
+pub(super) async fn run(member: &Member, dialer: &Dialer) {
+    loop {
+        sleep(INTERVAL).await;
+        let view = member.view();
+        let Some(session) = member.session() else {
+            continue;
+        };
+        let Some(term) = session.term(&view) else {
+            continue;
+        };
+        for some in due(&view).chunks(PIPELINE) {
+            elect(member, dialer, (&session, term), &view, some).await;
+        }
+    }
+}
+
+fn due(view: &View) -> Vec<Leaderless> {
+    let brokers = view.registrations();
+    let mut due = Vec::new();
+    for (name, topic) in view.live_topics() {
+        let is_unclean = topic.overrides.get("unclean.leader.election.enable") == Some("true");
+        let states = (0..)
+            .zip(&topic.states)
+            .filter_map(|(index, stored)| Some((index, stored.as_ref()?)));
+        for (partition, stored) in states.filter(|(_, stored)| stored.state.leader.is_none()) {
+            let (state, min_isr) = (&stored.state, topic.min_isr());
+            let is_stuck = next(state, Event::Brokers(&brokers), min_isr) == *state;
+            if is_stuck && (is_unclean || needs_longest_log(state, &brokers)) {
+                let id = TopicPartition {
+                    topic: name.clone(),
+                    partition,
+                };
+                due.push(Leaderless {
+                    id,
+                    stored: Arc::clone(stored),
+                    min_isr,
+                });
+            }
+        }
+    }
+    due
+}
+
+/// Elects the longest log of each partition whose live replicas all answer. Returns the number of elections.
+pub(super) async fn elect(
+    member: &Member,
+    dialer: &Dialer,
+    (session, term): (&Session, Term),
+    view: &View,
+    partitions: &[Leaderless],
+) -> usize {
+    let asked = view
+        .brokers
+        .keys()
+        .map(|broker| ask(member, dialer, view, *broker, partitions));
+    let answers: Answers = join_all(asked).await.into_iter().flatten().collect();
+    let answers = &answers;
+    let elections = partitions.iter().map(|Leaderless { id, stored, min_isr }| async move {
+        let mut logs = Vec::new();
+        for &broker in &stored.state.replicas {
+            if let Some(live) = view.brokers.get(&broker) {
+                let life = Life { broker, epoch: live.registration.epoch };
+                logs.extend(answers.get(&(id.clone(), broker))?.map(|position| (life, position)));
+            }
+        }
+        let leader = longest_log(&logs)?;
+        let new = Stored {
+            state: next(&stored.state, Event::Elect(leader), *min_isr),
+            controller_epoch: term.epoch(),
+            ..Stored::clone(stored)
+        };
+        note(session.store(id, &new, Some(term)).await).then(|| {
+            let ends: Vec<_> = logs.iter().map(|(life, position)| (life.broker, position.end)).collect();
+            warn!(
+                partition = %id, leader = leader.broker, ?ends,
+                "no replica is known to have every record, so the longest log leads; acknowledged records may be lost"
+            );
+        })
+    });
+    join_all(elections).await.into_iter().flatten().count()
+}
+
+/// Asks a broker for the ends of its logs. It answers only once it has stopped writing them.
+async fn ask(
+    member: &Member,
+    dialer: &Dialer,
+    view: &View,
+    broker: BrokerId,
+    partitions: &[Leaderless],
+) -> Answers {
+    let mut topics: BTreeMap<&TopicName, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
+    for Leaderless { id, stored, .. } in partitions {
+        if stored.state.replicas.contains(&broker) {
+            topics
+                .entry(&id.topic)
+                .or_default()
+                .push(OffsetForLeaderPartition {
+                    partition: id.partition,
+                    current_leader_epoch: stored.state.leader_epoch,
+                    leader_epoch: stored.state.leader_epoch,
+                });
+        }
+    }
+    let mut answers = Answers::new();
+    let Some(address) = member
+        .address_of(view, broker)
+        .filter(|_| !topics.is_empty())
+    else {
+        return answers;
+    };
+    let topics = topics.into_iter();
+    let topics = topics.map(|(name, partitions)| OffsetForLeaderTopic {
+        topic: name.to_byte_string(),
+        partitions,
+    });
+    let request = OffsetForLeaderEpochRequest {
+        replica_id: member.id(),
+        topics: topics.collect(),
+    };
+    let response = async { dialer.dial(&address).await?.call(request, PATIENCE).await }.await;
+    let response = response.inspect_err(|error| {
+        warn_seldom!(
+            broker,
+            error = in_full(error),
+            "an election waits for this broker's answer"
+        );
+    });
+    for topic in response.into_iter().flat_map(|response| response.topics) {
+        let Ok(name) = TopicName::try_from(topic.topic) else {
+            continue;
+        };
+        for end in topic.partitions {
+            let position = Position {
+                last_epoch: Some(end.leader_epoch).filter(|epoch| *epoch >= 0),
+                end: end.end_offset,
+            };
+            let code = ErrorCode::from_i16(end.error_code);
+            if [ErrorCode::None, ErrorCode::KafkaStorageError].contains(&code) {
+                let id = TopicPartition {
+                    topic: name.clone(),
+                    partition: end.partition,
+                };
+                answers.insert((id, broker), (code == ErrorCode::None).then_some(position));
+            }
+        }
+    }
+    answers
+}

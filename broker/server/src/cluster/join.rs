@@ -1,0 +1,301 @@
+//! Enters a stopped broker's logs into ZooKeeper: those of a single broker that founds a cluster, or those of a member
+//! whose ZooKeeper has lost its data.
+//!
+//! Each partition is entered without a leader, with this broker as a replica and as an eligible one. The controller
+//! elects once the brokers run. Every step can be repeated, and the directory changes last.
+
+use std::{collections::BTreeMap, fs, sync::Arc};
+
+use broker_log::{LogDir, LogDirConfig, PartitionLog, TopicPartition};
+use broker_protocol::{TopicId, TopicName};
+use broker_replication::{BrokerId, Life};
+use uuid::Uuid;
+
+use super::{
+    error::ClusterError,
+    file_store::{FILE_NAME, read_cluster_id},
+    member::MemberFile,
+    topic_config::{CONSUMER_OFFSETS, Overrides},
+    zookeeper::{NewTopic, Session, Stored, Watches},
+};
+use crate::{broker::Broker, config::Config, coordinator::offsets_topic_settings, error::Error};
+
+/// The broker epoch of the entries. Real ones are higher.
+const BEFORE: i64 = 0;
+/// The distance from the highest producer id in the logs to the next one, for producers that have not written yet.
+const PRODUCER_ID_MARGIN: i64 = 1 << 32;
+
+/// The outcome of [`join_cluster`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Joined {
+    /// The cluster's id, which is the data directory's.
+    pub cluster_id: String,
+    /// The number of topics that were entered.
+    pub topics: usize,
+    /// The number of partitions that were entered.
+    pub partitions: usize,
+    /// True if the directory was a member's, so that the topics' settings could not be restored.
+    pub rebuilt: bool,
+}
+
+/// The logs of one topic.
+#[derive(Debug)]
+struct Held {
+    topic_id: Uuid,
+    overrides: Overrides,
+    /// The last leader epoch of each partition that is here.
+    epochs: BTreeMap<i32, i32>,
+}
+
+/// The content of a data directory.
+#[derive(Debug)]
+struct Holdings {
+    topics: BTreeMap<TopicName, Held>,
+    next_producer_id: i64,
+}
+
+fn refuse<T>(reason: impl Into<String>) -> Result<T, Error> {
+    Err(ClusterError::CannotJoin {
+        reason: reason.into(),
+    }
+    .into())
+}
+
+/// Enters the logs of the stopped broker that `config` describes into its ZooKeeper. A single broker's directory founds
+/// a cluster with its cluster id. With `rebuild`, a member's directory is entered into an ensemble that has lost its
+/// data. Blocks on the disk.
+///
+/// # Errors
+/// The directory is in use or holds copies, the chroot holds another cluster, a broker of the cluster is running, or
+/// ZooKeeper or the disk fails. The call can be repeated.
+pub async fn join_cluster(config: &Config, rebuild: bool) -> Result<Joined, Error> {
+    config
+        .validate()
+        .map_err(|problems| Error::Config { problems })?;
+    let path = &config.data_dir;
+    let Some(settings) = &config.cluster else {
+        return refuse("the configuration has no [broker.cluster]; set its key zookeeper");
+    };
+    let Some(cluster_id) = read_cluster_id(path, config.node_id)? else {
+        return refuse(format!(
+            "{} holds no broker's data; an empty directory enters a cluster by starting",
+            path.display()
+        ));
+    };
+    match (MemberFile::read(path)?.is_some(), rebuild) {
+        (true, false) => return refuse("the directory is in a cluster already; start the broker"),
+        (false, true) => {
+            return refuse("the directory is a single broker's, so there is nothing to rebuild");
+        }
+        (true, true) | (false, false) => {}
+    }
+    let session = Session::open(&settings.ensemble().await?).await?;
+    let enter =
+        async |holdings: &Holdings| enter(&session, config.node_id, &cluster_id, holdings).await;
+    let holdings = if rebuild {
+        let opened = LogDir::open(path, LogDirConfig::default())
+            .map_err(|source| Error::logs(path, source))?;
+        let logs: Vec<_> = opened.partitions.into_iter().map(|(log, _)| log).collect();
+        let holdings = of_member(&logs);
+        enter(&holdings).await?;
+        // Nothing tells which replica was in sync, so none counts as intact and the longest log leads.
+        MemberFile::new(path).change(&opened.dir, |record| record.logs = logs.len())?;
+        holdings
+    } else {
+        let broker = Broker::open(Config {
+            cluster: None,
+            ..config.clone()
+        })?;
+        let holdings = of_single_broker(&broker).await?;
+        enter(&holdings).await?;
+        become_member(&broker, &holdings)?;
+        holdings
+    };
+    Ok(Joined {
+        cluster_id,
+        topics: holdings.topics.len(),
+        partitions: holdings.topics.values().map(|held| held.epochs.len()).sum(),
+        rebuilt: rebuild,
+    })
+}
+
+async fn of_single_broker(broker: &Broker) -> Result<Holdings, Error> {
+    let shared = broker.shared();
+    // Loading moves the groups of older directories into the partitions where a cluster looks for them.
+    shared.groups.load().await;
+    shared.groups.stop();
+    let mut topics = BTreeMap::new();
+    for topic in shared.topics.all() {
+        let (name, topic_id) = (topic.name.clone(), topic.topic_id);
+        if topic.mirror.is_some() {
+            return refuse(format!(
+                "{name} is a mirror's copy, which a cluster cannot hold yet; promote or delete it"
+            ));
+        }
+        let mut epochs = BTreeMap::new();
+        for (index, partition) in topic.indexed() {
+            let named = partition.filter(|partition| {
+                partition
+                    .with_log(|log| log.set_topic_id(TopicId(topic_id)))
+                    .is_ok()
+            });
+            let Some(partition) = named else {
+                return refuse(format!(
+                    "partition {index} of {name} is offline; repair it, or delete the topic"
+                ));
+            };
+            epochs.insert(index, partition.leader_epoch());
+        }
+        topics.insert(
+            name,
+            Held {
+                topic_id,
+                overrides: topic.overrides.clone(),
+                epochs,
+            },
+        );
+    }
+    let next_producer_id = shared.topics.reserve_producer_ids(0)?.start;
+    Ok(Holdings {
+        topics,
+        next_producer_id,
+    })
+}
+
+/// Describes a member's logs. Their settings were in ZooKeeper, so the topics keep all records until they are set again.
+fn of_member(logs: &[PartitionLog]) -> Holdings {
+    let mut topics = BTreeMap::new();
+    for log in logs {
+        let (TopicPartition { topic, partition }, Some(TopicId(topic_id))) =
+            (log.id(), log.topic_id())
+        else {
+            continue;
+        };
+        let held = topics.entry(topic.clone()).or_insert_with(|| Held {
+            topic_id,
+            overrides: match topic.as_str() {
+                CONSUMER_OFFSETS => offsets_topic_settings(),
+                _ => Overrides::of([
+                    ("retention.ms", Some("-1")),
+                    ("retention.bytes", Some("-1")),
+                ])
+                .unwrap_or_default(),
+            },
+            epochs: BTreeMap::new(),
+        });
+        held.epochs
+            .insert(*partition, log.leader_epoch().unwrap_or(0));
+    }
+    let producers = logs.iter().flat_map(PartitionLog::active_producers);
+    let highest = producers
+        .map(|producer| producer.producer_id)
+        .max()
+        .unwrap_or(0);
+    Holdings {
+        topics,
+        next_producer_id: highest.saturating_add(PRODUCER_ID_MARGIN),
+    }
+}
+
+/// Flushes the logs and turns the directory into a member's.
+fn become_member(broker: &Broker, holdings: &Holdings) -> Result<(), Error> {
+    let topics = Arc::clone(&broker.shared().topics);
+    let (dir, path) = (topics.dir(), topics.dir().path());
+    dir.shutdown(topics.close(), -1)
+        .map_err(|source| Error::logs(path, source))?;
+    MemberFile::new(path).change(dir, |record| {
+        record.intact_since = Some(BEFORE);
+        record.logs = holdings.topics.values().map(|held| held.epochs.len()).sum();
+    })?;
+    // Without its topics, an older build refuses the directory instead of serving it alone.
+    let topics_file = path.join(FILE_NAME);
+    let renamed = fs::rename(&topics_file, topics_file.with_extension("json.joined"));
+    renamed.map_err(|source| Error::File {
+        operation: "write",
+        path: topics_file,
+        source,
+    })
+}
+
+async fn enter(
+    session: &Session,
+    id: BrokerId,
+    cluster_id: &str,
+    holdings: &Holdings,
+) -> Result<(), ClusterError> {
+    let cannot = |reason: String| Err(ClusterError::CannotJoin { reason });
+    session.found(Some(cluster_id)).await?;
+    if session.has_had_brokers().await? {
+        return cannot("a broker has already run in this chroot; enter all directories into a new chroot first".to_owned());
+    }
+    let view = Watches::set(session)
+        .await?
+        .read(session, &Default::default())
+        .await?;
+    for (name, held) in &holdings.topics {
+        let old = view.topic(name.as_str());
+        if old.is_some_and(|old| old.topic_id != held.topic_id) {
+            return cannot(format!(
+                "another directory has a different topic named {name}; move the directories of the deleted one away"
+            ));
+        }
+        let mut replicas = old.map(|old| old.assigned.clone()).unwrap_or_default();
+        let count = held
+            .epochs
+            .keys()
+            .filter_map(|index| usize::try_from(index + 1).ok())
+            .max();
+        replicas.resize(count.unwrap_or(0).max(replicas.len()), Vec::new());
+        match old {
+            Some(old) => session.grow_topic(name.as_str(), old, &replicas).await?,
+            None => {
+                let (topic_id, overrides) = (held.topic_id, held.overrides.clone());
+                session
+                    .create_topic(&NewTopic {
+                        name: name.clone(),
+                        topic_id,
+                        replicas,
+                        overrides,
+                    })
+                    .await?;
+            }
+        }
+        for (&partition, &epoch) in &held.epochs {
+            let stored = old.and_then(|old| old.stored(partition));
+            let new = entered(stored.map(|stored| &**stored), held.topic_id, id, epoch);
+            let id = TopicPartition {
+                topic: name.clone(),
+                partition,
+            };
+            match stored {
+                Some(_) => session.store(&id, &new, None).await?,
+                None => session.store_first(&id, &new, None).await?,
+            }
+        }
+    }
+    session
+        .reserve_producer_ids(id, holdings.next_producer_id, 1)
+        .await
+        .map(drop)
+}
+
+/// Returns a partition's state with one more replica, whose log ends in `epoch`.
+fn entered(old: Option<&Stored>, topic_id: Uuid, broker: BrokerId, epoch: i32) -> Stored {
+    let mut state = old.map(|old| old.state.clone()).unwrap_or_default();
+    if !state.replicas.contains(&broker) {
+        state.replicas.push(broker);
+        state.eligible.push(Life {
+            broker,
+            epoch: BEFORE,
+        });
+        state.eligible.sort_unstable();
+    }
+    state.leader_epoch = state.leader_epoch.max(epoch.saturating_add(1));
+    Stored {
+        topic_id,
+        version: old.map_or(0, |old| old.version),
+        controller_epoch: 0,
+        state,
+    }
+}

@@ -1,0 +1,82 @@
+//! The attempts of a client's request to change the cluster by compare-and-set.
+
+use std::{sync::Arc, time::Duration};
+
+use broker_client::zookeeper::api;
+use broker_protocol::ErrorCode;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout, timeout_at},
+};
+
+use super::Member;
+use crate::cluster::{
+    topics::ChangeError,
+    zookeeper::{Session, View, is_conflict},
+};
+
+/// The time limit of a change, which is below the usual time-out of clients.
+const LIMIT: Duration = Duration::from_secs(15);
+/// The longest wait for a newer view after a conflict.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// A change that is repeated on newer views until it is stored or its time is up.
+#[derive(Debug)]
+pub(crate) struct Attempts<'a> {
+    member: &'a Member,
+    views: watch::Receiver<Arc<View>>,
+    deadline: Instant,
+}
+
+impl<'a> Attempts<'a> {
+    pub(crate) fn new(member: &'a Member) -> Self {
+        let mut views = member.views();
+        views.mark_changed();
+        Self {
+            member,
+            views,
+            deadline: Instant::now() + LIMIT,
+        }
+    }
+
+    /// Returns the session and the view for the next attempt.
+    pub(crate) async fn next(&mut self) -> Result<(Arc<Session>, Arc<View>), ChangeError> {
+        while Instant::now() < self.deadline {
+            drop(timeout(RETRY, self.views.changed()).await);
+            if let Some(session) = self.member.session() {
+                return Ok((session, Arc::clone(&self.views.borrow_and_update())));
+            }
+        }
+        let message =
+            "the change was not stored in time; check that ZooKeeper has a quorum, and repeat it";
+        Err(ChangeError::refusal(ErrorCode::RequestTimedOut, message))
+    }
+
+    /// Runs a write. Returns false if another write came first.
+    pub(crate) async fn stored(
+        &self,
+        write: impl Future<Output = Result<(), api::Error>>,
+    ) -> Result<bool, ChangeError> {
+        match timeout_at(self.deadline, write)
+            .await
+            .unwrap_or(Err(api::Error::Timeout))
+        {
+            Ok(()) => Ok(true),
+            Err(error) if is_conflict(&error) => Ok(false),
+            Err(error) => Err(ChangeError::refusal(
+                ErrorCode::RequestTimedOut,
+                format!(
+                    "ZooKeeper did not confirm the change ({error}); it may have been stored, so check before repeating it"
+                ),
+            )),
+        }
+    }
+
+    /// Waits until this broker shows a stored change, so that the client's next request sees it. Returns false if the
+    /// time is up first.
+    pub(crate) async fn shown(&self, holds: impl FnMut(&View) -> bool) -> bool {
+        timeout_at(self.deadline, self.member.shows(holds))
+            .await
+            .is_ok()
+    }
+}

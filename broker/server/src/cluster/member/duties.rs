@@ -1,0 +1,126 @@
+//! A registered broker's standing tasks.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use broker_client::Dialer;
+use broker_protocol::{TopicId, causes::in_full};
+use broker_replication::Life;
+use tokio::time::{sleep, timeout};
+use tracing::{error, warn};
+use uuid::Uuid;
+
+use super::Member;
+use crate::{
+    cluster::{controller, error::ClusterError},
+    error::Error,
+    replica::{fetcher, in_sync},
+    shared::Shared,
+};
+
+/// The time between two checks of the logs, and between two attempts to create one.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs the tasks once the broker has registered, and returns only an error that ends the membership.
+pub(super) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: &Arc<Dialer>) -> Error {
+    drop(member.views().wait_for(|view| view.number > 0).await);
+    let Some(&me) = member.life.get() else {
+        return Error::Internal {
+            operation: "registering",
+        };
+    };
+    let others = async {
+        tokio::join!(
+            controller::run(member, dialer),
+            fetcher::run(shared, member, dialer, me),
+            in_sync::run(shared, member),
+            shared.groups.follow_leaderships(member),
+        )
+    };
+    tokio::select! {
+        error = host(shared, member, me) => error,
+        error = first_offline_log(shared, member) => error,
+        _ = others => Error::Internal { operation: "replication" },
+    }
+}
+
+/// Brings logs and roles in line with each view.
+async fn host(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Error {
+    let mut views = member.views();
+    let (mut deleted, mut strays) = (HashSet::new(), HashSet::new());
+    loop {
+        let view = Arc::clone(&views.borrow_and_update());
+        let (broker, this, doomed) = (
+            Arc::clone(shared),
+            Arc::clone(member),
+            std::mem::take(&mut deleted),
+        );
+        // Roles must not wait for a place in the pool.
+        let hosted = shared.work.spawn_blocking(move || {
+            this.replication.set_brokers(view.registrations());
+            let hosted = broker.topics.host(&this, &view, me, &doomed);
+            for name in &hosted.gone {
+                broker.groups.forget_topic(name.as_str());
+            }
+            this.applied.send_replace(view);
+            hosted
+        });
+        let Ok(hosted) = hosted.await else {
+            return Error::Internal {
+                operation: "taking the partitions' roles",
+            };
+        };
+        let unknown: Vec<Uuid> = hosted.unknown.difference(&strays).copied().collect();
+        for &topic_id in &unknown {
+            let Some(session) = member.session() else {
+                break;
+            };
+            match session.was_deleted(topic_id).await {
+                Ok(Some(true)) => drop(deleted.insert(topic_id)),
+                Ok(None) => {
+                    strays.insert(topic_id);
+                    error!(
+                        topic_id = %TopicId(topic_id),
+                        "the data directory has logs of a topic that the cluster never had; they stay as they are, \
+                         and block a topic of the same name until they are moved away"
+                    );
+                }
+                Ok(Some(false)) => {}
+                Err(_) => break,
+            }
+        }
+        if hosted.created || !deleted.is_empty() {
+            continue;
+        }
+        let patience = if hosted.failed || !unknown.is_empty() {
+            INTERVAL
+        } else {
+            INTERVAL * 60
+        };
+        drop(timeout(patience, views.changed()).await);
+    }
+}
+
+/// Waits for a log to go offline. Such a broker must leave, because it may lead the partition and has lost pages.
+async fn first_offline_log(shared: &Arc<Shared>, member: &Arc<Member>) -> Error {
+    let partition = loop {
+        sleep(INTERVAL).await;
+        if let Some(partition) = shared.topics.first_failed() {
+            break partition;
+        }
+    };
+    let (broker, this) = (Arc::clone(shared), Arc::clone(member));
+    let noted = shared.work.spawn_blocking(move || {
+        this.file
+            .change(broker.topics.dir(), |record| record.intact_since = None)
+    });
+    if let Ok(Ok(Err(error))) = timeout(INTERVAL, noted).await {
+        warn!(
+            error = in_full(&error),
+            "cannot record the loss; empty the data directory before the next start"
+        );
+    }
+    ClusterError::Offline {
+        partition: partition.to_string(),
+    }
+    .into()
+}

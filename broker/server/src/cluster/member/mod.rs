@@ -1,0 +1,226 @@
+//! This broker's life in a cluster.
+//!
+//! ```text
+//!  session: connect, register, watch ─► view ─┬─► controller
+//!                                             └─► duties: logs and roles ─► applied ─► fetchers, groups, requests
+//! ```
+//! Without ZooKeeper the view stands still, and the broker goes on under the states that it knows (R12).
+
+use std::{
+    sync::{Arc, Mutex, OnceLock, PoisonError},
+    time::Duration,
+};
+
+use broker_client::Dialer;
+use broker_log::Opened;
+use broker_replication::{BrokerId, Life};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+pub(crate) use self::{attempts::Attempts, file::MemberFile};
+use super::{
+    config::ClusterConfig,
+    error::ClusterError,
+    file_store,
+    zookeeper::{Endpoint, Session, View},
+};
+use crate::{
+    clock::Clock, config::Config, error::Error, replica::partition::Replication, shared::Shared,
+};
+
+mod attempts;
+mod duties;
+mod file;
+mod session;
+
+/// The time that a stopping broker spends on deleting its registration. The session's end deletes it otherwise.
+const RESIGN: Duration = Duration::from_secs(1);
+
+/// A broker's membership in a cluster.
+#[derive(Debug)]
+pub(crate) struct Member {
+    id: BrokerId,
+    settings: ClusterConfig,
+    /// The name of the listener at which brokers reach each other.
+    listener: String,
+    pub(crate) file: MemberFile,
+    pub(crate) replication: Arc<Replication>,
+    /// Set at the first registration.
+    life: OnceLock<Life>,
+    /// The session, once it has registered this broker.
+    session: Mutex<Option<Arc<Session>>>,
+    /// The newest view.
+    view: watch::Sender<Arc<View>>,
+    /// The newest view whose roles the partitions have taken.
+    applied: watch::Sender<Arc<View>>,
+    /// The time before which the session cannot have expired.
+    lease: Mutex<Option<Instant>>,
+    leaving: CancellationToken,
+}
+
+impl Member {
+    /// Returns the membership that the configuration asks for, if any, and judges the logs. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The directory is a single broker's but the configuration a member's, or the reverse; or the disk fails.
+    pub(crate) fn open(
+        config: &Config,
+        opened: &Opened,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<Option<Arc<Self>>, Error> {
+        let path = config.data_dir.clone();
+        let (settings, file) = match (&config.cluster, MemberFile::read(&path)?) {
+            (None, None) => return Ok(None),
+            (None, Some(_)) => return Err(ClusterError::NotAlone { path }.into()),
+            (Some(settings), Some(file)) => (settings, file),
+            (Some(settings), None) => {
+                if file_store::read_cluster_id(&path, config.node_id)?.is_some()
+                    || !opened.partitions.is_empty()
+                {
+                    return Err(ClusterError::NotJoined { path }.into());
+                }
+                (settings, MemberFile::new(&path))
+            }
+        };
+        file.begin(opened)?;
+        let listener = settings.peer_listener(config).map(|listener| listener.name);
+        Ok(Some(Arc::new(Self {
+            id: config.node_id,
+            listener: listener.unwrap_or_default(),
+            file,
+            replication: Arc::new(Replication::new(
+                Arc::clone(clock),
+                settings.max_replica_lag,
+            )),
+            settings: settings.clone(),
+            life: OnceLock::new(),
+            session: Mutex::default(),
+            view: watch::Sender::default(),
+            applied: watch::Sender::default(),
+            lease: Mutex::default(),
+            leaving: CancellationToken::new(),
+        })))
+    }
+
+    /// Returns this broker's `node_id`.
+    pub(crate) fn id(&self) -> BrokerId {
+        self.id
+    }
+
+    /// Returns `[broker.cluster]`.
+    pub(crate) fn settings(&self) -> &ClusterConfig {
+        &self.settings
+    }
+
+    /// Returns the newest view.
+    pub(crate) fn view(&self) -> Arc<View> {
+        Arc::clone(&self.view.borrow())
+    }
+
+    /// Subscribes to the views.
+    pub(crate) fn views(&self) -> watch::Receiver<Arc<View>> {
+        self.view.subscribe()
+    }
+
+    /// Subscribes to the views whose roles the partitions have taken.
+    pub(crate) fn applied(&self) -> watch::Receiver<Arc<View>> {
+        self.applied.subscribe()
+    }
+
+    /// Waits until the partitions have taken the roles of a view that satisfies `holds`. Cancel safe.
+    pub(crate) async fn shows(&self, mut holds: impl FnMut(&View) -> bool) {
+        // The sender lives as long as `self`.
+        drop(
+            self.applied()
+                .wait_for(|view| view.number > 0 && holds(view))
+                .await,
+        );
+    }
+
+    /// Returns the session, unless the broker is between two.
+    pub(crate) fn session(&self) -> Option<Arc<Session>> {
+        self.session
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    fn replace_session(&self, session: Option<Arc<Session>>) -> Option<Arc<Session>> {
+        let mut slot = self.session.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut slot, session)
+    }
+
+    /// Returns true if, by this machine's clock, the session cannot have expired.
+    pub(crate) fn is_in_touch(&self) -> bool {
+        let lease = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
+        lease.is_some_and(|end| Instant::now() < end)
+    }
+
+    /// Returns the address at which this broker reaches another.
+    pub(crate) fn address_of(&self, view: &View, broker: BrokerId) -> Option<String> {
+        let address = view.brokers.get(&broker)?.node.address(&self.listener);
+        if address.is_none() {
+            crate::seldom::warn_seldom!(
+                broker,
+                listener = self.listener,
+                "another broker lacks the listener between brokers; give it the same name on all"
+            );
+        }
+        address.map(str::to_owned)
+    }
+
+    /// Takes part in the cluster until `stop`, then hands the leaderships over and resigns.
+    ///
+    /// # Errors
+    /// The broker cannot be a member, or a log has gone offline. An unreachable ZooKeeper is waited for.
+    pub(crate) async fn run(
+        self: &Arc<Self>,
+        shared: &Arc<Shared>,
+        endpoints: &[Endpoint],
+        stop: &CancellationToken,
+    ) -> Result<(), Error> {
+        let ensemble = self.settings.ensemble().await?;
+        let dialer = Dialer::new(&self.settings.client(&shared.config)).await;
+        let dialer = Arc::new(dialer.map_err(ClusterError::from)?);
+        let leave = async {
+            stop.cancelled().await;
+            self.hand_over(shared.config.drain_timeout).await;
+        };
+        let outcome = tokio::select! {
+            error = Box::pin(session::keep(shared, self, &ensemble, endpoints)) => Err(error),
+            error = Box::pin(duties::run(shared, self, &dialer)) => Err(error),
+            () = leave => Ok(()),
+        };
+        if let Some(session) = self.replace_session(None) {
+            drop(timeout(RESIGN, session.resign(self.id)).await);
+        }
+        outcome
+    }
+
+    /// Waits until this broker leads nothing that another could lead (R10).
+    async fn hand_over(&self, limit: Duration) {
+        self.leaving.cancel();
+        if !self.is_in_touch() {
+            return;
+        }
+        let is_done = |view: &View| {
+            let stays = |id| {
+                view.brokers
+                    .get(&id)
+                    .is_some_and(|broker| !broker.registration.leaving)
+            };
+            let mut led = view.states().filter(|state| state.leader == Some(self.id));
+            !stays(self.id) && !led.any(|state| state.isr.iter().any(|life| stays(life.broker)))
+        };
+        match timeout(limit, self.shows(is_done)).await {
+            Ok(()) => info!("leaderships handed over"),
+            Err(_) => warn!(
+                "stopping before all leaderships have moved; their writes pause until the next election"
+            ),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Keeps a session with ZooKeeper, this broker's registration, and the view.
+
+use std::{
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+
+use broker_client::zookeeper::{Ensemble, api};
+use broker_protocol::causes::in_full;
+use broker_replication::Life;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use super::{Member, file::Record};
+use crate::{
+    cluster::{
+        error::ClusterError,
+        file_store,
+        zookeeper::{BrokerNode, Endpoint, Presence, Session, Watches},
+    },
+    error::{Error, Kind},
+    seldom::warn_seldom,
+    shared::Shared,
+};
+
+/// The pause after a failed request.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// Opens one session after another, and returns only an error that no retry mends.
+pub(super) async fn keep(
+    shared: &Arc<Shared>,
+    member: &Arc<Member>,
+    ensemble: &Ensemble,
+    endpoints: &[Endpoint],
+) -> Error {
+    let attendance = Attendance {
+        shared,
+        member,
+        endpoints,
+    };
+    loop {
+        let Err(error) = attendance.attend(ensemble).await;
+        if !matches!(&error, Error::Cluster(error) if error.kind() == Kind::Retriable) {
+            return error;
+        }
+        member.replace_session(None);
+        warn_seldom!(
+            zookeeper = ensemble.address,
+            error = in_full(&error),
+            "no session with ZooKeeper, retrying"
+        );
+        sleep(RETRY).await;
+    }
+}
+
+struct Attendance<'a> {
+    shared: &'a Arc<Shared>,
+    member: &'a Arc<Member>,
+    endpoints: &'a [Endpoint],
+}
+
+impl Attendance<'_> {
+    /// Runs one session to its end.
+    async fn attend(&self, ensemble: &Ensemble) -> Result<std::convert::Infallible, Error> {
+        let session = Arc::new(Session::open(ensemble).await?);
+        self.check_cluster(&session, ensemble).await?;
+        let watches = Watches::set(&session).await.map_err(ClusterError::from)?;
+        // The registration is a write, so the reads after it are no older than it (R1).
+        self.register(&session).await?;
+        self.member.replace_session(Some(Arc::clone(&session)));
+        let first_view = self.member.view().number + 1;
+        tokio::select! {
+            error = self.follow(&session, watches) => Err(error.into()),
+            never = self.renew(&session, first_view) => Ok(never),
+        }
+    }
+
+    /// Checks that the chroot holds this directory's cluster. A new directory adopts the cluster, or founds one.
+    async fn check_cluster(&self, session: &Session, ensemble: &Ensemble) -> Result<(), Error> {
+        let own = self.shared.topics.cluster_id();
+        if !own.is_empty() {
+            let found = session.cluster_id(Some(&own)).await?;
+            let address = ensemble.address.clone();
+            return found
+                .map(drop)
+                .ok_or_else(|| ClusterError::NoCluster { address, own }.into());
+        }
+        let cluster_id = session.found(None).await?;
+        self.on_disk(move |shared, member| {
+            let config = &shared.config;
+            file_store::write_cluster_id(&config.data_dir, &cluster_id, config.node_id)?;
+            shared.topics.adopt_cluster_id(cluster_id);
+            member
+                .file
+                .change(shared.topics.dir(), |record| record.stamp(&config.data_dir))
+        })
+        .await
+    }
+
+    async fn register(&self, session: &Session) -> Result<(), Error> {
+        let Member { id, file, life, .. } = &**self.member;
+        let (last, own) = (session.last_life(*id).await?, file.record());
+        if last > own.epoch && life.get().is_some() {
+            return Err(ClusterError::IdTaken {
+                node_id: *id,
+                at: String::new(),
+            }
+            .into());
+        }
+        if last > own.epoch && own.intact_since.is_some() {
+            warn!(
+                "the data directory is older than this broker's last run; it copies the records again before it leads"
+            );
+            self.change_file(|record| record.intact_since = None)
+                .await?;
+        }
+        let registration = session.register(*id, &self.node()).await?;
+        let epoch = registration.epoch;
+        if life.get().is_none() {
+            if Some(epoch) <= own.epoch {
+                return Err(ClusterError::OlderStore.into());
+            }
+            self.change_file(move |record| {
+                (record.epoch, record.intact_since) =
+                    (Some(epoch), Some(registration.intact_since));
+            })
+            .await?;
+            life.get_or_init(|| Life { broker: *id, epoch });
+        }
+        session
+            .record_life(*id, epoch)
+            .await
+            .map_err(ClusterError::from)?;
+        info!(node_id = id, broker_epoch = epoch, session_timeout = ?session.timeout(), "registered in ZooKeeper");
+        Ok(())
+    }
+
+    fn node(&self) -> BrokerNode {
+        let (member, record) = (self.member, self.member.file.record());
+        let presence = Presence {
+            epoch: member.life.get().map(|life| life.epoch),
+            intact_since: record.intact_since,
+            leaving: member.leaving.is_cancelled(),
+            directory: record.identity(),
+        };
+        BrokerNode::new(self.endpoints, member.settings.rack.clone(), presence)
+    }
+
+    /// Publishes a view after each change, until the session or its registration ends.
+    async fn follow(&self, session: &Session, mut watches: Watches) -> ClusterError {
+        loop {
+            match watches.read(session, &self.member.view()).await {
+                Ok(view) => {
+                    let own = view.brokers.get(&self.member.id);
+                    if own.is_none_or(|own| own.session != session.id()) {
+                        return api::Error::SessionExpired.into();
+                    }
+                    self.member.view.send_replace(Arc::new(view));
+                    if let Err(error) = watches.wait().await {
+                        return error.into();
+                    }
+                }
+                Err(error) if session.is_over() || error.kind() != Kind::Retriable => return error,
+                Err(error) => {
+                    warn_seldom!(
+                        error = in_full(&error),
+                        "cannot read the cluster's state, retrying"
+                    );
+                    sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    /// Extends the lease while ZooKeeper answers, and announces that the broker is leaving.
+    async fn renew(&self, session: &Session, first_view: u64) -> std::convert::Infallible {
+        let member = self.member;
+        // The roles from before this session may belong to others by now.
+        member.shows(|view| view.number >= first_view).await;
+        let mut announced = false;
+        loop {
+            let asked = Instant::now();
+            if session.ping().await.is_ok() {
+                *member.lease.lock().unwrap_or_else(PoisonError::into_inner) =
+                    Some(asked + session.timeout());
+            }
+            tokio::select! {
+                () = sleep(session.timeout() / 5) => {}
+                () = member.leaving.cancelled(), if !announced => {
+                    announced = session.announce(member.id, &self.node()).await.is_ok();
+                    if !announced {
+                        sleep(RETRY).await;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn change_file(
+        &self,
+        edit: impl FnOnce(&mut Record) + Send + 'static,
+    ) -> Result<(), Error> {
+        self.on_disk(|shared, member| member.file.change(shared.topics.dir(), edit))
+            .await
+    }
+
+    async fn on_disk(
+        &self,
+        work: impl FnOnce(&Shared, &Member) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        let (shared, member) = (Arc::clone(self.shared), Arc::clone(self.member));
+        let done = self.shared.pool.run(move || work(&shared, &member)).await;
+        done.unwrap_or(Err(Error::Internal {
+            operation: "writing cluster.json",
+        }))
+    }
+}

@@ -1,0 +1,324 @@
+//! The topics of a broker in a cluster: brings the index, the logs and the roles in line with a view.
+//!
+//! A log is deleted only on evidence: its topic id is marked as deleted, or a newer state with a leader lists other
+//! replicas. Absence from the view is no evidence, because ZooKeeper may have lost data.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, MutexGuard, PoisonError},
+};
+
+use broker_log::{Opened, PartitionLog, TopicPartition};
+use broker_protocol::{TopicId, TopicName, causes::in_full};
+use broker_replication::Life;
+use prometheus::Histogram;
+use tracing::{error, info, warn};
+use uuid::Uuid;
+
+use super::{ChangeError, Topic, Topics, partition_id};
+use crate::{
+    cluster::{
+        file_store::read_cluster_id,
+        member::Member,
+        topic_config::TopicConfig,
+        zookeeper::{TopicView, View},
+    },
+    config::Config,
+    error::Error,
+    replica::partition::Partition,
+    seldom::warn_seldom,
+};
+
+/// The most logs that one pass creates, so that changes of role do not wait for a large topic.
+const CREATED_AT_ONCE: usize = 256;
+
+/// The directories that no topic in the index owns.
+#[derive(Debug, Default)]
+pub(super) struct Loose {
+    pub(super) logs: HashMap<TopicPartition, PartitionLog>,
+    /// The directories that could not be opened.
+    unusable: HashSet<TopicPartition>,
+}
+
+/// The outcome of a pass.
+#[derive(Debug, Default)]
+pub(crate) struct Hosted {
+    /// The topics that have left the index.
+    pub(crate) gone: Vec<TopicName>,
+    /// The topic ids of logs that the view does not know.
+    pub(crate) unknown: HashSet<Uuid>,
+    /// True if logs were created, which the next pass serves.
+    pub(crate) created: bool,
+    /// True if the disk failed, so that the pass must be repeated later.
+    pub(crate) failed: bool,
+}
+
+/// One pass over a view.
+struct Pass<'a> {
+    topics: &'a Topics,
+    member: &'a Member,
+    me: Life,
+    loose: MutexGuard<'a, Loose>,
+}
+
+impl Topics {
+    /// Takes over the logs of a broker in a cluster. None is served before the first view.
+    pub(crate) fn open_in_cluster(
+        config: Arc<Config>,
+        opened: Opened,
+        flush_seconds: Histogram,
+    ) -> Result<Self, Error> {
+        let cluster_id = read_cluster_id(&config.data_dir, config.node_id)?;
+        let topics = Self::new(config, opened.dir, None, flush_seconds);
+        cluster_id
+            .into_iter()
+            .for_each(|id| topics.adopt_cluster_id(id));
+        let mut loose = topics.loose();
+        loose.logs.extend(
+            opened
+                .partitions
+                .into_iter()
+                .map(|(log, _)| (log.id().clone(), log)),
+        );
+        for (partition, cause) in opened.failed {
+            error!(
+                %partition, error = in_full(&cause),
+                "cannot open this replica; move its directory away and restart the broker, which then copies it again"
+            );
+            loose.unusable.insert(partition);
+        }
+        drop(loose);
+        Ok(topics)
+    }
+
+    pub(super) fn loose(&self) -> MutexGuard<'_, Loose> {
+        self.loose.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a partition whose log has failed since the start.
+    pub(crate) fn first_failed(&self) -> Option<TopicPartition> {
+        let topics = self.all();
+        let mut open = topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().flatten());
+        open.find(|partition| partition.is_broken())
+            .map(|partition| partition.id().clone())
+    }
+
+    /// Makes one pass: takes the roles, then deletes and creates logs. `deleted` holds topic ids that are known to be
+    /// deleted. Blocks on the disk.
+    pub(crate) fn host(
+        &self,
+        member: &Member,
+        view: &View,
+        me: Life,
+        deleted: &HashSet<Uuid>,
+    ) -> Hosted {
+        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pass = Pass {
+            topics: self,
+            member,
+            me,
+            loose: self.loose(),
+        };
+        let mut hosted = Hosted::default();
+        for old in self.all() {
+            if view
+                .topic(old.name.as_str())
+                .is_none_or(|new| new.topic_id != old.topic_id)
+            {
+                self.index
+                    .write()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .remove(&old.name);
+                old.partitions
+                    .iter()
+                    .flatten()
+                    .for_each(|partition| pass.release(partition));
+                hosted.gone.push(old.name.clone());
+            }
+        }
+        for (name, topic) in view.live_topics() {
+            pass.serve(name, topic);
+        }
+        let changed = pass
+            .delete(view, deleted, &mut hosted.unknown)
+            .and_then(|()| pass.create());
+        match changed {
+            Ok(created) => hosted.created = created,
+            Err(error) => {
+                warn_seldom!(
+                    error = in_full(&error),
+                    "cannot create or delete replicas, retrying"
+                );
+                hosted.failed = true;
+            }
+        }
+        hosted
+    }
+}
+
+impl Pass<'_> {
+    fn release(&mut self, partition: &Partition) {
+        match partition.close() {
+            Some(log) => drop(self.loose.logs.insert(partition.id().clone(), log)),
+            None => drop(self.loose.unusable.insert(partition.id().clone())),
+        }
+    }
+
+    /// Serves the topic's logs that belong here under their roles, and publishes the topic.
+    fn serve(&mut self, name: &TopicName, view: &Arc<TopicView>) {
+        let old = self.topics.get(name.as_str());
+        let old_view = old.as_ref().and_then(|old| old.view.as_ref());
+        let is_whole = old
+            .as_ref()
+            .is_some_and(|old| old.indexed().all(|(_, slot)| slot.is_some()));
+        if is_whole && old_view.is_some_and(|old| Arc::ptr_eq(old, view)) {
+            return;
+        }
+        let same_settings = old_view.is_some_and(|old| old.overrides == view.overrides);
+        let config = TopicConfig::new(&self.topics.config, &view.overrides);
+        let mut partitions = old
+            .as_ref()
+            .map(|old| old.partitions.clone())
+            .unwrap_or_default();
+        partitions.resize(view.states.len().max(partitions.len()), None);
+        for (index, (slot, stored)) in partitions.iter_mut().zip(&view.states).enumerate() {
+            let Some(stored) = stored else { continue };
+            if !stored.state.replicas.contains(&self.me.broker) {
+                slot.take().inspect(|partition| self.release(partition));
+                continue;
+            }
+            let known = old_view.and_then(|old| old.states.get(index)?.as_ref());
+            if slot.is_some()
+                && same_settings
+                && known.is_some_and(|known| Arc::ptr_eq(known, stored))
+            {
+                continue;
+            }
+            if slot.is_none() {
+                *slot = self.take_log(&partition_id(name, index), view.topic_id);
+            }
+            let Some(partition) = slot else { continue };
+            let configured = partition.with_log(|log| {
+                log.set_config(config.log.clone());
+                Ok(())
+            });
+            let taken = configured.and_then(|()| {
+                partition.take_role(self.me, &stored.state, stored.version, view.min_isr())
+            });
+            if let Err(error) = taken {
+                warn!(partition = %partition.id(), error = error.message(), "cannot take the partition's role");
+            }
+        }
+        self.topics.publish(Topic {
+            name: name.clone(),
+            topic_id: view.topic_id,
+            overrides: view.overrides.clone(),
+            config,
+            partitions,
+            leader_epochs: Vec::new(),
+            mirror: None,
+            view: Some(Arc::clone(view)),
+            node_id: self.me.broker,
+        });
+    }
+
+    fn take_log(&mut self, id: &TopicPartition, topic_id: Uuid) -> Option<Arc<Partition>> {
+        self.loose
+            .logs
+            .get(id)
+            .filter(|log| log.topic_id() == Some(TopicId(topic_id)))?;
+        let log = self.loose.logs.remove(id)?;
+        let replication = Arc::clone(&self.member.replication);
+        Some(Arc::new(Partition::replicated(
+            log,
+            replication,
+            self.topics.flush_seconds.clone(),
+        )))
+    }
+
+    /// Deletes the loose logs that the cluster has given up, and collects the topic ids that the view lacks.
+    fn delete(
+        &mut self,
+        view: &View,
+        deleted: &HashSet<Uuid>,
+        unknown: &mut HashSet<Uuid>,
+    ) -> Result<(), ChangeError> {
+        let mut doomed = Vec::new();
+        for (id, log) in &self.loose.logs {
+            let TopicId(topic_id) = log.topic_id().unwrap_or(TopicId(Uuid::nil()));
+            let is_doomed = match view
+                .topic(id.topic.as_str())
+                .filter(|topic| topic.topic_id == topic_id)
+            {
+                Some(topic) => topic.stored(id.partition).is_some_and(|stored| {
+                    let state = &stored.state;
+                    !state.replicas.contains(&self.me.broker)
+                        && state.leader.is_some()
+                        && Some(state.leader_epoch) > log.leader_epoch()
+                }),
+                None if deleted.contains(&topic_id) => true,
+                None => {
+                    unknown.insert(topic_id);
+                    false
+                }
+            };
+            doomed.extend(is_doomed.then(|| id.clone()));
+        }
+        if doomed.is_empty() {
+            return Ok(());
+        }
+        let dir = &self.topics.dir;
+        self.member.file.change(dir, |record| {
+            record.logs = record.logs.saturating_sub(doomed.len())
+        })?;
+        dir.delete_partitions(
+            doomed
+                .iter()
+                .filter_map(|id| self.loose.logs.remove(id))
+                .collect(),
+        )?;
+        info!(replicas = doomed.len(), "replicas deleted");
+        Ok(())
+    }
+
+    /// Creates some of the missing logs, and returns true if there were any.
+    fn create(&mut self) -> Result<bool, ChangeError> {
+        let (dir, mut made, mut outcome) = (&self.topics.dir, Vec::new(), Ok(()));
+        for topic in self.topics.all() {
+            let missing = topic.indexed().filter(|(_, slot)| slot.is_none());
+            let ids = missing.map(|(partition, _)| TopicPartition {
+                topic: topic.name.clone(),
+                partition,
+            });
+            let ids = ids.filter(|id| {
+                !self.loose.logs.contains_key(id) && !self.loose.unusable.contains(id)
+            });
+            let ids: Vec<_> = ids.take(CREATED_AT_ONCE - made.len()).collect();
+            if !ids.is_empty() {
+                match dir.create_partitions(&ids, Some(TopicId(topic.topic_id)), &topic.config.log)
+                {
+                    Ok(logs) => made.extend(logs),
+                    Err(error) => outcome = Err(error.into()),
+                }
+            }
+        }
+        if made.is_empty() {
+            return outcome.map(|()| false);
+        }
+        // A log is counted before it takes records, so that the next start notices its loss.
+        if let Err(error) = self
+            .member
+            .file
+            .change(dir, |record| record.logs += made.len())
+        {
+            dir.delete_partitions(made)?;
+            return Err(error.into());
+        }
+        self.loose
+            .logs
+            .extend(made.into_iter().map(|log| (log.id().clone(), log)));
+        Ok(true)
+    }
+}

@@ -1,0 +1,281 @@
+//! The paths and the JSON of the nodes. They are Apache Kafka's where Kafka has such a node; the additional fields
+//! lie under `logferry`. Readers ignore unknown fields. `docs/replication.md` lists the nodes.
+
+use std::collections::BTreeMap;
+
+use broker_log::TopicPartition;
+use broker_protocol::TopicId;
+use broker_replication::{BrokerId, Life, State};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::Stored;
+use crate::{cluster::topic_config::Overrides, config::host_and_port};
+
+/// The version of the additional fields, in `/cluster/id`.
+pub(super) const FORMAT: u32 = 1;
+
+pub(super) const CLUSTER_ID: &str = "/cluster/id";
+pub(super) const BROKERS: &str = "/brokers/ids";
+pub(super) const TOPICS: &str = "/brokers/topics";
+pub(super) const CONFIGS: &str = "/config/topics";
+pub(super) const CONTROLLER: &str = "/controller";
+pub(super) const CONTROLLER_EPOCH: &str = "/controller_epoch";
+pub(super) const PRODUCER_IDS: &str = "/latest_producer_id_block";
+/// One node for each topic id that ever existed. Its version is the topic's phase.
+pub(super) const TOPIC_IDS: &str = "/logferry/topic_ids";
+/// One node for each broker that ever ran, with its newest broker epoch.
+pub(super) const LIVES: &str = "/logferry/lives";
+
+/// The version of a topic id's node while the topic exists. Every write to a state checks it.
+pub(super) const LIVE: i32 = 0;
+/// The version of a topic id's node while the controller removes the topic's nodes.
+pub(super) const DELETING: i32 = 1;
+
+pub(super) fn broker(id: BrokerId) -> String {
+    format!("{BROKERS}/{id}")
+}
+
+pub(super) fn topic(name: &str) -> String {
+    format!("{TOPICS}/{name}")
+}
+
+pub(super) fn config(name: &str) -> String {
+    format!("{CONFIGS}/{name}")
+}
+
+pub(super) fn topic_id(id: Uuid) -> String {
+    format!("{TOPIC_IDS}/{}", TopicId(id))
+}
+
+pub(super) fn partitions(name: &str) -> String {
+    format!("{TOPICS}/{name}/partitions")
+}
+
+pub(super) fn partition(id: &TopicPartition) -> String {
+    format!("{}/{}", partitions(id.topic.as_str()), id.partition)
+}
+
+pub(super) fn state(id: &TopicPartition) -> String {
+    format!("{}/state", partition(id))
+}
+
+pub(super) fn encode(node: &impl Serialize) -> Vec<u8> {
+    // The nodes hold only numbers, text, lists, and maps with such keys.
+    serde_json::to_vec(node).unwrap_or_default()
+}
+
+/// `/cluster/id`
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ClusterNode {
+    pub(super) version: String,
+    pub(super) id: String,
+    /// [`FORMAT`]; Apache Kafka's node lacks it.
+    pub(super) logferry: Option<u32>,
+}
+
+/// `/brokers/ids/<id>`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BrokerNode {
+    version: u32,
+    /// `NAME://host:port` for each listener.
+    endpoints: Vec<String>,
+    listener_security_protocol_map: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rack: Option<String>,
+    pub(crate) logferry: Presence,
+}
+
+/// The additional fields of a registration.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Presence {
+    /// The broker epoch; `None` in a life's first registration, whose `czxid` it is.
+    pub(crate) epoch: Option<i64>,
+    /// The broker epoch since which nothing was lost; `None` for the present one.
+    pub(crate) intact_since: Option<i64>,
+    pub(crate) leaving: bool,
+    /// Identifies the data directory, so that a restarted broker recognises its predecessor's node (R9).
+    pub(crate) directory: String,
+}
+
+/// A listener as other brokers hand it out.
+#[derive(Debug, Clone)]
+pub(crate) struct Endpoint {
+    pub(crate) name: String,
+    pub(crate) protocol: &'static str,
+    pub(crate) address: String,
+}
+
+impl BrokerNode {
+    pub(crate) fn new(endpoints: &[Endpoint], rack: Option<String>, logferry: Presence) -> Self {
+        let place = |at: &Endpoint| format!("{}://{}", at.name, at.address);
+        let protocol = |at: &Endpoint| (at.name.clone(), at.protocol.to_owned());
+        Self {
+            version: 4,
+            endpoints: endpoints.iter().map(place).collect(),
+            listener_security_protocol_map: endpoints.iter().map(protocol).collect(),
+            rack,
+            logferry,
+        }
+    }
+
+    /// Returns the `host:port` of the listener with this name.
+    pub(crate) fn address(&self, listener: &str) -> Option<&str> {
+        let mut endpoints = self.endpoints.iter();
+        endpoints.find_map(|endpoint| endpoint.strip_prefix(listener)?.strip_prefix("://"))
+    }
+
+    /// Returns the host and the port of the listener with this name.
+    pub(crate) fn host_and_port(&self, listener: &str) -> Option<(&str, u16)> {
+        host_and_port(self.address(listener)?)
+    }
+
+    pub(super) fn first_endpoint(&self) -> Option<&String> {
+        self.endpoints.first()
+    }
+}
+
+/// `/controller`
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ControllerNode {
+    pub(super) version: u32,
+    pub(crate) brokerid: BrokerId,
+    /// The version of `/controller_epoch` during this controller's term, which is also the controller epoch.
+    pub(super) logferry: i32,
+}
+
+/// `/brokers/topics/<topic>`
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct TopicNode {
+    version: u32,
+    #[serde(with = "base64_id")]
+    pub(super) topic_id: Uuid,
+    /// The replicas of each partition. Once a partition has a state, this is a copy of the state's.
+    partitions: BTreeMap<usize, Vec<BrokerId>>,
+    #[serde(default)]
+    pub(super) logferry: Phase,
+}
+
+/// The additional fields of a topic.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Phase {
+    pub(super) deleted: bool,
+}
+
+impl TopicNode {
+    pub(super) fn new(topic_id: Uuid, replicas: &[Vec<BrokerId>], deleted: bool) -> Self {
+        Self {
+            version: 3,
+            topic_id,
+            partitions: replicas.iter().cloned().enumerate().collect(),
+            logferry: Phase { deleted },
+        }
+    }
+
+    pub(super) fn into_replicas(self) -> Vec<Vec<BrokerId>> {
+        self.partitions.into_values().collect()
+    }
+}
+
+/// `/config/topics/<topic>`
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ConfigNode {
+    pub(super) version: u32,
+    pub(super) config: Overrides,
+}
+
+/// `/latest_producer_id_block`
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ProducerIdsNode {
+    pub(super) version: u32,
+    pub(super) broker: BrokerId,
+    pub(super) block_start: String,
+    /// The last id of the block.
+    pub(super) block_end: String,
+}
+
+/// `/brokers/topics/<topic>/partitions/<index>/state`
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct StateNode {
+    version: u32,
+    controller_epoch: i32,
+    /// -1 for none.
+    leader: BrokerId,
+    leader_epoch: i32,
+    isr: Vec<BrokerId>,
+    logferry: Members,
+}
+
+/// The additional fields of a state. A life is a pair of broker and broker epoch.
+#[derive(Debug, Serialize, Deserialize)]
+struct Members {
+    #[serde(with = "base64_id")]
+    topic_id: Uuid,
+    replicas: Vec<BrokerId>,
+    adding: Vec<BrokerId>,
+    removing: Vec<BrokerId>,
+    isr: Vec<(BrokerId, i64)>,
+    eligible: Vec<(BrokerId, i64)>,
+}
+
+impl StateNode {
+    pub(super) fn of(stored: &Stored) -> Self {
+        let state = &stored.state;
+        let pairs = |lives: &[Life]| lives.iter().map(|life| (life.broker, life.epoch)).collect();
+        Self {
+            version: 1,
+            controller_epoch: stored.controller_epoch,
+            leader: state.leader.unwrap_or(-1),
+            leader_epoch: state.leader_epoch,
+            isr: state.isr.iter().map(|life| life.broker).collect(),
+            logferry: Members {
+                topic_id: stored.topic_id,
+                replicas: state.replicas.clone(),
+                adding: state.adding.clone(),
+                removing: state.removing.clone(),
+                isr: pairs(&state.isr),
+                eligible: pairs(&state.eligible),
+            },
+        }
+    }
+
+    pub(super) fn into_stored(self, version: i32) -> Stored {
+        let lives = |pairs: Vec<_>| {
+            pairs
+                .into_iter()
+                .map(|(broker, epoch)| Life { broker, epoch })
+                .collect()
+        };
+        let members = self.logferry;
+        Stored {
+            topic_id: members.topic_id,
+            version,
+            controller_epoch: self.controller_epoch,
+            state: State {
+                replicas: members.replicas,
+                adding: members.adding,
+                removing: members.removing,
+                leader: Some(self.leader).filter(|leader| *leader >= 0),
+                leader_epoch: self.leader_epoch,
+                isr: lives(members.isr),
+                eligible: lives(members.eligible),
+            },
+        }
+    }
+}
+
+/// A topic id as Apache Kafka prints it.
+mod base64_id {
+    use broker_protocol::TopicId;
+    use serde::{Deserialize, Deserializer, Serializer, de::Error as _};
+    use uuid::Uuid;
+
+    pub(super) fn serialize<S: Serializer>(id: &Uuid, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(&TopicId(*id))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Uuid, D::Error> {
+        let id = String::deserialize(from)?.parse::<TopicId>();
+        id.map(|TopicId(uuid)| uuid).map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,145 @@
+//! A follower's operations: appends at the leader's offsets, and truncation where the logs diverge (R8).
+
+use broker_log::{PartitionLog, PartitionReader, Visibility};
+use broker_protocol::record::RecordBatch;
+use broker_replication::{EpochEnd, Log, Position, cut};
+use tracing::info;
+
+use super::{Now, Partition, Unavailable, Writer};
+
+/// A log as the rules of replication see it.
+pub(super) struct Epochs<'a>(pub(super) &'a PartitionReader);
+
+impl Log for Epochs<'_> {
+    fn start(&self) -> i64 {
+        self.0.offsets().log_start
+    }
+
+    fn position(&self) -> Position {
+        let offsets = self.0.offsets();
+        let has_records = offsets.log_end > offsets.log_start;
+        Position {
+            last_epoch: self.0.leader_epoch().filter(|_| has_records),
+            end: offsets.log_end,
+        }
+    }
+
+    fn end_of(&self, epoch: i32) -> Option<EpochEnd> {
+        let latest = self.0.leader_epoch()?;
+        let found = self.0.end_offset_for_leader_epoch(epoch.min(latest));
+        // The log places an epoch older than all its records at its start.
+        (found.end_offset > self.start()).then_some(EpochEnd {
+            epoch: found.leader_epoch,
+            end: found.end_offset,
+        })
+    }
+}
+
+/// The terms on which a follower fetched. The response applies only while they still hold.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Copied {
+    /// The leader epoch of the fetch.
+    pub(crate) leader_epoch: i32,
+    /// The follower's position in the fetch.
+    pub(crate) position: Position,
+}
+
+impl Partition {
+    /// Returns the end of this replica's log.
+    pub(crate) fn position(&self) -> Position {
+        Epochs(&self.reader).position()
+    }
+
+    fn as_follower<T>(
+        &self,
+        log: &mut PartitionLog,
+        from: Copied,
+        change: impl FnOnce(&mut PartitionLog) -> broker_log::Result<T>,
+    ) -> broker_log::Result<Option<T>> {
+        let holds = matches!(self.writer(), Writer::Leader(_))
+            && self.leader_epoch() == from.leader_epoch
+            && self.position() == from.position;
+        holds.then(|| change(log)).transpose()
+    }
+
+    /// Appends the leader's batches and adopts its high watermark. Returns true if the topic's settings require a
+    /// flush before the next fetch confirms the records. Blocks on the page cache only.
+    ///
+    /// # Errors
+    /// A batch is damaged or cannot follow the log end, or the log fails.
+    pub(crate) fn copy(
+        &self,
+        from: Copied,
+        batches: &[RecordBatch],
+        high_watermark: i64,
+        now: Now,
+    ) -> Result<bool, Unavailable> {
+        let append = |log: &mut PartitionLog| {
+            let first = batches.first().map(|batch| batch.header().base_offset);
+            let is_empty = from.position.last_epoch.is_none();
+            // The leader's log may start in the middle of a batch.
+            if let Some(first) = first.filter(|first| is_empty && *first < from.position.end) {
+                log.truncate_fully_and_start_at(first)?;
+            }
+            log.append_replicated(batches, now.wall_ms)?;
+            let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
+            self.note_bytes(bytes as u64, false, now.monotonic);
+            log.set_high_watermark(high_watermark.max(log.high_watermark()));
+            let hides = log.config().visibility == Visibility::Flushed;
+            Ok(log.owes_flush() || (hides && log.unflushed_records() > 0))
+        };
+        let owes_flush = self.with_log(|log| self.as_follower(log, from, append))?;
+        self.wake();
+        Ok(owes_flush == Some(true))
+    }
+
+    /// Truncates the log where it diverges from the leader's. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The log fails.
+    pub(crate) fn cut_back(&self, from: Copied, leader: EpochEnd) -> Result<(), Unavailable> {
+        self.repair(from, |log| {
+            let offset = cut(&Epochs(&self.reader), leader);
+            if offset < log.log_start_offset() {
+                return log.truncate_fully_and_start_at(offset);
+            }
+            log.truncate_to(offset)
+        })
+    }
+
+    /// Empties the log and starts it at the leader's log start. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The log fails.
+    pub(crate) fn start_again(&self, from: Copied, leader_start: i64) -> Result<(), Unavailable> {
+        self.repair(from, |log| {
+            info!(partition = %self.id, offset = leader_start, "starting again at the leader's log start");
+            log.truncate_fully_and_start_at(leader_start)
+        })
+    }
+
+    /// Deletes the committed records that the leader has deleted. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The log fails.
+    pub(crate) fn follow_start(&self, from: Copied, leader_start: i64) -> Result<(), Unavailable> {
+        self.repair(from, |log| {
+            let start = leader_start.min(log.high_watermark());
+            log.advance_log_start(start).map(drop)
+        })
+    }
+
+    fn repair(
+        &self,
+        from: Copied,
+        change: impl FnOnce(&mut PartitionLog) -> broker_log::Result<()>,
+    ) -> Result<(), Unavailable> {
+        self.with_log_for_long(|log| {
+            let changed = self.as_follower(log, from, change);
+            let recovery_point = log.recovery_point();
+            self.flushed
+                .store(recovery_point, std::sync::atomic::Ordering::Release);
+            changed.map(drop)
+        })
+    }
+}

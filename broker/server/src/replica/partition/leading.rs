@@ -1,0 +1,260 @@
+//! A replicated partition's role, and the leader's operations. `broker-replication` makes the decisions.
+
+use std::{
+    sync::{Arc, PoisonError, RwLock, atomic::Ordering},
+    time::Duration,
+};
+
+use broker_log::{PartitionLog, Visibility};
+use broker_protocol::ErrorCode;
+use broker_replication::{
+    BrokerId, Brokers, Leadership, Life, Log as _, Position, State, Verdict, compare,
+};
+use prometheus::Histogram;
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::{Interest, Partition, Role, Unavailable, Watch, Writer, following::Epochs};
+use crate::{clock::Clock, seldom::warn_seldom};
+
+/// The facts that all replicated partitions of a broker share.
+#[derive(Debug)]
+pub(crate) struct Replication {
+    clock: Arc<dyn Clock>,
+    max_lag: Duration,
+    brokers: RwLock<Brokers>,
+}
+
+impl Replication {
+    /// Creates it without live brokers. A follower may lag for `max_lag`.
+    pub(crate) fn new(clock: Arc<dyn Clock>, max_lag: Duration) -> Self {
+        Self {
+            clock,
+            max_lag,
+            brokers: RwLock::default(),
+        }
+    }
+
+    /// Replaces the registrations.
+    pub(crate) fn set_brokers(&self, brokers: Brokers) {
+        *self.brokers.write().unwrap_or_else(PoisonError::into_inner) = brokers;
+    }
+
+    fn is_live(&self, life: Life) -> bool {
+        let brokers = self.brokers.read().unwrap_or_else(PoisonError::into_inner);
+        let found = brokers.get(&life.broker);
+        found.is_some_and(|found| found.epoch == life.epoch)
+    }
+
+    fn committed(&self, role: &Role, log_end: i64) -> Option<i64> {
+        let leadership = role.leadership.as_ref()?;
+        leadership.committed(log_end, self.clock.monotonic(), |life| self.is_live(life))
+    }
+}
+
+impl Partition {
+    /// Takes over an open log in a cluster. Nobody writes it and nothing counts as committed until it has a role.
+    pub(crate) fn replicated(
+        mut log: PartitionLog,
+        replication: Arc<Replication>,
+        flush_seconds: Histogram,
+    ) -> Self {
+        log.set_high_watermark(log.log_start_offset());
+        let leader_epoch = log.leader_epoch().unwrap_or(0);
+        let mut partition = Self::new(log, leader_epoch, flush_seconds);
+        partition.replication = Some(replication);
+        partition.role().writer = Writer::Nobody;
+        partition
+    }
+
+    /// Takes the role that a stored state gives to `me`, this broker's present life.
+    ///
+    /// # Errors
+    /// The partition is closed or poisoned.
+    pub(crate) fn take_role(
+        &self,
+        me: Life,
+        state: &State,
+        version: i32,
+        min_isr: usize,
+    ) -> Result<(), Unavailable> {
+        let Some(replication) = &self.replication else {
+            return Ok(());
+        };
+        self.with_log(|log| {
+            let known = self.leader_epoch();
+            if state.leader_epoch < known {
+                warn_seldom!(
+                    partition = %self.id, stored = state.leader_epoch, known,
+                    "ignoring a state with an old leader epoch; ZooKeeper's data may be older than this log"
+                );
+                return Ok(());
+            }
+            let mut role = self.role();
+            role.writer = match state.leader {
+                _ if state.is_led_by(me) => Writer::Producers,
+                Some(leader) if leader != me.broker => Writer::Leader(leader),
+                Some(_) | None => Writer::Nobody,
+            };
+            match &mut role.leadership {
+                leadership if !state.is_led_by(me) => *leadership = None,
+                Some(leadership) if state.leader_epoch == known => {
+                    leadership.update(state, version, min_isr);
+                }
+                leadership => {
+                    let (lag, now) = (replication.max_lag, replication.clock.monotonic());
+                    let end = log.log_end_offset();
+                    let begun = Leadership::begin(state.clone(), version, min_isr, lag, end, now);
+                    *leadership = Some(Box::new(begun));
+                }
+            }
+            self.leader_epoch.store(state.leader_epoch, Ordering::Release);
+            drop(role);
+            self.advance(log);
+            Ok(())
+        })?;
+        self.wake_all();
+        Ok(())
+    }
+
+    /// Moves the high watermark as far as the replicas allow, under the log's lock. Returns true if it moved.
+    pub(super) fn advance(&self, log: &mut PartitionLog) -> bool {
+        let Some(replication) = &self.replication else {
+            return log.advance_high_watermark();
+        };
+        let own_end = match log.config().visibility {
+            Visibility::Committed => log.log_end_offset(),
+            Visibility::Flushed => log.recovery_point(),
+        };
+        // The role stays locked, so that no follower is proposed by a high watermark that is about to move.
+        let role = self.role();
+        let committed = replication.committed(&role, own_end);
+        let committed = committed.filter(|end| *end > log.high_watermark());
+        committed.map(|end| log.set_high_watermark(end)).is_some()
+    }
+
+    /// Returns true if [`Self::commit`] may move the high watermark. Does not lock the log.
+    pub(crate) fn can_commit(&self) -> bool {
+        self.replication.as_ref().is_some_and(|replication| {
+            let offsets = self.reader.offsets();
+            offsets.high_watermark < offsets.log_end
+                && replication.committed(&self.role(), offsets.log_end)
+                    > Some(offsets.high_watermark)
+        })
+    }
+
+    /// Moves the high watermark and wakes the requests that wait for it.
+    pub(crate) fn commit(&self) {
+        match self.with_log(|log| Ok(self.advance(log))) {
+            Ok(true) => self.wake(),
+            Ok(false) | Err(Unavailable::Closed) => {}
+            Err(error) => {
+                warn!(partition = %self.id, error = error.message(), "cannot move the high watermark");
+            }
+        }
+    }
+
+    /// Compares a follower's log with this one, and records its progress if they agree (R8).
+    ///
+    /// # Errors
+    /// This broker does not lead in `leader_epoch`, or the follower is no replica.
+    pub(crate) fn follower_fetches(
+        &self,
+        follower: Life,
+        leader_epoch: i32,
+        position: Position,
+    ) -> Result<Verdict, ErrorCode> {
+        let mut role = self.role();
+        let leadership = role.leadership.as_mut().filter(|leadership| {
+            let stored = leadership.stored();
+            stored.leader_epoch == leader_epoch && stored.replicas.contains(&follower.broker)
+        });
+        let (Some(leadership), Some(replication)) = (leadership, &self.replication) else {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        };
+        let log = Epochs(&self.reader);
+        let verdict = compare(&log, position);
+        if verdict == Verdict::Continue {
+            let now = replication.clock.monotonic();
+            leadership.fetched(follower, position.end, log.position().end, now);
+        }
+        Ok(verdict)
+    }
+
+    /// Returns the state that this leader wants stored, and the version that it replaces.
+    pub(crate) fn proposal(&self) -> Option<(State, i32)> {
+        let replication = self.replication.as_ref()?;
+        let mut role = self.role();
+        let leadership = role.leadership.as_mut()?;
+        let (offsets, now) = (self.reader.offsets(), replication.clock.monotonic());
+        let is_live = |life| replication.is_live(life);
+        let proposal = leadership.propose(offsets.high_watermark, offsets.log_end, now, is_live);
+        proposal.map(|(state, version)| (state.clone(), version))
+    }
+
+    /// Inspects the leader's knowledge. Returns `None` unless this broker leads the partition in a cluster.
+    fn as_leader<T>(&self, look: impl FnOnce(&Leadership) -> T) -> Option<T> {
+        self.role().leadership.as_deref().map(look)
+    }
+
+    /// Returns the number of in-sync replicas; 1 outside a cluster.
+    pub(crate) fn in_sync(&self) -> usize {
+        let size = self.as_leader(|leadership| leadership.stored().isr.len());
+        size.unwrap_or(1)
+    }
+
+    /// Returns false if this broker leads with too few in-sync replicas to commit records.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.as_leader(Leadership::has_quorum).unwrap_or(true)
+    }
+
+    /// Returns false while an earlier leader may have shown a higher high watermark than this one's (R6).
+    pub(crate) fn knows_high_watermark(&self) -> bool {
+        let start = self.as_leader(Leadership::epoch_start);
+        start.is_none_or(|start| self.reader.offsets().high_watermark >= start)
+    }
+
+    /// Returns an in-sync follower that `is_near` accepts and that has the records up to `offset` (KIP-392).
+    pub(crate) fn near_follower(
+        &self,
+        offset: i64,
+        is_near: impl Fn(BrokerId) -> bool,
+    ) -> Option<BrokerId> {
+        self.as_leader(|leadership| {
+            let mut members = leadership.stored().isr.iter().map(|life| life.broker);
+            members.find(|id| is_near(*id) && leadership.end_of(*id) >= Some(offset))
+        })?
+    }
+
+    /// Waits until the records below `end_offset`, appended in `leader_epoch`, are committed. Cancel safe.
+    ///
+    /// # Errors
+    /// The leadership ended, the in-sync set became too small, or `deadline` passed. The records may still be
+    /// committed later.
+    pub(crate) async fn confirmed(
+        self: &Arc<Self>,
+        end_offset: i64,
+        leader_epoch: i32,
+        deadline: Instant,
+    ) -> Result<(), Unavailable> {
+        let watch = Watch::new(vec![Arc::clone(self)], Interest::Commits);
+        loop {
+            // Read the high watermark first: after a change of leader it may cover other records.
+            let is_committed = self.reader.offsets().high_watermark >= end_offset;
+            let epoch = self.as_leader(|leadership| leadership.stored().leader_epoch);
+            if epoch != Some(leader_epoch) || self.is_closed() || self.is_offline() {
+                return Err(Unavailable::NotLeader);
+            }
+            if is_committed {
+                return Ok(());
+            }
+            if !self.has_quorum() {
+                return Err(Unavailable::TooFewReplicas);
+            }
+            let left = deadline.saturating_duration_since(Instant::now());
+            if !watch.changed(left).await {
+                return Err(Unavailable::Unconfirmed);
+            }
+        }
+    }
+}

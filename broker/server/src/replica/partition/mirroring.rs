@@ -1,0 +1,153 @@
+//! The operations of a partition that a mirror writes.
+
+use std::sync::atomic::Ordering;
+
+use broker_log::{PartitionLog, Visibility};
+use broker_protocol::record::RecordBatch;
+
+use super::{Now, Partition, Unavailable, Writer};
+
+impl Partition {
+    /// Lets this writer write, and no other.
+    ///
+    /// # Errors
+    /// The partition is closed or poisoned.
+    pub(crate) fn admit(&self, writer: Writer) -> Result<(), Unavailable> {
+        self.with_log(|_| {
+            self.role().writer = writer;
+            Ok(())
+        })
+    }
+
+    /// [`Self::with_log`] for the mirror that may write.
+    fn as_mirror<T>(
+        &self,
+        mirror_epoch: i32,
+        change: impl FnOnce(&mut PartitionLog) -> Result<T, Unavailable>,
+    ) -> Result<T, Unavailable> {
+        self.with_log(|log| {
+            if self.writer() != Writer::Mirror(mirror_epoch) {
+                return Ok(Err(Unavailable::Fenced));
+            }
+            Ok(change(log))
+        })?
+    }
+
+    /// Appends a mirror's batches at their own offsets, adopts the source's leader epoch, and returns the new
+    /// log end. A mirror whose position may be stale passes the expected log end as `believed`.
+    ///
+    /// Blocks on the page cache only.
+    ///
+    /// # Errors
+    /// The mirror is fenced, a batch cannot follow the log end, or the log fails. Nothing is appended.
+    pub(crate) fn append_replicated(
+        &self,
+        batches: &[RecordBatch],
+        mirror_epoch: i32,
+        believed: Option<i64>,
+        now: Now,
+    ) -> Result<i64, Unavailable> {
+        let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
+        let (log_end, moved) = self.as_mirror(mirror_epoch, |log| {
+            let log_end_offset = log.log_end_offset();
+            if let Some(believed) = believed.filter(|believed| *believed != log_end_offset) {
+                return Err(Unavailable::NotTheEnd {
+                    believed,
+                    log_end_offset,
+                });
+            }
+            log.append_replicated(batches, now.wall_ms)?;
+            let hides = log.config().visibility == Visibility::Flushed;
+            let moved = log.advance_high_watermark();
+            self.note_bytes(bytes as u64, hides, now.monotonic);
+            if let Some(epoch) = log.leader_epoch() {
+                self.leader_epoch.fetch_max(epoch, Ordering::AcqRel);
+            }
+            Ok((log.log_end_offset(), moved))
+        })?;
+        if moved {
+            self.wake();
+        }
+        Ok(log_end)
+    }
+
+    /// Advances a mirrored partition's log start, at most to its log end.
+    ///
+    /// # Errors
+    /// See [`Self::append_replicated`].
+    pub(crate) fn advance_mirrored_start(
+        &self,
+        offset: i64,
+        mirror_epoch: i32,
+    ) -> Result<(), Unavailable> {
+        self.as_mirror(mirror_epoch, |log| {
+            let offset = offset.min(log.high_watermark());
+            Ok(log.advance_log_start(offset).map(drop)?)
+        })
+    }
+
+    /// Promotes the partition under this leader epoch: fences the mirror, aborts the source's open
+    /// transactions, which would otherwise never end, and clears producer state.
+    ///
+    /// # Errors
+    /// The log fails, or the partition is closed or poisoned.
+    pub(crate) fn release(&self, leader_epoch: i32, now: Now) -> Result<(), Unavailable> {
+        let moved = self.with_log(|log| {
+            self.role().writer = Writer::Producers;
+            self.leader_epoch.fetch_max(leader_epoch, Ordering::AcqRel);
+            log.abort_open_transactions(self.leader_epoch(), now.wall_ms)?;
+            log.forget_producers()?;
+            Ok(log.advance_high_watermark())
+        })?;
+        if moved {
+            self.wake();
+        }
+        Ok(())
+    }
+
+    /// Returns true if a transaction is open.
+    ///
+    /// # Errors
+    /// The partition is closed or poisoned.
+    pub(crate) fn has_open_transaction(&self) -> Result<bool, Unavailable> {
+        self.with_log(|log| Ok(log.has_open_transaction()))
+    }
+
+    /// Lets a mirror's empty partition begin at an offset.
+    ///
+    /// # Errors
+    /// It is not empty; otherwise as [`Self::append_replicated`].
+    pub(crate) fn begin_at(&self, offset: i64, mirror_epoch: i32) -> Result<(), Unavailable> {
+        self.as_mirror(mirror_epoch, |log| {
+            if log.log_end_offset() == offset {
+                return Ok(());
+            }
+            if log.size_in_bytes() > 0 {
+                return Err(Unavailable::NotEmpty);
+            }
+            Ok(log.truncate_fully_and_start_at(offset)?)
+        })
+    }
+
+    /// Skips a mirrored partition ahead to `offset`, past records that it will never receive. Open
+    /// transactions are aborted: their markers may be in the gap, and `read_committed` consumers would wait
+    /// forever.
+    ///
+    /// # Errors
+    /// See [`Self::append_replicated`].
+    pub(crate) fn skip_to(
+        &self,
+        offset: i64,
+        mirror_epoch: i32,
+        now: Now,
+    ) -> Result<(), Unavailable> {
+        let moved = self.as_mirror(mirror_epoch, |log| {
+            log.skip_to(offset, now.wall_ms)?;
+            Ok(log.advance_high_watermark())
+        })?;
+        if moved {
+            self.wake();
+        }
+        Ok(())
+    }
+}
