@@ -48,6 +48,18 @@ pub const KAFKA_CLIENTS: Jars = Jars {
     ],
 };
 
+/// Apache ZooKeeper's server.
+pub const ZOOKEEPER: Jars = Jars {
+    name: "zookeeper",
+    version: "3.9.5",
+    artifacts: &[
+        "org.apache.zookeeper:zookeeper:$",
+        "io.dropwizard.metrics:metrics-core:4.1.12.1",
+        "org.xerial.snappy:snappy-java:1.1.10.5",
+        "ch.qos.logback:logback-classic:1.3.15",
+    ],
+};
+
 /// HDFS with YARN, MapReduce and streaming.
 pub const YARN: Jars = Jars {
     name: "yarn",

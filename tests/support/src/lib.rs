@@ -35,6 +35,7 @@ mod site;
 mod tmpfs;
 mod webhdfs;
 mod yarn;
+mod zookeeper;
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -59,6 +60,7 @@ pub use site::read_hadoop_sites;
 pub use tmpfs::Tmpfs;
 pub use webhdfs::{WebEntry, WebHdfs};
 pub use yarn::{Contained, Yarn};
+pub use zookeeper::{ZooKeeper, ZooKeeperOptions};
 
 /// Names the folder of a running Kafka, as `test-services` prints it.
 pub const KAFKA_VARIABLE: &str = "LOGFERRY_TEST_KAFKA";
@@ -88,6 +90,15 @@ pub fn hdfs() -> &'static Hdfs {
         Some(folder) => Hdfs::attach(&folder),
         None => Hdfs::start(&HdfsOptions::default()),
     })
+}
+
+/// The ZooKeeper (one node) that the tests of this process share. Each test uses a chroot of its own.
+///
+/// # Panics
+/// If the service is unavailable.
+pub fn zookeeper() -> &'static ZooKeeper {
+    static SHARED: OnceLock<Result<ZooKeeper>> = OnceLock::new();
+    shared(&SHARED, || ZooKeeper::start(&ZooKeeperOptions::default()))
 }
 
 fn shared<T>(cell: &'static OnceLock<Result<T>>, start: impl FnOnce() -> Result<T>) -> &'static T {
