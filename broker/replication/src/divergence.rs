@@ -46,8 +46,9 @@ pub fn compare(leader: &impl Log, follower: Position) -> Verdict {
         return Verdict::Restart;
     }
     let Some(last_epoch) = follower.last_epoch else {
-        // An empty log that starts later would lack records that the leader still serves.
-        return if follower.end == leader.start() {
+        // An empty log lacks only what retention has deleted. A restart would take a member of the in-sync set
+        // back below the high watermark.
+        return if follower.end <= leader.position().end {
             Verdict::Continue
         } else {
             Verdict::Restart

@@ -1,7 +1,7 @@
 //! The state function: every change of a partition's [`State`].
 
 use crate::divergence::Position;
-use crate::state::{BrokerId, Brokers, Life, State, without};
+use crate::state::{BrokerId, Brokers, Life, Registration, State, without};
 
 /// A reason to change a partition's state.
 #[derive(Debug, Clone, Copy)]
@@ -74,20 +74,31 @@ pub fn next(old: &State, event: Event<'_>, min_isr: usize) -> State {
 /// `state` must be a result of [`Event::Brokers`] with the same `brokers`.
 #[must_use]
 pub fn needs_longest_log(state: &State, brokers: &Brokers) -> bool {
-    let is_back = |life: &Life| brokers.contains_key(&life.broker);
+    let is_back = |life: &Life| registration_since(brokers, *life).is_some();
     state.leader.is_none() && state.eligible.iter().all(is_back)
 }
 
 /// Returns the replica with the longest log by last epoch, then by end; the first of equals (R7).
 #[must_use]
 pub fn longest_log(logs: &[(Life, Position)]) -> Option<Life> {
-    let longest = logs.iter().rev().max_by_key(|(_, position)| *position);
+    // A log that retention has emptied has no epoch, but all offsets below its end were committed.
+    let positions = logs.iter().map(|(_, position)| position);
+    let emptied = positions.filter(|position| position.last_epoch.is_none());
+    let committed = emptied.map(|position| position.end).max();
+    let whole = logs.iter().filter(|(_, log)| Some(log.end) >= committed);
+    let longest = whole.rev().max_by_key(|(_, position)| *position);
     longest.map(|(life, _)| *life)
 }
 
 fn present(brokers: &Brokers, broker: BrokerId) -> Option<Life> {
     let epoch = brokers.get(&broker)?.epoch;
     Some(Life { broker, epoch })
+}
+
+/// Returns the registration of a life or of a later one. An earlier one is outdated, and says nothing about the life.
+fn registration_since(brokers: &Brokers, life: Life) -> Option<&Registration> {
+    let found = brokers.get(&life.broker);
+    found.filter(|found| found.epoch >= life.epoch)
 }
 
 /// Adds a life to an ordered set, in place of another life of its broker.
@@ -140,7 +151,7 @@ fn choose_leader(state: &mut State, brokers: &Brokers) {
 /// Returns the present life of an eligible broker that has lost nothing since it left the in-sync set.
 fn intact_candidate(state: &State, brokers: &Brokers) -> Option<Life> {
     let is_intact = |life: &&Life| {
-        let found = brokers.get(&life.broker);
+        let found = registration_since(brokers, **life);
         found.is_some_and(|found| found.intact_since <= life.epoch)
     };
     let candidate = state.eligible.iter().find(is_intact)?;
