@@ -2,6 +2,9 @@
 
 use crate::state::BrokerId;
 
+/// The number of replicas by which a partition's first follower may exceed the broker with the least load.
+const SLACK: usize = 2;
+
 /// A broker that can take replicas, and its load.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Host {
@@ -25,30 +28,30 @@ pub fn place(hosts: &mut [Host], factor: usize) -> Option<Vec<BrokerId>> {
     }
     let loads = hosts.iter_mut().enumerate();
     let (first, leader) = loads.min_by_key(|(_, host)| (host.leaders, host.replicas))?;
-    // The order of the followers rotates, so that a dead broker's leaderships go to all others.
     let turn = leader.leaders;
     leader.leaders += 1;
     leader.replicas += 1;
     let mut chosen = vec![(leader.broker, leader.rack.clone())];
     while chosen.len() < factor {
-        let free = hosts.iter_mut().enumerate();
-        let free = free.filter(|(_, host)| chosen.iter().all(|(id, _)| *id != host.broker));
-        let (_, host) = free.min_by_key(|(at, host)| {
-            let shared = |(_, rack): &&(_, Option<String>)| rack.is_some() && *rack == host.rack;
-            let distance = (at + count - first + turn) % (count - 1);
-            (
-                chosen.iter().filter(shared).count(),
-                host.replicas,
-                distance,
-            )
-        })?;
+        let shared = |host: &Host| {
+            let racks = chosen.iter().map(|(_, rack)| rack);
+            racks
+                .filter(|rack| rack.is_some() && **rack == host.rack)
+                .count()
+        };
+        let (before, after) = hosts.split_at_mut(first);
+        let mut free: Vec<&mut Host> = after.iter_mut().chain(before).collect();
+        free.retain(|host| chosen.iter().all(|(id, _)| *id != host.broker));
+        let loads = free.iter().map(|host| (shared(host), host.replicas));
+        let (least_shared, least_load) = loads.min()?;
+        // The first follower takes over from a dead leader. Brokers of about equal load take turns in that place, so
+        // that a dead broker's leaderships go to all others.
+        let slack = if chosen.len() == 1 { SLACK } else { 0 };
+        free.retain(|host| shared(host) == least_shared && host.replicas <= least_load + slack);
+        let at = turn.checked_rem(free.len())?;
+        let host = free.get_mut(at)?;
         host.replicas += 1;
         chosen.push((host.broker, host.rack.clone()));
     }
-    let mut brokers: Vec<BrokerId> = chosen.into_iter().map(|(id, _)| id).collect();
-    if let Some(followers) = brokers.get_mut(1..).filter(|rest| !rest.is_empty()) {
-        followers.sort_unstable();
-        followers.rotate_left(turn % followers.len());
-    }
-    Some(brokers)
+    Some(chosen.into_iter().map(|(id, _)| id).collect())
 }
