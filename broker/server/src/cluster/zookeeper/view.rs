@@ -156,7 +156,7 @@ pub(crate) struct Watches {
 }
 
 impl Watches {
-    /// Sets the watches. They last as long as the session.
+    /// Sets the watches. [`Self::read`] renews them after a lost connection.
     pub(crate) async fn set(session: &Session) -> Result<Self, api::Error> {
         let watch = |path| session.zk.watch(path, AddWatchMode::PersistentRecursive);
         Ok(Self {
@@ -207,6 +207,9 @@ impl Watches {
         let mut view = old.clone();
         view.number += 1;
         if changed.everything {
+            // zookeeper-client 0.11.2 does not restore persistent watches on a new connection. The new watchers exist
+            // before the old ones are dropped, so the server removes nothing.
+            self.watchers = Self::set(session).await?.watchers;
             let listed = session.children(nodes::TOPICS).await?;
             changed.topics.extend(
                 listed
