@@ -45,7 +45,7 @@ fn join_request(member_id: &str) -> JoinGroupRequest {
 }
 
 /// Joins as clients of version 9 do: first without an id, then with the one given.
-async fn join(wire: &mut Wire) -> JoinGroupResponse {
+pub(crate) async fn join(wire: &mut Wire) -> JoinGroupResponse {
     let refused = wire.call(&join_request(""), 9).await;
     assert_eq!(name(refused.error_code), "MEMBER_ID_REQUIRED");
     let joined = wire.call(&join_request(&refused.member_id), 9).await;
@@ -53,7 +53,10 @@ async fn join(wire: &mut Wire) -> JoinGroupResponse {
     joined
 }
 
-fn sync_request(joined: &JoinGroupResponse, parts: &[(&str, &'static str)]) -> SyncGroupRequest {
+pub(crate) fn sync_request(
+    joined: &JoinGroupResponse,
+    parts: &[(&str, &'static str)],
+) -> SyncGroupRequest {
     let parts = parts
         .iter()
         .map(|(member, part)| SyncGroupRequestAssignment {
@@ -69,7 +72,11 @@ fn sync_request(joined: &JoinGroupResponse, parts: &[(&str, &'static str)]) -> S
     }
 }
 
-async fn heartbeat(wire: &mut Wire, member_id: &str, generation_id: i32) -> &'static str {
+pub(crate) async fn heartbeat(
+    wire: &mut Wire,
+    member_id: &str,
+    generation_id: i32,
+) -> &'static str {
     let request = HeartbeatRequest {
         group_id: "readers".into(),
         generation_id,

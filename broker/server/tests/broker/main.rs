@@ -45,6 +45,8 @@ mod produce;
 #[cfg(test)]
 mod refusals;
 #[cfg(test)]
+mod replicated;
+#[cfg(test)]
 mod restart;
 #[cfg(test)]
 mod retention;
