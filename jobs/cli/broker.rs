@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use broker_client::ClientConfig;
 use broker_registry::server::Server;
-use broker_server::{Broker, Listeners};
+use broker_server::{Broker, ClusterError, Listeners};
 use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +25,7 @@ Environment:
 
 `logferry docs broker` describes all keys, `logferry docs loading` the log.";
 
-/// Run a single-node broker that Kafka clients can use.
+/// Run a broker that Kafka clients can use, alone or in a cluster.
 ///
 /// The broker needs no configuration file. Flags override environment variables, which override the file,
 /// which overrides the defaults.
@@ -174,7 +174,8 @@ pub(super) fn broker_failure(error: broker_server::Error) -> Failure {
     let exit = match error.kind() {
         broker_server::ErrorKind::Caller => Exit::Usage,
         broker_server::ErrorKind::Fatal | broker_server::ErrorKind::Retriable => match error {
-            broker_server::Error::Listen { .. } => Exit::Unavailable,
+            broker_server::Error::Listen { .. }
+            | broker_server::Error::Cluster(ClusterError::Unreachable(_)) => Exit::Unavailable,
             _ => Exit::Failed,
         },
     };

@@ -6,6 +6,7 @@ mod bench;
 mod broker;
 mod cat;
 mod check;
+mod cluster;
 mod columns;
 mod completions;
 mod dataset;
@@ -79,6 +80,7 @@ enum Command {
     Cat(cat::Cat),
     Splits(splits::Splits),
     Topics(topics::Topics),
+    Cluster(cluster::ClusterCommand),
     Mirror(mirror::MirrorCommand),
     Bench(bench::Bench),
     Docs(docs::Docs),
@@ -200,6 +202,7 @@ async fn run(command: Command) -> Outcome {
         Command::Produce(command) => command.run().await,
         Command::Cat(command) => command.run().await,
         Command::Topics(command) => command.run().await,
+        Command::Cluster(command) => command.run().await,
         Command::Mirror(command) => command.run().await,
         Command::Bench(command) => command.run().await,
         Command::Docs(command) => command.run(),

@@ -43,6 +43,7 @@ mod pool;
 mod producer;
 mod range;
 mod remedy;
+mod replicas;
 mod sasl;
 mod secret;
 pub mod selection;
@@ -77,6 +78,7 @@ pub use producer::{
     Delivery, DeliveryHandle, Producer, ProducerRecord, TransactionalWriter, Written,
 };
 pub use range::{FetchOptions, RangeFetch};
+pub use replicas::Replicas;
 pub use sasl::{SaslConfig, SaslMechanism};
 pub use secret::SecretSource;
 pub use stream::{Message, Stream};

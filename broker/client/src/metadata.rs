@@ -380,7 +380,7 @@ impl Client {
     }
 }
 
-fn metadata_request(names: Option<&[TopicName]>) -> MetadataRequest {
+pub(crate) fn metadata_request(names: Option<&[TopicName]>) -> MetadataRequest {
     let topics = names.map(|names| {
         let topic = |name: &TopicName| MetadataRequestTopic {
             name: Some(name.to_byte_string()),

@@ -1,0 +1,178 @@
+//! The replicas of partitions: their places, reassignments, and elections by an operator.
+
+use broker_protocol::ByteString;
+use broker_protocol::error_code::ErrorCode;
+use broker_protocol::ids::TopicName;
+use broker_protocol::messages::alter_partition_reassignments::{
+    ReassignablePartition, ReassignableTopic,
+};
+use broker_protocol::messages::elect_leaders::TopicPartitions;
+use broker_protocol::messages::metadata::MetadataResponsePartition;
+use broker_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ElectLeadersRequest,
+    ElectLeadersResponse, Message as _,
+};
+
+use crate::backoff::{Subject, retry};
+use crate::client::{Answer, Client};
+use crate::error::Result;
+use crate::metadata::metadata_request;
+use crate::versions::ANY;
+
+/// Kafka's election type for any live replica.
+const UNCLEAN: i8 = 1;
+
+/// The replicas of one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Replicas {
+    /// The topic.
+    pub topic: TopicName,
+    /// The partition index.
+    pub partition: i32,
+    /// The leader, if there is one.
+    pub leader: Option<i32>,
+    /// The brokers that keep the partition, the preferred leader first.
+    pub brokers: Vec<i32>,
+    /// The brokers that have every committed record.
+    pub in_sync: Vec<i32>,
+}
+
+impl Replicas {
+    fn of(topic: TopicName, partition: MetadataResponsePartition) -> Self {
+        Self {
+            topic,
+            partition: partition.partition_index,
+            leader: Some(partition.leader_id).filter(|leader| *leader >= 0),
+            brokers: partition.replica_nodes,
+            in_sync: partition.isr_nodes,
+        }
+    }
+}
+
+impl Client {
+    /// Fetches the replicas of all partitions, sorted by topic and partition. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::Timeout`](crate::Error::Timeout) if no broker responds before the deadline.
+    pub async fn replicas(&self) -> Result<Vec<Replicas>> {
+        let subject = Subject {
+            operation: "Metadata",
+            topic: None,
+            partition: None,
+            offset: None,
+        };
+        let ask = || self.on_any(&(4..=i16::MAX), |_| metadata_request(None));
+        let mut all = Vec::new();
+        for topic in retry(&self.policy(), subject, ask).await?.topics {
+            if let Some(name) = topic.name.and_then(|name| TopicName::try_from(name).ok()) {
+                all.extend(
+                    topic
+                        .partitions
+                        .into_iter()
+                        .map(|partition| Replicas::of(name.clone(), partition)),
+                );
+            }
+        }
+        all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        Ok(all)
+    }
+
+    /// Starts to move partitions to other brokers, or cancels a move for `None`. The cluster copies the records and
+    /// completes the moves by itself. Cancel safe, but some moves may have started.
+    ///
+    /// # Errors
+    /// [`Error::Kafka`](crate::Error::Kafka) for the first partition that was refused; others may have started.
+    pub async fn reassign(
+        &self,
+        topic: &TopicName,
+        moves: &[(i32, Option<Vec<i32>>)],
+    ) -> Result<()> {
+        let one = |(partition_index, replicas): (i32, _)| ReassignablePartition {
+            partition_index,
+            replicas,
+        };
+        let request = |_| AlterPartitionReassignmentsRequest {
+            topics: vec![ReassignableTopic {
+                name: topic.to_byte_string(),
+                partitions: moves.iter().cloned().map(one).collect(),
+            }],
+            ..AlterPartitionReassignmentsRequest::default()
+        };
+        let read = |response: AlterPartitionReassignmentsResponse| {
+            let check = checker(
+                AlterPartitionReassignmentsRequest::NAME,
+                topic,
+                ErrorCode::NoReassignmentInProgress,
+            );
+            check(None, response.error_code, response.error_message.as_ref())?;
+            let mut partitions = response
+                .responses
+                .iter()
+                .flat_map(|topic| &topic.partitions);
+            partitions.try_for_each(|one| {
+                check(
+                    Some(one.partition_index),
+                    one.error_code,
+                    one.error_message.as_ref(),
+                )
+            })
+        };
+        self.on_controller(topic, &ANY, request, read).await
+    }
+
+    /// Gives a partition without a leader to a live replica, although that may lack acknowledged records. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::Kafka`](crate::Error::Kafka), or a timeout while no replica is live.
+    pub async fn elect_unclean(&self, topic: &TopicName, partition: i32) -> Result<()> {
+        let request = |_| ElectLeadersRequest {
+            election_type: UNCLEAN,
+            topic_partitions: Some(vec![TopicPartitions {
+                topic: topic.to_byte_string(),
+                partitions: vec![partition],
+            }]),
+            ..ElectLeadersRequest::default()
+        };
+        let read = |response: ElectLeadersResponse| {
+            let check = checker(
+                ElectLeadersRequest::NAME,
+                topic,
+                ErrorCode::ElectionNotNeeded,
+            );
+            check(None, response.error_code, None)?;
+            let mut results = response
+                .replica_election_results
+                .iter()
+                .flat_map(|topic| &topic.partition_result);
+            results.try_for_each(|one| {
+                check(
+                    Some(one.partition_id),
+                    one.error_code,
+                    one.error_message.as_ref(),
+                )
+            })
+        };
+        self.on_controller(topic, &(1..=i16::MAX), request, read)
+            .await
+    }
+}
+
+/// Returns a check of error codes that also accepts `done`, which a repeated request gets.
+fn checker(
+    operation: &'static str,
+    topic: &TopicName,
+    done: ErrorCode,
+) -> impl Fn(Option<i32>, i16, Option<&ByteString>) -> Result<()> {
+    move |partition, code, message| {
+        let code = if code == done.code() { 0 } else { code };
+        Answer {
+            operation,
+            code,
+            topic: Some(topic),
+            partition,
+            message,
+        }
+        .check()
+    }
+}

@@ -1,0 +1,213 @@
+//! `logferry cluster status`
+
+use std::collections::BTreeSet;
+
+use broker_client::{Client, Cluster, Replicas};
+use loader_pipeline::error::Exit;
+use serde::Serialize;
+
+use super::out;
+use crate::failure::Outcome;
+use crate::words::{counted, printable};
+
+/// The most partitions that the text lists.
+const LISTED: usize = 20;
+
+#[derive(Debug, Serialize)]
+struct Status {
+    cluster_id: Option<String>,
+    controller: Option<i32>,
+    brokers: Vec<BrokerRow>,
+    partition_count: usize,
+    /// The partitions that lack a leader or a replica, the former first.
+    ailing: Vec<Ailing>,
+}
+
+#[derive(Debug, Serialize)]
+struct BrokerRow {
+    node_id: i32,
+    /// Null for a broker that has replicas but is not running.
+    address: Option<String>,
+    rack: Option<String>,
+    leaders: usize,
+    replicas: usize,
+}
+
+#[derive(Debug, Serialize)]
+struct Ailing {
+    topic: String,
+    partition: i32,
+    leader: Option<i32>,
+    replicas: Vec<i32>,
+    in_sync: Vec<i32>,
+    /// The event that heals the partition.
+    heals: String,
+}
+
+pub(super) async fn run(client: &Client, json: bool) -> Outcome {
+    let status = Status::of(client.cluster().await?, &client.replicas().await?);
+    if json {
+        out::json(&status)?;
+    } else {
+        status
+            .lines()
+            .iter()
+            .try_for_each(|line| out::line(&printable(line)))?;
+    }
+    Ok(status
+        .ailing
+        .first()
+        .map(|worst| worst.leader.map_or(Exit::Unavailable, |_| Exit::Partial)))
+}
+
+impl Status {
+    fn of(cluster: Cluster, partitions: &[Replicas]) -> Self {
+        let live: BTreeSet<i32> = cluster
+            .brokers
+            .iter()
+            .map(|broker| broker.node_id)
+            .collect();
+        let named = partitions.iter().flat_map(|one| &one.brokers).chain(&live);
+        let brokers = named
+            .copied()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .map(|node_id| {
+                let broker = cluster
+                    .brokers
+                    .iter()
+                    .find(|broker| broker.node_id == node_id);
+                BrokerRow {
+                    node_id,
+                    address: broker.map(|broker| broker.address.to_string()),
+                    rack: broker.and_then(|broker| broker.rack.clone()),
+                    leaders: partitions
+                        .iter()
+                        .filter(|one| one.leader == Some(node_id))
+                        .count(),
+                    replicas: partitions
+                        .iter()
+                        .filter(|one| one.brokers.contains(&node_id))
+                        .count(),
+                }
+            });
+        let mut ailing: Vec<Ailing> = partitions
+            .iter()
+            .filter_map(|one| Ailing::of(one, &live))
+            .collect();
+        ailing.sort_by_key(|one| one.leader.is_some());
+        Self {
+            brokers: brokers.collect(),
+            cluster_id: cluster.cluster_id,
+            controller: cluster.controller,
+            partition_count: partitions.len(),
+            ailing,
+        }
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let mut lines = vec![format!(
+            "cluster {}",
+            self.cluster_id.as_deref().unwrap_or("without an id")
+        )];
+        for BrokerRow {
+            node_id,
+            address,
+            rack,
+            leaders,
+            replicas,
+        } in &self.brokers
+        {
+            let rack = rack
+                .as_ref()
+                .map(|rack| format!(", rack {rack}"))
+                .unwrap_or_default();
+            let role = if self.controller == Some(*node_id) {
+                ", controller"
+            } else {
+                ""
+            };
+            let place = address.as_deref().unwrap_or("not running");
+            lines.push(format!(
+                "broker {node_id}: {place}{rack}{role}; leads {leaders} of its {}",
+                counted(*replicas, "partition")
+            ));
+        }
+        let all = counted(self.partition_count, "partition");
+        let leaderless = self
+            .ailing
+            .iter()
+            .filter(|one| one.leader.is_none())
+            .count();
+        lines.push(match self.ailing.len() {
+            0 => format!("{all}, every replica in sync"),
+            count => format!(
+                "{all}: {leaderless} without a leader, {} under-replicated",
+                count - leaderless
+            ),
+        });
+        for one in self.ailing.iter().take(LISTED) {
+            let state = match one.leader {
+                None => "no leader".to_owned(),
+                Some(_) => format!("{} of {} in sync", one.in_sync.len(), one.replicas.len()),
+            };
+            lines.push(format!(
+                "  {}-{}: {state}; heals {}",
+                one.topic, one.partition, one.heals
+            ));
+        }
+        if self.ailing.len() > LISTED {
+            lines.push(format!(
+                "  and {} more; --json lists all",
+                self.ailing.len() - LISTED
+            ));
+        }
+        lines
+    }
+}
+
+impl Ailing {
+    fn of(partition: &Replicas, live: &BTreeSet<i32>) -> Option<Self> {
+        let brokers = partition.brokers.iter();
+        let (behind, down): (Vec<i32>, Vec<i32>) = brokers
+            .filter(|id| !partition.in_sync.contains(id) || !live.contains(id))
+            .partition(|id| live.contains(id));
+        let heals = match (partition.leader, &down[..], &behind[..]) {
+            (Some(_), [], []) => return None,
+            (Some(_), [], _) => format!("when {} caught up", brokers_have(&behind)),
+            (Some(_), ..) => format!(
+                "when {} returned and caught up, or by `logferry cluster reassign`",
+                brokers_have(&down)
+            ),
+            (None, [], _) => {
+                "at the next election; if none comes, see the brokers' logs".to_owned()
+            }
+            (None, ..) => format!(
+                "at the latest when {} returned, or by `logferry cluster elect`",
+                brokers_have(&down)
+            ),
+        };
+        Some(Self {
+            topic: partition.topic.to_string(),
+            partition: partition.partition,
+            leader: partition.leader,
+            replicas: partition.brokers.clone(),
+            in_sync: partition.in_sync.clone(),
+            heals,
+        })
+    }
+}
+
+/// Returns `broker 1 has` or `brokers 1, 2 have`.
+fn brokers_have(ids: &[i32]) -> String {
+    match ids {
+        [one] => format!("broker {one} has"),
+        _ => format!(
+            "brokers {} have",
+            ids.iter()
+                .map(i32::to_string)
+                .collect::<Vec<_>>()
+                .join(", ")
+        ),
+    }
+}
