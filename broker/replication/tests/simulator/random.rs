@@ -1,0 +1,27 @@
+//! Random numbers that a seed fixes on every machine.
+
+use std::ops::Range;
+
+/// The generator `SplitMix64`.
+pub(crate) struct Random(pub(crate) u64);
+
+impl Random {
+    pub(crate) fn within(&mut self, range: Range<u64>) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        range.start + (mixed ^ mixed >> 31) % (range.end - range.start)
+    }
+
+    pub(crate) fn below(&mut self, count: usize) -> usize {
+        self.within(0..count as u64) as usize
+    }
+
+    pub(crate) fn percent(&mut self, chance: u64) -> bool {
+        self.within(0..100) < chance
+    }
+
+    pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())]
+    }
+}
