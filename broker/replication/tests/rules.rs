@@ -3,10 +3,11 @@
 #![cfg(test)]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use broker_replication::{
-    BrokerId, Brokers, EpochEnd, Event, Host, Life, Log, Position, Registration, State, Verdict,
-    compare, first_state, longest_log, needs_longest_log, next, place,
+    BrokerId, Brokers, EpochEnd, Event, Host, Leadership, Life, Log, Position, Registration, State,
+    Verdict, compare, first_state, longest_log, needs_longest_log, next, place,
 };
 
 const MIN_ISR: usize = 2;
@@ -220,6 +221,17 @@ fn the_preferred_leader_returns_once_it_is_in_sync() {
     assert_eq!(look(&without, &all()), without);
     let back = look(&join(&without, 1), &all());
     assert_eq!((back.leader, back.leader_epoch), (Some(1), 2));
+}
+
+#[test]
+fn a_busy_leader_waits_a_while_for_a_follower_that_is_about_to_join() {
+    let alone = first_state(&[1, 2], &live(&[1])).unwrap();
+    let seconds = Duration::from_secs;
+    let mut leader = Leadership::begin(alone, 0, 1, seconds(10), 0, seconds(0));
+    leader.fetched(life(2), 5, 5, seconds(1));
+    assert_eq!(leader.committed(9, seconds(2), |_| true), Some(5));
+    assert_eq!(leader.committed(9, seconds(2), |_| false), Some(9));
+    assert_eq!(leader.committed(9, seconds(12), |_| true), Some(9));
 }
 
 #[test]

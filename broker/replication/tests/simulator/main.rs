@@ -49,6 +49,10 @@ const REGRESSIONS: &[&[u64]] = &[
     ],
     // The oracle did not expect a deposed leader's commit after an excused loss.
     &[2107],
+    // The two bugs above, in the runs that the present `place` gives.
+    &[29, 65, 82, 684, 2054, 2582],
+    // Seeds that fail if a reassignment keeps the leader epoch, and if the high watermark ignores eligible brokers.
+    &[1062, 1144],
 ];
 
 /// The seeds of every CI run.
