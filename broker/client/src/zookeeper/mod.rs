@@ -1,5 +1,7 @@
 //! Sessions with a `ZooKeeper` ensemble, for brokers in a cluster and for consumers that coordinate themselves.
 
+pub mod consumer;
+
 use std::sync::LazyLock;
 use std::time::Duration;
 
