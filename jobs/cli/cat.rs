@@ -1,5 +1,7 @@
 //! `logferry cat`
 
+mod group;
+
 use std::io::IsTerminal as _;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -61,6 +63,8 @@ pub(super) struct Cat {
     schema: Option<PathBuf>,
     #[command(flatten)]
     schemas: SchemaSource,
+    #[command(flatten)]
+    membership: group::Membership,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -85,14 +89,21 @@ impl Cat {
             left: self.count,
             decoder,
             undecodable: 0,
+            skips_undecodable: true,
+            printed_end: 0,
         };
         if let Some(topic) = topic {
             let stop = shutdown::on_signal()?;
-            let ranges = self.ranges.resolve(&client, &topic, self.follow).await?;
-            let printed = stop
-                .run_until_cancelled(self.print(&client, &topic, ranges, &mut printer))
-                .await;
-            printed.transpose()?;
+            if let Some(mut config) = self.membership.config(&topic) {
+                (config.start, config.end) = self.ranges.of_group(self.follow);
+                Box::pin(group::print(&client, config, &mut printer, &stop)).await?;
+            } else {
+                let ranges = self.ranges.resolve(&client, &topic, self.follow).await?;
+                let printed = stop
+                    .run_until_cancelled(self.print(&client, &topic, ranges, &mut printer))
+                    .await;
+                printed.transpose()?;
+            }
         } else {
             // A signal ends the process, because a part of a split must not pass for all of it.
             let mut lines = BufReader::new(tokio::io::stdin()).lines();
@@ -136,17 +147,17 @@ impl Cat {
                 prefetch_bytes: None,
             };
             let fetch = client.fetch_range(topic.clone(), partition, range.clone(), options);
-            fetches.push(next(Reading {
+            let part = Part {
                 topic: topic.clone(),
                 partition,
                 range,
-                fetch,
-            }));
+            };
+            fetches.push(next(Reading { part, fetch }));
         }
         while let Some((reading, fetched)) = fetches.next().await {
             let Some(fetched) = fetched? else { continue };
-            let is_read =
-                fetched.kind != BatchKind::Data || printer.print(&reading, &fetched.batch).await?;
+            let is_read = fetched.kind != BatchKind::Data
+                || printer.print(&reading.part, &fetched.batch).await?;
             if !is_read || (self.follow && !printer.out.flush()?) {
                 return Ok(false);
             }
@@ -156,10 +167,15 @@ impl Cat {
     }
 }
 
-struct Reading {
+/// The offsets of a partition that are to be printed.
+struct Part {
     topic: TopicName,
     partition: i32,
     range: Range<i64>,
+}
+
+struct Reading {
+    part: Part,
     fetch: RangeFetch,
 }
 
@@ -177,15 +193,18 @@ struct Printer {
     left: Option<u64>,
     decoder: Option<Decoder>,
     undecodable: u64,
+    skips_undecodable: bool,
+    /// The offset after the last record that was written to `out`.
+    printed_end: i64,
 }
 
 impl Printer {
-    /// Prints a batch. Returns false once the count is reached or the reader has closed the pipe.
-    async fn print(&mut self, reading: &Reading, batch: &RecordBatch) -> Result<bool, Failure> {
+    /// Prints a batch. Returns false if the count, a closed pipe or an undecodable record ends the output.
+    async fn print(&mut self, part: &Part, batch: &RecordBatch) -> Result<bool, Failure> {
         let damaged = |source: record::Error| {
             Failure::from(broker_client::Error::CorruptBatch {
-                topic: reading.topic.clone(),
-                partition: reading.partition,
+                topic: part.topic.clone(),
+                partition: part.partition,
                 offset: batch.header().base_offset,
                 source: source.into(),
             })
@@ -197,7 +216,7 @@ impl Printer {
         let is_plain = self.output == Output::Raw && self.decoder.is_none() && !self.is_terminal;
         for record in &records {
             let record = record.map_err(damaged)?;
-            if !reading.range.contains(&record.offset) {
+            if !part.range.contains(&record.offset) {
                 continue;
             }
             match &mut self.left {
@@ -207,20 +226,21 @@ impl Printer {
             }
             let is_read = match is_plain {
                 true => self.out.write_line(record.value.unwrap_or_default())?,
-                false => self.print_converted(reading, &record)?,
+                false => self.print_converted(part, &record)?,
             };
             if !is_read {
                 return Ok(false);
             }
+            self.printed_end = record.offset.saturating_add(1);
         }
         Ok(true)
     }
 
-    /// Prints a record that needs decoding, JSON or escapes. Returns false if the reader has closed the pipe.
-    fn print_converted(&mut self, reading: &Reading, record: &Record<'_>) -> Result<bool, Failure> {
-        let Reading {
+    /// Prints a record that needs decoding, JSON or escapes. Returns false if the output ends before it.
+    fn print_converted(&mut self, part: &Part, record: &Record<'_>) -> Result<bool, Failure> {
+        let Part {
             topic, partition, ..
-        } = reading;
+        } = part;
         let avro = self.decoder.as_ref().zip(record.value);
         let decoded = match avro
             .map(|(decoder, value)| decoder.decode(value, record.headers))
@@ -233,7 +253,7 @@ impl Printer {
                     record.offset
                 ));
                 self.undecodable += 1;
-                return Ok(true);
+                return Ok(self.skips_undecodable);
             }
         };
         let json;

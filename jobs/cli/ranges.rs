@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
+use broker_client::zookeeper::consumer;
 use broker_client::{Client, IsolationLevel, OffsetSpec};
 use clap::Args;
 use jiff::civil::Date;
@@ -70,6 +71,20 @@ pub(super) fn time_or_day(text: &str) -> Result<jiff::Timestamp, String> {
 }
 
 impl Ranges {
+    /// Returns the start of a new group, and the end unless `follow` is set.
+    pub(super) fn of_group(
+        &self,
+        follow: bool,
+    ) -> (consumer::Position, Option<consumer::Position>) {
+        let convert = |position| match position {
+            Position::Earliest => consumer::Position::Earliest,
+            Position::Latest => consumer::Position::Latest,
+            Position::Offset(offset) => consumer::Position::Offset(offset),
+            Position::Time(time) => consumer::Position::Time(time.as_millisecond()),
+        };
+        (convert(self.from), (!follow).then(|| convert(self.to)))
+    }
+
     /// Returns the ranges that are not empty. With `follow`, they have no end.
     pub(super) async fn resolve(
         &self,

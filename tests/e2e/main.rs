@@ -51,6 +51,7 @@
 //! | `signals` | the broker's handling of SIGHUP, SIGTERM and a second SIGTERM |
 //! | `campaign` | seeded sequences of faults at loads, connections, HDFS, brokers, clock and source, several at once (I1 to I7) |
 //! | `avro` | Avro, text and raw records; the registry and its clients; Java Avro as the reference |
+//! | `zookeeper_consumers` | `cat` in a group commits what it has written; consumers come and go over 64 partitions |
 //! | `cases` | small inputs for faults that users of other loaders reported |
 //! | `flights` | 336,776 real records, every value compared |
 //!
@@ -117,3 +118,4 @@ mod stored_formats;
 mod takeover;
 mod times;
 mod yarn;
+mod zookeeper_consumers;
