@@ -233,6 +233,16 @@ async fn a_new_group_begins_at_its_start_and_a_new_partition_at_its_first_record
     )
     .await
     .unwrap();
+
+    // Offsets that vanish under a running group must not send it to the end again.
+    for node in ["offsets/T/0", "offsets/T/1", "offsets/T"] {
+        world.delete(node).await;
+    }
+    let member = json!({"pattern": "static", "subscription": {world.config.topic.as_str(): 1}});
+    world
+        .put("ids/z", &member.to_string(), CreateMode::Ephemeral)
+        .await;
+    assert_eq!(read(&mut consumer, 2).await, [(0, 0), (0, 1)]);
 }
 
 #[tokio::test]
@@ -283,6 +293,9 @@ async fn a_former_owner_with_a_live_session_cannot_overwrite_an_offset() {
     world.produce(0..1).await;
     world.delete("owners/T/0").await;
     assert_eq!(read(&mut owner, 2).await, [(0, 0), (0, 1)]);
+    // The takeover alone raises the version, which stops a commit that is already on its way.
+    let stat = world.session.check_stat(&world.path("offsets/T/0")).await;
+    assert_eq!(stat.unwrap().unwrap().version, 1);
     owner.commit().await.unwrap();
     let error = former.close().await.unwrap_err();
     assert_eq!(world.get("offsets/T/0").await, "2");
