@@ -2,7 +2,6 @@
 
 #![expect(
     clippy::unwrap_used,
-    clippy::panic,
     reason = "helpers of tests, outside of #[test] functions"
 )]
 
@@ -306,12 +305,12 @@ async fn a_former_owner_with_a_live_session_cannot_overwrite_an_offset() {
 async fn a_consumer_that_is_cut_off_stops_delivering_and_joins_again() {
     let world = World::new(1).await;
     world.produce(0..1).await;
-    let (mut cut, proxy) = world.behind_proxy(Duration::from_millis(1200)).await;
+    let (mut cut, proxy) = world.behind_proxy(Duration::from_secs(2)).await;
     let stale = next(&mut cut).await;
     proxy.set(Fault::Stall);
     // The record waits in the prefetch buffer, and the library still takes the session for alive.
     world.produce(0..1).await;
-    sleep(Duration::from_millis(400)).await;
+    sleep(Duration::from_millis(700)).await;
     let mut other = world.consumer("a").await;
     assert_eq!(idle(&mut cut, read(&mut other, 2)).await, [(0, 0), (0, 1)]);
     drop(other);
@@ -369,7 +368,7 @@ async fn an_outage_beyond_the_patience_is_an_error() {
     let address = proxy.address().to_string();
     let consumer = world.consumer_with(|config| {
         config.ensemble.address.clone_from(&address);
-        config.ensemble.session_timeout = Duration::from_millis(800);
+        config.ensemble.session_timeout = Duration::from_millis(1400);
         config.patience = Duration::from_millis(100);
     });
     let mut consumer = consumer.await;
