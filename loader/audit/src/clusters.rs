@@ -64,11 +64,18 @@ impl Cluster {
             };
             (topic.name, listed)
         });
+        let takes_mirrors = match client.takes_mirrors().await {
+            Ok(()) => true,
+            Err(error) if matches!(error.root(), broker_client::Error::UnsupportedApi { .. }) => {
+                false
+            }
+            Err(error) => return Err(failed(error)),
+        };
         let chosen = scope.job.as_ref().map(|job| job.source.isolation);
         Ok(Self {
             name: cluster.name.clone(),
             id,
-            takes_mirrors: client.takes_mirrors().await.is_ok(),
+            takes_mirrors,
             client,
             isolation: isolation(chosen.unwrap_or_default()),
             topics: topics.collect(),

@@ -178,16 +178,22 @@ impl<'a> Inbox<'a> {
         chosen: &ClusterScope,
     ) -> Result<(), Error> {
         let mut topics = cluster.topics.iter();
-        let Some((topic, listed)) =
-            topics.find(|(name, _)| name.as_str() == self.scope.config.counts_topic)
-        else {
+        let found = topics.find(|(name, _)| name.as_str() == self.scope.config.counts_topic);
+        if let Some((topic, _)) = found {
+            cluster.check(topic)?;
+        }
+        let mut position = self.head.positions.get(&cluster.name).cloned();
+        if let Some(old) =
+            position.take_if(|old| found.is_none_or(|(_, listed)| listed.id != old.topic_id))
+        {
+            // The topic was deleted, with any counts that came after the last pass.
+            self.note_unread(cluster, Some(self.since(&old)));
+            self.head.positions.remove(&cluster.name);
+        }
+        let Some((topic, listed)) = found else {
             return Ok(());
         };
-        let known = self.head.positions.get(&cluster.name);
-        let mut position = known
-            .filter(|known| known.topic_id == listed.id)
-            .cloned()
-            .unwrap_or_default();
+        let mut position = position.unwrap_or_default();
         for (partition, log) in cluster.logs(topic).await? {
             let source = Source {
                 cluster,
@@ -218,24 +224,31 @@ impl<'a> Inbox<'a> {
     ) -> Result<u64, Error> {
         let rules = self.rules;
         let (start, unread) = match position.offsets.get(&source.partition) {
-            Some(next) if *next < log.start => {
-                let from_ms = Some(rules.due_before(position.read_ms));
-                (
-                    log.start,
-                    Some(Unread {
-                        from_ms,
-                        to_ms: rules.now_ms,
-                    }),
-                )
-            }
+            Some(next) if *next < log.start => (log.start, Some(self.since(position))),
             Some(next) if *next <= log.end => (*next, None),
-            // The counts of a clock that is ahead arrive before their window.
-            _ => source.begin(rules.since_ms - DAY_MS, log, rules).await?,
+            known => {
+                // A log that ends before the position has lost its end.
+                self.note_unread(source.cluster, known.map(|_| self.since(position)));
+                // The counts of a clock that is ahead arrive before their window.
+                source.begin(rules.since_ms - DAY_MS, log, rules).await?
+            }
         };
+        self.note_unread(source.cluster, unread);
+        Ok(start)
+    }
+
+    /// Returns the windows whose counts may have arrived since the last pass.
+    fn since(&self, position: &Position) -> Unread {
+        Unread {
+            from_ms: Some(self.rules.due_before(position.read_ms)),
+            to_ms: self.rules.now_ms,
+        }
+    }
+
+    fn note_unread(&mut self, cluster: &Cluster, unread: Option<Unread>) {
         self.head
             .unread
-            .extend(unread.map(|unread| (source.cluster.name.clone(), unread)));
-        Ok(start)
+            .extend(unread.map(|unread| (cluster.name.clone(), unread)));
     }
 
     fn add_batch(

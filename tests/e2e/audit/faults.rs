@@ -200,6 +200,26 @@ fn deleted_counts_and_deleted_runs_are_noticed() {
 }
 
 #[test]
+fn a_recreated_counts_topic_is_noticed() {
+    let broker = broker_with(&[]);
+    let (job, web) = (job(&broker, ""), Server::new(&broker, "web/1"));
+    web.send_and_count(*PAST_MS, 1..=1);
+    job.load().expect(0);
+    audit(&job, &[]).expect(0);
+    Server::new(&broker, "web/2").count(now_ms(), 1..=9);
+    block_on(async {
+        let client = connect(&broker.address).await;
+        client
+            .delete_topic(&COUNTS_TOPIC.parse().unwrap())
+            .await
+            .unwrap();
+    });
+    broker.create_topic(COUNTS_TOPIC, 1, &[]);
+    let later = at_time("+1 hour", job.command("audit").arg("--json")).output();
+    assert_eq!(findings(&Loaded::from(later.unwrap())), ["unread source 0"]);
+}
+
+#[test]
 fn the_state_the_report_and_the_count_of_version_1_still_open() {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/samples/audit-1");
     let broker = OurBroker::start();
