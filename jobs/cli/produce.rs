@@ -162,7 +162,7 @@ impl Produce {
         let mut deliveries = Deliveries::new(self.producer(&client, &topic, &rules).await?);
         let mut notes = Notes::default();
         let sent = self.send_lines(&topic, &rules, &mut input, &mut deliveries, &mut notes);
-        // An audited producer must send its closing count, also when it is told to stop.
+        // An audited producer must send its closing count, also after a signal.
         let stop = match self.audit {
             true => shutdown::on_signal()?,
             false => CancellationToken::new(),

@@ -1,10 +1,11 @@
-//! Tests of command output. They run the binary as an operator would, against a single broker.
+//! Tests of command output. They run the binary as an operator would.
 
 #![expect(
     clippy::unwrap_used,
     reason = "a test fails by panicking, in its helpers too"
 )]
 
+mod cluster;
 mod config;
 mod output;
 mod produce;

@@ -17,11 +17,13 @@
 //! never decodes their records. Every call has a timeout. Operations are retried according to the error code,
 //! with backoff, until a deadline; the resulting error carries the last cause ([`Error::root`]).
 //!
+//! [`zookeeper`] has consumers that share a topic without a coordinator, and [`Dialer`] raw requests between brokers.
+//!
 //! Connections use TLS ([`TlsConfig`]) and SASL ([`SaslConfig`]) if configured. Their failures have distinct
 //! errors, and permanent ones are not retried.
 //!
-//! Not supported: multi-partition transactions, consumer group membership, fetch sessions, fetching from
-//! followers.
+//! Not supported: multi-partition transactions, groups with a coordinator on the broker, fetch sessions,
+//! fetching from followers.
 
 mod aborted;
 mod admin;

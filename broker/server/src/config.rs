@@ -578,6 +578,11 @@ mod tests {
             ),
             (security, "| key of `[broker.tls]` |", keys_of(&tls)),
             (security, "| key of `[broker.sasl]` |", keys_of(&sasl)),
+            (
+                "cluster.md",
+                "| key of `[broker.cluster]` |",
+                keys_of(&ClusterConfig::default()),
+            ),
         ] {
             let rows = documented(page, heading);
             let mut documented: Vec<String> = rows.iter().map(|(key, _)| key.clone()).collect();

@@ -1,37 +1,33 @@
-//! The embedded single-node broker: Kafka's protocol on a TCP port, logs on disk.
+//! The broker: Kafka's protocol on a TCP port, logs on disk, alone or in a cluster.
 //!
 //! ```text
-//!  TCP ─► listener ─► connection ─► handlers ─► topics ─► partition ─► broker-log
-//!           limits      in order,     one file    name →     one lock per
-//!                       in batches    per API     partition  partition
+//!  TCP ─► wire ──────────────────► cluster ─────────► replica ─────────► broker-log
+//!         listener, connection,    name → partition,  one lock per
+//!         one handler per API      leader, store      partition
+//!           └─► coordinator: groups, in `__consumer_offsets` ─┘
 //! ```
 //!
 //! - [`Config`]: the settings. [`Broker`]: opens a data directory and serves it.
-//! - `admission`: connection eviction at `max_connections`.
-//! - `security`: TLS handshakes, SASL and client identity.
-//! - `handlers`: one file per API, and the table of supported versions.
-//! - `topics`, `metadata_store`: topic metadata, durable before it is visible; the trait for other stores.
-//! - `fetch_sessions`: the cache for incremental fetches.
-//! - `group`: consumer groups and their offsets.
-//! - `partition`: one partition's log, its readers and the fetches that wait on it.
-//! - `shared`: the open broker's parts, as connections and housekeeping see them.
+//! - `wire`: listeners, connections, security, fetch sessions, and the handlers with their supported versions.
+//! - `cluster`: topics and their leaders; the store, which is a file or ZooKeeper; the controller.
+//! - `replica`: the logs on this machine, their replication and their housekeeping.
+//! - `coordinator`: consumer groups and their offsets.
 //! - `mirrored`: mirrored topics, and the interface that mirrors write through.
-//! - `housekeeping`: background rolling, retention, flushes and checkpoints.
-//! - `compaction`: compaction scheduling.
+//! - `shared`: the open broker's parts, as connections and housekeeping see them.
 //! - `admin`, `metrics`: health, metrics and the audit page over HTTP.
 //! - `seldom`: rate limiting for log lines that clients can trigger.
 //! - `descriptors`: the file descriptor budget.
 //!
-//! Lock order: a group, the topic change lock, a partition's flush lock, its log, its waiter list, the topic
-//! index. Only the flush lock is held across an `.await`. With one replica, a partition is a log, a leader
+//! Lock order: a group, the topic change lock, a partition's flush lock, its log, its role, its waiter list, the
+//! topic index. Only the flush lock is held across an `.await`. With one replica, a partition is a log, a leader
 //! epoch, and a high watermark at either the log end or the flushed offset.
 //!
-//! A leader epoch starts at 0 and rises at each startup, to the number of seconds since 2026 or at least by
-//! one. Through `OffsetForLeaderEpoch`, a reader then detects records lost in a crash or missing from a
-//! restored backup. A plain increment would reuse epochs after a restore.
+//! A single broker's leader epoch starts at 0 and rises at each startup, to the number of seconds since 2026 or at
+//! least by one. Through `OffsetForLeaderEpoch`, a reader then detects records lost in a crash or missing from a
+//! restored backup. A plain increment would reuse epochs after a restore. In a cluster, each election raises it.
 //!
-//! Other crates interpret records (the loader), define the on-disk format (`broker-log`) and read
-//! configuration files (`jobs`).
+//! Other crates interpret records (the loader), define the on-disk format (`broker-log`), decide the rules of
+//! replication (`broker-replication`) and read configuration files (`jobs`).
 
 mod admin;
 mod broker;

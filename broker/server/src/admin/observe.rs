@@ -25,6 +25,9 @@ pub(super) fn observe(shared: &Shared) {
         state.partition_end.reset();
         state.partition_bytes.reset();
     }
+    if let Some(member) = &shared.member {
+        state.cluster.observe(member);
+    }
     let topics = shared.topics.all();
     let mut sum = Sum::default();
     for topic in &topics {

@@ -18,6 +18,8 @@ use prometheus::{
 
 use crate::wire::handlers::SERVED;
 
+mod cluster;
+
 /// A Prometheus metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -295,7 +297,7 @@ const MIRROR_PARTITION_BYTES: Definition = define(
     "Bytes of record batches copied; with metrics_per_partition",
 );
 
-/// All metrics. A test compares this list with the registered ones.
+/// All metrics but those in `cluster`. A test compares this list with the registered ones.
 #[cfg(test)]
 const METRICS: &[Definition] = &[
     REQUESTS,
@@ -428,6 +430,8 @@ pub(crate) struct State {
     pub(crate) partition_end: IntGaugeVec,
     /// By topic and partition.
     pub(crate) partition_bytes: IntGaugeVec,
+    /// Cluster metrics.
+    pub(crate) cluster: cluster::ClusterState,
     /// Mirror metrics.
     pub(crate) mirrors: MirrorState,
 }
@@ -554,6 +558,7 @@ impl State {
             partition_end: gauges(registry, &PARTITION_END),
             partition_bytes: gauges(registry, &PARTITION_BYTES),
             mirrors: MirrorState::new(registry),
+            cluster: cluster::ClusterState::new(registry),
         }
     }
 }
@@ -636,6 +641,10 @@ mod tests {
 
     use super::*;
 
+    fn all() -> impl Iterator<Item = &'static Definition> {
+        METRICS.iter().chain(&cluster::METRICS)
+    }
+
     /// Returns the cells of each table row in the documentation that begins with `start`.
     fn rows(start: &str) -> Vec<Vec<String>> {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/broker-metrics.md");
@@ -652,7 +661,7 @@ mod tests {
             .flat_map(rows)
             .map(|cells| (cells[1].clone(), cells[2].clone(), cells[3].clone()))
             .collect();
-        let defined = METRICS.iter().map(|metric| {
+        let defined = all().map(|metric| {
             let labels = metric.labels.iter().map(|label| format!("`{label}`"));
             let labels: Vec<_> = labels.collect();
             (
@@ -696,13 +705,13 @@ mod tests {
         mirrors.partition_bytes.with_label_values(&labels).inc();
         let end = &metrics.state.certificate_end;
         end.with_label_values::<&str>(&[]).set(1);
+        metrics.state.cluster.set([1; _]);
         let text = metrics.text().unwrap();
         let exported: BTreeSet<(&str, &str)> = text
             .lines()
             .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
             .collect();
-        let kinds: Vec<_> = METRICS
-            .iter()
+        let kinds: Vec<_> = all()
             .map(|metric| (metric.name, format!("{:?}", metric.kind).to_lowercase()))
             .collect();
         let defined = kinds.iter().map(|(name, kind)| (*name, kind.as_str()));
@@ -719,7 +728,7 @@ mod tests {
 
     #[test]
     fn names_end_in_their_unit_and_say_whether_they_only_grow() {
-        for metric in METRICS {
+        for metric in all() {
             let total = metric.name.ends_with("_total");
             assert_eq!(total, metric.kind == Kind::Counter, "{}", metric.name);
             let seconds = metric.name.ends_with("_seconds");

@@ -176,3 +176,18 @@ impl MemberFile {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_version_1_is_read() {
+        let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/cluster-1");
+        let record = MemberFile::read(&sample).unwrap().unwrap().record();
+        assert_eq!(
+            (record.epoch, record.intact_since, record.logs),
+            (Some(31), Some(12), 2)
+        );
+    }
+}

@@ -415,7 +415,7 @@ pub(crate) const KEYS: &[Key] = &[
             most: i32::MAX as i64,
         },
         Default::Fixed("1"),
-        "Replicas required for acks=all. This broker has one, so a higher value refuses such requests.",
+        "In-sync replicas required for acks=all. With fewer, such requests are refused.",
     ),
     kept(
         "preallocate",
@@ -496,11 +496,11 @@ pub(crate) const KEYS: &[Key] = &[
         Default::Broker(|config| millis(config.segment_age).to_string()),
         "Age at which a new segment is rolled.",
     ),
-    kept(
+    enforced(
         "unclean.leader.election.enable",
         Kind::Boolean,
         Allowed::Boolean,
-        "false",
+        Default::Fixed("false"),
         "Allows an out-of-sync replica to become leader.",
     ),
 ];

@@ -279,3 +279,59 @@ mod base64_id {
         id.map(|TopicId(uuid)| uuid).map_err(D::Error::custom)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde::de::DeserializeOwned;
+    use serde_json::Value;
+
+    use super::*;
+
+    /// Decodes a node of the sample, and checks that this build would write the same.
+    fn sample<T: Serialize + DeserializeOwned>(path: &str) -> T {
+        let nodes: Value =
+            serde_json::from_str(include_str!("../../../tests/data/cluster-1/nodes.json")).unwrap();
+        let node = T::deserialize(&nodes[path]).unwrap();
+        assert_eq!(
+            serde_json::from_slice::<Value>(&encode(&node)).unwrap(),
+            nodes[path]
+        );
+        node
+    }
+
+    #[test]
+    fn nodes_of_format_1_are_read() {
+        let id = TopicPartition {
+            topic: "orders".parse().unwrap(),
+            partition: 1,
+        };
+        assert_eq!(sample::<ClusterNode>(CLUSTER_ID).logferry, Some(FORMAT));
+        assert_eq!(
+            sample::<BrokerNode>(&broker(2)).host_and_port("SSL"),
+            Some(("b2", 9093))
+        );
+        assert_eq!(sample::<ControllerNode>(CONTROLLER).brokerid, 2);
+        assert_eq!(sample::<ProducerIdsNode>(PRODUCER_IDS).block_end, "1999");
+        assert_eq!(
+            sample::<ConfigNode>(&config("orders"))
+                .config
+                .get("min.insync.replicas"),
+            Some("2")
+        );
+        let topic: TopicNode = sample(&topic("orders"));
+        let stored = sample::<StateNode>(&state(&id)).into_stored(7);
+        assert_eq!(stored.topic_id, topic.topic_id);
+        assert_eq!(topic.into_replicas(), [[1, 2, 3], [2, 3, 1]]);
+        assert!(stored.state.is_led_by(Life {
+            broker: 2,
+            epoch: 31
+        }));
+        assert_eq!(
+            stored.state.eligible,
+            [Life {
+                broker: 3,
+                epoch: 40
+            }]
+        );
+    }
+}

@@ -2,6 +2,7 @@
 
 mod access;
 mod client;
+mod cluster;
 mod kcat;
 mod mirrors;
 mod wire;
