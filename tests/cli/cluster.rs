@@ -22,89 +22,111 @@ fn printed(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-#[test]
-fn a_single_broker_grows_into_a_cluster_and_its_dataset_continues_from_another_broker() {
-    let (dir, ports) = (TempDir::new().unwrap(), free_ports(2).unwrap());
-    let cluster = format!(
-        "[broker.cluster]\nzookeeper = '{}/{}'\n",
-        zookeeper().address(),
-        random_topic("cli")
-    );
-    let file = |id: usize, more: &str| {
-        let (port, data) = (
-            ports.get(id - 1).unwrap(),
-            dir.path().join(format!("data{id}")),
+/// A folder with the files of two brokers and a job.
+struct Site {
+    dir: TempDir,
+    brokers: Vec<String>,
+}
+
+impl Site {
+    /// Writes the configuration of broker 1 or 2, and returns its path.
+    fn file(&self, id: usize, more: &str) -> String {
+        let (listen, data) = (
+            self.brokers.get(id - 1).unwrap(),
+            self.dir.path().join(format!("data{id}")),
         );
         let text = format!(
-            "[broker]\nnode_id = {id}\nlisten = '127.0.0.1:{port}'\ndata_dir = '{}'\n{more}",
+            "[broker]\nnode_id = {id}\nlisten = '{listen}'\ndata_dir = '{}'\n{more}",
             data.display()
         );
-        write(dir.path(), &format!("broker{id}.toml"), text)
-    };
-    let brokers: Vec<String> = ports
-        .iter()
-        .map(|port| format!("127.0.0.1:{port}"))
-        .collect();
-    let run = |line: &str| {
+        write(self.dir.path(), &format!("broker{id}.toml"), text)
+    }
+
+    fn run(&self, line: &str) -> Output {
         let mut command = logferry();
         command
             .args(line.split(' '))
-            .env("LOGFERRY_BROKERS", brokers.join(","));
-        command.current_dir(dir.path()).output().unwrap()
-    };
-    let ok = |line: &str| {
-        let output = run(line);
+            .env("LOGFERRY_BROKERS", self.brokers.join(","));
+        command.current_dir(self.dir.path()).output().unwrap()
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        let output = self.run(line);
         ends(&output, 0, &[]);
         printed(&output)
-    };
-    let status_shows = |text: &str| {
-        wait_until(PATIENCE, || printed(&run("cluster status")).contains(text)).unwrap()
-    };
-    write(dir.path(), "events", "{\"n\": 1}\n{\"n\": 2}\n");
+    }
 
-    let mut first = start(&file(1, ""));
-    ok("topics create views");
-    ok("produce views --format json --file events");
-    ok("init views");
-    ok("load views.toml --create");
+    #[track_caller]
+    fn status_shows(&self, text: &str) {
+        wait_until(PATIENCE, || {
+            printed(&self.run("cluster status")).contains(text)
+        })
+        .unwrap();
+    }
+}
+
+#[test]
+fn a_single_broker_grows_into_a_cluster_and_its_dataset_continues_from_another_broker() {
+    let ports = free_ports(2).unwrap().into_iter();
+    let brokers = ports.map(|port| format!("127.0.0.1:{port}")).collect();
+    let site = Site {
+        dir: TempDir::new().unwrap(),
+        brokers,
+    };
+    let address = format!("{}/{}", zookeeper().address(), random_topic("cli"));
+    let cluster = format!("[broker.cluster]\nzookeeper = '{address}'\n");
+    write(site.dir.path(), "events", "{\"n\": 1}\n{\"n\": 2}\n");
+
+    let mut first = start(&site.file(1, ""));
+    site.ok("topics create views");
+    site.ok("produce views --format json --file events");
+    site.ok("init views");
+    site.ok("load views.toml --create");
     ends(
-        &run("cluster join --config broker1.toml"),
+        &site.run("cluster join --config broker1.toml"),
         2,
         &["[broker.cluster]"],
     );
     first.terminate(PATIENCE).unwrap();
-    file(1, &cluster);
+    site.file(1, &cluster);
     ends(
-        &run("broker --config broker1.toml"),
+        &site.run("broker --config broker1.toml"),
         2,
         &["logferry cluster join"],
     );
-    assert!(ok("cluster join --config broker1.toml").starts_with("1 partition of 1 topic entered"));
+    assert!(
+        site.ok("cluster join --config broker1.toml")
+            .starts_with("1 partition of 1 topic entered")
+    );
 
-    let (mut first, mut second) = (start(&file(1, &cluster)), start(&file(2, &cluster)));
-    status_shows("broker 2: 127.0.0.1");
+    let (mut first, mut second) = (
+        start(&site.file(1, &cluster)),
+        start(&site.file(2, &cluster)),
+    );
+    site.status_shows("broker 2: 127.0.0.1");
     ends(
-        &run("cluster reassign views --to 1,2 --replication-factor 3"),
+        &site.run("cluster reassign views --to 1,2 --replication-factor 3"),
         2,
         &["3 replicas cannot lie on the 2 brokers"],
     );
     ends(
-        &run("cluster reassign views --to 2 --partition 1"),
+        &site.run("cluster reassign views --to 2 --partition 1"),
         2,
         &["has no partition 1"],
     );
     wait_until(PATIENCE, || {
-        run("cluster reassign views --to 1,2 --replication-factor 2")
+        site.run("cluster reassign views --to 1,2 --replication-factor 2")
             .status
             .success()
     })
     .unwrap();
-    status_shows("leads 0 of its 1 partition\n1 partition, every replica in sync");
-    ok("produce views --format json --file events");
+    site.status_shows("leads 0 of its 1 partition\n1 partition, every replica in sync");
+    site.ok("produce views --format json --file events");
 
     first.terminate(PATIENCE).unwrap();
-    status_shows("views-0: 1 of 2 in sync; heals when broker 1 has returned and caught up");
-    let status = run("cluster status --json");
+    site.status_shows("views-0: 1 of 2 in sync; heals when broker 1 has returned and caught up");
+    let status = site.run("cluster status --json");
     ends(&status, 76, &[]);
     let status: Value = serde_json::from_slice(&status.stdout).unwrap();
     assert_eq!(
@@ -112,19 +134,19 @@ fn a_single_broker_grows_into_a_cluster_and_its_dataset_continues_from_another_b
         Some(&json!([2])),
         "{status}"
     );
-    ok("load views.toml");
-    let verified = ok("verify views.toml");
+    site.ok("load views.toml");
+    let verified = site.ok("verify views.toml");
     assert!(verified.contains("4 rows"), "{verified}");
 
     second.terminate(PATIENCE).unwrap();
-    let _first = start(&file(1, &cluster));
-    status_shows("views-0: no leader");
-    ends(&run("cluster status"), 69, &[]);
+    let _first = start(&site.file(1, &cluster));
+    site.status_shows("views-0: no leader");
+    ends(&site.run("cluster status"), 69, &[]);
     ends(
-        &run("cluster elect views --partition 0"),
+        &site.run("cluster elect views --partition 0"),
         2,
         &["--accept-loss"],
     );
-    ok("cluster elect views --partition 0 --accept-loss");
-    status_shows("views-0: 1 of 2 in sync");
+    site.ok("cluster elect views --partition 0 --accept-loss");
+    site.status_shows("views-0: 1 of 2 in sync");
 }

@@ -63,6 +63,13 @@ impl PartitionLog {
         }))
     }
 
+    /// Begins a newer leader epoch at the log end, before a follower appends that epoch's first batch after a gap.
+    /// Compaction may have removed the epoch's first records, so the batch's own offset would extend the previous epoch
+    /// over offsets that it never had.
+    pub fn begin_leader_epoch(&mut self, leader_epoch: i32) {
+        self.epochs.assign(leader_epoch, self.log_end);
+    }
+
     /// Durably moves the log end to `offset`, skipping records that the source deleted before they were
     /// copied. Aborts open transactions: their markers may be in the gap, and `read_committed` consumers
     /// would wait for them forever.

@@ -211,7 +211,7 @@ impl Broker {
         &self.warnings
     }
 
-    /// Returns the cluster id, which is stored in the data directory. A new member of a cluster has none until it serves.
+    /// Returns the cluster id, which is stored in the data directory. A new member has none until it serves.
     pub fn cluster_id(&self) -> String {
         self.shared.topics.cluster_id()
     }

@@ -48,7 +48,7 @@ impl Ledger {
             self.faults.push(format!(
                 "{consumer}, {} {:?}: {what}",
                 batch.partition, batch.offsets
-            ))
+            ));
         };
         if std::mem::replace(&mut seen.is_in_process, true) {
             fault("another consumer is processing the partition");
@@ -214,7 +214,7 @@ async fn churn(group: &mut Group, rng: &mut Rng) -> Vec<Duration> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes over a minute: tests/long zookeeper_consumers"]
-#[expect(clippy::print_stdout, reason = "the figures of a long test")]
+
 async fn long_zookeeper_consumers() {
     for seed in seeds(0..1) {
         println!("seed {seed}");

@@ -166,3 +166,13 @@ fn producers_that_are_forgotten_stay_so_over_a_kill() {
     let other = log.append_one(&sequenced(9, 0, 0, 3), 0, 0).unwrap();
     assert_eq!((other.base_offset, other.duplicate), (3, false));
 }
+
+#[test]
+fn a_followers_new_epoch_takes_the_gap_before_its_first_batch() {
+    let mut fixture = Fixture::small_segments();
+    let mut log = fixture.create();
+    log.append_replicated(&[placed(0, 1)], 0).unwrap();
+    log.begin_leader_epoch(2);
+    log.append_replicated(&[placed(60, 2)], 0).unwrap();
+    assert_eq!(log.reader().end_offset_for_leader_epoch(1).end_offset, 10);
+}

@@ -16,9 +16,16 @@ use super::{
     file_store::{FILE_NAME, read_cluster_id},
     member::MemberFile,
     topic_config::{CONSUMER_OFFSETS, Overrides},
+    topics::first_epoch,
     zookeeper::{NewTopic, Session, Stored, Watches},
 };
-use crate::{broker::Broker, config::Config, coordinator::offsets_topic_settings, error::Error};
+use crate::{
+    broker::Broker,
+    clock::{Clock as _, SystemClock},
+    config::Config,
+    coordinator::offsets_topic_settings,
+    error::Error,
+};
 
 /// The broker epoch of the entries. Real ones are higher.
 const BEFORE: i64 = 0;
@@ -291,7 +298,11 @@ fn entered(old: Option<&Stored>, topic_id: Uuid, broker: BrokerId, epoch: i32) -
         });
         state.eligible.sort_unstable();
     }
-    state.leader_epoch = state.leader_epoch.max(epoch.saturating_add(1));
+    // Readers may know epochs in which nothing was written.
+    state.leader_epoch = state
+        .leader_epoch
+        .max(epoch.saturating_add(1))
+        .max(first_epoch(SystemClock.now_ms()));
     Stored {
         topic_id,
         version: old.map_or(0, |old| old.version),

@@ -1,7 +1,8 @@
 //! The broker's topics: lookups, and changes that are durable before they are visible.
 //!
 //! Lookups take a read lock for the length of a map access. In a cluster, `hosting` derives the topics from ZooKeeper.
-//! A single broker's changes run one at a time on a blocking thread, each in an order that a crash at any point leaves repairable at the next start:
+//! A single broker's changes run one at a time on a blocking thread, each in an order that a crash at any point leaves
+//! repairable at the next start:
 //!
 //! - create, grow: directories, then metadata. Directories without metadata are empty and are removed.
 //! - delete: metadata, then directories. The metadata remembers what is still to be removed.
@@ -34,7 +35,7 @@ mod topic;
 
 /// Returns the minimum leader epoch at startup: the seconds since 2026. This keeps a restored backup from
 /// reusing an epoch that readers saw with records written after the backup.
-fn first_epoch(now_ms: i64) -> i32 {
+pub(crate) fn first_epoch(now_ms: i64) -> i32 {
     const BEGIN_MS: i64 = 1_767_225_600_000;
     let seconds = now_ms.saturating_sub(BEGIN_MS) / 1000;
     i32::try_from(seconds).unwrap_or(0).max(0)

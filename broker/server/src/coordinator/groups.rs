@@ -53,6 +53,8 @@ pub(crate) struct Coordinator {
     tasks: TaskTracker,
     topic: Arc<OffsetsTopic>,
     loaded: AtomicBool,
+    /// True in a cluster while a loaded group may have offsets of a deleted topic.
+    unswept: AtomicBool,
     /// Topics deleted while the groups were loading. The lock is held while loading finishes.
     gone: Mutex<BTreeSet<String>>,
     stop: CancellationToken,
@@ -117,6 +119,7 @@ impl Coordinator {
             tasks,
             topic: Arc::new(topic),
             loaded: AtomicBool::new(false),
+            unswept: AtomicBool::new(false),
             gone: Mutex::default(),
             stop: CancellationToken::new(),
             groups: RwLock::default(),
@@ -172,15 +175,11 @@ impl Coordinator {
     }
 
     fn load_blocking(self: &Arc<Self>) {
-        // Topics that were deleted just before a shutdown or crash, and still have offsets.
-        let mut unknown = BTreeSet::new();
         for cell in self.restore(read_and_relocate(&self.topic)) {
             self.arm(&cell);
-            let inner = cell.lock();
-            let topics = inner.group.offsets.topics().map(|(name, _)| name);
-            unknown.extend(topics.filter(|name| !self.topic.knows(name)).cloned());
         }
-
+        // Topics that were deleted just before a shutdown or crash, and still have offsets.
+        let unknown = self.unknown_topics();
         let gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
         for topic in gone
             .iter()
@@ -190,6 +189,18 @@ impl Coordinator {
             self.forget_loaded(topic);
         }
         self.loaded.store(true, Ordering::Release);
+    }
+
+    /// Returns the topics that do not exist, but have offsets in a loaded group.
+    fn unknown_topics(&self) -> BTreeSet<ByteString> {
+        let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();
+        let mut unknown = BTreeSet::new();
+        for cell in cells {
+            let inner = cell.lock();
+            let topics = inner.group.offsets.topics().map(|(name, _)| name);
+            unknown.extend(topics.filter(|name| !self.topic.knows(name)).cloned());
+        }
+        unknown
     }
 
     /// Completes all pending requests and stops the timers, for shutdown.
@@ -580,6 +591,7 @@ impl Coordinator {
 
     /// Removes a deleted topic's offsets from all groups. Deferred while the groups are loading.
     pub(crate) fn forget_topic(&self, topic: &str) {
+        self.unswept.store(true, Ordering::Release);
         let mut gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
         if self.is_loaded() {
             drop(gone);

@@ -1,7 +1,7 @@
-//! The follower's side of replication: one connection to each leader fetches all partitions that it leads.
+//! The follower's side of replication: a few connections to each leader fetch all partitions that it leads.
 //!
 //! ```text
-//!  roles ─► lanes (leader, throttled) ─► Fetch ─► append, cut or start again ─► next Fetch confirms the records
+//!  roles ─► lanes ─► Fetch ─► append, cut or start again ─► next Fetch confirms the records
 //! ```
 
 use std::{
@@ -11,6 +11,7 @@ use std::{
 };
 
 use broker_client::{Dialer, Peer};
+use broker_log::Visibility;
 use broker_protocol::{
     ErrorCode,
     causes::in_full,
@@ -36,6 +37,9 @@ use crate::{cluster::member::Member, seldom::warn_seldom, shared::Shared};
 const MAX_BYTES: i32 = 8 << 20;
 /// The same for one partition.
 const PARTITION_MAX_BYTES: i32 = 2 << 20;
+/// The most partitions of one connection. Their request stays below the size that needs the leader's request memory,
+/// which the producers that wait for this follower may hold.
+const LANE_PARTITIONS: usize = 800;
 /// The longest wait of a fetch at the leader.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 /// The first and the longest pause of a partition after an error.
@@ -50,6 +54,8 @@ struct Route {
     address: String,
     /// True for replicas that a reassignment is adding, which `catch_up_rate` limits.
     throttled: bool,
+    /// Tells the connections to one leader apart.
+    number: usize,
 }
 
 /// A partition and the leader epoch in which it is followed.
@@ -58,11 +64,14 @@ struct Followed {
     topic_id: Uuid,
     partition: Arc<Partition>,
     leader_epoch: i32,
+    /// True if only flushed records may be confirmed.
+    flushes: bool,
 }
 
 impl PartialEq for Followed {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.partition, &other.partition) && self.leader_epoch == other.leader_epoch
+        Arc::ptr_eq(&self.partition, &other.partition)
+            && (self.leader_epoch, self.flushes) == (other.leader_epoch, other.flushes)
     }
 }
 
@@ -74,6 +83,9 @@ impl Followed {
 
 /// A topic id and a partition index.
 type Key = (Uuid, i32);
+
+/// The partitions of a request, each with its place in the lane and the terms of its fetch.
+type Asked = HashMap<Key, (usize, Followed, Copied)>;
 
 /// Keeps one task for each route, until the future is dropped.
 pub(crate) async fn run(shared: &Arc<Shared>, member: &Member, dialer: &Arc<Dialer>, me: Life) {
@@ -128,23 +140,28 @@ fn routes(shared: &Shared, member: &Member, me: Life) -> BTreeMap<Route, Vec<Fol
                 topic_id: topic.topic_id,
                 partition: Arc::clone(partition),
                 leader_epoch: partition.leader_epoch(),
+                flushes: topic.config.log.visibility == Visibility::Flushed,
             });
         }
     }
-    let routes = routes
-        .into_iter()
-        .filter_map(|((leader, throttled), followed)| {
-            let address = member.address_of(&view, leader)?;
-            Some((
+    let mut lanes = BTreeMap::new();
+    for ((leader, throttled), followed) in routes {
+        let Some(address) = member.address_of(&view, leader) else {
+            continue;
+        };
+        for (number, some) in followed.chunks(LANE_PARTITIONS).enumerate() {
+            lanes.insert(
                 Route {
                     leader,
-                    address,
+                    address: address.clone(),
                     throttled,
+                    number,
                 },
-                followed,
-            ))
-        });
-    routes.collect()
+                some.to_vec(),
+            );
+        }
+    }
+    lanes
 }
 
 /// The task of one route.
@@ -154,7 +171,7 @@ struct Lane {
     me: Life,
     /// The partitions with a recent error: the end and the length of their pause.
     paused: HashMap<Key, (Instant, Duration)>,
-    /// The partition that comes first in the next request, so that all get their share of a full response.
+    /// The place after the last partition with records. The next request begins there, so that none starves.
     turn: usize,
 }
 
@@ -167,6 +184,7 @@ impl Lane {
                 self.paused.clear();
             }
             let followed = Arc::clone(&changes.borrow_and_update());
+            self.flush(&followed).await;
             let (request, asked) = self.request(&followed);
             let mut waiting = changes.clone();
             let outdated = async {
@@ -219,6 +237,31 @@ impl Lane {
         Ok((peer, response))
     }
 
+    /// Flushes the logs whose next fetch must confirm only flushed records, and pauses those that fail.
+    async fn flush(&mut self, followed: &[Followed]) {
+        for one in followed.iter().filter(|one| one.flushes) {
+            let (end, now) = (one.partition.position().end, self.shared.clock.monotonic());
+            if let Err(error) = one.partition.flush_to(&self.shared.pool, end, now).await {
+                self.pause(one, &error.message());
+            }
+        }
+    }
+
+    fn pause(&mut self, followed: &Followed, cause: &str) {
+        let (least, most) = BACKOFF;
+        let pause = self
+            .paused
+            .get(&followed.key())
+            .map_or(least, |(_, last)| most.min(*last * 2));
+        self.paused
+            .insert(followed.key(), (Instant::now() + pause, pause));
+        // A leader often learns of its role a moment after its followers.
+        if pause == most {
+            let (partition, leader) = (followed.partition.id(), self.route.leader);
+            warn_seldom!(%partition, leader, error = cause, "cannot replicate, retrying");
+        }
+    }
+
     /// Returns the time until a paused partition is due, at most [`MAX_WAIT`].
     fn max_wait(&self) -> Duration {
         let now = Instant::now();
@@ -227,23 +270,25 @@ impl Lane {
         left.fold(MAX_WAIT, Duration::min)
     }
 
-    fn request(
-        &mut self,
-        followed: &[Followed],
-    ) -> (FetchRequest, HashMap<Key, (Followed, Copied)>) {
+    fn request(&self, followed: &[Followed]) -> (FetchRequest, Asked) {
         let (max_wait, now) = (self.max_wait(), Instant::now());
         // A follower that serves consumers needs each new high watermark at once.
         let cluster = self.shared.config.cluster.as_ref();
         let serves = cluster.is_some_and(|cluster| cluster.rack.is_some());
-        self.turn = (self.turn + 1) % followed.len().max(1);
-        let rotated = followed.iter().cycle().skip(self.turn).take(followed.len());
-        let is_due = |one: &&Followed| {
+
+        let rotated = followed
+            .iter()
+            .enumerate()
+            .cycle()
+            .skip(self.turn)
+            .take(followed.len());
+        let is_due = |(_, one): &(usize, &Followed)| {
             self.paused
                 .get(&one.key())
                 .is_none_or(|(end, _)| *end <= now)
         };
         let (mut topics, mut asked) = (Vec::<FetchTopic>::new(), HashMap::new());
-        for one in rotated.filter(is_due) {
+        for (place, one) in rotated.filter(is_due) {
             let (position, offsets) = (one.partition.position(), one.partition.reader().offsets());
             let wanted = FetchPartition {
                 partition: one.partition.id().partition,
@@ -274,6 +319,7 @@ impl Lane {
             asked.insert(
                 one.key(),
                 (
+                    place,
                     one.clone(),
                     Copied {
                         leader_epoch,
@@ -303,7 +349,7 @@ impl Lane {
     }
 
     /// Applies a response, pauses the partitions that failed, and keeps to the throttle.
-    async fn take(&mut self, response: FetchResponse, asked: &HashMap<Key, (Followed, Copied)>) {
+    async fn take(&mut self, response: FetchResponse, asked: &Asked) {
         if response.responses.is_empty() {
             let (leader, code) = (self.route.leader, ErrorCode::from_i16(response.error_code));
             warn_seldom!(leader, %code, "a leader refused a fetch, retrying");
@@ -313,25 +359,16 @@ impl Lane {
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                let Some((followed, from)) = asked.get(&key) else {
+                let Some((place, followed, from)) = asked.get(&key) else {
                     continue;
                 };
-                bytes += data.records.as_ref().map_or(0, |records| records.len());
-                let Err(setback) = apply(&self.shared, &followed.partition, *from, data).await
-                else {
-                    self.paused.remove(&key);
-                    continue;
-                };
-                let (least, most) = BACKOFF;
-                let pause = self
-                    .paused
-                    .get(&key)
-                    .map_or(least, |(_, last)| most.min(*last * 2));
-                self.paused.insert(key, (Instant::now() + pause, pause));
-                // A leader often learns of its role a moment after its followers.
-                if pause == most {
-                    let (partition, leader) = (followed.partition.id(), self.route.leader);
-                    warn_seldom!(%partition, leader, error = setback, "cannot replicate, retrying");
+                let size = data.records.as_ref().map_or(0, |records| records.len());
+                if size > 0 {
+                    (bytes, self.turn) = (bytes + size, place + 1);
+                }
+                match apply(&self.shared, &followed.partition, *from, data).await {
+                    Ok(()) => drop(self.paused.remove(&key)),
+                    Err(cause) => self.pause(followed, &cause),
                 }
             }
         }
@@ -386,7 +423,7 @@ async fn apply(
 async fn append(
     shared: &Shared,
     partition: &Arc<Partition>,
-    from: Copied,
+    mut from: Copied,
     records: Bytes,
     high_watermark: i64,
 ) -> Result<(), String> {
@@ -406,6 +443,14 @@ async fn append(
         return Err(format!(
             "a batch has the leader epoch {epoch}, outside {epochs:?}"
         ));
+    }
+    // The leader's log may start in the middle of a batch.
+    let first = batches.first().map(|batch| batch.header().base_offset);
+    if let Some(first) =
+        first.filter(|first| from.position.last_epoch.is_none() && *first < from.position.end)
+    {
+        on_disk(shared, partition, move |log| log.start_again(from, first)).await?;
+        from.position.end = first;
     }
     partition.settled().await;
     let copied = partition.copy(from, &batches, high_watermark, now);

@@ -1,9 +1,9 @@
-//! The leader's duty to keep the in-sync sets current (R4, R5).
+//! The leader's periodic duties: the high watermark (R3) and the in-sync set (R4, R5).
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use broker_replication::{Life, State};
 use futures::future::join_all;
+use tokio::time::sleep;
 use tracing::{debug, info};
 
 use crate::{
@@ -17,29 +17,40 @@ use crate::{
 /// The time between two looks at the followers.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// Stores the changes that the leaders propose, until the future is dropped. A proposal is repeated until its
-/// partition has read a newer state.
-pub(crate) async fn run(shared: &Arc<Shared>, member: &Member) {
+/// Runs both duties until the future is dropped. A write that waits for ZooKeeper does not delay the other.
+pub(crate) async fn run(shared: &Shared, member: &Member) {
+    tokio::join!(commit(shared), store_proposals(shared, member));
+}
+
+/// Moves the high watermarks that a follower outside the in-sync set has stopped holding back, which no event reports.
+async fn commit(shared: &Shared) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        sleep(INTERVAL).await;
+        for topic in shared.topics.all() {
+            for partition in topic.online() {
+                partition.commit().await;
+            }
+        }
+    }
+}
+
+/// Stores the changes that the leaders propose. A proposal is repeated until its partition has read a newer state.
+async fn store_proposals(shared: &Shared, member: &Member) {
+    loop {
+        sleep(INTERVAL).await;
         let mut proposals = Vec::new();
         for topic in shared.topics.all() {
             for partition in topic.online() {
-                // A follower outside the in-sync set stops holding the high watermark back without any event.
-                if partition.can_commit() {
-                    partition.settled().await;
-                    partition.commit();
-                }
-                let index = partition.id().partition;
-                if let (Some((state, version)), Some(old)) =
-                    (partition.proposal(), topic.stored(index))
-                {
-                    let new = Stored {
-                        state,
-                        version,
-                        ..Stored::clone(old)
-                    };
-                    proposals.push((partition.id().clone(), new));
+                let old = topic.stored(partition.id().partition);
+                if let (Some((state, version)), Some(old)) = (partition.proposal(), old) {
+                    proposals.push((
+                        partition.id().clone(),
+                        Stored {
+                            state,
+                            version,
+                            ..Stored::clone(old)
+                        },
+                    ));
                 }
             }
         }
@@ -49,17 +60,12 @@ pub(crate) async fn run(shared: &Arc<Shared>, member: &Member) {
         for some in proposals.chunks(PIPELINE) {
             let writes = some.iter().map(|(id, new)| session.store(id, new, None));
             for ((partition, new), stored) in some.iter().zip(join_all(writes).await) {
+                let in_sync: Vec<_> = new.state.isr.iter().map(|life| life.broker).collect();
                 match stored {
-                    Ok(()) => {
-                        info!(%partition, in_sync = ?brokers(&new.state), "in-sync replicas changed")
-                    }
+                    Ok(()) => info!(%partition, ?in_sync, "in-sync replicas changed"),
                     Err(error) => debug!(%partition, %error, "in-sync replicas not stored"),
                 }
             }
         }
     }
-}
-
-fn brokers(state: &State) -> Vec<i32> {
-    state.isr.iter().map(|life: &Life| life.broker).collect()
 }

@@ -41,6 +41,8 @@ pub(super) struct Leaderless {
     pub(super) id: TopicPartition,
     pub(super) stored: Arc<Stored>,
     pub(super) min_isr: usize,
+    /// True if an operator accepts the loss of records.
+    pub(super) is_unclean: bool,
 }
 
 /// The answers by partition and replica: the end of the log, or `None` if the replica has no usable log.
@@ -83,6 +85,7 @@ fn due(view: &View) -> Vec<Leaderless> {
                     id,
                     stored: Arc::clone(stored),
                     min_isr,
+                    is_unclean,
                 });
             }
         }
@@ -103,30 +106,57 @@ pub(super) async fn elect(
         .keys()
         .map(|broker| ask(member, dialer, view, *broker, partitions));
     let answers: Answers = join_all(asked).await.into_iter().flatten().collect();
-    let answers = &answers;
-    let elections = partitions.iter().map(|Leaderless { id, stored, min_isr }| async move {
-        let mut logs = Vec::new();
-        for &broker in &stored.state.replicas {
-            if let Some(live) = view.brokers.get(&broker) {
-                let life = Life { broker, epoch: live.registration.epoch };
-                logs.extend(answers.get(&(id.clone(), broker))?.map(|position| (life, position)));
-            }
-        }
+    let elections = partitions.iter().filter_map(|partition| {
+        let logs = partition.logs(view, &answers)?;
         let leader = longest_log(&logs)?;
-        let new = Stored {
-            state: next(&stored.state, Event::Elect(leader), *min_isr),
-            controller_epoch: term.epoch(),
-            ..Stored::clone(stored)
-        };
-        note(session.store(id, &new, Some(term)).await).then(|| {
-            let ends: Vec<_> = logs.iter().map(|(life, position)| (life.broker, position.end)).collect();
-            warn!(
-                partition = %id, leader = leader.broker, ?ends,
-                "no replica is known to have every record, so the longest log leads; acknowledged records may be lost"
-            );
+        Some(async move {
+            let Leaderless {
+                id,
+                stored,
+                min_isr,
+                ..
+            } = partition;
+            let new = Stored {
+                state: next(&stored.state, Event::Elect(leader), *min_isr),
+                controller_epoch: term.epoch(),
+                ..Stored::clone(stored)
+            };
+            note(session.store(id, &new, Some(term)).await).then(|| report(id, leader, &logs))
         })
     });
     join_all(elections).await.into_iter().flatten().count()
+}
+
+fn report(partition: &TopicPartition, leader: Life, logs: &[(Life, Position)]) {
+    let ends: Vec<_> = logs
+        .iter()
+        .map(|(life, position)| (life.broker, position.end))
+        .collect();
+    warn!(
+        %partition, leader = leader.broker, ?ends,
+        "no replica is known to have every record, so the longest log leads; acknowledged records may be lost"
+    );
+}
+
+impl Leaderless {
+    /// Returns the logs of the live replicas, or `None` while the election must wait for one.
+    fn logs(&self, view: &View, answers: &Answers) -> Option<Vec<(Life, Position)>> {
+        let (state, mut logs) = (&self.stored.state, Vec::new());
+        for &broker in &state.replicas {
+            let Some(live) = view.brokers.get(&broker) else {
+                continue;
+            };
+            let epoch = live.registration.epoch;
+            let is_eligible = state.eligible.iter().any(|life| life.broker == broker);
+            match *answers.get(&(self.id.clone(), broker))? {
+                Some(position) => logs.push((Life { broker, epoch }, position)),
+                // A last member's log that cannot be opened now may still be the longest.
+                None if is_eligible && !self.is_unclean => return None,
+                None => {}
+            }
+        }
+        Some(logs)
+    }
 }
 
 /// Asks a broker for the ends of its logs. It answers only once it has stopped writing them.

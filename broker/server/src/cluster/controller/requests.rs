@@ -152,6 +152,7 @@ pub(crate) async fn elect_unclean(
         id: id.clone(),
         stored: Arc::clone(stored),
         min_isr,
+        is_unclean: true,
     }];
     if longest_log::elect(member, &dialer, (&session, term), &view, &leaderless).await == 0 {
         return Err(unavailable(

@@ -16,6 +16,7 @@ use crate::{
     cluster::file_store::{PROPERTIES, seal, unseal},
     durable::replace_file,
     error::Error,
+    replica::damage::sound_ends,
 };
 
 const FILE_NAME: &str = "cluster.json";
@@ -61,11 +62,11 @@ impl Record {
     }
 
     /// Returns the reason to assume that data was lost between the start that wrote `self` and this one.
-    fn loss(&self, now: &Self, opened: &Opened, has_holes: bool) -> Option<&'static str> {
+    fn loss(&self, now: &Self, opened: &Opened) -> Option<&'static str> {
         let reports = || opened.partitions.iter().map(|(_, report)| report);
         if opened.partitions.len() < self.logs || !opened.failed.is_empty() {
             Some("a log is missing or cannot be opened")
-        } else if has_holes || reports().any(|report| !report.damaged.is_empty()) {
+        } else if !sound_ends(opened).is_empty() {
             Some("a log is damaged")
         } else if opened.clean {
             None
@@ -130,16 +131,11 @@ impl MemberFile {
 
     /// Judges the logs at a start. One write stores the judgement and the new boot, so a crash cannot separate them.
     pub(crate) fn begin(&self, opened: &Opened) -> Result<(), Error> {
-        let has_holes = opened.partitions.iter().any(|(_, report)| {
-            let mut report = report.clone();
-            report.excuse_gaps();
-            !report.holes.is_empty()
-        });
         self.change(&opened.dir, |record| {
             let last = record.clone();
             record.stamp(opened.dir.path());
             record.logs = opened.partitions.len();
-            if let Some(reason) = last.loss(record, opened, has_holes)
+            if let Some(reason) = last.loss(record, opened)
                 && record.intact_since.take().is_some()
             {
                 warn!(

@@ -1,7 +1,7 @@
 //! The topics of a broker in a cluster: brings the index, the logs and the roles in line with a view.
 //!
-//! A log is deleted only on evidence: its topic id is marked as deleted, or a newer state with a leader lists other
-//! replicas. Absence from the view is no evidence, because ZooKeeper may have lost data.
+//! A log is deleted only on evidence: its topic id is marked as deleted, or this process has seen a state that listed
+//! it followed by one that does not. Absence from the view is no evidence, because ZooKeeper may have lost data.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -25,7 +25,7 @@ use crate::{
     },
     config::Config,
     error::Error,
-    replica::partition::Partition,
+    replica::{damage::sound_ends, partition::Partition},
     seldom::warn_seldom,
 };
 
@@ -38,6 +38,12 @@ pub(super) struct Loose {
     pub(super) logs: HashMap<TopicPartition, PartitionLog>,
     /// The directories that could not be opened.
     unusable: HashSet<TopicPartition>,
+    /// The first damaged offset of the logs that have one.
+    sound_ends: HashMap<TopicPartition, i64>,
+    /// The logs that a reassignment has taken from this broker while it ran.
+    removed: HashSet<TopicPartition>,
+    /// The logs that were reported as no longer belonging here.
+    reported: HashSet<TopicPartition>,
 }
 
 /// The outcome of a pass.
@@ -69,11 +75,13 @@ impl Topics {
         flush_seconds: Histogram,
     ) -> Result<Self, Error> {
         let cluster_id = read_cluster_id(&config.data_dir, config.node_id)?;
+        let sound_ends = sound_ends(&opened);
         let topics = Self::new(config, opened.dir, None, flush_seconds);
         cluster_id
             .into_iter()
             .for_each(|id| topics.adopt_cluster_id(id));
         let mut loose = topics.loose();
+        loose.sound_ends = sound_ends;
         loose.logs.extend(
             opened
                 .partitions
@@ -186,7 +194,10 @@ impl Pass<'_> {
         for (index, (slot, stored)) in partitions.iter_mut().zip(&view.states).enumerate() {
             let Some(stored) = stored else { continue };
             if !stored.state.replicas.contains(&self.me.broker) {
-                slot.take().inspect(|partition| self.release(partition));
+                if let Some(partition) = slot.take() {
+                    self.release(&partition);
+                    self.loose.removed.insert(partition.id().clone());
+                }
                 continue;
             }
             let known = old_view.and_then(|old| old.states.get(index)?.as_ref());
@@ -230,9 +241,11 @@ impl Pass<'_> {
             .get(id)
             .filter(|log| log.topic_id() == Some(TopicId(topic_id)))?;
         let log = self.loose.logs.remove(id)?;
+        self.loose.removed.remove(id);
         let replication = Arc::clone(&self.member.replication);
         Some(Arc::new(Partition::replicated(
             log,
+            self.loose.sound_ends.remove(id),
             replication,
             self.topics.flush_seconds.clone(),
         )))
@@ -246,18 +259,32 @@ impl Pass<'_> {
         unknown: &mut HashSet<Uuid>,
     ) -> Result<(), ChangeError> {
         let mut doomed = Vec::new();
-        for (id, log) in &self.loose.logs {
+        let Loose {
+            logs,
+            removed,
+            reported,
+            sound_ends,
+            ..
+        } = &mut *self.loose;
+        for (id, log) in &*logs {
             let TopicId(topic_id) = log.topic_id().unwrap_or(TopicId(Uuid::nil()));
             let is_doomed = match view
                 .topic(id.topic.as_str())
                 .filter(|topic| topic.topic_id == topic_id)
             {
-                Some(topic) => topic.stored(id.partition).is_some_and(|stored| {
-                    let state = &stored.state;
-                    !state.replicas.contains(&self.me.broker)
-                        && state.leader.is_some()
-                        && Some(state.leader_epoch) > log.leader_epoch()
-                }),
+                Some(_) if removed.contains(id) => true,
+                Some(topic) => {
+                    let stored = topic.stored(id.partition);
+                    if stored.is_some_and(|stored| !stored.state.replicas.contains(&self.me.broker))
+                        && reported.insert(id.clone())
+                    {
+                        warn!(
+                            partition = %id, path = %log.dir().display(),
+                            "the partition moved away while this broker was down; delete the directory to free its space"
+                        );
+                    }
+                    false
+                }
                 None if deleted.contains(&topic_id) => true,
                 None => {
                     unknown.insert(topic_id);
@@ -271,14 +298,13 @@ impl Pass<'_> {
         }
         let dir = &self.topics.dir;
         self.member.file.change(dir, |record| {
-            record.logs = record.logs.saturating_sub(doomed.len())
+            record.logs = record.logs.saturating_sub(doomed.len());
         })?;
-        dir.delete_partitions(
-            doomed
-                .iter()
-                .filter_map(|id| self.loose.logs.remove(id))
-                .collect(),
-        )?;
+        for id in &doomed {
+            removed.remove(id);
+            sound_ends.remove(id);
+        }
+        dir.delete_partitions(doomed.iter().filter_map(|id| logs.remove(id)).collect())?;
         info!(replicas = doomed.len(), "replicas deleted");
         Ok(())
     }

@@ -60,9 +60,11 @@ impl Session {
         self.zk.state().is_terminated()
     }
 
-    /// Makes one round trip, which shows that the session was alive when it began.
+    /// Makes a request that needs the quorum, which shows that the session was alive when it began. A server that is
+    /// cut off from the others would still answer a read.
     pub(crate) async fn ping(&self) -> Result<(), api::Error> {
-        self.zk.check_stat(nodes::CLUSTER_ID).await.map(drop)
+        self.multi(|multi| multi.add_check_version(nodes::CLUSTER_ID, -1))
+            .await
     }
 
     fn persistent(&self) -> CreateOptions<'static> {

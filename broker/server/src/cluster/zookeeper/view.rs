@@ -220,7 +220,7 @@ impl Watches {
         }
         session.read_topics(&mut view, &mut changed).await?;
         session.read_states(&mut view, changed.states).await?;
-        // The registrations come last, so that they know every life in the states.
+        // The registrations come last, because older ones make the controller remove members without need.
         if changed.everything || changed.brokers {
             session.read_brokers(&mut view).await?;
         }

@@ -73,9 +73,24 @@ impl Coordinator {
             self.topic.hold(partition.id().partition, leader_epoch);
             cells.iter().for_each(|cell| self.arm(cell));
             if !cells.is_empty() {
+                self.unswept.store(true, Ordering::Release);
                 info!(partition = %partition.id(), groups = cells.len(), "groups taken over");
             }
         }
-        pause
+        pause.into_iter().chain(self.sweep()).min()
+    }
+
+    /// Removes the offsets of topics that were deleted while their groups were moving or could not be written, so that
+    /// a topic of the same name does not inherit them. Returns the time after which to try again.
+    fn sweep(&self) -> Option<Duration> {
+        if !self.unswept.swap(false, Ordering::AcqRel) {
+            return None;
+        }
+        let unknown = self.unknown_topics();
+        unknown.iter().for_each(|topic| self.forget_loaded(topic));
+        (!unknown.is_empty() && !self.unknown_topics().is_empty()).then(|| {
+            self.unswept.store(true, Ordering::Release);
+            RETRY_FAILED
+        })
     }
 }

@@ -1,6 +1,8 @@
 //! A follower's operations: appends at the leader's offsets, and truncation where the logs diverge (R8).
 
-use broker_log::{PartitionLog, PartitionReader, Visibility};
+use std::sync::atomic::Ordering;
+
+use broker_log::{PartitionLog, PartitionReader};
 use broker_protocol::record::RecordBatch;
 use broker_replication::{EpochEnd, Log, Position, cut};
 use tracing::info;
@@ -45,9 +47,27 @@ pub(crate) struct Copied {
 }
 
 impl Partition {
-    /// Returns the end of this replica's log.
+    /// Returns the end of this replica's log, or of its undamaged part.
     pub(crate) fn position(&self) -> Position {
-        Epochs(&self.reader).position()
+        let sound_end = self.role().sound_end;
+        sound_end.map_or_else(
+            || Epochs(&self.reader).position(),
+            |end| Position {
+                last_epoch: self.reader.leader_epoch_at(end - 1),
+                end,
+            },
+        )
+    }
+
+    /// Removes the records from `offset` on. Blocks on the disk.
+    pub(super) fn truncate(&self, log: &mut PartitionLog, offset: i64) -> broker_log::Result<()> {
+        if offset <= log.log_start_offset() {
+            log.truncate_fully_and_start_at(offset)?;
+        } else {
+            log.truncate_to(offset)?;
+        }
+        self.flushed.store(log.recovery_point(), Ordering::Release);
+        Ok(())
     }
 
     fn as_follower<T>(
@@ -62,7 +82,7 @@ impl Partition {
         holds.then(|| change(log)).transpose()
     }
 
-    /// Appends the leader's batches and adopts its high watermark. Returns true if the topic's settings require a
+    /// Appends the leader's batches and adopts its high watermark. Returns true if `flush.messages` requires a
     /// flush before the next fetch confirms the records. Blocks on the page cache only.
     ///
     /// # Errors
@@ -75,18 +95,16 @@ impl Partition {
         now: Now,
     ) -> Result<bool, Unavailable> {
         let append = |log: &mut PartitionLog| {
-            let first = batches.first().map(|batch| batch.header().base_offset);
-            let is_empty = from.position.last_epoch.is_none();
-            // The leader's log may start in the middle of a batch.
-            if let Some(first) = first.filter(|first| is_empty && *first < from.position.end) {
-                log.truncate_fully_and_start_at(first)?;
+            let epoch_of = |batch: &RecordBatch| batch.header().partition_leader_epoch;
+            for run in batches.chunk_by(|one, next| epoch_of(one) == epoch_of(next)) {
+                run.first()
+                    .inspect(|first| log.begin_leader_epoch(epoch_of(first)));
+                log.append_replicated(run, now.wall_ms)?;
             }
-            log.append_replicated(batches, now.wall_ms)?;
             let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
             self.note_bytes(bytes as u64, false, now.monotonic);
             log.set_high_watermark(high_watermark.max(log.high_watermark()));
-            let hides = log.config().visibility == Visibility::Flushed;
-            Ok(log.owes_flush() || (hides && log.unflushed_records() > 0))
+            Ok(log.owes_flush())
         };
         let owes_flush = self.with_log(|log| self.as_follower(log, from, append))?;
         self.wake();
@@ -99,11 +117,7 @@ impl Partition {
     /// The log fails.
     pub(crate) fn cut_back(&self, from: Copied, leader: EpochEnd) -> Result<(), Unavailable> {
         self.repair(from, |log| {
-            let offset = cut(&Epochs(&self.reader), leader);
-            if offset < log.log_start_offset() {
-                return log.truncate_fully_and_start_at(offset);
-            }
-            log.truncate_to(offset)
+            self.truncate(log, cut(&Epochs(&self.reader), leader))
         })
     }
 
@@ -114,8 +128,9 @@ impl Partition {
     pub(crate) fn start_again(&self, from: Copied, leader_start: i64) -> Result<(), Unavailable> {
         self.repair(from, |log| {
             info!(partition = %self.id, offset = leader_start, "starting again at the leader's log start");
-            log.truncate_fully_and_start_at(leader_start)
-        })
+            log.truncate_fully_and_start_at(leader_start)?;
+self.flushed.store(log.recovery_point(), Ordering::Release);
+Ok(()) })
     }
 
     /// Deletes the committed records that the leader has deleted. Blocks on the disk.
@@ -134,12 +149,6 @@ impl Partition {
         from: Copied,
         change: impl FnOnce(&mut PartitionLog) -> broker_log::Result<()>,
     ) -> Result<(), Unavailable> {
-        self.with_log_for_long(|log| {
-            let changed = self.as_follower(log, from, change);
-            let recovery_point = log.recovery_point();
-            self.flushed
-                .store(recovery_point, std::sync::atomic::Ordering::Release);
-            changed.map(drop)
-        })
+        self.with_log_for_long(|log| self.as_follower(log, from, change).map(drop))
     }
 }

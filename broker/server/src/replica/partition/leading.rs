@@ -12,7 +12,7 @@ use broker_replication::{
 };
 use prometheus::Histogram;
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::{Interest, Partition, Role, Unavailable, Watch, Writer, following::Epochs};
 use crate::{clock::Clock, seldom::warn_seldom};
@@ -56,6 +56,7 @@ impl Partition {
     /// Takes over an open log in a cluster. Nobody writes it and nothing counts as committed until it has a role.
     pub(crate) fn replicated(
         mut log: PartitionLog,
+        sound_end: Option<i64>,
         replication: Arc<Replication>,
         flush_seconds: Histogram,
     ) -> Self {
@@ -63,7 +64,11 @@ impl Partition {
         let leader_epoch = log.leader_epoch().unwrap_or(0);
         let mut partition = Self::new(log, leader_epoch, flush_seconds);
         partition.replication = Some(replication);
-        partition.role().writer = Writer::Nobody;
+        *partition.role() = Role {
+            writer: Writer::Nobody,
+            leadership: None,
+            sound_end,
+        };
         partition
     }
 
@@ -84,18 +89,23 @@ impl Partition {
         self.with_log(|log| {
             let known = self.leader_epoch();
             if state.leader_epoch < known {
-                warn_seldom!(
-                    partition = %self.id, stored = state.leader_epoch, known,
-                    "ignoring a state with an old leader epoch; ZooKeeper's data may be older than this log"
-                );
+                self.warn_of_old(state);
                 return Ok(());
             }
-            let mut role = self.role();
-            role.writer = match state.leader {
+            let writer = match state.leader {
                 _ if state.is_led_by(me) => Writer::Producers,
                 Some(leader) if leader != me.broker => Writer::Leader(leader),
                 Some(_) | None => Writer::Nobody,
             };
+            let mut role = self.role();
+            // A leader keeps all that it has; a follower copies the damaged part again.
+            if let Some(end) = role.sound_end.take_if(|_| writer != Writer::Nobody)
+                && writer != Writer::Producers
+            {
+                info!(partition = %self.id, offset = end, "copying a damaged log again");
+                self.truncate(log, end)?;
+            }
+            role.writer = writer;
             match &mut role.leadership {
                 leadership if !state.is_led_by(me) => *leadership = None,
                 Some(leadership) if state.leader_epoch == known => {
@@ -108,13 +118,21 @@ impl Partition {
                     *leadership = Some(Box::new(begun));
                 }
             }
-            self.leader_epoch.store(state.leader_epoch, Ordering::Release);
+            self.leader_epoch
+                .store(state.leader_epoch, Ordering::Release);
             drop(role);
             self.advance(log);
             Ok(())
         })?;
         self.wake_all();
         Ok(())
+    }
+
+    fn warn_of_old(&self, state: &State) {
+        warn_seldom!(
+            partition = %self.id, stored = state.leader_epoch, known = self.leader_epoch(),
+            "ignoring a state with an old leader epoch; ZooKeeper's data may be older than this log"
+        );
     }
 
     /// Moves the high watermark as far as the replicas allow, under the log's lock. Returns true if it moved.
@@ -134,7 +152,7 @@ impl Partition {
     }
 
     /// Returns true if [`Self::commit`] may move the high watermark. Does not lock the log.
-    pub(crate) fn can_commit(&self) -> bool {
+    fn can_commit(&self) -> bool {
         self.replication.as_ref().is_some_and(|replication| {
             let offsets = self.reader.offsets();
             offsets.high_watermark < offsets.log_end
@@ -143,8 +161,12 @@ impl Partition {
         })
     }
 
-    /// Moves the high watermark and wakes the requests that wait for it.
-    pub(crate) fn commit(&self) {
+    /// Moves the high watermark if the followers allow it, and wakes the requests that wait for it. Cancel safe.
+    pub(crate) async fn commit(&self) {
+        if !self.can_commit() {
+            return;
+        }
+        self.settled().await;
         match self.with_log(|log| Ok(self.advance(log))) {
             Ok(true) => self.wake(),
             Ok(false) | Err(Unavailable::Closed) => {}

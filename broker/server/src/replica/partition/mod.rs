@@ -128,6 +128,8 @@ pub(crate) enum Writer {
 struct Role {
     writer: Writer,
     leadership: Option<Box<Leadership>>,
+    /// The offset from which the log is damaged, until this replica follows or leads.
+    sound_end: Option<i64>,
 }
 
 /// A partition with a log on this broker.
@@ -202,6 +204,7 @@ impl Partition {
             role: Mutex::new(Role {
                 writer: Writer::Producers,
                 leadership: None,
+                sound_end: None,
             }),
             replication: None,
             reader: log.reader(),
@@ -267,6 +270,18 @@ impl Partition {
         }
     }
 
+    /// Checks the epoch of a reader's position. In a cluster, a newer one means that this broker is behind, not that the
+    /// reader's records are gone.
+    ///
+    /// # Errors
+    /// `UNKNOWN_LEADER_EPOCH`, after which the reader retries.
+    pub(crate) fn check_knows(&self, leader_epoch: i32) -> Result<(), ErrorCode> {
+        if self.is_replicated() && leader_epoch > self.leader_epoch() {
+            return Err(ErrorCode::UnknownLeaderEpoch);
+        }
+        Ok(())
+    }
+
     /// Returns the end of `leader_epoch` by Kafka's rules, or −1 and −1 for a future epoch.
     ///
     /// The log knows epochs with records only. This broker leads under an epoch that may have none yet, and that
@@ -280,6 +295,11 @@ impl Partition {
                 end_offset: -1,
             },
             _ if leader_epoch == current => EpochEnd {
+                leader_epoch,
+                end_offset,
+            },
+            // A replica that began on an emptied log has no epochs, although it agrees with all earlier leaders.
+            None if self.is_replicated() && leader_epoch >= 0 => EpochEnd {
                 leader_epoch,
                 end_offset,
             },

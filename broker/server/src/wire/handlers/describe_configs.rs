@@ -299,7 +299,15 @@ fn rows(
             Kind::Long,
             millis(config.idle_timeout).to_string(),
         ),
-        ("default.replication.factor", Kind::Int, "1".to_owned()),
+        (
+            "default.replication.factor",
+            Kind::Int,
+            config
+                .cluster
+                .as_ref()
+                .map_or(1, |cluster| cluster.replication_factor)
+                .to_string(),
+        ),
         ("fetch.max.bytes", Kind::Int, size(config.fetch_max_bytes)),
         (
             "listeners",

@@ -3,8 +3,8 @@
 //!
 //! The id of a topic that was since recreated gives `INCONSISTENT_TOPIC_ID` in a session that knew it; any
 //! other unknown id gives `UNKNOWN_TOPIC_ID`. Deviations from Apache Kafka: a follower is served like a
-//! consumer unless it uses version 15 or later in a cluster (`fetch_roles`); batches are never truncated; a request without partitions opens no session; sessions hold a
-//! bounded number of partitions (see `fetch_sessions`).
+//! consumer unless it uses version 15 or later in a cluster (`fetch_roles`); batches are never truncated; a request
+//! without partitions opens no session; sessions hold a bounded number of partitions (see `fetch_sessions`).
 //!
 //! A `read_committed` client gets only records below the last stable offset, with a list of the aborted
 //! transactions to filter out.

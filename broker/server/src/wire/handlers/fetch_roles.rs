@@ -71,6 +71,7 @@ impl Fetcher {
         partition: &Partition,
         request: &FetchPartition,
     ) -> Result<Answer, ErrorCode> {
+        partition.check_knows(request.last_fetched_epoch)?;
         let as_leader = Answer::AsLeader(partition.leader_epoch());
         let follower = match self {
             Self::Follower(life) => *life,
@@ -88,10 +89,7 @@ impl Fetcher {
         };
         let verdict =
             partition.follower_fetches(follower, request.current_leader_epoch, position)?;
-        if partition.can_commit() {
-            partition.settled().await;
-            partition.commit();
-        }
+        partition.commit().await;
         Ok(match verdict {
             Verdict::Continue => Answer::AsLeader(request.current_leader_epoch),
             Verdict::Diverges(common) => Answer::Diverges(common),

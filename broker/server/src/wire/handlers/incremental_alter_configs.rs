@@ -15,7 +15,7 @@ use broker_protocol::{
 use super::{
     Context,
     alter_configs::{Refusal, Setting, Target, change, check_names, doubled, outcome},
-    describe_configs::TOPIC,
+    describe_configs::{BROKER, TOPIC},
 };
 use crate::{
     cluster::topic_config::{self, Kind, MIRROR, Overrides},
@@ -28,6 +28,13 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
+
+/// The settings by which Apache Kafka throttles a broker.
+const THROTTLES: [&str; 3] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -54,6 +61,7 @@ pub(super) async fn handle(
             {
                 change_mirror(context, &target, &resource.configs).await
             }
+            Ok(()) if target.kind == BROKER && clears_throttles(&resource.configs) => Ok(()),
             Ok(()) => {
                 let changes = resource.configs;
                 let edit = move |config: &Config, old: &Overrides| apply_all(config, old, &changes);
@@ -73,6 +81,15 @@ pub(super) async fn handle(
         responses,
         ..IncrementalAlterConfigsResponse::default()
     }
+}
+
+/// Returns true if the changes only delete a broker's throttles, which are never set. Kafka's tool does that after every
+/// reassignment.
+fn clears_throttles(changes: &[AlterableConfig]) -> bool {
+    let clears = |change: &AlterableConfig| {
+        change.config_operation == DELETE && THROTTLES.contains(&&*change.name)
+    };
+    !changes.is_empty() && changes.iter().all(clears)
 }
 
 impl Setting for AlterableConfig {

@@ -64,6 +64,7 @@ fn end(
     };
     partition.check_leader_epoch(wanted.current_leader_epoch)?;
     if replica_id < 0 || !partition.is_replicated() {
+        partition.check_knows(wanted.leader_epoch)?;
         return Ok(partition.end_of_leader_epoch(wanted.leader_epoch));
     }
     if partition.writer() != Writer::Nobody {

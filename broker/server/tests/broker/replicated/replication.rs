@@ -172,6 +172,62 @@ async fn a_broker_that_misses_a_log_does_not_lead() {
 }
 
 #[tokio::test]
+async fn a_replica_that_misses_a_segment_copies_it_again() {
+    let mut cluster = Cluster::empty(settings(LONG));
+    cluster.start(&[1, 2]).await;
+    cluster
+        .create(ORDERS, &[1, 2], &[("segment.bytes", "1048576")])
+        .await;
+    cluster.settles(1, &[1, 2]).await;
+    for letter in ["a", "b", "c"] {
+        cluster.commit(1, batch(&[&letter.repeat(600_000)])).await;
+    }
+    cluster.stop(1).await;
+    fs::remove_file(
+        cluster
+            .folder(1)
+            .path()
+            .join("data/orders-0/00000000000000000001.log"),
+    )
+    .unwrap();
+    cluster.start(&[1]).await;
+    cluster.settles(1, &[1, 2]).await;
+    assert_eq!(cluster.values(1).await.len(), 3);
+}
+
+#[tokio::test]
+async fn a_reader_with_a_newer_epoch_is_told_to_retry_and_an_emptied_log_has_lost_nothing() {
+    let mut cluster = Cluster::empty(settings(LONG));
+    cluster.start(&[1, 2]).await;
+    cluster.create(ORDERS, &[1], &[]).await;
+    cluster.settles(1, &[1]).await;
+    cluster.commit(1, batch(&["a", "b"])).await;
+    assert_eq!(
+        cluster.wire(1).await.delete_records(ORDERS, 2).await,
+        (2, "NONE")
+    );
+    let after = |last_fetched_epoch| {
+        let mut request = fetch_request(ORDERS, 0, 2);
+        request.topics[0].partitions[0].last_fetched_epoch = last_fetched_epoch;
+        request
+    };
+    let ahead = only_partition(cluster.wire(1).await.call(&after(1), 12).await);
+    assert_eq!(name(ahead.error_code), "UNKNOWN_LEADER_EPOCH");
+    cluster
+        .client()
+        .await
+        .reassign(&orders(), &[(0, Some(vec![2]))])
+        .await
+        .unwrap();
+    cluster.settles(2, &[2]).await;
+    let moved = only_partition(cluster.wire(2).await.call(&after(0), 12).await);
+    assert_eq!(
+        (name(moved.error_code), moved.diverging_epoch.epoch),
+        ("NONE", -1)
+    );
+}
+
+#[tokio::test]
 async fn after_all_last_members_lost_their_disks_the_longest_log_at_hand_leads() {
     let mut cluster = Cluster::with_orders(settings(LONG)).await;
     cluster.commit(1, batch(&["a"])).await;
@@ -206,6 +262,21 @@ async fn only_an_operator_elects_a_replica_that_may_lack_records() {
         "OFFSET_NOT_AVAILABLE",
         "the high watermark is not known"
     );
+}
+
+#[tokio::test]
+async fn a_topic_may_allow_unclean_elections() {
+    let mut cluster = Cluster::with_orders(settings(LONG)).await;
+    commit_and_stop_all(&mut cluster).await;
+    cluster.start(&[3]).await;
+    let unclean = [("unclean.leader.election.enable", Some("true"))];
+    cluster
+        .client()
+        .await
+        .alter_topic_config(&orders(), &unclean)
+        .await
+        .unwrap();
+    cluster.settles(3, &[3]).await;
 }
 
 #[tokio::test]

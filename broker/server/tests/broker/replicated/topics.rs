@@ -100,6 +100,32 @@ async fn a_partition_moves_to_other_brokers_and_leaves_no_directory_behind() {
 }
 
 #[tokio::test]
+async fn a_broker_keeps_a_log_whose_removal_it_has_not_seen() {
+    let mut cluster = Cluster::with_orders(settings(LONG)).await;
+    cluster.commit(1, batch(&["a"])).await;
+    cluster.stop(3).await;
+    cluster
+        .client()
+        .await
+        .reassign(&orders(), &[(0, Some(vec![2, 1]))])
+        .await
+        .unwrap();
+    cluster.settles(2, &[1, 2]).await;
+    cluster.start(&[3]).await;
+    assert_eq!(cluster.log(3), cluster.log(1));
+    cluster
+        .client()
+        .await
+        .delete_topic(&orders())
+        .await
+        .unwrap();
+    eventually("the log goes with its topic", async || {
+        cluster.log(3).is_none().then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_throttled_move_is_listed_and_can_be_cancelled() {
     let mut cluster = Cluster::empty(ClusterConfig {
         catch_up_rate: ByteSize::b(1),

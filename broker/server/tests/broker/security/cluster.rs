@@ -22,7 +22,7 @@ async fn followers_fetch_through_the_secured_listener_and_clients_keep_to_theirs
     let mut brokers = Vec::new();
     for node_id in [1, 2] {
         let broker = broker_with(&pki, |config| {
-            (config.node_id, config.cluster) = (node_id, Some(cluster.clone()))
+            (config.node_id, config.cluster) = (node_id, Some(cluster.clone()));
         })
         .await;
         // A broker answers once it has registered.

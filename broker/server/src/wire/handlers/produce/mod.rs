@@ -7,8 +7,8 @@
 //! `UNSUPPORTED_VERSION`, and a transactional batch `INVALID_TXN_STATE`. See also `timestamps`.
 //!
 //! If `flush.messages` is reached, or acks=all is used with flushed visibility, the response waits for a
-//! flush that all waiting requests share. The request's timeout does not end that wait. In a cluster, acks=all then waits
-//! for the in-sync replicas, up to the longest timeout among the requests that are handled together.
+//! flush that all waiting requests share. The request's timeout does not end that wait. In a cluster, acks=all then
+//! waits for the in-sync replicas, up to the longest timeout among the requests that are handled together.
 //!
 //! ```text
 //!  requests ─► validate each partition's data ─► append per partition ─► flushes ─► replicas ─► responses
