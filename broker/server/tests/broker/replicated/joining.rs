@@ -37,6 +37,8 @@ async fn a_single_broker_takes_its_id_topics_epochs_groups_and_producer_ids_alon
         ["NONE"]
     );
     let epoch = wire.list_offset(ORDERS, 0, -1).await.leader_epoch;
+    // The first id is 0, which any next one would exceed.
+    producer_id(&mut wire).await;
     let (cluster_id, given) = (single.cluster_id.clone(), producer_id(&mut wire).await);
     let in_use = join_cluster(&cluster.config(1), false).await.unwrap_err();
     assert!(
