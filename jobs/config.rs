@@ -120,7 +120,17 @@ pub fn read_broker(file: Option<&Path>, flags: BrokerFlags) -> Result<Config, Fa
             key: "registry.topic".to_owned(),
             what: problem.to_string(),
         });
-        of_broker.chain(of_mirrors).chain(of_registry).collect()
+        let in_cluster = config.broker.cluster.is_some() && !config.mirror.is_empty();
+        let of_cluster = in_cluster.then(|| Wrong {
+            key: "broker.cluster".to_owned(),
+            what: "a cluster cannot be a mirror's target; move [[mirror]] to a single broker"
+                .to_owned(),
+        });
+        of_broker
+            .chain(of_mirrors)
+            .chain(of_registry)
+            .chain(of_cluster)
+            .collect()
     })?;
     Ok(Config {
         broker: with_sizes_in_range(config.broker),
