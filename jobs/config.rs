@@ -120,21 +120,38 @@ pub fn read_broker(file: Option<&Path>, flags: BrokerFlags) -> Result<Config, Fa
             key: "registry.topic".to_owned(),
             what: problem.to_string(),
         });
-        let in_cluster = config.broker.cluster.is_some() && !config.mirror.is_empty();
-        let of_cluster = in_cluster.then(|| Wrong {
-            key: "broker.cluster".to_owned(),
-            what: "a cluster cannot be a mirror's target; move [[mirror]] to a single broker"
-                .to_owned(),
-        });
         of_broker
             .chain(of_mirrors)
             .chain(of_registry)
-            .chain(of_cluster)
+            .chain(wrong_in_cluster(config))
             .collect()
     })?;
     Ok(Config {
         broker: with_sizes_in_range(config.broker),
         ..config
+    })
+}
+
+/// Returns the tables that only a single broker can have.
+fn wrong_in_cluster(config: &Config) -> impl Iterator<Item = Wrong> {
+    let tables = [
+        (
+            !config.mirror.is_empty(),
+            "a cluster cannot be a mirror's target; move [[mirror]] to a single broker",
+        ),
+        // The registry ends the process if its topic has no leader, which may need this very broker.
+        (
+            config.registry.is_some(),
+            "a member cannot run [registry]; run `logferry registry` beside the cluster",
+        ),
+    ];
+    let in_cluster = config.broker.cluster.is_some();
+    let present = tables
+        .into_iter()
+        .filter(move |(is_present, _)| in_cluster && *is_present);
+    present.map(|(_, what)| Wrong {
+        key: "broker.cluster".to_owned(),
+        what: what.to_owned(),
     })
 }
 

@@ -1,10 +1,14 @@
 //! `logferry cluster`
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+
+use anyhow::anyhow;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, Replicas};
 use clap::{Args, Subcommand};
+use loader_pipeline::error::Exit;
 
 use super::broker::broker_failure;
 use super::topics::{existing, topic_name};
@@ -29,7 +33,8 @@ pub(super) struct ClusterCommand {
 enum What {
     /// Show the brokers, and the partitions that lack a leader or a replica.
     ///
-    /// Exits with 0 if every replica is in sync, 76 if some are not, and 69 if a partition has no leader.
+    /// Exits with 0 if every replica is in sync, 76 if some are not or there is no controller, and 69 if a partition has
+    /// no leader.
     Status {
         /// Print JSON.
         #[arg(long)]
@@ -72,8 +77,8 @@ struct Reassign {
     )]
     to: Vec<i32>,
     /// Replicas of each partition [default: as many as now].
-    #[arg(long)]
-    replication_factor: Option<usize>,
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..))]
+    replication_factor: Option<u8>,
     /// Move only this partition; the first of `--to` becomes its preferred leader [default: all].
     #[arg(long)]
     partition: Option<i32>,
@@ -92,10 +97,12 @@ impl ClusterCommand {
             What::Elect {
                 topic, partition, ..
             } => {
-                let (client, topic) = (self.brokers.connect().await?, topic_name(&topic)?);
-                partitions(&client, &topic, Some(partition)).await?;
-                client.elect_unclean(&topic, partition).await?;
-                out::line(&format!("{topic}-{partition} has a leader"))?;
+                elect(
+                    &self.brokers.connect().await?,
+                    &topic_name(&topic)?,
+                    partition,
+                )
+                .await?;
             }
             What::Join { config, rebuild } => join(config, rebuild).await?,
         }
@@ -121,35 +128,103 @@ async fn partitions(
     }
 }
 
+async fn live_brokers(client: &Client) -> Result<Vec<i32>, Failure> {
+    let brokers = client.cluster().await?.brokers;
+    Ok(brokers.iter().map(|broker| broker.node_id).collect())
+}
+
+async fn elect(client: &Client, topic: &TopicName, partition: i32) -> Result<(), Failure> {
+    let live = live_brokers(client).await?;
+    for now in partitions(client, topic, Some(partition)).await? {
+        if let Some(leader) = now.leader {
+            return Ok(out::line(&format!(
+                "broker {leader} leads {topic}-{partition} already; nothing has changed"
+            ))?);
+        }
+        if !now.brokers.iter().any(|id| live.contains(id)) {
+            let error = anyhow!("no replica of {topic}-{partition} is running");
+            return Err(Failure::new(Exit::Unavailable, error)
+                .try_this(format!("start one of the brokers {:?}", now.brokers)));
+        }
+    }
+    client.elect_unclean(topic, partition).await?;
+    Ok(out::line(&format!(
+        "the longest live log leads {topic}-{partition}; `logferry topics describe {topic}` shows its end"
+    ))?)
+}
+
 impl Reassign {
     async fn run(self, client: &Client) -> Result<(), Failure> {
         let topic = topic_name(&self.topic)?;
+        let found = partitions(client, &topic, self.partition).await?;
+        let count = counted(found.len(), "partition");
+        if self.cancel {
+            let moves: Vec<_> = found.iter().map(|now| (now.partition, None)).collect();
+            client.reassign(&topic, &moves).await?;
+            return Ok(out::line(&format!(
+                "topic {topic}: any moves of {count} are cancelled"
+            ))?);
+        }
+        // The cluster judges each partition by itself, so a mistake must be found before any has moved.
+        let live = live_brokers(client).await?;
+        let min_isr = client.topic_config(&topic, "min.insync.replicas").await?;
+        let min_isr = min_isr.and_then(|text| text.parse().ok()).unwrap_or(1);
         let mut moves = Vec::new();
-        for (turn, now) in partitions(client, &topic, self.partition)
-            .await?
-            .iter()
-            .enumerate()
-        {
-            let factor = self.replication_factor.unwrap_or(now.brokers.len());
-            if !self.cancel && !(1..=self.to.len()).contains(&factor) {
-                return Err(Failure::usage(format!(
-                    "{} cannot lie on the {} of --to; name more brokers, or set --replication-factor",
-                    counted(factor, "replica"),
-                    counted(self.to.len(), "broker")
-                )));
-            }
-            let brokers = self.to.iter().copied().cycle().skip(turn).take(factor);
-            moves.push((now.partition, (!self.cancel).then(|| brokers.collect())));
+        for (turn, now) in found.iter().enumerate() {
+            let brokers = self
+                .brokers_of(now, turn, &live, min_isr)
+                .map_err(Failure::usage)?;
+            moves.push((now.partition, Some(brokers)));
         }
         client.reassign(&topic, &moves).await?;
-        let count = counted(moves.len(), "partition");
-        Ok(out::line(&if self.cancel {
-            format!("topic {topic}: any moves of {count} are cancelled")
-        } else {
-            format!(
-                "topic {topic}: {count} assigned; `logferry cluster status` shows the replicas that are catching up"
-            )
-        })?)
+        Ok(out::line(&format!(
+            "topic {topic}: {count} assigned; `logferry cluster status` shows the replicas that are catching up"
+        ))?)
+    }
+
+    /// Returns the new replicas of the partition at place `turn`, or the mistake.
+    fn brokers_of(
+        &self,
+        now: &Replicas,
+        turn: usize,
+        live: &[i32],
+        min_isr: usize,
+    ) -> Result<Vec<i32>, String> {
+        let factor = self
+            .replication_factor
+            .map_or(now.brokers.len(), usize::from);
+        let replicas = counted(factor, "replica");
+        if self.to.iter().collect::<BTreeSet<_>>().len() < self.to.len() {
+            return Err("--to names a broker twice".to_owned());
+        }
+        if factor > self.to.len() {
+            let brokers = counted(self.to.len(), "broker");
+            return Err(format!(
+                "{replicas} cannot lie on the {brokers} of --to; name more brokers, or set --replication-factor"
+            ));
+        }
+        if factor < min_isr {
+            return Err(format!(
+                "with {replicas}, the topic would refuse acks=all; lower its min.insync.replicas of {min_isr} first"
+            ));
+        }
+        let brokers: Vec<i32> = self
+            .to
+            .iter()
+            .copied()
+            .cycle()
+            .skip(turn)
+            .take(factor)
+            .collect();
+        match brokers
+            .iter()
+            .find(|id| !live.contains(id) && !now.brokers.contains(id))
+        {
+            Some(id) => Err(format!(
+                "broker {id} is not running; the cluster has {live:?}"
+            )),
+            None => Ok(brokers),
+        }
     }
 }
 

@@ -115,6 +115,11 @@ fn a_single_broker_grows_into_a_cluster_and_its_dataset_continues_from_another_b
         2,
         &["has no partition 1"],
     );
+    ends(
+        &site.run("cluster reassign views --to 9"),
+        2,
+        &["broker 9 is not running"],
+    );
     wait_until(PATIENCE, || {
         site.run("cluster reassign views --to 1,2 --replication-factor 2")
             .status
@@ -149,4 +154,21 @@ fn a_single_broker_grows_into_a_cluster_and_its_dataset_continues_from_another_b
     );
     site.ok("cluster elect views --partition 0 --accept-loss");
     site.status_shows("views-0: 1 of 2 in sync");
+}
+
+#[test]
+fn a_member_refuses_a_registry_and_a_mirror_at_the_start() {
+    let dir = TempDir::new().unwrap();
+    let text = "[broker.cluster]\nzookeeper = '127.0.0.1:1'\n[registry]\n[[mirror]]\nbrokers = ['127.0.0.1:1']\ntopics = ['a']\n";
+    let mut command = logferry();
+    command.args([
+        "broker",
+        "--config",
+        &write(dir.path(), "broker.toml", text),
+    ]);
+    ends(
+        &command.output().unwrap(),
+        2,
+        &["logferry registry", "mirror's target"],
+    );
 }

@@ -54,13 +54,18 @@ pub(super) async fn run(client: &Client, json: bool) -> Outcome {
             .iter()
             .try_for_each(|line| out::line(&printable(line)))?;
     }
-    Ok(status
-        .ailing
-        .first()
-        .map(|worst| worst.leader.map_or(Exit::Unavailable, |_| Exit::Partial)))
+    Ok(status.exit())
 }
 
 impl Status {
+    fn exit(&self) -> Option<Exit> {
+        match self.ailing.first() {
+            Some(worst) if worst.leader.is_none() => Some(Exit::Unavailable),
+            Some(_) => Some(Exit::Partial),
+            None => self.controller.is_none().then_some(Exit::Partial),
+        }
+    }
+
     fn of(cluster: Cluster, partitions: &[Replicas]) -> Self {
         let live: BTreeSet<i32> = cluster
             .brokers
@@ -132,6 +137,12 @@ impl Status {
                 "broker {node_id}: {place}{rack}{role}; leads {leaders} of its {}",
                 counted(*replicas, "partition")
             ));
+        }
+        if self.controller.is_none() {
+            lines.push(
+                "no controller, so the rest may be out of date; if this lasts, check ZooKeeper"
+                    .to_owned(),
+            );
         }
         let all = counted(self.partition_count, "partition");
         let leaderless = self

@@ -38,6 +38,7 @@ pub(super) async fn keep(
         member,
         endpoints,
     };
+    info!(zookeeper = ensemble.address, "waiting for ZooKeeper");
     loop {
         let Err(error) = attendance.attend(ensemble).await;
         if !matches!(&error, Error::Cluster(error) if error.kind() == Kind::Retriable) {

@@ -14,7 +14,7 @@ use super::{
     nodes::{self, ClusterNode, encode},
     view::Registered,
 };
-use crate::cluster::error::ClusterError;
+use crate::{cluster::error::ClusterError, seldom::warn_seldom};
 
 /// The time between two looks at a registration that may be a dead broker's.
 const RETRY: Duration = Duration::from_millis(100);
@@ -147,6 +147,7 @@ impl Session {
                 Some((found, _)) if found.session == self.id() => return Ok(found.registration),
                 Some((found, version)) if succeeds(node, &found) => Some(version),
                 Some(_) if Instant::now() < deadline => {
+                    warn_seldom!(node_id = id, "waiting for an earlier session to expire");
                     sleep(RETRY).await;
                     continue;
                 }

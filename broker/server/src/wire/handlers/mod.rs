@@ -179,9 +179,11 @@ impl Context<'_> {
                 rack: broker.node.rack.clone(),
             })
         });
+        // Without ZooKeeper nobody is known to be the controller, which tells operators of the outage.
+        let controller = view.controller.filter(|_| member.is_in_touch());
         Layout {
             nodes: nodes.collect(),
-            controller: view.controller.map_or(-1, |(node, _)| node.brokerid),
+            controller: controller.map_or(-1, |(node, _)| node.brokerid),
         }
     }
 

@@ -352,6 +352,10 @@ async fn without_zookeeper_records_are_committed_and_afterwards_leaders_are_elec
     // The brokers give their sessions up meanwhile.
     sleep(SHORT * 2).await;
     cluster.commit(1, batch(&["a"])).await;
+    assert_eq!(
+        cluster.client().await.cluster().await.unwrap().controller,
+        None
+    );
     zookeeper.restart(0).unwrap();
     cluster.kill(1).await;
     cluster.settles(2, &[2, 3]).await;
