@@ -8,6 +8,8 @@
 //! | `tools` | Kafka's command-line tools and load generators (`tests/long tools`) |
 //! | `verifiable` | Kafka's verifiable producer and consumer while the broker is killed (`tests/long verifiable`) |
 //!
+//! `tests/long cluster_` runs the clients and the tools against three of our brokers, with three replicas.
+//!
 //! `clients/` holds the programs that run, with their lock files; `programs` fetches, builds and starts them. Tests named
 //! `long_…` are for `tests/long`.
 
@@ -18,6 +20,7 @@
     reason = "a test fails by panicking, in its helpers too"
 )]
 
+mod brokers;
 mod expected;
 mod kgo;
 mod programs;

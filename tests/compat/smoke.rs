@@ -39,11 +39,19 @@ impl fmt::Display for Line {
 }
 
 macro_rules! smokes {
-    ($($test:ident: $client:ident,)*) => {
+    ($($test:ident, $long:ident: $client:ident,)*) => {
         mod ours {
             $(#[test]
             fn $test() {
                 super::check(super::Client::$client, &super::Target::ours());
+            })*
+        }
+
+        mod our_cluster {
+            $(#[test]
+            #[ignore = "a cluster for each client: tests/long cluster_client"]
+            fn $long() {
+                super::check(super::Client::$client, &super::Target::our_cluster());
             })*
         }
 
@@ -57,21 +65,21 @@ macro_rules! smokes {
 }
 
 smokes! {
-    kcat: Kcat,
-    confluent_kafka: ConfluentKafka,
-    java: Java,
-    franz_go: Franz,
-    sarama: Sarama,
-    kafkajs: Kafkajs,
-    kafka_python: KafkaPython,
-    aiokafka: Aiokafka,
+    kcat, long_cluster_client_kcat: Kcat,
+    confluent_kafka, long_cluster_client_confluent_kafka: ConfluentKafka,
+    java, long_cluster_client_java: Java,
+    franz_go, long_cluster_client_franz_go: Franz,
+    sarama, long_cluster_client_sarama: Sarama,
+    kafkajs, long_cluster_client_kafkajs: Kafkajs,
+    kafka_python, long_cluster_client_kafka_python: KafkaPython,
+    aiokafka, long_cluster_client_aiokafka: Aiokafka,
 }
 
 fn check(client: Client, target: &Target) {
     let topic = random_topic(client.name());
     target.create_topic(&topic, 8);
     target.create_topic(&format!("{topic}-group"), 4);
-    let printed = run(client, target.address(), &topic);
+    let printed = run(client, target, &topic);
     let lines = lines(client, &printed);
     let mut problems = problems(client, target.is_ours(), &lines);
     for (partition, (name, codec)) in (0..).zip(CODECS) {
@@ -93,9 +101,11 @@ fn check(client: Client, target: &Target) {
 }
 
 /// Runs a client and returns its output. Kills it on timeout.
-fn run(client: Client, address: &str, topic: &str) -> String {
+fn run(client: Client, target: &Target, topic: &str) -> String {
     let mut command = client.command();
-    command.args([address, topic]);
+    // One address must lead the client to all brokers.
+    command.args([target.address().split(',').next().unwrap(), topic]);
+    command.env("SMOKE_NODES", target.nodes().to_string());
     let folder = Scratch::new("logferry-smoke-").unwrap();
     let mut process = Process::start(client.name(), &command, &folder.path().join("log")).unwrap();
     let ended = test_support::wait_until(PATIENCE, || !process.is_running());

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use test_support::{Kafka, KafkaOptions, Process, Scratch};
 
+use crate::brokers::{Brokers, NODES, wait_for_brokers, wait_in_sync};
+
 /// Long enough for a debug build on a busy machine.
 const START_PATIENCE: Duration = Duration::from_secs(30);
 
@@ -13,6 +15,8 @@ const START_PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) enum Target {
     /// A dedicated `logferry broker`.
     Ours(OurBroker),
+    /// Three dedicated brokers of ours, and their ZooKeeper.
+    OurCluster(Box<Brokers>),
     /// The Apache Kafka that all tests share.
     ApacheKafka,
     /// A dedicated Apache Kafka, for a test that kills it.
@@ -24,18 +28,28 @@ impl Target {
         Self::Ours(OurBroker::start())
     }
 
+    pub(crate) fn our_cluster() -> Self {
+        Self::OurCluster(Box::new(Brokers::start().unwrap()))
+    }
+
     pub(crate) fn own_apache_kafka() -> Self {
         Self::OwnApacheKafka(Box::new(Kafka::start(&KafkaOptions::default()).unwrap()))
     }
 
     pub(crate) fn is_ours(&self) -> bool {
-        matches!(self, Self::Ours(_))
+        matches!(self, Self::Ours(_) | Self::OurCluster(_))
     }
 
-    /// `host:port`.
+    /// The number of brokers, which is also the number of replicas of each topic.
+    pub(crate) fn nodes(&self) -> usize {
+        self.address().split(',').count()
+    }
+
+    /// `host:port` of every broker, separated by commas.
     pub(crate) fn address(&self) -> &str {
         match self {
             Self::Ours(broker) => &broker.address,
+            Self::OurCluster(brokers) => &brokers.bootstrap,
             Self::ApacheKafka => test_support::kafka().bootstrap(),
             Self::OwnApacheKafka(kafka) => kafka.bootstrap(),
         }
@@ -46,15 +60,23 @@ impl Target {
         let output = logferry()
             .args(["topics", "--brokers", self.address(), "create", topic])
             .args(["--partitions", &partitions.to_string()])
+            .args(["--replication-factor", &self.nodes().to_string()])
             .output()
             .unwrap();
         let printed = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{topic}: {printed}");
     }
 
-    /// Sends SIGKILL, then restarts the broker on the same files.
-    pub(crate) fn kill_and_restart(&mut self) {
+    /// Sends SIGKILL, then restarts the broker on the same files. In a cluster, `turn` chooses the broker, which
+    /// stays away until the others have taken over.
+    pub(crate) fn kill_and_restart(&mut self, turn: usize) {
         match self {
+            Self::OurCluster(brokers) => {
+                brokers.kill(turn % NODES).unwrap();
+                wait_for_brokers(&brokers.bootstrap, NODES - 1).unwrap();
+                brokers.restart(turn % NODES).unwrap();
+                wait_in_sync(&brokers.bootstrap).unwrap();
+            }
             Self::Ours(broker) => broker.kill_and_restart(),
             Self::OwnApacheKafka(kafka) => {
                 kafka.kill(0).unwrap();
@@ -71,6 +93,7 @@ impl Target {
                 let output = broker.process.output().unwrap();
                 test_support::process::tail(&output, 15)
             }
+            Self::OurCluster(brokers) => brokers.logs(),
             Self::ApacheKafka | Self::OwnApacheKafka(_) => String::new(),
         }
     }

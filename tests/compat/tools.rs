@@ -1,7 +1,11 @@
 //! Runs Kafka's command-line tools and load generators by their Java classes, and checks their output.
 
-use test_support::kafka;
+use std::time::Duration;
 
+use broker_client::Replicas;
+use test_support::{kafka, wait_until};
+
+use crate::brokers::{ask, wait_in_sync};
 use crate::target::Target;
 
 const CONFIGS: &str = "kafka.admin.ConfigCommand";
@@ -9,11 +13,16 @@ const CONSUMER_GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGro
 const CONSUMER_PERFORMANCE: &str = "org.apache.kafka.tools.ConsumerPerformance";
 const DELETE_RECORDS: &str = "org.apache.kafka.tools.DeleteRecordsCommand";
 const GET_OFFSETS: &str = "org.apache.kafka.tools.GetOffsetShell";
+const LEADER_ELECTION: &str = "org.apache.kafka.tools.LeaderElectionCommand";
 const LOG_DIRS: &str = "org.apache.kafka.tools.LogDirsCommand";
 const PRODUCER_PERFORMANCE: &str = "org.apache.kafka.tools.ProducerPerformance";
+const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 
 const RECORDS: &str = "3000";
+
+/// Time for a cluster to complete what a tool has started.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
 #[ignore = "some minutes of JVMs: tests/long tools"]
@@ -29,6 +38,14 @@ fn long_tools_apache_kafka() {
     assert!(problems.is_empty(), "{}", problems.join("\n\n"));
 }
 
+#[test]
+#[ignore = "some minutes of JVMs: tests/long cluster_tools"]
+fn long_cluster_tools() {
+    let target = Target::our_cluster();
+    let problems = run_all(&target).join("\n\n");
+    assert!(problems.is_empty(), "{problems}\n\n{}", target.log());
+}
+
 /// Runs the tools in order, each building on the previous one. Returns one message per failure.
 fn run_all(target: &Target) -> Vec<String> {
     let topic = test_support::random_topic("tools");
@@ -37,8 +54,13 @@ fn run_all(target: &Target) -> Vec<String> {
         topic: &topic,
         problems: Vec::new(),
     };
-    topics(&mut tools);
+    topics(&mut tools, target.nodes());
     performance(&mut tools);
+    if target.nodes() > 1 {
+        // The later tools then show that the records have moved too.
+        reassignment(&mut tools);
+        leader_election(&mut tools);
+    }
     configs(&mut tools);
     consumer_groups(&mut tools);
     offsets_and_records(&mut tools);
@@ -46,14 +68,22 @@ fn run_all(target: &Target) -> Vec<String> {
     tools.problems
 }
 
-fn topics(tools: &mut Tools<'_>) {
-    let create = ["--create", "--partitions", "2", "--replication-factor", "1"];
+fn topics(tools: &mut Tools<'_>, nodes: usize) {
+    let replicas = nodes.to_string();
+    let create = [
+        "--create",
+        "--partitions",
+        "2",
+        "--replication-factor",
+        &replicas,
+    ];
     let with_config = [&create[..], &["--config", "retention.ms=3600000"]].concat();
     tools.on_topic(TOPICS, &with_config, &["Created topic"]);
     tools.fails_on_topic(TOPICS, &create, &["already exists"]);
     tools.on_topic(TOPICS, &["--alter", "--partitions", "3"], &[]);
     let described = [
         "PartitionCount: 3",
+        &format!("ReplicationFactor: {nodes}"),
         "retention.ms=3600000",
         "Leader: 1",
         "Isr: 1",
@@ -92,6 +122,60 @@ fn performance(tools: &mut Tools<'_>) {
         "did not read 3000 records",
         &printed,
     );
+}
+
+/// Takes partition 0 from three replicas to one, to the two other brokers, and back to three.
+fn reassignment(tools: &mut Tools<'_>) {
+    let topics = json_file(&format!(
+        r#"{{"topics":[{{"topic":"{}"}}],"version":1}}"#,
+        tools.topic
+    ));
+    let path = topics.path().to_str().unwrap();
+    let generate = [
+        "--generate",
+        "--broker-list",
+        "1,2,3",
+        "--topics-to-move-json-file",
+        path,
+    ];
+    tools.connected(REASSIGN, &generate, &["Proposed partition reassignment"]);
+    reassign(tools, &[1], &[]);
+    reassign(tools, &[2, 3], &["--throttle", "10000000"]);
+    reassign(tools, &[1, 2, 3], &[]);
+    tools.connected(REASSIGN, &["--list"], &["No partition reassignments found"]);
+}
+
+/// Moves partition 0 to these brokers.
+fn reassign(tools: &mut Tools<'_>, brokers: &[i32], options: &[&str]) {
+    let row = format!(
+        r#"{{"topic":"{}","partition":0,"replicas":{brokers:?}}}"#,
+        tools.topic
+    );
+    let file = json_file(&format!(r#"{{"partitions":[{row}],"version":1}}"#));
+    let plan = ["--reassignment-json-file", file.path().to_str().unwrap()];
+    let execute = [&plan[..], &["--execute"], options].concat();
+    tools.connected(REASSIGN, &execute, &["Successfully started"]);
+    tools.wait_for("the move", |now| now.brokers == brokers);
+    let verify = [&plan[..], &["--verify"]].concat();
+    tools.connected(REASSIGN, &verify, &["-0 is completed"]);
+}
+
+/// Asks for elections that are not needed: our controller gives a partition to its preferred leader unasked.
+fn leader_election(tools: &mut Tools<'_>) {
+    wait_in_sync(tools.address).unwrap();
+    tools.wait_for("the election", |now| now.leader == Some(1));
+    for kind in ["preferred", "unclean"] {
+        let elect = ["--election-type", kind, "--partition", "0"];
+        tools.on_topic(LEADER_ELECTION, &elect, &["Valid replica already elected"]);
+    }
+    let all = ["--election-type", "preferred", "--all-topic-partitions"];
+    tools.connected(LEADER_ELECTION, &all, &[]);
+}
+
+fn json_file(text: &str) -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), text).unwrap();
+    file
 }
 
 fn configs(tools: &mut Tools<'_>) {
@@ -172,10 +256,8 @@ fn offsets_and_records(tools: &mut Tools<'_>) {
         &dirs,
     );
 
-    let mut file = tempfile::NamedTempFile::new().unwrap();
     let row = format!(r#"{{"topic":"{}","partition":0,"offset":7}}"#, tools.topic);
-    let text = format!(r#"{{"partitions":[{row}],"version":1}}"#);
-    std::io::Write::write_all(&mut file, text.as_bytes()).unwrap();
+    let file = json_file(&format!(r#"{{"partitions":[{row}],"version":1}}"#));
     let path = file.path().to_str().unwrap();
     // The other partitions may hold more records than this one.
     let end_of_0 = ends
@@ -235,6 +317,20 @@ impl Tools<'_> {
         let arguments = [&connection, arguments].concat();
         let (ended_well, printed) = output(class, &arguments);
         self.judge(class, &arguments, !ended_well, texts, &printed);
+    }
+
+    /// Waits until the replicas of partition 0 meet a condition.
+    fn wait_for(&mut self, what: &str, condition: impl Fn(&Replicas) -> bool) {
+        let mut seen = None;
+        let met = wait_until(PATIENCE, || {
+            let all = ask(self.address, async |client| Ok(client.replicas().await?));
+            seen = all
+                .unwrap()
+                .into_iter()
+                .find(|one| one.topic.as_str() == self.topic);
+            seen.as_ref().is_some_and(&condition)
+        });
+        self.expect(met.is_ok(), what, "did not end", &format!("{seen:?}"));
     }
 
     fn judge(

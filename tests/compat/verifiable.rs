@@ -15,6 +15,8 @@ use crate::target::Target;
 const RECORDS: usize = 20_000;
 /// Records per second. The run takes ten seconds plus the broker's downtime.
 const THROUGHPUT: &str = "2000";
+/// Records per second in a cluster, where the producer must outlast a session timeout for each kill.
+const CLUSTER_THROUGHPUT: &str = "250";
 const KILLS: usize = 5;
 const PATIENCE: Duration = Duration::from_secs(180);
 
@@ -32,6 +34,12 @@ fn long_verifiable_ours() {
 #[ignore = "minutes: tests/long verifiable"]
 fn long_verifiable_apache_kafka() {
     check(Target::own_apache_kafka());
+}
+
+#[test]
+#[ignore = "minutes: tests/long cluster_verifiable"]
+fn long_cluster_verifiable() {
+    check(Target::our_cluster());
 }
 
 #[expect(clippy::print_stdout, reason = "a long test prints its results")]
@@ -77,6 +85,10 @@ fn produce_under_kills(target: &mut Target, topic: &str, folder: &Scratch) -> Re
         .unwrap()
         .write_all(PRODUCER.as_bytes())
         .unwrap();
+    let throughput = match target.nodes() {
+        1 => THROUGHPUT,
+        _ => CLUSTER_THROUGHPUT,
+    };
     let mut command = kafka().tool_command("org.apache.kafka.tools.VerifiableProducer");
     command
         .args([
@@ -91,7 +103,7 @@ fn produce_under_kills(target: &mut Target, topic: &str, folder: &Scratch) -> Re
             "--max-messages",
             &RECORDS.to_string(),
             "--throughput",
-            THROUGHPUT,
+            throughput,
         ])
         .arg("--command-config")
         .arg(settings);
@@ -106,7 +118,7 @@ fn produce_under_kills(target: &mut Target, topic: &str, folder: &Scratch) -> Re
             "{enough} records were not acknowledged in {PATIENCE:?}: {}",
             end(&producer)
         );
-        target.kill_and_restart();
+        target.kill_and_restart(kill);
     }
     let ended = wait_until(PATIENCE, || !producer.is_running());
     assert!(

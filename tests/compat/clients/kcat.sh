@@ -76,7 +76,7 @@ cluster() {
   local found
   found=$(cat_ -L -J -t "$name") || return
   same "$(grep -o '"partition":' <<<"$found" | wc -l)" 8 || return
-  same "$(grep -o '"brokers":\[[^]]*\]' <<<"$found" | grep -o '"id":' | wc -l)" 1
+  same "$(grep -o '"brokers":\[[^]]*\]' <<<"$found" | grep -o '"id":' | wc -l)" "${SMOKE_NODES:-1}"
 }
 
 idempotent() {

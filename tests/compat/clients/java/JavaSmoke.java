@@ -46,6 +46,7 @@ public final class JavaSmoke {
     private static final int COUNT = 50;
     private static final int FIRST = 40;
     private static final int SECOND = 4;
+    private static final short NODES = Short.parseShort(System.getenv().getOrDefault("SMOKE_NODES", "1"));
     private static final long BASE_MS = 1_700_000_000_000L;
     private static final List<String> CODECS = List.of("none", "gzip", "snappy", "lz4", "zstd");
 
@@ -341,7 +342,7 @@ public final class JavaSmoke {
         String gone = name + "-gone";
         List<NewTopic> topics = new ArrayList<>();
         for (String topic : List.of(made, gone)) {
-            topics.add(new NewTopic(topic, 2, (short) 1).configs(Map.of("retention.ms", "3600000")));
+            topics.add(new NewTopic(topic, 2, NODES).configs(Map.of("retention.ms", "3600000")));
         }
         admin.createTopics(topics).all().get();
         try {
@@ -359,8 +360,9 @@ public final class JavaSmoke {
 
     private static void cluster(Admin admin) throws Exception {
         List<Node> nodes = new ArrayList<>(admin.describeCluster().nodes().get());
-        same(nodes.size(), 1, "nodes");
-        same(admin.describeCluster().controller().get().id(), nodes.get(0).id(), "controller");
+        same(nodes.size(), (int) NODES, "nodes");
+        int controller = admin.describeCluster().controller().get().id();
+        same(nodes.stream().anyMatch(node -> node.id() == controller), true, "controller among the nodes");
         if (admin.describeCluster().clusterId().get() == null) {
             throw new AssertionError("no cluster id");
         }

@@ -4,6 +4,7 @@ const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLeve
 CompressionCodecs[CompressionTypes.Snappy] = require('kafkajs-snappy');
 
 const [BROKERS, NAME] = process.argv.slice(2);
+const NODES = Number(process.env.SMOKE_NODES ?? 1);
 const [GROUP_TOPIC, MADE, GONE, GROUP] = ['group', 'made', 'gone', 'members'].map((end) => `${NAME}-${end}`);
 const [RECORDS, TIMESTAMPS, IDEMPOTENT, COUNT, FIRST, SECOND] = [5, 6, 7, 50, 40, 4];
 const BASE_MS = 1_700_000_000_000;
@@ -191,7 +192,8 @@ const topics = () => withAdmin(async (admin) => {
 
 const cluster = () => withAdmin(async (admin) => {
   const described = await admin.describeCluster();
-  same(described.brokers.map((node) => node.nodeId), [described.controller], 'nodes');
+  same(described.brokers.length, NODES, 'nodes');
+  same(described.brokers.some((node) => node.nodeId === described.controller), true, 'controller among the nodes');
   if (!described.clusterId) throw new Error('no cluster id');
 });
 

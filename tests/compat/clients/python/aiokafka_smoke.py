@@ -175,7 +175,7 @@ async def group_admin(admin):
 
 @with_admin
 async def topics(admin):
-    new = [NewTopic(name, 2, 1, topic_configs={"retention.ms": "3600000"}) for name in (MADE_TOPIC, GONE_TOPIC)]
+    new = [NewTopic(name, 2, NODES, topic_configs={"retention.ms": "3600000"}) for name in (MADE_TOPIC, GONE_TOPIC)]
     refuse(await admin.create_topics(new))
     try:
         refuse(await admin.create_topics(new))
@@ -198,7 +198,7 @@ async def topics(admin):
 @with_admin
 async def cluster(admin):
     described = await admin.describe_cluster()
-    same([node["node_id"] for node in described["brokers"]], [described["controller_id"]], "nodes")
+    check_nodes([node["node_id"] for node in described["brokers"]], described["controller_id"])
     assert described["cluster_id"], "no cluster id"
 
 

@@ -199,7 +199,7 @@ def group_admin():
 
 
 def topics():
-    new = [NewTopic(name, 2, 1, config={"retention.ms": "3600000"}) for name in (MADE_TOPIC, GONE_TOPIC)]
+    new = [NewTopic(name, 2, NODES, config={"retention.ms": "3600000"}) for name in (MADE_TOPIC, GONE_TOPIC)]
     results(ADMIN.create_topics(new, **WAIT))
     try:
         results(ADMIN.create_topics(new, **WAIT))
@@ -216,8 +216,7 @@ def topics():
 
 def cluster():
     described = ADMIN.describe_cluster(**WAIT).result(15)
-    same(len(described.nodes), 1, "nodes")
-    same(described.controller.id, described.nodes[0].id, "controller")
+    check_nodes([node.id for node in described.nodes], described.controller.id)
     assert described.cluster_id, "no cluster id"
 
 

@@ -180,7 +180,7 @@ def group_admin(admin):
 
 @with_admin
 def topics(admin):
-    new = {name: {"num_partitions": 2, "replication_factor": 1, "configs": {"retention.ms": "3600000"}}
+    new = {name: {"num_partitions": 2, "replication_factor": NODES, "configs": {"retention.ms": "3600000"}}
            for name in (MADE_TOPIC, GONE_TOPIC)}
     admin.create_topics(new)
     try:
@@ -197,7 +197,7 @@ def topics(admin):
 @with_admin
 def cluster(admin):
     described = admin.describe_cluster()
-    same([node["broker_id"] for node in described["brokers"]], [described["controller_id"]], "nodes")
+    check_nodes([node["broker_id"] for node in described["brokers"]], described["controller_id"])
     assert described["cluster_id"], "no cluster id"
 
 

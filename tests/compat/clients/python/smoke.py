@@ -2,12 +2,15 @@
 
 Arguments: BROKERS NAME. The topic NAME exists with 8 partitions (one per codec, then records, timestamps,
 idempotent), the topic NAME-group with 4; the test creates NAME-made and NAME-gone itself.
+The variable SMOKE_NODES holds the number of brokers and of replicas, 1 by default.
 """
 
+import os
 import sys
 import time
 
 BROKERS, NAME = sys.argv[1], sys.argv[2]
+NODES = int(os.environ.get("SMOKE_NODES", "1"))
 GROUP_TOPIC, MADE_TOPIC, GONE_TOPIC = NAME + "-group", NAME + "-made", NAME + "-gone"
 GROUP = NAME + "-members"
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -36,6 +39,11 @@ def headers(n):
 
 def same(found, expected, what):
     assert found == expected, f"{what}: {found!r} instead of {expected!r}"
+
+
+def check_nodes(ids, controller):
+    same(len(ids), NODES, "nodes")
+    assert controller in ids, f"the controller {controller} is not among {ids}"
 
 
 def until(condition, what, seconds=15):

@@ -336,7 +336,7 @@ func listed(ctx context.Context, admin *kadm.Client, expected bool) error {
 func topics(ctx context.Context, admin *kadm.Client) error {
 	hour := "3600000"
 	configs := map[string]*string{"retention.ms": &hour}
-	created, err := admin.CreateTopics(ctx, 2, 1, configs, Made, Gone)
+	created, err := admin.CreateTopics(ctx, 2, int16(Nodes()), configs, Made, Gone)
 	if err := errors.Join(err, created.Error()); err != nil {
 		return err
 	}
@@ -372,7 +372,7 @@ func cluster(ctx context.Context, admin *kadm.Client) error {
 	if metadata.Cluster == "" {
 		return errors.New("no cluster id")
 	}
-	return Same(metadata.Brokers.NodeIDs(), []int32{metadata.Controller}, "nodes")
+	return CheckNodes(metadata.Brokers.NodeIDs(), metadata.Controller)
 }
 
 func config(ctx context.Context, admin *kadm.Client, name string) (string, error) {
@@ -482,7 +482,7 @@ func logDirs(ctx context.Context, admin *kadm.Client) error {
 			}
 		})
 	})
-	return errors.Join(err, Same(found, 1, "directories with the partition"))
+	return errors.Join(err, Same(found, Nodes(), "directories with the partition"))
 }
 
 func idempotent(ctx context.Context) error {

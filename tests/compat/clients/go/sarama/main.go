@@ -371,7 +371,7 @@ func groupAdmin(admin sarama.ClusterAdmin) error {
 
 func topics(admin sarama.ClusterAdmin) error {
 	hour := "3600000"
-	detail := &sarama.TopicDetail{NumPartitions: 2, ReplicationFactor: 1, ConfigEntries: map[string]*string{"retention.ms": &hour}}
+	detail := &sarama.TopicDetail{NumPartitions: 2, ReplicationFactor: int16(Nodes()), ConfigEntries: map[string]*string{"retention.ms": &hour}}
 	for _, topic := range []string{Made, Gone} {
 		if err := admin.CreateTopic(topic, detail, false); err != nil {
 			return err
@@ -409,7 +409,7 @@ func cluster(admin sarama.ClusterAdmin) error {
 	for _, broker := range brokers {
 		ids = append(ids, broker.ID())
 	}
-	return Same(ids, []int32{controller}, "nodes")
+	return CheckNodes(ids, controller)
 }
 
 func value(admin sarama.ClusterAdmin, name string) (string, error) {

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -31,6 +33,19 @@ var (
 	Gone       = Topic + "-gone"
 	Group      = Topic + "-members"
 )
+
+// Nodes returns the number of brokers and of replicas.
+func Nodes() int {
+	if nodes, err := strconv.Atoi(os.Getenv("SMOKE_NODES")); err == nil {
+		return nodes
+	}
+	return 1
+}
+
+// CheckNodes returns an error unless all brokers are listed and one of them is the controller.
+func CheckNodes(ids []int32, controller int32) error {
+	return errors.Join(Same(len(ids), Nodes(), "nodes"), Same(slices.Contains(ids, controller), true, "controller among the nodes"))
+}
 
 // ErrNotAvailable is wrapped by checks of features that the client lacks.
 var ErrNotAvailable = errors.New("n/a")
