@@ -59,7 +59,7 @@ impl Load {
 
     /// Produces all records, uncompressed and acknowledged by the leader.
     pub(crate) fn produce(&self, address: &str) -> Result<()> {
-        let request = self.request()?;
+        let request = self.request(1)?;
         thread::scope(|scope| {
             let senders: Vec<_> = (0..self.connections)
                 .map(|_| scope.spawn(|| send(address, &request, self.requests())))
@@ -68,7 +68,7 @@ impl Load {
         })
     }
 
-    fn request(&self) -> Result<Bytes> {
+    fn request(&self, acks: i16) -> Result<Bytes> {
         let batch = self.batch()?;
         let partition = |index| PartitionProduceData {
             index,
@@ -80,7 +80,7 @@ impl Load {
             ..TopicProduceData::default()
         };
         let request = ProduceRequest {
-            acks: 1,
+            acks,
             timeout_ms: 30_000,
             topic_data: vec![topic],
             ..ProduceRequest::default()
@@ -155,8 +155,20 @@ pub(crate) fn fetch(address: &str, load: &Load, max_bytes: i32, times: usize) ->
 
 /// Measures the 99th percentile of the time from sending a record to receiving it.
 pub(crate) fn latency_p99(address: &str, load: &Load) -> Result<Duration> {
+    percentile(&latencies(address, load, 1)?, 99).context("too few records")
+}
+
+/// Returns a percentile of latencies, without the first ones, which warm up the connections.
+pub(crate) fn percentile(took: &[Duration], percent: usize) -> Option<Duration> {
     const WARM: usize = 200;
-    let request = load.request()?;
+    let mut took = took.get(WARM..)?.to_vec();
+    took.sort_unstable();
+    took.get(took.len() * percent / 100).copied()
+}
+
+/// Measures the time from sending each record to receiving it.
+pub(crate) fn latencies(address: &str, load: &Load, acks: i16) -> Result<Vec<Duration>> {
+    let request = load.request(acks)?;
     let mut producer = Connection::open(address)?;
     let mut consumer = Connection::open(address)?;
     producer.stream.write_all(&request)?;
@@ -171,10 +183,7 @@ pub(crate) fn latency_p99(address: &str, load: &Load) -> Result<Duration> {
         took.push(began.elapsed());
         producer.produced()?;
     }
-    let mut took = took.split_off(WARM.min(took.len()));
-    took.sort_unstable();
-    let slowest = took.get(took.len() * 99 / 100);
-    slowest.copied().context("too few records")
+    Ok(took)
 }
 
 #[expect(clippy::disallowed_methods, reason = "no runtime runs here")]
@@ -272,7 +281,7 @@ fn succeeded(code: i16) -> Result<()> {
     Ok(())
 }
 
-fn joined(thread: thread::ScopedJoinHandle<'_, Result<()>>) -> Result<()> {
+pub(crate) fn joined(thread: thread::ScopedJoinHandle<'_, Result<()>>) -> Result<()> {
     thread
         .join()
         .map_err(|_| anyhow::anyhow!("a client panicked"))?

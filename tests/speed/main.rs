@@ -1,7 +1,7 @@
 //! Benchmarks the broker against Apache Kafka and the floor, taking turns within one run.
 //!
 //! ```text
-//! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | audited | audit] [--rounds N]
+//! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | audited | audit | cluster] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -14,6 +14,7 @@
 //! Needs `tests/packages` (for the JVM), 40 GB of free disk, and a machine that does nothing else.
 
 mod audit;
+mod cluster;
 mod floor;
 mod load;
 mod peers;
@@ -62,6 +63,8 @@ enum Part {
     Audited,
     /// The time and memory of an audit of 10,000 topics and 48 hours. Runs only by name.
     Audit,
+    /// Three brokers beside three of Apache Kafka, with replicas: CPU, latency, failover. Runs only by name.
+    Cluster(cluster::Options),
     /// The baseline server. The other parts start it automatically.
     #[command(hide = true)]
     Floor { address: String, folder: PathBuf },
@@ -114,6 +117,7 @@ fn main() -> Result<()> {
         Part::Documents => documents(),
         Part::Audited => audit::producer(rounds),
         Part::Audit => audit::report(rounds),
+        Part::Cluster(options) => cluster::run(&options, rounds),
         Part::Floor { address, folder } => floor::serve(&address, &folder),
     }
 }

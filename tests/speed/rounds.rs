@@ -6,16 +6,16 @@ use crate::peers::Peer;
 use crate::say;
 
 /// The measurements of several peers. The first peer is our broker.
-pub(crate) struct Rounds<'a> {
-    peers: &'a [Peer],
+pub(crate) struct Rounds {
+    pub names: Vec<&'static str>,
     /// One row per round, one column per peer.
-    figures: Vec<Vec<f64>>,
+    pub figures: Vec<Vec<f64>>,
 }
 
-impl<'a> Rounds<'a> {
+impl Rounds {
     /// Runs one round to warm up the JVM, then `rounds` measured ones.
     pub(crate) fn run(
-        peers: &'a [Peer],
+        peers: &[Peer],
         rounds: usize,
         mut measure: impl FnMut(&Peer) -> Result<f64>,
     ) -> Result<Self> {
@@ -24,15 +24,16 @@ impl<'a> Rounds<'a> {
             figures.push(peers.iter().map(&mut measure).collect::<Result<Vec<_>>>()?);
         }
         figures.remove(0);
-        Ok(Self { peers, figures })
+        let names = peers.iter().map(|peer| peer.name).collect();
+        Ok(Self { names, figures })
     }
 
     /// Prints each peer's median, and our broker's ratio to it, computed per round.
     pub(crate) fn print(&self, name: &str, unit: &str) -> Result<()> {
-        for (column, peer) in self.peers.iter().enumerate() {
+        for (column, peer) in self.names.iter().enumerate() {
             let of = |round: &Vec<f64>| round.get(column).copied().unwrap_or(f64::NAN);
             let median = Summary::of(self.figures.iter().map(of)).median;
-            let figure = format!("{name:<24} {:<14} {:>9} {unit}", peer.name, short(median));
+            let figure = format!("{name:<24} {peer:<14} {:>9} {unit}", short(median));
             if column == 0 {
                 say(&figure)?;
                 continue;

@@ -1,0 +1,235 @@
+//! Compares three of our brokers and one ZooKeeper with three Apache Kafka nodes, taking turns within one run.
+//!
+//! Each measurement has a topic of its own, with six partitions, which is deleted afterwards.
+
+#[path = "../../compat/brokers.rs"]
+mod brokers;
+mod clients;
+mod side;
+
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::{Args, ValueEnum};
+use test_support::{Scratch, random_topic};
+
+use crate::load::{self, Load};
+use crate::peers::Spent;
+use crate::rounds::{Rounds, short};
+use crate::{SINGLE, fill_page_cache, say};
+use brokers::{NODES, wait_for_brokers};
+use clients::Writes;
+use side::Side;
+
+const PARTITIONS: i32 = 6;
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The sizes of the part `cluster`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Options {
+    /// Records in each round of `cpu`.
+    #[arg(long, default_value_t = 5_000_000)]
+    records: u64,
+    /// Records in each row of `article`. Each takes 330 bytes of disk until its row ends.
+    #[arg(long, default_value_t = 50_000_000)]
+    article_records: u64,
+    /// Brokers that `failover` kills, one after the other.
+    #[arg(long, default_value_t = NODES)]
+    kills: usize,
+    /// The sections to run, in this order.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "cpu,latency,article,failover"
+    )]
+    sections: Vec<Section>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Section {
+    /// Records per CPU second of all servers, with acks=1 and acks=all.
+    Cpu,
+    /// End-to-end latency with acks=all.
+    Latency,
+    /// The table of the article on two million writes a second, once.
+    Article,
+    /// The gap in writes when a leader is killed or stopped. It leaves Kafka's JVMs cold.
+    Failover,
+}
+
+/// Runs the chosen sections.
+pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
+    let mut bench = Bench {
+        sides: [Side::ours()?, Side::kafka()?],
+        pages: Vec::new(),
+        rounds,
+    };
+    let writes = |name, replicas, acks, producers, records| Writes {
+        name,
+        replicas,
+        acks,
+        producers,
+        records,
+    };
+    let replicated = [
+        writes("3 replicas, acks=1", 3, "1", 1, options.records),
+        writes("3 replicas, acks=all", 3, "all", 1, options.records),
+    ];
+    let records = options.article_records;
+    let article = [
+        writes("article: 1 replica", 1, "1", 1, records),
+        writes("article: 3, async", 3, "1", 1, records),
+        writes("article: 3, sync", 3, "all", 1, records),
+        writes("article: 3 producers", 3, "1", 3, records),
+    ];
+    say("librdkafka, 100-byte records, batches of at most 64 KB, 6 partitions")?;
+    for writes in &replicated {
+        bench.once(&Writes {
+            name: "(to warm up)",
+            ..*writes
+        })?;
+    }
+    for section in &options.sections {
+        match section {
+            Section::Cpu => replicated.iter().try_for_each(|writes| bench.cpu(writes))?,
+            Section::Latency => bench.latency()?,
+            Section::Article => article.iter().try_for_each(|writes| bench.once(writes))?,
+            Section::Failover => bench.failover(options.kills)?,
+        }
+    }
+    Ok(())
+}
+
+struct Bench {
+    /// Ours first.
+    sides: [Side; 2],
+    /// The files of [`fill_page_cache`], which runs again whenever a deleted topic has freed memory.
+    pages: Vec<Scratch>,
+    rounds: usize,
+}
+
+impl Bench {
+    /// Produces to each side in turn.
+    fn produce(&mut self, writes: &Writes) -> Result<Vec<Spent>> {
+        let mut spent = Vec::new();
+        for side in &mut self.sides {
+            self.pages.push(fill_page_cache()?);
+            let topic = random_topic("writes");
+            let measure = |side: &mut Side| side.measure(&topic, writes);
+            spent.push(side.with_topic(&topic, writes.replicas, measure)?);
+        }
+        Ok(spent)
+    }
+
+    /// Prints the rates of a single run.
+    fn once(&mut self, writes: &Writes) -> Result<()> {
+        let (name, records) = (writes.name, writes.total());
+        for (spent, side) in self.produce(writes)?.iter().zip(&self.sides) {
+            say(&format!(
+                "{name:<24} {:<14} {:>9} records/s {:>9} records/CPU s ({records} records)",
+                side.name(),
+                short(spent.per_second(records)),
+                short(spent.per_cpu_second(records)),
+            ))?;
+        }
+        Ok(())
+    }
+
+    fn cpu(&mut self, writes: &Writes) -> Result<()> {
+        let rounds = (0..=self.rounds).map(|_| self.produce(writes));
+        let rounds = rounds.collect::<Result<Vec<_>>>()?;
+        let (name, records) = (writes.name, writes.total());
+        self.print(name, "records/CPU s", &rounds, |spent| {
+            spent.per_cpu_second(records)
+        })?;
+        self.print(name, "records/s", &rounds, |spent| {
+            spent.per_second(records)
+        })
+    }
+
+    /// Measures with librdkafka, and with pre-encoded requests, which leave out the client's share.
+    fn latency(&mut self) -> Result<()> {
+        const RECORDS: u64 = 2_000;
+        self.percentiles("librdkafka", |side, topic| {
+            clients::latencies(side.bootstrap(), topic, RECORDS)
+        })?;
+        self.percentiles("raw", |side, topic| {
+            let load = Load {
+                topic: topic.to_owned().leak(),
+                records: RECORDS,
+                value_bytes: 100,
+                ..SINGLE
+            };
+            load::latencies(side.leader(topic)?, &load, -1)
+        })
+    }
+
+    fn percentiles(
+        &mut self,
+        client: &str,
+        measure: impl Fn(&Side, &str) -> Result<Vec<Duration>>,
+    ) -> Result<()> {
+        let mut rounds = Vec::new();
+        for _ in 0..=self.rounds {
+            let topic = random_topic("latency");
+            let sides = self.sides.iter_mut();
+            let took = sides.map(|side| side.with_topic(&topic, 3, |side| measure(side, &topic)));
+            rounds.push(took.collect::<Result<Vec<_>>>()?);
+        }
+        for percent in [50, 99] {
+            let name = format!("acks=all, {client} p{percent}");
+            self.print(&name, "ms", &rounds, |took| {
+                load::percentile(took, percent).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Kills brokers in turn, then restarts one cleanly. Each leads two partitions of the new topic.
+    fn failover(&mut self, kills: usize) -> Result<()> {
+        for turn in 0..=kills {
+            let (node, is_kill) = (turn % NODES, turn < kills);
+            for side in &mut self.sides {
+                let topic = random_topic("failover");
+                let bootstrap = side.bootstrap().to_owned();
+                let seen = side.with_topic(&topic, 3, |side| {
+                    if !is_kill {
+                        return clients::interruption(&bootstrap, &topic, || side.restart(node));
+                    }
+                    let seen = clients::interruption(&bootstrap, &topic, || {
+                        side.kill(node)?;
+                        wait_for_brokers(&bootstrap, NODES - 1)
+                    })?;
+                    side.restart(node)?;
+                    Ok(seen)
+                })?;
+                let fault = if is_kill { "kill -9" } else { "clean restart" };
+                say(&format!(
+                    "{:<24} {:<14} {:>9.2} s without writes, {} records failed; session time-out {:?}",
+                    format!("{fault} of node {}", node + 1),
+                    side.name(),
+                    seen.gap.as_secs_f64(),
+                    seen.failed,
+                    side.session_timeout(),
+                ))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints one figure of all rounds but the first, which warms up.
+    fn print<T>(
+        &self,
+        name: &str,
+        unit: &str,
+        rounds: &[Vec<T>],
+        figure: impl Fn(&T) -> f64,
+    ) -> Result<()> {
+        let row = |round: &Vec<T>| round.iter().map(&figure).collect();
+        let rounds = Rounds {
+            names: self.sides.iter().map(Side::name).collect(),
+            figures: rounds.iter().skip(1).map(row).collect(),
+        };
+        rounds.print(name, unit)
+    }
+}
