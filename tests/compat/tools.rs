@@ -139,21 +139,21 @@ fn reassignment(tools: &mut Tools<'_>) {
         path,
     ];
     tools.connected(REASSIGN, &generate, &["Proposed partition reassignment"]);
-    reassign(tools, &[1], &[]);
-    reassign(tools, &[2, 3], &["--throttle", "10000000"]);
-    reassign(tools, &[1, 2, 3], &[]);
+    reassign(tools, &[1]);
+    reassign(tools, &[2, 3]);
+    reassign(tools, &[1, 2, 3]);
     tools.connected(REASSIGN, &["--list"], &["No partition reassignments found"]);
 }
 
-/// Moves partition 0 to these brokers.
-fn reassign(tools: &mut Tools<'_>, brokers: &[i32], options: &[&str]) {
+/// Moves partition 0 to these brokers. Omits `--throttle`, which needs broker settings that change at run time.
+fn reassign(tools: &mut Tools<'_>, brokers: &[i32]) {
     let row = format!(
         r#"{{"topic":"{}","partition":0,"replicas":{brokers:?}}}"#,
         tools.topic
     );
     let file = json_file(&format!(r#"{{"partitions":[{row}],"version":1}}"#));
     let plan = ["--reassignment-json-file", file.path().to_str().unwrap()];
-    let execute = [&plan[..], &["--execute"], options].concat();
+    let execute = [&plan[..], &["--execute"]].concat();
     tools.connected(REASSIGN, &execute, &["Successfully started"]);
     tools.wait_for("the move", |now| now.brokers == brokers);
     let verify = [&plan[..], &["--verify"]].concat();

@@ -149,14 +149,13 @@ impl Bench {
 
     /// Measures with librdkafka, and with pre-encoded requests, which leave out the client's share.
     fn latency(&mut self) -> Result<()> {
-        const RECORDS: u64 = 2_000;
-        self.percentiles("librdkafka", |side, topic| {
-            clients::latencies(side.bootstrap(), topic, RECORDS)
+        self.percentiles("librdkafka", |side, topic, records| {
+            clients::latencies(side.bootstrap(), topic, records)
         })?;
-        self.percentiles("raw", |side, topic| {
+        self.percentiles("raw", |side, topic, records| {
             let load = Load {
                 topic: topic.to_owned().leak(),
-                records: RECORDS,
+                records,
                 value_bytes: 100,
                 ..SINGLE
             };
@@ -167,13 +166,16 @@ impl Bench {
     fn percentiles(
         &mut self,
         client: &str,
-        measure: impl Fn(&Side, &str) -> Result<Vec<Duration>>,
+        measure: impl Fn(&Side, &str, u64) -> Result<Vec<Duration>>,
     ) -> Result<()> {
         let mut rounds = Vec::new();
-        for _ in 0..=self.rounds {
+        for round in 0..=self.rounds {
+            // The JVM compiles this path only after thousands of requests.
+            let records = if round == 0 { 8_000 } else { 2_000 };
             let topic = random_topic("latency");
             let sides = self.sides.iter_mut();
-            let took = sides.map(|side| side.with_topic(&topic, 3, |side| measure(side, &topic)));
+            let took =
+                sides.map(|side| side.with_topic(&topic, 3, |side| measure(side, &topic, records)));
             rounds.push(took.collect::<Result<Vec<_>>>()?);
         }
         for percent in [50, 99] {

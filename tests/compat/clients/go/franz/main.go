@@ -242,6 +242,11 @@ func together(ctx context.Context) error {
 				return false, err
 			}
 			described, err := kadm.NewClient(cl).DescribeGroups(ctx, Group)
+			// A new cluster has no coordinator until __consumer_offsets has its leaders.
+			var shards *kadm.ShardErrors
+			if errors.As(err, &shards) && errors.Is(shards.Errs[0].Err, kerr.CoordinatorNotAvailable) {
+				return false, nil
+			}
 			if err != nil {
 				return false, err
 			}
