@@ -109,13 +109,14 @@ struct Bench {
 }
 
 impl Bench {
-    /// Produces to each side in turn.
-    fn produce(&mut self, writes: &Writes) -> Result<Vec<Spent>> {
+    /// Produces to each side in turn. Returns the cost and the records per batch.
+    fn produce(&mut self, writes: &Writes) -> Result<Vec<(Spent, i64)>> {
         let mut spent = Vec::new();
         for side in &mut self.sides {
             self.pages.push(fill_page_cache()?);
             let topic = random_topic("writes");
-            let measure = |side: &mut Side| side.measure(&topic, writes);
+            let measure =
+                |side: &mut Side| Ok((side.measure(&topic, writes)?, side.batch_records(&topic)?));
             spent.push(side.with_topic(&topic, writes.replicas, measure)?);
         }
         Ok(spent)
@@ -124,9 +125,9 @@ impl Bench {
     /// Prints the rates of a single run.
     fn once(&mut self, writes: &Writes) -> Result<()> {
         let (name, records) = (writes.name, writes.total());
-        for (spent, side) in self.produce(writes)?.iter().zip(&self.sides) {
+        for ((spent, batch), side) in self.produce(writes)?.iter().zip(&self.sides) {
             say(&format!(
-                "{name:<24} {:<14} {:>9} records/s {:>9} records/CPU s ({records} records)",
+                "{name:<24} {:<14} {:>9} records/s {:>9} records/CPU s ({records} records, {batch} a batch)",
                 side.name(),
                 short(spent.per_second(records)),
                 short(spent.per_cpu_second(records)),
@@ -139,10 +140,10 @@ impl Bench {
         let rounds = (0..=self.rounds).map(|_| self.produce(writes));
         let rounds = rounds.collect::<Result<Vec<_>>>()?;
         let (name, records) = (writes.name, writes.total());
-        self.print(name, "records/CPU s", &rounds, |spent| {
+        self.print(name, "records/CPU s", &rounds, |(spent, _)| {
             spent.per_cpu_second(records)
         })?;
-        self.print(name, "records/s", &rounds, |spent| {
+        self.print(name, "records/s", &rounds, |(spent, _)| {
             spent.per_second(records)
         })
     }

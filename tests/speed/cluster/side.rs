@@ -5,8 +5,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use broker_client::IsolationLevel;
 use broker_client::protocol::TopicName;
+use broker_client::{FetchOptions, IsolationLevel};
 use test_support::{Kafka, KafkaOptions, probe, wait_until};
 
 use super::brokers::{Brokers, NODES, ask, wait_in_sync};
@@ -129,6 +129,26 @@ impl Side {
         self.wait_committed(topic, writes.total())?;
         let cpu = self.cpu()?.saturating_sub(cpu);
         Ok(Spent { wall, cpu })
+    }
+
+    /// The mean number of records in the batches at the start of partition 0, or 0 if it is empty.
+    pub(super) fn batch_records(&self, topic: &str) -> Result<i64> {
+        let name = TopicName::new(topic)?;
+        ask(self.bootstrap(), async |client| {
+            let isolation = IsolationLevel::ReadUncommitted;
+            let mut ranges = client.log_ranges(&name, &[0], isolation).await?;
+            let end = ranges
+                .remove(&0)
+                .context("no partition 0")??
+                .end
+                .min(200_000);
+            let mut range = client.fetch_range(name.clone(), 0, 0..end, FetchOptions::default());
+            let mut batches = 0;
+            while range.next().await?.is_some() {
+                batches += 1;
+            }
+            Ok(end / batches.max(1))
+        })
     }
 
     /// The address of the leader of partition 0.
