@@ -105,21 +105,14 @@ fn a_single_broker_grows_into_a_cluster_and_its_dataset_continues_from_another_b
         start(&site.file(2, &cluster)),
     );
     site.status_shows("broker 2: 127.0.0.1");
-    ends(
-        &site.run("cluster reassign views --to 1,2 --replication-factor 3"),
-        2,
-        &["3 replicas cannot lie on the 2 brokers"],
-    );
-    ends(
-        &site.run("cluster reassign views --to 2 --partition 1"),
-        2,
-        &["has no partition 1"],
-    );
-    ends(
-        &site.run("cluster reassign views --to 9"),
-        2,
-        &["broker 9 is not running"],
-    );
+    for (arguments, mistake) in [
+        ("--to 1,2 --replication-factor 3", "3 replicas cannot lie"),
+        ("--to 2 --partition 1", "has no partition 1"),
+        ("--to 9", "broker 9 is not running"),
+    ] {
+        let line = format!("cluster reassign views {arguments}");
+        ends(&site.run(&line), 2, &[mistake]);
+    }
     wait_until(PATIENCE, || {
         site.run("cluster reassign views --to 1,2 --replication-factor 2")
             .status
@@ -144,7 +137,11 @@ fn a_single_broker_grows_into_a_cluster_and_its_dataset_continues_from_another_b
     assert!(verified.contains("4 rows"), "{verified}");
 
     second.terminate(PATIENCE).unwrap();
-    let _first = start(&site.file(1, &cluster));
+    only_an_operator_elects_the_outdated_replica(&site, &cluster);
+}
+
+fn only_an_operator_elects_the_outdated_replica(site: &Site, cluster: &str) {
+    let _first = start(&site.file(1, cluster));
     site.status_shows("views-0: no leader");
     ends(&site.run("cluster status"), 69, &[]);
     ends(

@@ -62,7 +62,7 @@ pub(crate) fn acknowledged(ledger: &Ledger, logs: &[Vec<RecordBatch>]) -> Result
 fn records(log: &[RecordBatch]) -> Result<Vec<Stored>> {
     let mut stored = Vec::new();
     for batch in log {
-        for record in batch.records(1 << 24)?.iter() {
+        for record in &batch.records(1 << 24)? {
             let record = record?;
             let mut words = str::from_utf8(record.value.unwrap_or_default())?.split(' ');
             stored.push(Stored {

@@ -78,7 +78,7 @@ pub(super) fn steps(rng: &mut Rng, count: usize) -> Vec<Step> {
         let mut step = step(rng);
         let loser = step.faults.iter().find_map(|(fault, _)| fault.loser());
         step.from_health |= loser.is_some() && behind.is_some() && loser != behind;
-        behind = loser.or(behind.filter(|_| !step.from_health));
+        behind = loser.or_else(|| behind.filter(|_| !step.from_health));
         step
     };
     (0..count).map(step).collect()

@@ -169,7 +169,7 @@ fn producers_that_are_forgotten_stay_so_over_a_kill() {
 
 #[test]
 fn a_followers_new_epoch_takes_the_gap_before_its_first_batch() {
-    let mut fixture = Fixture::small_segments();
+    let fixture = Fixture::small_segments();
     let mut log = fixture.create();
     log.append_replicated(&[placed(0, 1)], 0).unwrap();
     log.begin_leader_epoch(2);
