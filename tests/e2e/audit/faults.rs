@@ -247,10 +247,12 @@ fn the_state_the_report_and_the_count_of_version_1_still_open() {
         .arg(&state);
     let run = || Loaded::from(at_time("2026-11-30 15:00 UTC", &audit).output().unwrap());
     let report = run().expect(65);
+    // The sample was made with another counts topic, whose later counts are unknown.
     assert_eq!(
-        findings(&report)[..3],
+        findings(&report)[..4],
         [
             "lost source 1 web:[[4,4]]",
+            "unread source 0",
             "in_flight source 2 other:[[1,2]]",
             "doubled source 1 web:[[2,2]]"
         ]
