@@ -146,7 +146,8 @@ fn load_and_compare(brokers: &str, topic: &str, create: impl Fn(&str)) {
 }
 
 #[test]
-fn all_flights_through_apache_kafka() {
+#[ignore = "takes minutes: tests/long flights"]
+fn long_flights_through_apache_kafka() {
     let kafka = test_support::kafka();
     let topic = test_support::random_topic("flights");
     load_and_compare(kafka.bootstrap(), &topic, |topic| {
@@ -155,7 +156,8 @@ fn all_flights_through_apache_kafka() {
 }
 
 #[test]
-fn all_flights_through_our_broker() {
+#[ignore = "takes minutes: tests/long flights"]
+fn long_flights_through_our_broker() {
     let broker = OurBroker::start();
     load_and_compare(&broker.address, "flights", |topic| {
         broker.create_topic(topic, 6, &[]);

@@ -17,7 +17,8 @@ fn fill(path: &Path) {
 }
 
 #[test]
-fn a_broker_killed_on_a_full_disk_starts_and_topics_can_be_read_and_deleted() {
+#[ignore = "takes minutes: tests/long full_disk"]
+fn long_full_disk_after_a_kill_still_serves_reads_and_deletions() {
     // Larger than the free space that the broker reserves.
     let disk = Tmpfs::mount(128 << 20).unwrap();
     let mut broker = OurBroker::start_in(disk.path());
