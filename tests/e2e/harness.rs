@@ -718,3 +718,8 @@ pub(crate) async fn read_partition(
     }
     batches
 }
+
+/// Returns a command's twin, whose wall clock starts at a time that `date --date` understands.
+pub(crate) fn at_time(time: &str, command: &Command) -> Command {
+    test_support::clock::at_time(time, command).unwrap()
+}

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::brokers::Broker;
 
@@ -11,11 +11,7 @@ const OWN_BOOT_ID: &str = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id &
 
 /// Applies to the broker's future processes. The clock's error begins at 0.
 pub(super) fn install(broker: &mut Broker) -> Result<()> {
-    let folders = fs::read_dir("/usr/lib")?.map_while(Result::ok);
-    let mut libraries = folders.map(|it| it.path().join("faketime/libfaketimeMT.so.1"));
-    let library = libraries.find(|path| path.is_file()).context(
-        "no libfaketimeMT.so.1 below /usr/lib: install it (Debian: apt-get install faketime)",
-    )?;
+    let library = test_support::clock::faketime_library()?;
     let file = broker.folder().join("clock");
     let boot_id = broker.folder().join("boot_id").display().to_string();
     let unshare = ["unshare", "--mount", "sh", "-c", OWN_BOOT_ID, &boot_id];
@@ -26,8 +22,6 @@ pub(super) fn install(broker: &mut Broker) -> Result<()> {
         format!("FAKETIME_TIMESTAMP_FILE={}", file.display()),
         "FAKETIME_CACHE_DURATION=1".to_owned(),
         "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
-        // A killed process would leave its shared memory behind.
-        "FAKETIME_DISABLE_SHM=1".to_owned(),
         "NO_FAKE_STAT=1".to_owned(),
     ]);
     reboot(broker)?;

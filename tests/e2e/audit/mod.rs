@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::wait_until;
 
-use crate::harness::{Job, Loaded, OurBroker, logferry, now_ms};
+use crate::harness::{Job, Loaded, OurBroker, at_time, logferry, now_ms};
 use crate::mirror::{PATIENCE, block_on, connect};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -177,19 +177,6 @@ fn numbers(span: &Value) -> Vec<[u64; 6]> {
 fn directory(hour_ms: i64) -> String {
     let time = jiff::Timestamp::from_millisecond(hour_ms).unwrap();
     time.strftime("dt=%Y-%m-%d/hour=%H").to_string()
-}
-
-/// Returns a command's twin, whose clock is set as `faketime` understands it.
-fn at_time(time: &str, command: &Command) -> Command {
-    let mut faked = Command::new("faketime");
-    faked.args(["-m", "--exclude-monotonic", time]);
-    faked.arg(command.get_program()).args(command.get_args());
-    faked.envs(
-        command
-            .get_envs()
-            .filter_map(|(name, value)| Some((name, value?))),
-    );
-    faked
 }
 
 /// Waits until a topic with windows of one second is complete, and asserts the number of its records.

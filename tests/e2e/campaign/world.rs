@@ -261,7 +261,10 @@ fn set(proxies: &[TcpProxy], node: usize, fault: Fault) {
 pub(crate) fn fake_clock(command: &mut Command, file: &Path, error: i64) {
     set_clock(file, error);
     command
-        .env("LD_PRELOAD", faketime())
+        .env(
+            "LD_PRELOAD",
+            test_support::clock::faketime_library().unwrap(),
+        )
         .env("FAKETIME_TIMESTAMP_FILE", file)
         .env("FAKETIME_NO_CACHE", "1")
         .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
@@ -273,15 +276,4 @@ fn set_clock(file: &Path, error: i64) {
     let beside = file.with_extension("new");
     fs::write(&beside, format!("{error:+}\n")).unwrap();
     fs::rename(&beside, file).unwrap();
-}
-
-/// Debian's libfaketime, whatever the machine's architecture.
-fn faketime() -> PathBuf {
-    let found = fs::read_dir("/usr/lib")
-        .unwrap()
-        .map(|entry| entry.unwrap().path().join("faketime/libfaketimeMT.so.1"))
-        .find(|path| path.is_file());
-    found.expect(
-        "no libfaketimeMT.so.1 below /usr/lib: install it (Debian: apt-get install faketime)",
-    )
 }

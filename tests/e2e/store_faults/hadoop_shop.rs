@@ -1,7 +1,6 @@
 //! Loads in an ordinary Hadoop installation: its spellings, site files, ACLs, policies, time zones and readers.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::Value;
 use test_support::{Python, hdfs};
@@ -203,14 +202,8 @@ fn hours_are_claimed_when_they_end_in_their_zone() {
         )
     };
     let claimed = |job: &Job, utc: &str| {
-        let mut load = Command::new("faketime");
-        load.args([
-            "-m",
-            "--exclude-monotonic",
-            &format!("2025-10-26 {utc} UTC"),
-        ]);
-        load.arg(env!("CARGO_BIN_EXE_logferry"))
-            .args(job.load_command(&[]).get_args());
+        let mut load =
+            crate::harness::at_time(&format!("2025-10-26 {utc} UTC"), &job.load_command(&[]));
         let load = Loaded::from(load.output().unwrap()).expect(0);
         let hours = load.manifest()["complete_hours"]
             .as_array()

@@ -15,6 +15,7 @@
 
 pub mod cache;
 mod certificates;
+pub mod clock;
 mod go;
 mod hdfs;
 pub mod jars;
