@@ -137,7 +137,7 @@ fn wrong_in_cluster(config: &Config) -> impl Iterator<Item = Wrong> {
     let tables = [
         (
             !config.mirror.is_empty(),
-            "a cluster cannot be a mirror's target; move [[mirror]] to a single broker",
+            "a member cannot run [[mirror]]; run `logferry mirror` beside the cluster, with the cluster as its [target]",
         ),
         // The registry ends the process if its topic has no leader, which may need this very broker.
         (

@@ -309,8 +309,8 @@ impl Target for Remote {
 
     async fn begin_at(&self, to: &RemotePartition, offset: i64) -> Result<(), TargetError> {
         self.move_start(to, offset, true).await?;
-        to.log_end.store(offset, Ordering::Release);
-        Ok(())
+        // A cluster leaves the log end where it is until the batch after a gap arrives.
+        self.look(to).await.map(drop)
     }
 
     async fn accepts_gaps(&self, topic: &TopicName) -> Result<bool, TargetError> {

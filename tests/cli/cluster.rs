@@ -22,14 +22,22 @@ fn printed(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// A folder with the files of two brokers and a job.
+/// A folder with the files of some brokers and a job.
 struct Site {
     dir: TempDir,
     brokers: Vec<String>,
 }
 
 impl Site {
-    /// Writes the configuration of broker 1 or 2, and returns its path.
+    fn new(brokers: usize) -> Self {
+        let ports = free_ports(brokers).unwrap().into_iter();
+        Self {
+            dir: TempDir::new().unwrap(),
+            brokers: ports.map(|port| format!("127.0.0.1:{port}")).collect(),
+        }
+    }
+
+    /// Writes the configuration of a broker, and returns its path.
     fn file(&self, id: usize, more: &str) -> String {
         let (listen, data) = (
             self.brokers.get(id - 1).unwrap(),
@@ -57,6 +65,31 @@ impl Site {
         printed(&output)
     }
 
+    /// Starts a mirror of `views` into this site.
+    fn mirror(&self, source: &Self) -> Process {
+        let (target, source) = (&self.brokers, &source.brokers);
+        let text = format!(
+            "[target]\nbrokers = {target:?}\n[[mirror]]\nbrokers = {source:?}\ntopics = ['views']\n"
+        );
+        let mut command = logferry();
+        command.args(["mirror", &write(self.dir.path(), "mirror.toml", text)]);
+        Process::start("mirror", &command, &self.dir.path().join("mirror.log")).unwrap()
+    }
+
+    /// Waits until this site has so many records of `views`, and compares them with the source's.
+    #[track_caller]
+    fn catches_up(&self, source: &Self, records: usize) {
+        let copied = wait_until(PATIENCE, || {
+            printed(&self.run("cat views")).lines().count() == records
+        });
+        let log = std::fs::read_to_string(self.dir.path().join("mirror.log")).unwrap();
+        assert!(copied.is_ok(), "{log}");
+        self.ok(&format!(
+            "mirror verify views --source {}",
+            source.brokers.join(",")
+        ));
+    }
+
     #[track_caller]
     fn status_shows(&self, text: &str) {
         wait_until(PATIENCE, || {
@@ -68,12 +101,7 @@ impl Site {
 
 #[test]
 fn a_single_broker_grows_into_a_cluster_and_its_dataset_continues_from_another_broker() {
-    let ports = free_ports(2).unwrap().into_iter();
-    let brokers = ports.map(|port| format!("127.0.0.1:{port}")).collect();
-    let site = Site {
-        dir: TempDir::new().unwrap(),
-        brokers,
-    };
+    let site = Site::new(2);
     let address = format!("{}/{}", zookeeper().address(), random_topic("cli"));
     let cluster = format!("[broker.cluster]\nzookeeper = '{address}'\n");
     write(site.dir.path(), "events", "{\"n\": 1}\n{\"n\": 2}\n");
@@ -154,6 +182,50 @@ fn only_an_operator_elects_the_outdated_replica(site: &Site, cluster: &str) {
 }
 
 #[test]
+fn a_mirror_copies_into_a_cluster_whose_brokers_are_killed_and_the_copy_fails_back() {
+    let (source, target) = (Site::new(1), Site::new(3));
+    let address = format!("{}/{}", zookeeper().address(), random_topic("cli"));
+    let cluster = format!("[broker.cluster]\nzookeeper = '{address}'\n");
+    let mut origin = start(&source.file(1, ""));
+    let mut brokers = [1, 2, 3].map(|id| start(&target.file(id, &cluster)));
+    (1..=3).for_each(|id| target.status_shows(&format!("broker {id}: 127.0.0.1")));
+    source.ok("topics create views --partitions 6");
+    let mut mirror = target.mirror(&source);
+
+    let events: Vec<_> = (0..20_000).map(|n| format!("{{\"n\": {n}}}")).collect();
+    write(source.dir.path(), "events", events.join("\n"));
+    for (id, broker) in (1..).zip(&mut brokers) {
+        source.ok("produce views --format json --file events");
+        broker.kill().unwrap();
+        *broker = start(&target.file(id, &cluster));
+        // A restart gives the source's next records a new leader epoch.
+        origin.terminate(PATIENCE).unwrap();
+        origin = start(&source.file(1, ""));
+        target.status_shows("6 partitions, every replica in sync");
+    }
+    target.catches_up(&source, 60_000);
+    mirror.kill().unwrap();
+    source.ok("produce views --format json --file events");
+    let _mirror = target.mirror(&source);
+    target.catches_up(&source, 80_000);
+    assert!(
+        target
+            .ok("mirror check mirror.toml")
+            .contains("80000 offsets")
+    );
+
+    target.ok("mirror promote views");
+    write(target.dir.path(), "events", events.join("\n"));
+    target.ok("produce views --format json --file events");
+    source.ok(&format!(
+        "mirror demote views --source {}",
+        target.brokers.join(",")
+    ));
+    let _back = source.mirror(&target);
+    source.catches_up(&target, 100_000);
+}
+
+#[test]
 fn a_member_refuses_a_registry_and_a_mirror_at_the_start() {
     let dir = TempDir::new().unwrap();
     let text = "[broker.cluster]\nzookeeper = '127.0.0.1:1'\n[registry]\n[[mirror]]\nbrokers = ['127.0.0.1:1']\ntopics = ['a']\n";
@@ -166,6 +238,6 @@ fn a_member_refuses_a_registry_and_a_mirror_at_the_start() {
     ends(
         &command.output().unwrap(),
         2,
-        &["logferry registry", "mirror's target"],
+        &["logferry registry", "logferry mirror"],
     );
 }

@@ -37,6 +37,7 @@ pub(crate) struct Inner {
     pub(crate) metadata: Metadata,
     /// Cached coordinator addresses for groups and transactional ids.
     pub(crate) coordinators: Mutex<BTreeMap<(i8, String), Arc<str>>>,
+    pub(crate) copies: crate::mirror::Routes,
     pub(crate) tasks: Tasks,
 }
 
@@ -69,6 +70,7 @@ impl Client {
                     bootstrap: bootstrap.collect(),
                     pool: Pool::new(settings, tasks.clone()),
                     metadata: Metadata::default(),
+                    copies: crate::mirror::Routes::default(),
                     coordinators: Mutex::default(),
                     tasks,
                     config,

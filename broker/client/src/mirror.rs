@@ -5,10 +5,12 @@
 //!  mirror_append ─► batches of many partitions in one request ─► end offset and any error of each
 //!  mirror_move_start ─► sets the start of an empty copy, or deletes old records
 //! ```
-//! Each call tries every known broker once, on connections that do not block the client's other calls. This
+//! Each call tries every known broker once, or in a cluster the partitions' leaders (`routes`), on connections that
+//! do not block the client's other calls. This
 //! module does not retry: the mirror must determine whether a request without a response took effect, which
 //! the next response shows.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_protocol::ByteString;
@@ -30,6 +32,10 @@ use crate::connection::Apart;
 use crate::error::{Error, Result};
 use crate::pool::Purpose;
 use crate::versions::ANY;
+
+pub(crate) use self::routes::Routes;
+
+mod routes;
 
 /// Batches smaller than this are copied into a shared buffer and sent together.
 const COPIED_BELOW: usize = 8 << 10;
@@ -225,6 +231,7 @@ impl Client {
             }),
             validate_only,
         };
+        self.inner.copies.name(topic.topic_id, &topic.name);
         let response = self.on_any(&ANY, request).await?;
         let message = response.error_message;
         if let Some(refusal) = refusal(response.error_code, message, response.error_kind) {
@@ -239,7 +246,7 @@ impl Client {
         }))
     }
 
-    /// Appends to several partitions in one request and returns the resulting state of each, in order.
+    /// Appends to several partitions, in one request per leader, and returns the resulting state of each, in order.
     /// Appends with the same `lane` share a connection. `patience` is the timeout per known broker, including
     /// the time to send.
     ///
@@ -249,6 +256,21 @@ impl Client {
     /// Connection errors and request-level errors. The batches may or may not have been appended.
     pub async fn mirror_append(
         &self,
+        lane: i32,
+        appends: &[MirrorAppend],
+        patience: Duration,
+    ) -> Result<Vec<Outcome<MirrorStanding>>> {
+        let key = |append: &MirrorAppend| (append.topic_id, append.partition);
+        let ask = |address, some: Vec<MirrorAppend>| async move {
+            self.append_at(address, lane, &some, patience).await
+        };
+        self.on_leaders(appends, key, ask).await
+    }
+
+    /// Sends one request, to `address` or else to the first broker that responds.
+    async fn append_at(
+        &self,
+        address: Option<Arc<str>>,
         lane: i32,
         appends: &[MirrorAppend],
         patience: Duration,
@@ -263,7 +285,7 @@ impl Client {
             let apart = |request: &_| filling(request, pieces);
             connection.call_with(patience, &request, apart).await
         };
-        read_appended(appends, self.on_each(ask).await?)
+        read_appended(appends, self.on_one(address, ask).await?)
     }
 
     /// Moves the start of a partition's log. Cancel safe.
@@ -278,10 +300,21 @@ impl Client {
             offset: to.offset,
             begins: to.begins,
         };
-        let response = self.on_any(&ANY, request).await?;
-        let message = response.error_message;
-        let refused = refusal(response.error_code, message, response.error_kind);
-        Ok(refused.map_or(Ok(()), Err))
+        let call =
+            |address| async move { self.call(&address, Purpose::Control, &ANY, request).await };
+        let ask = |address, _| async move {
+            let response = self.on_one(address, call).await?;
+            let refused = refusal(
+                response.error_code,
+                response.error_message,
+                response.error_kind,
+            );
+            Ok(vec![refused.map_or(Ok(()), Err)])
+        };
+        let moved = self
+            .on_leaders(&[*to], |to| (to.topic_id, to.partition), ask)
+            .await?;
+        Ok(moved.into_iter().collect())
     }
 }
 
@@ -400,7 +433,7 @@ fn read_appended(
     if !asked.eq(answered) {
         return Err(Error::Protocol {
             address: "the target".into(),
-            source: std::sync::Arc::new(Misplaced),
+            source: Arc::new(Misplaced),
         });
     }
     Ok(results.into_iter().map(appended).collect())

@@ -210,6 +210,14 @@ impl ProducerStates {
         })
     }
 
+    /// Forgets the batches below `offset`, and the producers that have no others and no open transaction.
+    pub(crate) fn forget_before(&mut self, offset: i64) {
+        self.producers.retain(|_, producer| {
+            producer.batches.retain(|sent| sent.base_offset >= offset);
+            !producer.batches.is_empty() || producer.transaction.is_some()
+        });
+    }
+
     /// The least first offset of an open transaction.
     pub(crate) fn first_open(&self) -> Option<i64> {
         self.open.first().copied()

@@ -30,20 +30,47 @@ impl PartitionLog {
         batches: &[RecordBatch],
         now_ms: i64,
     ) -> Result<Option<Appended>> {
+        self.append_at_offsets(batches, None, now_ms)
+    }
+
+    /// Like [`PartitionLog::append_replicated`], for the leader of a replicated copy: every batch gets `leader_epoch`
+    /// in place of its source's.
+    ///
+    /// # Errors
+    /// The same as [`PartitionLog::append_replicated`].
+    pub fn append_copied(
+        &mut self,
+        batches: &[RecordBatch],
+        leader_epoch: i32,
+        now_ms: i64,
+    ) -> Result<Option<Appended>> {
+        self.append_at_offsets(batches, Some(leader_epoch), now_ms)
+    }
+
+    fn append_at_offsets(
+        &mut self,
+        batches: &[RecordBatch],
+        own_epoch: Option<i32>,
+        now_ms: i64,
+    ) -> Result<Option<Appended>> {
         self.check_online()?;
         let mut end = self.log_end;
         // Records that predate leader epochs get epoch 0, so that every non-empty log has an epoch.
         let mut epoch = self.epochs.latest().unwrap_or(0);
         let mut staged = Vec::with_capacity(batches.len());
         for batch in batches {
+            let given = batch.header().partition_leader_epoch;
+            epoch = epoch.max(own_epoch.unwrap_or(given));
             let stage = stage(batch, end, epoch).map_err(|source| self.rejected(source))?;
             end = end_offset_of(&stage.header);
-            epoch = stage.header.partition_leader_epoch;
             staged.push(stage);
         }
         let Some(base_offset) = staged.first().map(|stage| stage.header.base_offset) else {
             return Ok(None);
         };
+        if own_epoch.is_some() {
+            self.begin_leader_epoch(epoch);
+        }
         let mut rest = staged.as_mut_slice();
         while let Some(first) = rest.first() {
             if is_leap(self.log_end, first) {
@@ -94,6 +121,12 @@ impl PartitionLog {
         Ok(())
     }
 
+    /// Forgets the batches that producers wrote below `offset`, and the producers that have no others and no open
+    /// transaction. Opening or truncating the log brings them back.
+    pub fn forget_producers_before(&mut self, offset: i64) {
+        self.producers.forget_before(offset);
+    }
+
     fn write_replicated(&mut self, staged: &mut [Staged<'_>], now_ms: i64) -> Result<()> {
         let mut undo = self.begin()?;
         for stage in &mut *staged {
@@ -133,7 +166,7 @@ fn stage<'a>(batch: &'a RecordBatch, log_end: i64, epoch: i32) -> Result<Staged<
         Rejected::Malformed { reason }
     })?;
     let (mut head, body) = split(batch);
-    if header.partition_leader_epoch < epoch {
+    if header.partition_leader_epoch != epoch {
         header.partition_leader_epoch = epoch;
         // The only error is a slice shorter than a header.
         let stamped = stamp(&mut head, header.base_offset, epoch);

@@ -20,6 +20,8 @@ pub enum Event<'a> {
     Elect(Life),
     /// The controller starts a move to these distinct brokers, in place of any move in progress (R11).
     Reassign(&'a [BrokerId]),
+    /// The controller raises the leader epoch to at least this one, which sets a promoted copy's own records apart.
+    Raise(i32),
 }
 
 /// Returns the state of a new partition, or `None` while none of its brokers is live.
@@ -61,6 +63,7 @@ pub fn next(old: &State, event: Event<'_>, min_isr: usize) -> State {
             }
         }
         Event::Reassign(target) => begin_move(&mut new, target),
+        Event::Raise(least) => new.leader_epoch = old.leader_epoch.max(least),
     }
     let State { isr, eligible, .. } = &mut new;
     eligible.retain(|life| isr.iter().all(|member| member.broker != life.broker));

@@ -10,6 +10,8 @@
 //! topic: each new mirror durably raises the mirror epoch, and every append carries its mirror's epoch.
 //! Within one process, a second mirror is refused instead ([`Claims`]). An unrelated topic with the same name
 //! is never written. Standalone mirrors use the same interface through `remote`.
+//!
+//! A cluster takes only standalone mirrors: `cluster` begins, promotes and demotes its copies, and `leader` writes them.
 
 use std::sync::Arc;
 
@@ -25,13 +27,15 @@ use crate::{
     },
     config::Config,
     pool::Failed,
-    replica::partition::{Partition, Unavailable, Writer},
+    replica::partition::{Partition, Right, Unavailable, Writer},
     shared::Shared,
 };
 
 mod claims;
+mod cluster;
 mod error;
 mod groups;
+mod leader;
 mod promotion;
 mod remote;
 mod rights;
@@ -43,6 +47,7 @@ use self::error::failed;
 pub use self::error::{MirrorError, MirrorErrorKind};
 pub use self::groups::GroupPosition;
 pub(crate) use self::promotion::{demote, finish_promotions, promote};
+pub(crate) use self::remote::{Begun, Position, Written};
 pub(crate) use self::rights::{Action, Applicant, Rights};
 
 /// Maximum length of a cluster id, in bytes.
@@ -78,12 +83,25 @@ pub struct FollowedTopic {
 #[derive(Debug, Clone)]
 pub struct MirroredPartition {
     partition: Arc<Partition>,
-    mirror_epoch: i32,
+    right: Right,
+}
+
+impl MirroredPartition {
+    /// Returns the handle for a single broker's partition.
+    fn alone(partition: &Arc<Partition>, mirror_epoch: i32) -> Self {
+        Self {
+            partition: Arc::clone(partition),
+            right: Right {
+                mirror_epoch,
+                leader_epoch: None,
+            },
+        }
+    }
 }
 
 impl PartialEq for MirroredPartition {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.partition, &other.partition) && self.mirror_epoch == other.mirror_epoch
+        Arc::ptr_eq(&self.partition, &other.partition) && self.right == other.right
     }
 }
 
@@ -144,6 +162,10 @@ impl MirrorTarget {
     /// [`MirrorError::NotThisCopy`], [`MirrorError::MorePartitions`], [`MirrorError::Claimed`],
     /// [`MirrorError::Change`]. Per-partition errors are in the result.
     pub async fn follow(&self, topic: MirroredTopic) -> Result<FollowedTopic, MirrorError> {
+        if self.shared.member.is_some() {
+            let what = "a member of a cluster cannot run a mirror; run `logferry mirror` beside the cluster";
+            return Err(MirrorError::Invalid(what.to_owned()));
+        }
         self.follow_as(topic, None).await
     }
 
@@ -181,7 +203,7 @@ impl MirrorTarget {
     /// [`MirrorError::Gone`], [`MirrorError::Offline`]; [`MirrorError::Fenced`] if it is not this mirror's any more.
     pub fn look(&self, at: &MirroredPartition) -> Result<MirroredAt, MirrorError> {
         let standing = stand(at, false)?;
-        if at.partition.writer() != Writer::Mirror(at.mirror_epoch) {
+        if at.partition.writer() != Writer::Mirror(at.right.mirror_epoch) {
             let what = at.partition.id().to_string();
             return Err(MirrorError::Fenced { what });
         }
@@ -240,11 +262,9 @@ impl MirrorTarget {
             self.shared.now(),
             self.accepts_gaps(&to.partition.id().topic),
         );
-        self.change(to, move |partition, mirror_epoch| {
-            match partition.begin_at(offset, mirror_epoch) {
-                Err(Unavailable::NotEmpty) if may_skip => {
-                    partition.skip_to(offset, mirror_epoch, now)
-                }
+        self.change(to, move |partition, right| {
+            match partition.begin_at(offset, right) {
+                Err(Unavailable::NotEmpty) if may_skip => partition.skip_to(offset, right, now),
                 begun => begun,
             }
         })
@@ -260,8 +280,8 @@ impl MirrorTarget {
         to: &MirroredPartition,
         offset: i64,
     ) -> Result<(), MirrorError> {
-        self.change(to, move |partition, mirror_epoch| {
-            partition.advance_mirrored_start(offset, mirror_epoch)
+        self.change(to, move |partition, right| {
+            partition.advance_mirrored_start(offset, right)
         })
         .await
     }
@@ -269,12 +289,11 @@ impl MirrorTarget {
     async fn change(
         &self,
         to: &MirroredPartition,
-        change: impl FnOnce(&Partition, i32) -> Result<(), Unavailable> + Send + 'static,
+        change: impl FnOnce(&Partition, Right) -> Result<(), Unavailable> + Send + 'static,
     ) -> Result<(), MirrorError> {
         let to = to.clone();
-        let changed = move || {
-            change(&to.partition, to.mirror_epoch).map_err(|error| failed(&to.partition, &error))
-        };
+        let changed =
+            move || change(&to.partition, to.right).map_err(|error| failed(&to.partition, &error));
         self.run(changed).await
     }
 
@@ -308,7 +327,7 @@ fn append(
         .map_err(|full| MirrorError::Full(full.to_string()))?;
     let appended = to
         .partition
-        .append_replicated(batches, to.mirror_epoch, believed, now);
+        .append_replicated(batches, to.right, believed, now);
     let log_end = appended.map_err(|error| failed(&to.partition, &error))?;
     shared.metrics.mirror_bytes.inc_by(bytes as u64);
     Ok(log_end)
@@ -355,7 +374,8 @@ impl Following<'_> {
             grown = topics.grow(here.name.as_str(), wanted.partitions);
         }
         if settings.is_some()
-            && let Err(error) = set(self.shared, &here, overrides)
+            && let Err(error) =
+                topics.configure(&here.name, false, |now| Ok(with_own(overrides, now, &[])))
         {
             left_out.push(error.to_string());
         }
@@ -386,15 +406,9 @@ impl Following<'_> {
         here.ok_or_else(|| ChangeError::Unknown.into())
     }
 
-    /// Checks that a remote mirror's epoch is still current for this copy. Raising the epoch for a stale
-    /// mirror instead would make two processes fence each other forever.
     fn check_holds(&self, newest: i32) -> Result<(), MirrorError> {
-        let what = || self.wanted.name.to_string();
-        match self.holds.filter(|_| self.source.is_elsewhere) {
-            Some((_, holds)) if holds < newest => Err(MirrorError::Fenced { what: what() }),
-            Some((_, holds)) if holds > newest => Err(MirrorError::NotBegun { what: what() }),
-            Some(_) | None => Ok(()),
-        }
+        let holds = self.holds.filter(|_| self.source.is_elsewhere);
+        check_holds(&self.wanted.name, holds.map(|(_, holds)| holds), newest)
     }
 
     /// Returns true if this mirror is the newest and has begun since the broker started. A remote mirror may
@@ -451,6 +465,20 @@ impl Following<'_> {
     }
 }
 
+/// Checks that a remote mirror's epoch is still current for this copy. Raising the epoch for a stale mirror instead would
+/// make two processes fence each other forever.
+fn check_holds(what: &impl ToString, holds: Option<i32>, newest: i32) -> Result<(), MirrorError> {
+    match holds {
+        Some(holds) if holds < newest => Err(MirrorError::Fenced {
+            what: what.to_string(),
+        }),
+        Some(holds) if holds > newest => Err(MirrorError::NotBegun {
+            what: what.to_string(),
+        }),
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// Splits settings into accepted overrides and messages for the rejected ones.
 fn overrides(config: &Config, settings: &[(String, String)]) -> (Overrides, Vec<String>) {
     let (mut overrides, mut left_out) = (Overrides::default(), Vec::new());
@@ -465,19 +493,18 @@ fn overrides(config: &Config, settings: &[(String, String)]) -> (Overrides, Vec<
     (overrides, left_out)
 }
 
-/// Applies the source's settings to a copy, keeping its own visibility and mirror controls.
-fn set(shared: &Shared, here: &Topic, overrides: Overrides) -> Result<(), ChangeError> {
-    let edit = |now: &Overrides| {
-        let mut wanted = overrides;
-        for name in [VISIBILITY, MIRROR_PAUSED, MIRROR_ACCEPT_GAPS] {
-            if let (Some(own), None) = (now.get(name), wanted.get(name)) {
-                let kept = wanted.set(name, own);
-                debug_assert!(kept.is_ok(), "the setting was already validated");
-            }
+/// Returns the source's settings, together with a copy's own visibility, mirror controls and `more` of its own.
+fn with_own(mut wanted: Overrides, now: &Overrides, more: &[&str]) -> Overrides {
+    for name in [VISIBILITY, MIRROR_PAUSED, MIRROR_ACCEPT_GAPS]
+        .iter()
+        .chain(more)
+    {
+        if let (Some(own), None) = (now.get(name), wanted.get(name)) {
+            let kept = wanted.set(name, own);
+            debug_assert!(kept.is_ok(), "the setting was already validated");
         }
-        Ok(wanted)
-    };
-    shared.topics.configure(&here.name, false, edit)
+    }
+    wanted
 }
 
 /// The mirror epoch on the wire for a topic that no mirror writes.
@@ -493,11 +520,7 @@ fn begin_all(topic: &Topic, is_new: bool) -> FollowedTopic {
         let partition = slot.ok_or_else(|| offline(topic, index))?;
         let begun = partition.admit(Writer::Mirror(mirror_epoch));
         begun.map_err(|error| failed(partition, &error))?;
-        let partition = MirroredPartition {
-            partition: Arc::clone(partition),
-            mirror_epoch,
-        };
-        stand(&partition, is_new)
+        stand(&MirroredPartition::alone(partition, mirror_epoch), is_new)
     });
     FollowedTopic {
         partitions: begun.collect(),
@@ -537,12 +560,6 @@ fn check_source(topics: &Topics, wanted: &MirroredTopic) -> Result<(), MirrorErr
 /// Checks that a topic with this name can be mirrored from that cluster.
 fn check_origin(topics: &Topics, name: &TopicName, cluster_id: &str) -> Result<(), MirrorError> {
     let refuse = |what: String| Err(MirrorError::Invalid(what));
-    if topics.is_in_cluster() {
-        return refuse(format!(
-            "{name} cannot be a copy on a broker with [broker.cluster]: copies are not replicated yet; mirror into a \
-             single broker"
-        ));
-    }
     if name.as_str().starts_with("__") {
         return refuse(format!("{name} is an internal topic and is not copied"));
     }
@@ -567,7 +584,7 @@ fn check_copy<'a>(here: &'a Topic, wanted: &MirroredTopic) -> Result<&'a MirrorO
         is,
     };
     let Some(mirror) = &here.mirror else {
-        if here.topic_id == wanted.topic_id.0 {
+        if here.public_id() == wanted.topic_id.0 {
             let topic = here.name.clone();
             return Err(MirrorError::Promoted { topic });
         }
@@ -579,10 +596,10 @@ fn check_copy<'a>(here: &'a Topic, wanted: &MirroredTopic) -> Result<&'a MirrorO
             mirror.cluster_id
         )));
     }
-    if here.topic_id != wanted.topic_id.0 {
+    if here.public_id() != wanted.topic_id.0 {
         return Err(not_this(format!(
             "a copy of an earlier topic with that name (id {}), which was recreated at the source",
-            TopicId(here.topic_id)
+            TopicId(here.public_id())
         )));
     }
     if here.partitions.len() > wanted.partitions {

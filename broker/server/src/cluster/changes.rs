@@ -7,7 +7,9 @@ use broker_protocol::{ErrorCode, TopicName};
 use broker_replication::BrokerId;
 use uuid::Uuid;
 
-pub(crate) use self::in_cluster::{check_replicas, create as create_in_cluster};
+pub(crate) use self::in_cluster::{
+    MIN_ISR, check_replicas, create as create_in_cluster, create_as as create_copy,
+};
 use super::{topic_config::Overrides, topics::ChangeError};
 use crate::{pool::Failed, shared::Shared};
 

@@ -13,11 +13,11 @@ use uuid::Uuid;
 
 use super::{
     error::ClusterError,
-    file_store::{FILE_NAME, read_cluster_id},
+    file_store::{FILE_NAME, MirrorOf, read_cluster_id},
     member::MemberFile,
     topic_config::{CONSUMER_OFFSETS, Overrides},
     topics::first_epoch,
-    zookeeper::{NewTopic, Session, Stored, Watches},
+    zookeeper::{NewTopic, Origin, Session, Stored, Watches},
 };
 use crate::{
     broker::Broker,
@@ -51,6 +51,7 @@ pub struct Joined {
 struct Held {
     topic_id: Uuid,
     overrides: Overrides,
+    origin: Origin,
     /// The last leader epoch of each partition that is here.
     epochs: BTreeMap<i32, i32>,
 }
@@ -74,7 +75,7 @@ fn refuse<T>(reason: impl Into<String>) -> Result<T, Error> {
 /// data. Blocks on the disk.
 ///
 /// # Errors
-/// The directory is in use or holds copies, the chroot holds another cluster, a broker of the cluster is running, or
+/// The directory is in use, the chroot holds another cluster, a broker of the cluster is running, or
 /// ZooKeeper or the disk fails. The call can be repeated.
 pub async fn join_cluster(config: &Config, rebuild: bool) -> Result<Joined, Error> {
     config
@@ -135,11 +136,6 @@ async fn of_single_broker(broker: &Broker) -> Result<Holdings, Error> {
     let mut topics = BTreeMap::new();
     for topic in shared.topics.all() {
         let (name, topic_id) = (topic.name.clone(), topic.topic_id);
-        if topic.mirror.is_some() {
-            return refuse(format!(
-                "{name} is a mirror's copy, which a cluster cannot hold yet; promote or delete it"
-            ));
-        }
         let mut epochs = BTreeMap::new();
         for (index, partition) in topic.indexed() {
             let named = partition.filter(|partition| {
@@ -159,6 +155,14 @@ async fn of_single_broker(broker: &Broker) -> Result<Holdings, Error> {
             Held {
                 topic_id,
                 overrides: topic.overrides.clone(),
+                origin: Origin {
+                    // The cluster counts mirror epochs by itself, so the mirror must begin again.
+                    mirror: topic.mirror.clone().map(|mirror| MirrorOf {
+                        mirror_epoch: MirrorOf::NOT_BEGUN,
+                        ..mirror
+                    }),
+                    ..Origin::default()
+                },
                 epochs,
             },
         );
@@ -189,6 +193,7 @@ fn of_member(logs: &[PartitionLog]) -> Holdings {
                 ])
                 .unwrap_or_default(),
             },
+            origin: Origin::default(),
             epochs: BTreeMap::new(),
         });
         held.epochs
@@ -264,6 +269,7 @@ async fn enter(
                         topic_id,
                         replicas,
                         overrides,
+                        origin: held.origin.clone(),
                     })
                     .await?;
             }

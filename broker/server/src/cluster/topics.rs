@@ -119,13 +119,16 @@ impl Index {
     fn insert(&mut self, topic: Arc<Topic>) {
         self.remove(&topic.name);
         self.partitions += topic.partitions.len();
-        self.by_id.insert(topic.topic_id, topic.name.clone());
+        for id in [topic.topic_id, topic.public_id()] {
+            self.by_id.insert(id, topic.name.clone());
+        }
         self.by_name.insert(topic.name.clone(), topic);
     }
 
     fn remove(&mut self, name: &TopicName) {
         if let Some(old) = self.by_name.remove(name) {
             self.by_id.remove(&old.topic_id);
+            self.by_id.remove(&old.public_id());
             self.partitions -= old.partitions.len();
         }
     }

@@ -129,6 +129,14 @@ pub enum MirrorError {
         /// The partition.
         partition: String,
     },
+    /// Another broker leads the partition, or none does.
+    #[error(
+        "{partition} is not led by this broker; `logferry cluster status` names the partitions without a leader"
+    )]
+    NotLeader {
+        /// The partition.
+        partition: String,
+    },
     /// The partition's directory or disk has failed.
     #[error("{partition} is offline at the target; check the broker's log")]
     Offline {
@@ -208,6 +216,7 @@ impl MirrorError {
             Self::Full(_)
             | Self::Change { .. }
             | Self::NotTheEnd { .. }
+            | Self::NotLeader { .. }
             | Self::Log {
                 retriable: true, ..
             } => MirrorErrorKind::Retriable,
@@ -245,6 +254,7 @@ impl MirrorError {
             Self::NotBegun { .. } => ErrorCode::UnknownLeaderEpoch,
             Self::Fenced { .. } => ErrorCode::FencedLeaderEpoch,
             Self::NotTheEnd { .. } => ErrorCode::OffsetOutOfRange,
+            Self::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
             Self::NoBatches { .. } => ErrorCode::CorruptMessage,
             Self::Offline { .. } | Self::Full(_) => ErrorCode::KafkaStorageError,
             Self::Change { code, .. } | Self::Log { code, .. } => *code,
@@ -258,6 +268,11 @@ pub(super) fn failed(partition: &Partition, error: &Unavailable) -> MirrorError 
     let named = partition.id().to_string();
     match error {
         Unavailable::Fenced => return MirrorError::Fenced { what: named },
+        Unavailable::NotLeader => return MirrorError::NotLeader { partition: named },
+        // A reassignment also closes a replica.
+        Unavailable::Closed if partition.is_replicated() => {
+            return MirrorError::NotLeader { partition: named };
+        }
         Unavailable::Closed => return MirrorError::Gone { partition: named },
         Unavailable::NotTheEnd { .. } => {
             return MirrorError::NotTheEnd {
@@ -267,7 +282,6 @@ pub(super) fn failed(partition: &Partition, error: &Unavailable) -> MirrorError 
         }
         Unavailable::Poisoned
         | Unavailable::NotEmpty
-        | Unavailable::NotLeader
         | Unavailable::TooFewReplicas
         | Unavailable::Unconfirmed
         | Unavailable::Log(_) => {}

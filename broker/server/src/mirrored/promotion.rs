@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use broker_protocol::TopicName;
 
-use super::{MirrorError, check_origin, failed, run};
+use super::{MirrorError, check_origin, cluster, failed, run};
 use crate::{
     clock::Clock,
     cluster::{
@@ -27,8 +27,13 @@ use crate::{
 /// # Errors
 /// No such topic, or metadata that cannot be written.
 pub(crate) async fn promote(shared: &Arc<Shared>, name: TopicName) -> Result<(), MirrorError> {
-    let this = Arc::clone(shared);
-    run(shared, move || release(&this, &name)).await
+    let (this, topic) = (Arc::clone(shared), name.clone());
+    match &shared.member {
+        Some(member) => cluster::promote(shared, member, &name).await?,
+        None => run(shared, move || release(&this, &name)).await?,
+    }
+    tracing::info!(%topic, "mirror promoted: the topic accepts producers");
+    Ok(())
 }
 
 /// Demotes a topic to a copy of the topic in another cluster: producers are refused and a mirror may write.
@@ -41,26 +46,37 @@ pub(crate) async fn demote(
     name: TopicName,
     cluster_id: String,
 ) -> Result<(), MirrorError> {
-    let this = Arc::clone(shared);
-    run(shared, move || bind(&this, &name, cluster_id)).await
+    check_origin(&shared.topics, &name, &cluster_id)?;
+    let (this, topic) = (Arc::clone(shared), name.clone());
+    match &shared.member {
+        Some(member) => cluster::demote(member, &name, &cluster_id).await?,
+        None => run(shared, move || bind(&this, &name, &cluster_id)).await?,
+    }
+    tracing::info!(%topic, "topic demoted to a mirror: producers are refused");
+    Ok(())
 }
 
-fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), MirrorError> {
-    check_origin(&shared.topics, name, &cluster_id)?;
-    let begin = |topic: &mut Topic| match &topic.mirror {
-        None => {
-            topic.mirror = Some(MirrorOf {
-                cluster_id,
-                mirror_epoch: MirrorOf::NOT_BEGUN,
-            });
-            Ok(())
-        }
-        Some(mirror) if mirror.cluster_id == cluster_id => Ok(()),
-        Some(mirror) => Err(MirrorError::Invalid(format!(
-            "{name} is already mirrored from cluster {}",
-            mirror.cluster_id
-        ))),
-    };
+/// Makes `mirror` name a source, unless it names another.
+pub(super) fn set_source(
+    mirror: &mut Option<MirrorOf>,
+    name: &TopicName,
+    cluster_id: &str,
+) -> Result<(), MirrorError> {
+    let mirror = mirror.get_or_insert_with(|| MirrorOf {
+        cluster_id: cluster_id.to_owned(),
+        mirror_epoch: MirrorOf::NOT_BEGUN,
+    });
+    if mirror.cluster_id == cluster_id {
+        return Ok(());
+    }
+    Err(MirrorError::Invalid(format!(
+        "{name} is already mirrored from cluster {}",
+        mirror.cluster_id
+    )))
+}
+
+fn bind(shared: &Shared, name: &TopicName, cluster_id: &str) -> Result<(), MirrorError> {
+    let begin = |topic: &mut Topic| set_source(&mut topic.mirror, name, cluster_id);
     // Produce requests may be in flight. A mirror that already writes the topic continues.
     let close = |topic: &Topic| {
         let mirror = topic.mirror.as_ref();
@@ -71,9 +87,7 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: String) -> Result<(), Mir
         }
         Ok(())
     };
-    shared.topics.change_mirror(name, begin, close)?;
-    tracing::info!(topic = %name, "topic demoted to a mirror: producers are refused");
-    Ok(())
+    shared.topics.change_mirror(name, begin, close)
 }
 
 /// Raises the topic's leader epochs above the source's, aborts open transactions, and clears producer state,
@@ -103,9 +117,7 @@ fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
         }
         Ok(())
     };
-    shared.topics.change_mirror(name, end, release)?;
-    tracing::info!(topic = %name, "mirror promoted: the topic accepts producers");
-    Ok(())
+    shared.topics.change_mirror(name, end, release)
 }
 
 /// Aborts the transactions left open by a promotion that a crash interrupted. The topic has no mirror any

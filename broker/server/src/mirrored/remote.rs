@@ -4,25 +4,84 @@
 //! ```text
 //!  topic id, partition, mirror epoch ─► the newest mirror? ─► begun since the start? ─► batches, in runs ─► log
 //! ```
-//! After a restart the broker accepts no writes until the mirror begins again, even with the right epoch. A
+//! After a restart a single broker accepts no writes until the mirror begins again, even with the right epoch. A
 //! machine crash may have lost acknowledged appends, and a mirror that simply continued would leave a gap.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use broker_protocol::{ErrorCode, TopicId, record};
 use bytes::Bytes;
+use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::NO_MIRROR;
 use super::{
-    FollowedTopic, MirrorError, MirrorTarget, MirroredAt, MirroredPartition, MirroredTopic, Source,
-    check_copy, check_paused, check_source, offline, overrides, stand,
+    Applicant, FollowedTopic, MirrorError, MirrorTarget, MirroredAt, MirroredPartition,
+    MirroredTopic, NO_MIRROR, Source, check_copy, check_holds, check_paused, check_source,
+    cluster::Beginning,
+    leader::{Leader, await_news},
+    offline, overrides, stand,
 };
-use crate::replica::partition::Writer;
-use crate::{cluster::topics::Topic, replica::partition::Partition, shared::Shared};
+use crate::{
+    cluster::topics::Topic,
+    replica::partition::{Right, Writer},
+    shared::Shared,
+};
 
+/// The time that a request may wait for ZooKeeper and the followers. A mirror waits twice as long for the response.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// Maximum number of batches parsed per write, however small they are.
 const BATCHES_AT_ONCE: usize = 1024;
+
+/// A copy's position, as a mirror is told it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Position {
+    pub(crate) log_start_offset: i64,
+    pub(crate) log_end_offset: i64,
+    /// The source's leader epoch of the last record.
+    pub(crate) leader_epoch: Option<i32>,
+}
+
+impl From<MirroredAt> for Position {
+    fn from(at: MirroredAt) -> Self {
+        Self {
+            log_start_offset: at.log_start_offset,
+            log_end_offset: at.log_end_offset,
+            leader_epoch: at.leader_epoch,
+        }
+    }
+}
+
+/// A topic that a standalone mirror has begun or validated.
+#[derive(Debug)]
+pub(crate) struct Begun {
+    pub(crate) mirror_epoch: i32,
+    pub(crate) is_new: bool,
+    pub(crate) left_out: Vec<String>,
+    pub(crate) partitions: Vec<Result<Position, MirrorError>>,
+}
+
+impl From<FollowedTopic> for Begun {
+    fn from(followed: FollowedTopic) -> Self {
+        let partitions = followed.partitions;
+        Self {
+            mirror_epoch: followed.mirror_epoch,
+            is_new: partitions.iter().flatten().any(|at| at.is_new),
+            left_out: followed.left_out,
+            partitions: partitions
+                .into_iter()
+                .map(|at| at.map(Position::from))
+                .collect(),
+        }
+    }
+}
+
+/// A partition that one request of a standalone mirror writes.
+#[derive(Debug)]
+pub(crate) struct Written<'a> {
+    target: &'a MirrorTarget,
+    to: MirroredPartition,
+    deadline: Instant,
+}
 
 impl MirrorTarget {
     /// Creates the target for one request from a remote mirror.
@@ -37,7 +96,7 @@ impl MirrorTarget {
     }
 
     /// Like [`MirrorTarget::follow`], but the mirror passes its current epoch, or -1. If that epoch is the
-    /// newest and the broker has not restarted, no mirror is fenced.
+    /// newest and the broker has not restarted, no mirror is fenced. The applicant becomes the copy's owner.
     ///
     /// # Errors
     /// Same as `follow`; also [`MirrorError::Fenced`] if a later mirror has begun, and
@@ -46,9 +105,30 @@ impl MirrorTarget {
         &self,
         topic: MirroredTopic,
         mirror_epoch: i32,
-    ) -> Result<FollowedTopic, MirrorError> {
-        let holds = (mirror_epoch >= 0).then_some(mirror_epoch);
-        self.follow_as(topic, holds).await
+        applicant: &Applicant<'_>,
+        validate_only: bool,
+    ) -> Result<Begun, MirrorError> {
+        let (shared, holds) = (&self.shared, (mirror_epoch >= 0).then_some(mirror_epoch));
+        if let Some(member) = &shared.member {
+            let (wanted, user) = (&topic, applicant.principal.name());
+            return Beginning {
+                shared,
+                member,
+                wanted,
+                holds,
+                user,
+                validate_only,
+            }
+            .run()
+            .await;
+        }
+        if validate_only {
+            return self.check(&topic).map(Begun::from);
+        }
+        let topic_id = topic.topic_id.0;
+        let followed = self.follow_as(topic, holds).await?;
+        applicant.take_ownership(shared, topic_id).await;
+        Ok(followed.into())
     }
 
     /// Validates a [`MirrorTarget::begin`] without changing anything, and returns the existing partitions'
@@ -56,7 +136,7 @@ impl MirrorTarget {
     ///
     /// # Errors
     /// Same as `begin`.
-    pub(crate) fn check(&self, wanted: &MirroredTopic) -> Result<FollowedTopic, MirrorError> {
+    fn check(&self, wanted: &MirroredTopic) -> Result<FollowedTopic, MirrorError> {
         let topics = &self.shared.topics;
         check_source(topics, wanted)?;
         self.shared.mirrors.check(&wanted.name, &self.source)?;
@@ -73,7 +153,7 @@ impl MirrorTarget {
             }
             let here = here.indexed().map(|(index, slot)| {
                 let partition = slot.ok_or_else(|| offline(&here, index))?;
-                stand(&partition_of(partition, NO_MIRROR), false)
+                stand(&MirroredPartition::alone(partition, NO_MIRROR), false)
             });
             partitions = here.chain(grown).collect();
         } else {
@@ -87,32 +167,117 @@ impl MirrorTarget {
         })
     }
 
-    /// Looks up a partition for a mirror and returns its state.
+    /// Returns the time at which a request that arrives now stops waiting.
+    pub(crate) fn deadline() -> Instant {
+        Instant::now() + PATIENCE
+    }
+
+    /// Looks up the copy that a mirror writes under `mirror_epoch`.
     ///
     /// # Errors
-    /// The partition is unknown or offline, or the mirror is fenced or must begin again.
-    pub(crate) fn find(
+    /// The topic is unknown.
+    pub(crate) async fn topic(
         &self,
         topic_id: Uuid,
+        mirror_epoch: i32,
+        deadline: Instant,
+    ) -> Result<Arc<Topic>, MirrorError> {
+        let find = || self.shared.topics.by_id(topic_id);
+        let newest = find().and_then(|topic| Some(topic.mirror.as_ref()?.mirror_epoch));
+        if let Some(member) = self
+            .shared
+            .member
+            .as_ref()
+            .filter(|_| newest < Some(mirror_epoch))
+        {
+            await_news(member, topic_id, mirror_epoch, deadline).await;
+        }
+        find().ok_or(MirrorError::UnknownTopic {
+            topic_id: TopicId(topic_id),
+        })
+    }
+
+    /// Looks up a partition for a mirror.
+    ///
+    /// # Errors
+    /// The partition is unknown, offline or led by another broker, or the mirror is fenced or must begin again.
+    pub(crate) fn find(
+        &self,
+        topic: &Topic,
         index: i32,
         mirror_epoch: i32,
-    ) -> Result<MirroredAt, MirrorError> {
-        let topic = self.shared.topics.by_id(topic_id);
-        let topic = topic.ok_or(MirrorError::UnknownTopic {
-            topic_id: TopicId(topic_id),
+        deadline: Instant,
+    ) -> Result<Written<'_>, MirrorError> {
+        let partition = topic.led(index).map_err(|code| match code {
+            ErrorCode::KafkaStorageError => offline(topic, index),
+            ErrorCode::NotLeaderOrFollower => MirrorError::NotLeader {
+                partition: format!("{}-{index}", topic.name),
+            },
+            _ => MirrorError::UnknownPartition {
+                topic: topic.name.clone(),
+                partition: index,
+            },
         })?;
-        let partition = match topic.partition(index) {
-            Ok(partition) => partition,
-            Err(ErrorCode::KafkaStorageError) => return Err(offline(&topic, index)),
-            Err(_) => {
-                return Err(MirrorError::UnknownPartition {
-                    topic: topic.name.clone(),
-                    partition: index,
-                });
-            }
+        let what = || partition.id().to_string();
+        let mirror = topic
+            .mirror
+            .as_ref()
+            .ok_or_else(|| MirrorError::Fenced { what: what() })?;
+        check_holds(partition.id(), Some(mirror_epoch), mirror.mirror_epoch)?;
+        if partition.writer() != Writer::Mirror(mirror_epoch) {
+            return Err(MirrorError::NotBegun { what: what() });
+        }
+        let leader_epoch = partition.is_replicated().then(|| partition.leader_epoch());
+        let to = MirroredPartition {
+            partition: Arc::clone(partition),
+            right: Right {
+                mirror_epoch,
+                leader_epoch,
+            },
         };
-        check_right(&topic, partition, mirror_epoch)?;
-        stand(&partition_of(partition, mirror_epoch), false)
+        Ok(Written {
+            target: self,
+            to,
+            deadline,
+        })
+    }
+}
+
+impl Written<'_> {
+    fn leader(&self) -> Option<Leader<'_>> {
+        Some(Leader {
+            target: self.target,
+            member: self.target.shared.member.as_ref()?,
+            to: &self.to,
+            leader_epoch: self.to.right.leader_epoch?,
+            deadline: self.deadline,
+        })
+    }
+
+    /// Returns the copy's position. In a cluster it waits until the position is committed.
+    ///
+    /// # Errors
+    /// The partition is gone or offline, or its replicas do not confirm the records in time.
+    pub(crate) async fn position(&self) -> Result<Position, MirrorError> {
+        match self.leader() {
+            Some(leader) => leader.position().await,
+            None => stand(&self.to, false).map(Position::from),
+        }
+    }
+
+    /// Starts the copy at `offset` if it `begins` there, and otherwise deletes the records before it.
+    ///
+    /// # Errors
+    /// See [`MirrorTarget::begin_at`].
+    pub(crate) async fn move_start(&self, offset: i64, begins: bool) -> Result<(), MirrorError> {
+        match self.leader() {
+            _ if offset < 0 => Err(MirrorError::Invalid(format!(
+                "{offset} is not a valid offset"
+            ))),
+            _ if !begins => self.target.advance_log_start(&self.to, offset).await,
+            Some(leader) => leader.begin_at(offset).await,
+            None => self.target.begin_at(&self.to, offset).await,
+        }
     }
 
     /// Appends the batches in `records` if the log ends at `believed`, and returns the new log end. That
@@ -123,14 +288,9 @@ impl MirrorTarget {
     ///
     /// # Errors
     /// See [`MirrorTarget::append`]. Also fails on malformed batches or an unexpected log end.
-    pub(crate) async fn append_bytes(
-        &self,
-        to: &MirroredPartition,
-        believed: i64,
-        records: Bytes,
-    ) -> Result<i64, MirrorError> {
+    pub(crate) async fn append(&self, believed: i64, records: Bytes) -> Result<i64, MirrorError> {
         let no_batches = |message: String| MirrorError::NoBatches {
-            partition: to.partition.id().to_string(),
+            partition: self.to.partition.id().to_string(),
             message,
         };
         let mut log_end = believed;
@@ -143,30 +303,17 @@ impl MirrorTarget {
                 return Err(no_batches("the last batch is truncated".to_owned()));
             }
             let is_last = batches.remaining() == 0;
-            log_end = self.append_after(to, Some(log_end), run).await?;
+            log_end = match self.leader() {
+                Some(leader) => leader.append(log_end, run).await?,
+                None => {
+                    self.target
+                        .append_after(&self.to, Some(log_end), run)
+                        .await?
+                }
+            };
             if is_last {
                 return Ok(log_end);
             }
         }
-    }
-}
-
-fn partition_of(partition: &Arc<Partition>, mirror_epoch: i32) -> MirroredPartition {
-    MirroredPartition {
-        partition: Arc::clone(partition),
-        mirror_epoch,
-    }
-}
-
-/// Checks that this mirror epoch is the newest, and has begun since the partition was opened.
-fn check_right(topic: &Topic, partition: &Partition, mirror_epoch: i32) -> Result<(), MirrorError> {
-    let what = || partition.id().to_string();
-    let newest = topic.mirror.as_ref().map(|mirror| mirror.mirror_epoch);
-    match newest.filter(|newest| mirror_epoch >= *newest) {
-        None => Err(MirrorError::Fenced { what: what() }),
-        Some(newest) if mirror_epoch > newest || partition.writer() != Writer::Mirror(newest) => {
-            Err(MirrorError::NotBegun { what: what() })
-        }
-        Some(_) => Ok(()),
     }
 }

@@ -7,8 +7,8 @@
 //! | demote | the named clients | local clients |
 //!
 //! A local client is an unauthenticated one on a loopback address. The second column keeps mirrors working on
-//! a broker that does not list them. Owners are stored in a separate file, so that older builds can still
-//! read `topics.json`.
+//! a broker that does not list them. A single broker stores the owners in a separate file, so that older builds can
+//! still read `topics.json`; a cluster has them in the topics' nodes.
 
 use std::{
     collections::BTreeMap,
@@ -73,11 +73,7 @@ impl Applicant<'_> {
             _ if names_some => self.is_named(config),
             _ if self.is_local() => true,
             Action::Write(topic_id) => {
-                let is_taken = shared
-                    .mirror_rights
-                    .owners()
-                    .get(&topic_id)
-                    .is_some_and(|owner| owner != user);
+                let is_taken = owner(shared, topic_id).is_some_and(|owner| owner != user);
                 !is_taken || !has_been_begun(&shared.topics, topic_id)
             }
             Action::Promote => true,
@@ -100,7 +96,7 @@ impl Applicant<'_> {
     }
 
     /// Records this client as the owner of a copy that it has begun. Cancel safe.
-    pub(crate) async fn take_ownership(&self, shared: &Arc<Shared>, topic_id: Uuid) {
+    pub(super) async fn take_ownership(&self, shared: &Arc<Shared>, topic_id: Uuid) {
         let (this, user) = (Arc::clone(shared), self.principal.name().to_owned());
         let before = shared.mirror_rights.owners().insert(topic_id, user.clone());
         if before == Some(user) {
@@ -114,6 +110,13 @@ impl Applicant<'_> {
             warn!(%error, "cannot write {FILE_NAME}; after a restart, the first user \
                 to mirror the topic will own the copy");
         }
+    }
+}
+
+fn owner(shared: &Shared, topic_id: Uuid) -> Option<String> {
+    match &shared.topics.by_id(topic_id)?.view {
+        Some(view) => view.origin.owner.clone(),
+        None => shared.mirror_rights.owners().get(&topic_id).cloned(),
     }
 }
 

@@ -13,12 +13,12 @@ use crate::{
         member::{Attempts, Member},
         topic_config::Overrides,
         topics::ChangeError,
-        zookeeper::{NewTopic, View},
+        zookeeper::{NewTopic, Origin, View},
     },
     config::Config,
 };
 
-const MIN_ISR: &str = "min.insync.replicas";
+pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 /// The most partitions of a topic that are worth placing; [`NewTopic::fits`] has the exact limit.
 const MAX_PARTITIONS: usize = 100_000;
 
@@ -27,6 +27,22 @@ pub(crate) async fn create(
     member: &Member,
     config: &Config,
     wish: Wish,
+) -> Result<Created, ChangeError> {
+    let topic_id = if wish.validate_only {
+        Uuid::nil()
+    } else {
+        Uuid::new_v4()
+    };
+    create_as(member, config, wish, topic_id, &Origin::default()).await
+}
+
+/// Like [`create`], with a given id and origin.
+pub(crate) async fn create_as(
+    member: &Member,
+    config: &Config,
+    wish: Wish,
+    topic_id: Uuid,
+    origin: &Origin,
 ) -> Result<Created, ChangeError> {
     let Wish {
         name,
@@ -54,19 +70,13 @@ pub(crate) async fn create(
             let set = overrides.set(MIN_ISR, "2");
             set.map_err(|message| ChangeError::refusal(ErrorCode::InvalidConfig, message))?;
         }
-        let (topic_id, partitions) = (
-            if validate_only {
-                Uuid::nil()
-            } else {
-                Uuid::new_v4()
-            },
-            replicas.len(),
-        );
+        let partitions = replicas.len();
         let topic = NewTopic {
             name: name.clone(),
             topic_id,
             replicas,
             overrides: overrides.clone(),
+            origin: origin.clone(),
         };
         if !validate_only {
             if !attempts.stored(session.create_topic(&topic)).await? {

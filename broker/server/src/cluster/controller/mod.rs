@@ -127,11 +127,14 @@ impl Controller {
                     self.replaced.insert((topic_id, partition), version);
                     continue;
                 }
-                let state = match old {
+                let mut state = match old {
                     None => first_state(assigned, &brokers),
-                    Some(old) => Some(next(&old.state, Event::Brokers(&brokers), min_isr))
-                        .filter(|new| *new != old.state),
+                    Some(old) => Some(next(&old.state, Event::Brokers(&brokers), min_isr)),
                 };
+                if let Some(least) = topic.origin.promoted_in {
+                    state = state.map(|state| next(&state, Event::Raise(least), min_isr));
+                }
+                let state = state.filter(|new| old.as_ref().is_none_or(|old| *new != old.state));
                 writes.extend(state.map(|state| {
                     let id = TopicPartition {
                         topic: name.clone(),

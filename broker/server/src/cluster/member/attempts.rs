@@ -30,12 +30,17 @@ pub(crate) struct Attempts<'a> {
 
 impl<'a> Attempts<'a> {
     pub(crate) fn new(member: &'a Member) -> Self {
+        Self::until(member, Instant::now() + LIMIT)
+    }
+
+    /// Like [`Self::new`], with the caller's own time limit.
+    pub(crate) fn until(member: &'a Member, deadline: Instant) -> Self {
         let mut views = member.views();
         views.mark_changed();
         Self {
             member,
             views,
-            deadline: Instant::now() + LIMIT,
+            deadline,
         }
     }
 
@@ -57,12 +62,20 @@ impl<'a> Attempts<'a> {
         &self,
         write: impl Future<Output = Result<(), api::Error>>,
     ) -> Result<bool, ChangeError> {
+        Ok(self.answer(write).await?.is_some())
+    }
+
+    /// Runs a request. Returns `None` if another write came first.
+    pub(crate) async fn answer<T>(
+        &self,
+        write: impl Future<Output = Result<T, api::Error>>,
+    ) -> Result<Option<T>, ChangeError> {
         match timeout_at(self.deadline, write)
             .await
             .unwrap_or(Err(api::Error::Timeout))
         {
-            Ok(()) => Ok(true),
-            Err(error) if is_conflict(&error) => Ok(false),
+            Ok(answer) => Ok(Some(answer)),
+            Err(error) if is_conflict(&error) => Ok(None),
             Err(error) => Err(ChangeError::refusal(
                 ErrorCode::RequestTimedOut,
                 format!(

@@ -18,14 +18,17 @@ use uuid::Uuid;
 use super::{ChangeError, Topic, Topics, partition_id};
 use crate::{
     cluster::{
-        file_store::read_cluster_id,
+        file_store::{MirrorOf, read_cluster_id},
         member::Member,
         topic_config::TopicConfig,
         zookeeper::{TopicView, View},
     },
     config::Config,
     error::Error,
-    replica::{damage::sound_ends, partition::Partition},
+    replica::{
+        damage::sound_ends,
+        partition::{Partition, Terms, Writer},
+    },
     seldom::warn_seldom,
 };
 
@@ -166,6 +169,23 @@ impl Topics {
     }
 }
 
+fn terms(view: &TopicView) -> Terms {
+    let epoch = view
+        .origin
+        .mirror
+        .as_ref()
+        .map(|mirror| mirror.mirror_epoch);
+    Terms {
+        min_isr: view.min_isr(),
+        writer: match epoch {
+            None => Writer::Producers,
+            Some(MirrorOf::NOT_BEGUN) => Writer::Nobody,
+            Some(epoch) => Writer::Mirror(epoch),
+        },
+        promoted_in: view.origin.promoted_in,
+    }
+}
+
 impl Pass<'_> {
     fn release(&mut self, partition: &Partition) {
         match partition.close() {
@@ -184,7 +204,8 @@ impl Pass<'_> {
         if is_whole && old_view.is_some_and(|old| Arc::ptr_eq(old, view)) {
             return;
         }
-        let same_settings = old_view.is_some_and(|old| old.overrides == view.overrides);
+        let same_settings = old_view
+            .is_some_and(|old| (&old.overrides, &old.origin) == (&view.overrides, &view.origin));
         let config = TopicConfig::new(&self.topics.config, &view.overrides);
         let mut partitions = old
             .as_ref()
@@ -216,7 +237,7 @@ impl Pass<'_> {
                 Ok(())
             });
             let taken = configured.and_then(|()| {
-                partition.take_role(self.me, &stored.state, stored.version, view.min_isr())
+                partition.take_role(self.me, &stored.state, stored.version, terms(view))
             });
             if let Err(error) = taken {
                 warn!(partition = %partition.id(), error = error.message(), "cannot take the partition's role");
@@ -229,7 +250,7 @@ impl Pass<'_> {
             config,
             partitions,
             leader_epochs: Vec::new(),
-            mirror: None,
+            mirror: view.origin.mirror.clone(),
             view: Some(Arc::clone(view)),
             node_id: self.me.broker,
         });

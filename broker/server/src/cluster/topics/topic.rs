@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct Topic {
     /// Its name.
     pub(crate) name: TopicName,
-    /// Its id, on the wire from Metadata version 10.
+    /// The id of its logs and nodes. Clients see [`Self::public_id`].
     pub(crate) topic_id: Uuid,
     /// Settings that differ from the broker's.
     pub(crate) overrides: Overrides,
@@ -40,6 +40,12 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
+    /// Returns the id that clients see. It differs from [`Self::topic_id`] only for a copy that was recreated in a cluster.
+    pub(crate) fn public_id(&self) -> Uuid {
+        let public_id = self.view.as_ref().and_then(|view| view.origin.public_id);
+        public_id.unwrap_or(self.topic_id)
+    }
+
     /// The partition of an index from the wire.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 //!
 //! - `nodes`: the paths and the JSON. `view`: a copy of all nodes, kept current by watches.
 //! - `enrolment`: the cluster id and this broker's registration.
-//! - `topics`, `states`: the writes, each a compare-and-set.
+//! - `topics`, `states`, `copies`: the writes, each a compare-and-set.
 
 use broker_client::zookeeper::{
     Ensemble,
@@ -11,13 +11,14 @@ use broker_client::zookeeper::{
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::{
-    nodes::{BrokerNode, Endpoint, Presence},
+    nodes::{BrokerNode, Endpoint, Origin, Presence},
     states::Term,
     topics::NewTopic,
     view::{Stored, TopicView, View, Watches},
 };
 use super::error::ClusterError;
 
+mod copies;
 mod enrolment;
 mod nodes;
 mod states;

@@ -10,7 +10,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::Stored;
-use crate::{cluster::topic_config::Overrides, config::host_and_port};
+use crate::{
+    cluster::{file_store::MirrorOf, topic_config::Overrides},
+    config::host_and_port,
+};
 
 /// The version of the additional fields, in `/cluster/id`.
 pub(super) const FORMAT: u32 = 1;
@@ -24,6 +27,8 @@ pub(super) const CONTROLLER_EPOCH: &str = "/controller_epoch";
 pub(super) const PRODUCER_IDS: &str = "/latest_producer_id_block";
 /// One node for each topic id that ever existed. Its version is the topic's phase.
 pub(super) const TOPIC_IDS: &str = "/logferry/topic_ids";
+/// A counter: its version is the last mirror epoch that was issued.
+pub(super) const MIRROR_EPOCH: &str = "/logferry/mirror_epoch";
 /// One node for each broker that ever ran, with its newest broker epoch.
 pub(super) const LIVES: &str = "/logferry/lives";
 
@@ -46,6 +51,10 @@ pub(super) fn config(name: &str) -> String {
 
 pub(super) fn topic_id(id: Uuid) -> String {
     format!("{TOPIC_IDS}/{}", TopicId(id))
+}
+
+pub(super) fn source_epochs(id: Uuid, partition: i32) -> String {
+    format!("{}/{partition}", topic_id(id))
 }
 
 pub(super) fn partitions(name: &str) -> String {
@@ -160,15 +169,38 @@ pub(super) struct TopicNode {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Phase {
     pub(super) deleted: bool,
+    #[serde(flatten)]
+    pub(super) origin: Origin,
+}
+
+/// A topic's relation to another cluster. All fields are absent for a topic that never was a copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// The source, while the topic is a copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) mirror: Option<MirrorOf>,
+    /// The user whose mirror began the copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<String>,
+    /// The id that clients see, if a deleted topic had it. A copy must have its source's id, but logs and nodes need
+    /// one that was never used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) public_id: Option<Uuid>,
+    /// The first leader epoch after the last promotion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) promoted_in: Option<i32>,
 }
 
 impl TopicNode {
-    pub(super) fn new(topic_id: Uuid, replicas: &[Vec<BrokerId>], deleted: bool) -> Self {
+    pub(super) fn new(topic_id: Uuid, replicas: &[Vec<BrokerId>], origin: &Origin) -> Self {
         Self {
             version: 3,
             topic_id,
             partitions: replicas.iter().cloned().enumerate().collect(),
-            logferry: Phase { deleted },
+            logferry: Phase {
+                deleted: false,
+                origin: origin.clone(),
+            },
         }
     }
 
@@ -297,6 +329,15 @@ mod tests {
             nodes[path]
         );
         node
+    }
+
+    #[test]
+    fn a_copy_of_format_1_is_read() {
+        let nodes: Value =
+            serde_json::from_str(include_str!("../../../tests/data/cluster-1/copy.json")).unwrap();
+        let copy = TopicNode::deserialize(&nodes["copy"]).unwrap();
+        assert_eq!(serde_json::to_value(&copy).unwrap(), nodes["copy"]);
+        assert_eq!(copy.logferry.origin.public_id, Some(Uuid::from_u128(7)));
     }
 
     #[test]

@@ -106,7 +106,7 @@ impl Session {
         term: Term,
     ) -> Result<(), api::Error> {
         let replicas: Vec<_> = topic.replicas().cloned().collect();
-        let node = encode(&TopicNode::new(topic.topic_id, &replicas, false));
+        let node = encode(&TopicNode::new(topic.topic_id, &replicas, &topic.origin));
         self.multi(|multi| {
             term.check(multi)?;
             multi.add_check_version(&nodes::topic_id(topic.topic_id), nodes::LIVE)?;
@@ -137,6 +137,10 @@ impl Session {
                 })
             }))
             .await?;
+        }
+        for some in self.children(&id).await?.chunks(PIPELINE) {
+            let paths: Vec<_> = some.iter().map(|index| format!("{id}/{index}")).collect();
+            try_join_all(paths.iter().map(|path| self.zk.delete(path, None))).await?;
         }
         self.multi(|multi| {
             term.check(multi)?;

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     Session, TopicView, is_conflict,
-    nodes::{self, ConfigNode, ProducerIdsNode, TopicNode, encode},
+    nodes::{self, ConfigNode, Origin, ProducerIdsNode, TopicNode, encode},
 };
 use crate::cluster::{error::ClusterError, topic_config::Overrides};
 
@@ -21,13 +21,14 @@ pub(crate) struct NewTopic {
     /// The replicas by partition.
     pub(crate) replicas: Vec<Vec<BrokerId>>,
     pub(crate) overrides: Overrides,
+    pub(crate) origin: Origin,
 }
 
 impl NewTopic {
     /// Returns true if a topic's node with these replicas stays below ZooKeeper's limit of 1 MB, above which the
     /// server closes the connection.
     pub(crate) fn fits(replicas: &[Vec<BrokerId>]) -> bool {
-        encode(&TopicNode::new(Uuid::nil(), replicas, false)).len() <= 900_000
+        encode(&TopicNode::new(Uuid::nil(), replicas, &Origin::default())).len() <= 900_000
     }
 }
 
@@ -42,7 +43,11 @@ impl Session {
     /// Creates a topic's nodes, except for the states, which the controller adds.
     pub(crate) async fn create_topic(&self, topic: &NewTopic) -> Result<(), api::Error> {
         let (name, options) = (topic.name.as_str(), self.persistent());
-        let node = encode(&TopicNode::new(topic.topic_id, &topic.replicas, false));
+        let node = encode(&TopicNode::new(
+            topic.topic_id,
+            &topic.replicas,
+            &topic.origin,
+        ));
         self.multi(|multi| {
             multi.add_create(&nodes::topic_id(topic.topic_id), name.as_bytes(), &options)?;
             multi.add_create(
@@ -63,7 +68,7 @@ impl Session {
         old: &TopicView,
         replicas: &[Vec<BrokerId>],
     ) -> Result<(), api::Error> {
-        let node = encode(&TopicNode::new(old.topic_id, replicas, false));
+        let node = encode(&TopicNode::new(old.topic_id, replicas, &old.origin));
         self.multi(|multi| {
             multi.add_check_version(&nodes::topic_id(old.topic_id), nodes::LIVE)?;
             multi.add_set_data(&nodes::topic(name), &node, Some(old.version))
@@ -91,7 +96,9 @@ impl Session {
 
     /// Marks a topic as deleted, which fences all writes to its states.
     pub(crate) async fn delete_topic(&self, name: &str, old: &TopicView) -> Result<(), api::Error> {
-        let node = encode(&TopicNode::new(old.topic_id, &[], true));
+        let mut node = TopicNode::new(old.topic_id, &[], &Origin::default());
+        node.logferry.deleted = true;
+        let node = encode(&node);
         self.multi(|multi| {
             multi.add_set_data(
                 &nodes::topic_id(old.topic_id),

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::{
     PIPELINE, Session,
-    nodes::{self, BrokerNode, ConfigNode, ControllerNode, StateNode, TopicNode},
+    nodes::{self, BrokerNode, ConfigNode, ControllerNode, Origin, StateNode, TopicNode},
 };
 use crate::{
     cluster::{error::ClusterError, topic_config::Overrides},
@@ -53,6 +53,7 @@ pub(crate) struct TopicView {
     pub(crate) version: i32,
     /// True while the controller removes the nodes of a deleted topic.
     pub(crate) deleted: bool,
+    pub(crate) origin: Origin,
     /// The replicas by partition, as the topic's node has them.
     pub(crate) assigned: Vec<Vec<BrokerId>>,
     pub(crate) overrides: Overrides,
@@ -308,6 +309,7 @@ impl Session {
                     topic_id: topic.topic_id,
                     version: stat.version,
                     deleted: topic.logferry.deleted,
+                    origin: topic.logferry.origin.clone(),
                     assigned: topic.into_replicas(),
                     overrides: config.config,
                     config_version: config_stat.version,

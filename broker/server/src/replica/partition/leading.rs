@@ -52,6 +52,16 @@ impl Replication {
     }
 }
 
+/// A topic's terms for the leaders of its partitions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Terms {
+    pub(crate) min_isr: usize,
+    /// The party that writes at the leader.
+    pub(crate) writer: Writer,
+    /// The first leader epoch in which producers may write a promoted copy.
+    pub(crate) promoted_in: Option<i32>,
+}
+
 impl Partition {
     /// Takes over an open log in a cluster. Nobody writes it and nothing counts as committed until it has a role.
     pub(crate) fn replicated(
@@ -75,13 +85,13 @@ impl Partition {
     /// Takes the role that a stored state gives to `me`, this broker's present life.
     ///
     /// # Errors
-    /// The partition is closed or poisoned.
+    /// The partition is closed or poisoned, or the log fails.
     pub(crate) fn take_role(
         &self,
         me: Life,
         state: &State,
         version: i32,
-        min_isr: usize,
+        terms: Terms,
     ) -> Result<(), Unavailable> {
         let Some(replication) = &self.replication else {
             return Ok(());
@@ -93,19 +103,24 @@ impl Partition {
                 return Ok(());
             }
             let writer = match state.leader {
-                _ if state.is_led_by(me) => Writer::Producers,
+                _ if state.is_led_by(me) && terms.promoted_in > Some(state.leader_epoch) => {
+                    Writer::Nobody
+                }
+                _ if state.is_led_by(me) => terms.writer,
                 Some(leader) if leader != me.broker => Writer::Leader(leader),
                 Some(_) | None => Writer::Nobody,
             };
             let mut role = self.role();
             // A leader keeps all that it has; a follower copies the damaged part again.
-            if let Some(end) = role.sound_end.take_if(|_| writer != Writer::Nobody)
-                && writer != Writer::Producers
+            let follows = matches!(writer, Writer::Leader(_));
+            if let Some(end) = role.sound_end.take_if(|_| follows || state.is_led_by(me))
+                && follows
             {
                 info!(partition = %self.id, offset = end, "copying a damaged log again");
                 self.truncate(log, end)?;
             }
-            role.writer = writer;
+            let before = std::mem::replace(&mut role.writer, writer);
+            let min_isr = terms.min_isr;
             match &mut role.leadership {
                 leadership if !state.is_led_by(me) => *leadership = None,
                 Some(leadership) if state.leader_epoch == known => {
@@ -121,6 +136,12 @@ impl Partition {
             self.leader_epoch
                 .store(state.leader_epoch, Ordering::Release);
             drop(role);
+            if let Some(promoted_in) = terms
+                .promoted_in
+                .filter(|_| writer == Writer::Producers && before != writer)
+            {
+                self.shed_source(log, promoted_in, replication.clock.now_ms())?;
+            }
             self.advance(log);
             Ok(())
         })?;

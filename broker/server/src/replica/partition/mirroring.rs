@@ -7,6 +7,14 @@ use broker_protocol::record::RecordBatch;
 
 use super::{Now, Partition, Unavailable, Writer};
 
+/// The terms under which a mirror writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Right {
+    pub(crate) mirror_epoch: i32,
+    /// In a cluster, the epoch in which this broker leads.
+    pub(crate) leader_epoch: Option<i32>,
+}
+
 impl Partition {
     /// Lets this writer write, and no other.
     ///
@@ -22,19 +30,27 @@ impl Partition {
     /// [`Self::with_log`] for the mirror that may write.
     fn as_mirror<T>(
         &self,
-        mirror_epoch: i32,
+        right: Right,
         change: impl FnOnce(&mut PartitionLog) -> Result<T, Unavailable>,
     ) -> Result<T, Unavailable> {
         self.with_log(|log| {
-            if self.writer() != Writer::Mirror(mirror_epoch) {
+            if !self.leads()
+                || right
+                    .leader_epoch
+                    .is_some_and(|epoch| epoch != self.leader_epoch())
+            {
+                return Ok(Err(Unavailable::NotLeader));
+            }
+            if self.writer() != Writer::Mirror(right.mirror_epoch) {
                 return Ok(Err(Unavailable::Fenced));
             }
             Ok(change(log))
         })?
     }
 
-    /// Appends a mirror's batches at their own offsets, adopts the source's leader epoch, and returns the new
-    /// log end. A mirror whose position may be stale passes the expected log end as `believed`.
+    /// Appends a mirror's batches at their own offsets, and returns the new log end. A single broker adopts their
+    /// leader epochs; a cluster's leader stamps its own. A mirror whose position may be stale passes the expected log end
+    /// as `believed`.
     ///
     /// Blocks on the page cache only.
     ///
@@ -43,12 +59,13 @@ impl Partition {
     pub(crate) fn append_replicated(
         &self,
         batches: &[RecordBatch],
-        mirror_epoch: i32,
+        right: Right,
         believed: Option<i64>,
         now: Now,
     ) -> Result<i64, Unavailable> {
         let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
-        let (log_end, moved) = self.as_mirror(mirror_epoch, |log| {
+        let in_epoch = right.leader_epoch;
+        let (log_end, moved) = self.as_mirror(right, |log| {
             let log_end_offset = log.log_end_offset();
             if let Some(believed) = believed.filter(|believed| *believed != log_end_offset) {
                 return Err(Unavailable::NotTheEnd {
@@ -56,15 +73,21 @@ impl Partition {
                     log_end_offset,
                 });
             }
-            log.append_replicated(batches, now.wall_ms)?;
+            match in_epoch {
+                Some(epoch) => log.append_copied(batches, epoch, now.wall_ms)?,
+                None => log.append_replicated(batches, now.wall_ms)?,
+            };
             let hides = log.config().visibility == Visibility::Flushed;
-            let moved = log.advance_high_watermark();
+            let moved = self.advance(log);
             self.note_bytes(bytes as u64, hides, now.monotonic);
             if let Some(epoch) = log.leader_epoch() {
                 self.leader_epoch.fetch_max(epoch, Ordering::AcqRel);
             }
             Ok((log.log_end_offset(), moved))
         })?;
+        if self.is_replicated() {
+            self.wake_followers();
+        }
         if moved {
             self.wake();
         }
@@ -78,9 +101,9 @@ impl Partition {
     pub(crate) fn advance_mirrored_start(
         &self,
         offset: i64,
-        mirror_epoch: i32,
+        right: Right,
     ) -> Result<(), Unavailable> {
-        self.as_mirror(mirror_epoch, |log| {
+        self.as_mirror(right, |log| {
             let offset = offset.min(log.high_watermark());
             Ok(log.advance_log_start(offset).map(drop)?)
         })
@@ -105,6 +128,20 @@ impl Partition {
         Ok(())
     }
 
+    /// Prepares a promoted copy's new leader for producers: aborts the source's open transactions, and forgets its
+    /// producers, whose ids can collide with the cluster's. Every leader must, because followers record all producers.
+    pub(super) fn shed_source(
+        &self,
+        log: &mut PartitionLog,
+        promoted_in: i32,
+        now_ms: i64,
+    ) -> broker_log::Result<()> {
+        let own_start = self.end_of_leader_epoch(promoted_in - 1).end_offset;
+        log.abort_open_transactions(self.leader_epoch(), now_ms)?;
+        log.forget_producers_before(own_start);
+        Ok(())
+    }
+
     /// Returns true if a transaction is open.
     ///
     /// # Errors
@@ -117,8 +154,8 @@ impl Partition {
     ///
     /// # Errors
     /// It is not empty; otherwise as [`Self::append_replicated`].
-    pub(crate) fn begin_at(&self, offset: i64, mirror_epoch: i32) -> Result<(), Unavailable> {
-        self.as_mirror(mirror_epoch, |log| {
+    pub(crate) fn begin_at(&self, offset: i64, right: Right) -> Result<(), Unavailable> {
+        self.as_mirror(right, |log| {
             if log.log_end_offset() == offset {
                 return Ok(());
             }
@@ -126,7 +163,9 @@ impl Partition {
                 return Err(Unavailable::NotEmpty);
             }
             Ok(log.truncate_fully_and_start_at(offset)?)
-        })
+        })?;
+        self.wake_followers();
+        Ok(())
     }
 
     /// Skips a mirrored partition ahead to `offset`, past records that it will never receive. Open
@@ -135,16 +174,16 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Self::append_replicated`].
-    pub(crate) fn skip_to(
-        &self,
-        offset: i64,
-        mirror_epoch: i32,
-        now: Now,
-    ) -> Result<(), Unavailable> {
-        let moved = self.as_mirror(mirror_epoch, |log| {
-            log.skip_to(offset, now.wall_ms)?;
-            Ok(log.advance_high_watermark())
+    pub(crate) fn skip_to(&self, offset: i64, right: Right, now: Now) -> Result<(), Unavailable> {
+        let moved = self.as_mirror(right, |log| {
+            match right.leader_epoch {
+                // Followers copy only records, so in a cluster the next batch makes the gap.
+                Some(epoch) => drop(log.abort_open_transactions(epoch, now.wall_ms)?),
+                None => log.skip_to(offset, now.wall_ms)?,
+            }
+            Ok(self.advance(log))
         })?;
+        self.wake_followers();
         if moved {
             self.wake();
         }

@@ -33,7 +33,9 @@ use tokio::sync::OwnedMutexGuard;
 
 pub(crate) use self::{
     following::Copied,
-    leading::Replication,
+    leading::{Replication, Terms},
+    mirroring::Right,
+    source_epochs::SourceEpochs,
     watch::{Interest, Watch},
 };
 use crate::pool::Pool;
@@ -41,6 +43,7 @@ use crate::pool::Pool;
 mod following;
 mod leading;
 mod mirroring;
+mod source_epochs;
 mod watch;
 
 /// The reason that a partition refused an operation.
@@ -119,7 +122,7 @@ pub(crate) enum Writer {
     Leader(BrokerId),
     /// The mirror with this mirror epoch.
     Mirror(i32),
-    /// Nobody: a copy whose mirror has not begun, or a replica without a leader.
+    /// Nobody: a copy whose mirror has not begun or whose promotion is under way, or a replica without a leader.
     Nobody,
 }
 
@@ -157,6 +160,8 @@ pub(crate) struct Partition {
     flush_turn: Arc<tokio::sync::Mutex<()>>,
     /// Held while an operation keeps the log's lock during disk I/O.
     long_work: tokio::sync::Mutex<()>,
+    /// A replicated copy's source epochs, once this leader has read them. Held for the length of a mirror's request.
+    pub(crate) source_epochs: tokio::sync::Mutex<Option<SourceEpochs>>,
     /// The time of the last warning about old timestamps.
     warned: Mutex<Option<Duration>>,
     waiting: watch::Waiting,
@@ -216,6 +221,7 @@ impl Partition {
             unflushed_since: AtomicU64::new(0),
             flush_turn: Arc::default(),
             long_work: tokio::sync::Mutex::default(),
+            source_epochs: tokio::sync::Mutex::default(),
             warned: Mutex::new(None),
             waiting: watch::Waiting::default(),
             flush_seconds,
@@ -239,7 +245,7 @@ impl Partition {
 
     /// Returns true if this broker serves the partition to clients. A single broker always does.
     pub(crate) fn leads(&self) -> bool {
-        !self.is_replicated() || self.writer() == Writer::Producers
+        !self.is_replicated() || self.role().leadership.is_some()
     }
 
     /// Topic and partition.
@@ -247,7 +253,7 @@ impl Partition {
         &self.id
     }
 
-    /// Returns the leader epoch. In a mirrored partition it follows the source's.
+    /// Returns the leader epoch. In a single broker's copy it follows the source's.
     pub(crate) fn leader_epoch(&self) -> i32 {
         self.leader_epoch.load(Ordering::Acquire)
     }

@@ -59,7 +59,7 @@ pub(super) async fn handle(
         responses.push(match deleted {
             Ok(deleted) => DeletableTopicResult {
                 name: Some(deleted.name.clone().into()),
-                topic_id: deleted.topic_id,
+                topic_id: deleted.public_id(),
                 ..answer
             },
             Err((code, message)) => DeletableTopicResult {

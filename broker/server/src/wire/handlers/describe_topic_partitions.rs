@@ -77,7 +77,7 @@ pub(super) fn handle(
                 partitions.map(|&index| partition(index, layout.placement(&topic, index)));
             answer.topics.push(DescribeTopicPartitionsResponseTopic {
                 name: Some(name),
-                topic_id: topic.topic_id,
+                topic_id: topic.public_id(),
                 is_internal: topic.is_internal(),
                 partitions: partitions.collect(),
                 topic_authorized_operations: topic_operations(),

@@ -177,7 +177,7 @@ fn describe(topic: &Topic, layout: &Layout, operations: bool) -> MetadataRespons
     });
     MetadataResponseTopic {
         name: Some(ByteString::from(topic.name.clone())),
-        topic_id: topic.topic_id,
+        topic_id: topic.public_id(),
         is_internal: topic.is_internal(),
         partitions: partitions.collect(),
         topic_authorized_operations: if operations {

@@ -1,100 +1,110 @@
 //! `MirrorAppend` 0 (logferry only): appends batches at their original offsets, for a topic's newest mirror.
 //!
 //! Each partition's result includes its offsets, even on error, so a mirror learns whether an earlier append
-//! arrived.
+//! arrived. All partitions are appended before the first waits for its replicas.
 
 use broker_protocol::{
     ErrorCode,
     messages::{
         MirrorAppendRequest, MirrorAppendResponse,
-        mirror_append::{
-            MirrorAppendPartition, MirrorAppendTopic, MirrorAppendTopicResult,
-            MirrorPartitionResult,
-        },
+        mirror_append::{MirrorAppendTopicResult, MirrorPartitionResult},
     },
 };
 use tracing::warn;
 use uuid::Uuid;
 
 use super::Context;
-use crate::mirrored::{Action, MirrorError, MirrorErrorKind, MirrorTarget, MirroredAt};
+use crate::mirrored::{Action, MirrorError, MirrorErrorKind, MirrorTarget, Written};
+
+/// A partition whose append has been tried.
+struct Tried<'a> {
+    partition: i32,
+    /// `None` if this mirror may not write here.
+    written: Option<Written<'a>>,
+    error: Option<MirrorError>,
+}
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: MirrorAppendRequest,
 ) -> MirrorAppendResponse {
-    let target = MirrorTarget::elsewhere(context.broker);
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in request.topics {
-        let MirrorAppendTopic {
-            topic_id,
-            mirror_epoch,
-            partitions,
-        } = topic;
-        let allowed = context
+    let (target, deadline) = (
+        MirrorTarget::elsewhere(context.broker),
+        MirrorTarget::deadline(),
+    );
+    let mut tried = Vec::with_capacity(request.topics.len());
+    for wanted in request.topics {
+        let (topic_id, mirror_epoch) = (wanted.topic_id, wanted.mirror_epoch);
+        let found = target.topic(topic_id, mirror_epoch, deadline).await;
+        let topic = context
             .applicant()
-            .check(context.broker, Action::Write(topic_id));
-        let mut results = Vec::with_capacity(partitions.len());
-        for wanted in partitions {
-            results.push(one(&target, allowed.clone(), topic_id, mirror_epoch, wanted).await);
+            .check(context.broker, Action::Write(topic_id))
+            .and(found);
+        let mut partitions = Vec::with_capacity(wanted.partitions.len());
+        for wanted in wanted.partitions {
+            let partition = wanted.partition;
+            let found = topic
+                .clone()
+                .and_then(|topic| target.find(&topic, partition, mirror_epoch, deadline));
+            let error = match (&found, wanted.records) {
+                (Ok(written), Some(records)) => written
+                    .append(wanted.log_end_offset, records.into_bytes())
+                    .await
+                    .err(),
+                (Ok(_), None) => None,
+                (Err(error), _) => Some(error.clone()),
+            };
+            partitions.push(Tried {
+                partition,
+                written: found.ok(),
+                error,
+            });
+        }
+        tried.push((topic_id, partitions));
+    }
+    let mut topics = Vec::with_capacity(tried.len());
+    for (topic_id, tried) in tried {
+        let mut partitions = Vec::with_capacity(tried.len());
+        for tried in tried {
+            partitions.push(result(topic_id, tried).await);
         }
         topics.push(MirrorAppendTopicResult {
             topic_id,
-            partitions: results,
+            partitions,
         });
     }
     MirrorAppendResponse { topics }
 }
 
-async fn one(
-    target: &MirrorTarget,
-    allowed: Result<(), MirrorError>,
-    topic_id: Uuid,
-    mirror_epoch: i32,
-    wanted: MirrorAppendPartition,
-) -> MirrorPartitionResult {
+async fn result(topic_id: Uuid, tried: Tried<'_>) -> MirrorPartitionResult {
+    let Tried {
+        partition,
+        written,
+        mut error,
+    } = tried;
     let mut result = MirrorPartitionResult {
-        partition: wanted.partition,
+        partition,
         ..MirrorPartitionResult::default()
     };
-    let found = allowed.and_then(|()| target.find(topic_id, wanted.partition, mirror_epoch));
-    let appended = match found {
-        Ok(at) => {
-            let appended = append(target, &at, wanted).await;
-            // Report the current offsets, whatever the outcome.
-            let now = target.find(topic_id, result.partition, mirror_epoch);
-            stand(&mut result, now.as_ref().unwrap_or(&at));
-            appended
+    if let Some(written) = written {
+        match written.position().await {
+            Ok(at) => {
+                result.log_start_offset = at.log_start_offset;
+                result.log_end_offset = at.log_end_offset;
+                result.leader_epoch = at.leader_epoch.unwrap_or(-1);
+            }
+            Err(unknown) => error = error.or(Some(unknown)),
         }
-        Err(error) => Err(error),
-    };
-    if let Err(error) = appended {
+    }
+    if let Some(error) = error {
         let (code, message) = (error.error_code(), error.to_string());
         // The `space` module already logs a full disk.
         if code == ErrorCode::KafkaStorageError && error.kind() != MirrorErrorKind::Retriable {
-            warn!(%topic_id, partition = result.partition, error = message, "a mirror's append failed");
+            warn!(%topic_id, partition, error = message, "a mirror's append failed");
         }
         result.error_code = code.code();
         result.error_kind = error.kind().code();
         result.error_message = Some(message.into());
     }
     result
-}
-
-async fn append(
-    target: &MirrorTarget,
-    at: &MirroredAt,
-    wanted: MirrorAppendPartition,
-) -> Result<(), MirrorError> {
-    let Some(records) = wanted.records else {
-        return Ok(());
-    };
-    let appended = target.append_bytes(&at.partition, wanted.log_end_offset, records.into_bytes());
-    appended.await.map(drop)
-}
-
-fn stand(result: &mut MirrorPartitionResult, at: &MirroredAt) {
-    result.log_start_offset = at.log_start_offset;
-    result.log_end_offset = at.log_end_offset;
-    result.leader_epoch = at.leader_epoch.unwrap_or(-1);
 }

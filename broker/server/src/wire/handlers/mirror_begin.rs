@@ -9,9 +9,7 @@ use broker_protocol::{
 };
 
 use super::Context;
-use crate::mirrored::{
-    Action, FollowedTopic, MirrorError, MirrorTarget, MirroredAt, MirroredTopic,
-};
+use crate::mirrored::{Action, Begun, MirrorError, MirrorTarget, MirroredTopic, Position};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -23,12 +21,11 @@ pub(super) async fn handle(
         ..MirrorBeginResponse::default()
     };
     match begin(context, request).await {
-        Ok(followed) => {
-            let partitions = followed.partitions;
-            response.mirror_epoch = followed.mirror_epoch;
-            response.is_new = partitions.iter().flatten().any(|at| at.is_new);
-            response.left_out = followed.left_out.into_iter().map(Into::into).collect();
-            response.partitions = (0..).zip(partitions).map(partition).collect();
+        Ok(begun) => {
+            response.mirror_epoch = begun.mirror_epoch;
+            response.is_new = begun.is_new;
+            response.left_out = begun.left_out.into_iter().map(Into::into).collect();
+            response.partitions = (0..).zip(begun.partitions).map(partition).collect();
         }
         Err(Refused::Name(message)) => {
             response.error_code = ErrorCode::InvalidTopicException.code();
@@ -54,10 +51,7 @@ impl From<MirrorError> for Refused {
     }
 }
 
-async fn begin(
-    context: &Context<'_>,
-    request: MirrorBeginRequest,
-) -> Result<FollowedTopic, Refused> {
+async fn begin(context: &Context<'_>, request: MirrorBeginRequest) -> Result<Begun, Refused> {
     let name = TopicName::try_from(request.topic);
     let settings = request.settings.map(|settings| {
         let pair = |setting: MirrorSetting| (setting.name.to_string(), setting.value.to_string());
@@ -73,17 +67,16 @@ async fn begin(
     let applicant = context.applicant();
     applicant.check(context.broker, Action::Write(request.topic_id))?;
     let target = MirrorTarget::elsewhere(context.broker);
-    if request.validate_only {
-        return Ok(target.check(&topic)?);
-    }
-    let followed = target.begin(topic, request.mirror_epoch).await?;
-    applicant
-        .take_ownership(context.broker, request.topic_id)
-        .await;
-    Ok(followed)
+    let begun = target.begin(
+        topic,
+        request.mirror_epoch,
+        &applicant,
+        request.validate_only,
+    );
+    Ok(begun.await?)
 }
 
-fn partition((partition, at): (i32, Result<MirroredAt, MirrorError>)) -> MirrorBeginPartition {
+fn partition((partition, at): (i32, Result<Position, MirrorError>)) -> MirrorBeginPartition {
     let mut answer = MirrorBeginPartition {
         partition,
         ..MirrorBeginPartition::default()

@@ -27,16 +27,10 @@ async fn change(
         .applicant()
         .check(context.broker, Action::Write(request.topic_id))?;
     let target = MirrorTarget::elsewhere(context.broker);
-    let at = target.find(request.topic_id, request.partition, request.mirror_epoch)?;
-    if request.offset < 0 {
-        let what = format!("{} is not a valid offset", request.offset);
-        return Err(MirrorError::Invalid(what));
-    }
-    if request.begins {
-        target.begin_at(&at.partition, request.offset).await
-    } else {
-        target
-            .advance_log_start(&at.partition, request.offset)
-            .await
-    }
+    let (mirror_epoch, deadline) = (request.mirror_epoch, MirrorTarget::deadline());
+    let topic = target
+        .topic(request.topic_id, mirror_epoch, deadline)
+        .await?;
+    let written = target.find(&topic, request.partition, mirror_epoch, deadline)?;
+    written.move_start(request.offset, request.begins).await
 }

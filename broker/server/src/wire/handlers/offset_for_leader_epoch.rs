@@ -67,7 +67,7 @@ fn end(
         partition.check_knows(wanted.leader_epoch)?;
         return Ok(partition.end_of_leader_epoch(wanted.leader_epoch));
     }
-    if partition.writer() != Writer::Nobody {
+    if partition.leads() || partition.writer() != Writer::Nobody {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
     let position = partition.position();

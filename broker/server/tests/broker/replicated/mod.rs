@@ -1,5 +1,6 @@
 //! Several brokers in this process, with a real ZooKeeper. `tests/cluster` runs real processes under faults.
 
+mod copies;
 mod groups;
 mod joining;
 mod refusals;

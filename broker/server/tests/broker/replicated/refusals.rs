@@ -8,7 +8,7 @@ use broker_server::{Broker, ClusterConfig, Config, ErrorKind};
 use test_support::{ZooKeeper, ZooKeeperOptions};
 use tokio::time::timeout;
 
-use super::{Cluster, LONG, ORDERS, chroot, orders, settings};
+use super::{Cluster, LONG, ORDERS, chroot, settings};
 use crate::support::{PATIENCE, TestBroker, batch};
 
 /// Starts a broker that must end by itself with a caller's error that contains `cause`.
@@ -149,24 +149,6 @@ async fn wrong_credentials_are_named_and_right_ones_work() {
     cluster.start(&[1]).await;
     assert_eq!(cluster.create(ORDERS, &[1], &[]).await.0, "NONE");
     cluster.settles(1, &[1]).await;
-}
-
-#[tokio::test]
-async fn a_topic_in_a_cluster_cannot_become_a_copy() {
-    let mut cluster = Cluster::empty(settings(LONG));
-    cluster.start(&[1]).await;
-    cluster.create(ORDERS, &[1], &[]).await;
-    let demotion = [(broker_protocol::topic_settings::MIRROR, Some("elsewhere"))];
-    let error = cluster
-        .client()
-        .await
-        .alter_topic_config(&orders(), &demotion)
-        .await
-        .unwrap_err();
-    assert!(
-        error.to_string().contains("copies are not replicated"),
-        "{error}"
-    );
 }
 
 #[test]

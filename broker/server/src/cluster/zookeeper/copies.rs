@@ -1,0 +1,80 @@
+//! The writes for topics that are copies of another cluster's.
+
+use broker_client::zookeeper::api;
+use broker_log::TopicPartition;
+use serde::{Serialize, de::DeserializeOwned};
+use uuid::Uuid;
+
+use super::{
+    Origin, Session, Stored, TopicView,
+    nodes::{self, TopicNode, encode},
+};
+use crate::cluster::error::ClusterError;
+
+impl Session {
+    /// Issues a mirror epoch above all earlier ones of the cluster.
+    pub(crate) async fn next_mirror_epoch(&self) -> Result<i32, api::Error> {
+        match self
+            .zk
+            .create(nodes::MIRROR_EPOCH, &[], &self.persistent())
+            .await
+        {
+            Ok(_) | Err(api::Error::NodeExists) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(self
+            .zk
+            .set_data(nodes::MIRROR_EPOCH, &[], None)
+            .await?
+            .version)
+    }
+
+    /// Replaces the origin of `old`.
+    pub(crate) async fn set_origin(
+        &self,
+        name: &str,
+        old: &TopicView,
+        origin: &Origin,
+    ) -> Result<(), api::Error> {
+        let node = encode(&TopicNode::new(old.topic_id, &old.assigned, origin));
+        self.multi(|multi| {
+            multi.add_check_version(&nodes::topic_id(old.topic_id), nodes::LIVE)?;
+            multi.add_set_data(&nodes::topic(name), &node, Some(old.version))
+        })
+        .await
+    }
+
+    /// Reads a partition's source epochs and their node's version.
+    pub(crate) async fn source_epochs<T: DeserializeOwned>(
+        &self,
+        topic_id: Uuid,
+        partition: i32,
+    ) -> Result<Option<(T, i32)>, ClusterError> {
+        let read = self
+            .read(&nodes::source_epochs(topic_id, partition))
+            .await?;
+        Ok(read.map(|(epochs, stat)| (epochs, stat.version)))
+    }
+
+    /// Replaces the source epochs at `version`, or creates them. The write fails unless the topic and the state are
+    /// current, so it precedes any promotion and election.
+    pub(crate) async fn store_source_epochs(
+        &self,
+        id: &TopicPartition,
+        (topic, stored): (&TopicView, &Stored),
+        epochs: &(impl Serialize + Sync),
+        version: Option<i32>,
+    ) -> Result<(), api::Error> {
+        let path = nodes::source_epochs(topic.topic_id, id.partition);
+        self.multi(|multi| {
+            multi.add_check_version(&nodes::topic_id(topic.topic_id), nodes::LIVE)?;
+            multi.add_check_version(&nodes::topic(id.topic.as_str()), topic.version)?;
+            multi.add_check_version(&nodes::state(id), stored.version)?;
+            match version {
+                Some(_) => multi.add_set_data(&path, &encode(epochs), version),
+                None => multi.add_create(&path, &encode(epochs), &self.persistent()),
+            }
+        })
+        .await
+    }
+}

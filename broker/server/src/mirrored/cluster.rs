@@ -1,0 +1,277 @@
+//! A cluster's copies: beginning, promoting and demoting. Any broker serves these, by a compare-and-set on the topic's
+//! node, from which the leaders take their writer.
+//!
+//! A leader may admit a fenced mirror for a moment longer. That is harmless, because both mirrors copy the same source
+//! and every append names the log end that it expects.
+
+use std::sync::Arc;
+
+use broker_protocol::{ErrorCode, TopicName};
+use uuid::Uuid;
+
+use super::{
+    Begun, MirrorError, MirroredTopic, NO_MIRROR, Position, check_copy, check_holds, check_paused,
+    check_source, overrides, promotion::set_source, with_own,
+};
+use crate::{
+    cluster::{
+        changes::{self, MIN_ISR, Shape, Wish},
+        file_store::MirrorOf,
+        member::{Attempts, Member},
+        topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides},
+        topics::{ChangeError, Topic, first_epoch},
+        zookeeper::{Origin, TopicView, View},
+    },
+    shared::Shared,
+};
+
+/// The distance from a copy's highest leader epoch to the first one after its promotion. It covers the elections that
+/// the promoting broker has not seen yet.
+const EPOCH_MARGIN: i32 = 1000;
+/// The settings of replication, which are the cluster's own.
+const OWN_SETTINGS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
+
+/// A standalone mirror's request to begin or continue a copy.
+pub(super) struct Beginning<'a> {
+    pub(super) shared: &'a Arc<Shared>,
+    pub(super) member: &'a Member,
+    pub(super) wanted: &'a MirroredTopic,
+    /// The mirror's epoch, if it has one.
+    pub(super) holds: Option<i32>,
+    pub(super) user: &'a str,
+    pub(super) validate_only: bool,
+}
+
+impl Beginning<'_> {
+    /// Creates, grows and configures the copy, and fences the earlier mirrors unless this one is the newest. A request
+    /// that changes nothing needs no ZooKeeper.
+    pub(super) async fn run(&self) -> Result<Begun, MirrorError> {
+        let Self { shared, wanted, .. } = *self;
+        check_source(&shared.topics, wanted)?;
+        let (settings, left_out) = overrides(
+            &shared.config,
+            wanted.settings.as_deref().unwrap_or_default(),
+        );
+        let mut begun = Begun {
+            mirror_epoch: NO_MIRROR,
+            is_new: false,
+            left_out,
+            partitions: Vec::new(),
+        };
+        if shared.topics.get(wanted.name.as_str()).is_none() {
+            self.create(settings.clone()).await?;
+            if self.validate_only {
+                return Ok(begun);
+            }
+            begun.is_new = true;
+        }
+        let here = shared
+            .topics
+            .get(wanted.name.as_str())
+            .ok_or(ChangeError::Unknown)?;
+        let newest = check_copy(&here, wanted)?.mirror_epoch;
+        check_paused(&here)?;
+        let holds = self.holds.filter(|_| !begun.is_new && !self.validate_only);
+        check_holds(&here.name, holds, newest)?;
+
+        let grown = self.grow(&here).await;
+        let count = if grown.is_ok() && !self.validate_only {
+            wanted.partitions
+        } else {
+            here.partitions.len()
+        };
+        // Only a partition's leader knows its position.
+        begun.partitions = vec![Ok(Position::default()); count];
+        begun
+            .partitions
+            .extend(grown.err().map(|error| Err(error.into())));
+        if self.validate_only {
+            return Ok(begun);
+        }
+        if wanted.settings.is_some()
+            && let Err(error) = self.configure(&here, settings).await
+        {
+            begun.left_out.push(error.to_string());
+        }
+        begun.mirror_epoch = match holds.filter(|holds| *holds != MirrorOf::NOT_BEGUN) {
+            Some(holds) => holds,
+            None => self.raise(&here).await?,
+        };
+        Ok(begun)
+    }
+
+    async fn create(&self, overrides: Overrides) -> Result<(), ChangeError> {
+        let Self {
+            shared,
+            member,
+            wanted,
+            validate_only,
+            ..
+        } = *self;
+        let source_id = wanted.topic_id.0;
+        shared.topics.check_id(source_id)?;
+        let mut attempts = Attempts::new(member);
+        let (session, _) = attempts.next().await?;
+        let is_spent = attempts.answer(session.was_deleted(source_id)).await? == Some(Some(true));
+        let origin = Origin {
+            mirror: Some(MirrorOf {
+                cluster_id: wanted.cluster_id.clone(),
+                mirror_epoch: MirrorOf::NOT_BEGUN,
+            }),
+            public_id: is_spent.then_some(source_id),
+            ..Origin::default()
+        };
+        let wish = Wish {
+            name: wanted.name.clone(),
+            shape: Shape::Spread {
+                partitions: wanted.partitions,
+                factor: None,
+            },
+            overrides,
+            validate_only,
+        };
+        let topic_id = if is_spent { Uuid::new_v4() } else { source_id };
+        changes::create_copy(member, &shared.config, wish, topic_id, &origin)
+            .await
+            .map(drop)
+    }
+
+    async fn grow(&self, here: &Topic) -> Result<(), ChangeError> {
+        let total = self.wanted.partitions;
+        if here.partitions.len() >= total {
+            return Ok(());
+        }
+        changes::grow(
+            self.shared,
+            here.name.clone(),
+            total,
+            None,
+            self.validate_only,
+        )
+        .await
+    }
+
+    async fn configure(&self, here: &Topic, settings: Overrides) -> Result<(), ChangeError> {
+        let merged = move |now: &Overrides| with_own(settings.clone(), now, &OWN_SETTINGS);
+        if merged(&here.overrides) == here.overrides {
+            return Ok(());
+        }
+        changes::configure(self.shared, here.name.clone(), false, move |now| {
+            Ok(merged(now))
+        })
+        .await
+    }
+
+    /// Fences every mirror before this one, and returns its epoch.
+    async fn raise(&self, here: &Topic) -> Result<i32, MirrorError> {
+        let mut attempts = Attempts::new(self.member);
+        let (session, _) = attempts.next().await?;
+        let issued = attempts.answer(session.next_mirror_epoch()).await?;
+        let unissued = || {
+            ChangeError::refusal(
+                ErrorCode::RequestTimedOut,
+                "ZooKeeper issued no mirror epoch",
+            )
+        };
+        let mirror_epoch = issued.ok_or_else(unissued)?;
+        change_origin(self.member, &here.name, |old| {
+            let mut origin = old.origin.clone();
+            let what = here.name.to_string();
+            match &mut origin.mirror {
+                _ if old.topic_id != here.topic_id => return Err(MirrorError::NotBegun { what }),
+                Some(mirror)
+                    if mirror.cluster_id == self.wanted.cluster_id
+                        && mirror.mirror_epoch < mirror_epoch =>
+                {
+                    mirror.mirror_epoch = mirror_epoch;
+                }
+                Some(_) | None => return Err(MirrorError::Fenced { what }),
+            }
+            origin.owner = Some(self.user.to_owned());
+            Ok(origin)
+        })
+        .await?;
+        Ok(mirror_epoch)
+    }
+}
+
+/// Ends a topic's being a copy. Its leaders admit producers once the controller has raised their epochs above the
+/// copy's own and, as on a single broker, above the source's.
+pub(super) async fn promote(
+    shared: &Arc<Shared>,
+    member: &Member,
+    name: &TopicName,
+) -> Result<(), MirrorError> {
+    change_origin(member, name, |old| {
+        let epochs = old
+            .states
+            .iter()
+            .flatten()
+            .map(|stored| stored.state.leader_epoch);
+        let highest = epochs.fold(first_epoch(shared.clock.now_ms()), i32::max);
+        let first = old
+            .origin
+            .mirror
+            .is_some()
+            .then(|| highest.saturating_add(EPOCH_MARGIN));
+        Ok(Origin {
+            public_id: old.origin.public_id,
+            promoted_in: first.max(old.origin.promoted_in),
+            ..Origin::default()
+        })
+    })
+    .await?;
+    let without_controls = |now: &Overrides| {
+        let mut overrides = now.clone();
+        overrides.remove(MIRROR_PAUSED);
+        overrides.remove(MIRROR_ACCEPT_GAPS);
+        Ok(overrides)
+    };
+    changes::configure(shared, name.clone(), false, without_controls).await?;
+    let is_raised = |view: &View| {
+        view.topic(name.as_str()).is_none_or(|topic| {
+            let mut states = topic.states.iter().flatten();
+            states.all(|stored| Some(stored.state.leader_epoch) >= topic.origin.promoted_in)
+        })
+    };
+    Attempts::new(member).shown(is_raised).await;
+    Ok(())
+}
+
+/// Makes a topic a copy of the one in another cluster.
+pub(super) async fn demote(
+    member: &Member,
+    name: &TopicName,
+    cluster_id: &str,
+) -> Result<(), MirrorError> {
+    change_origin(member, name, |old| {
+        let mut origin = old.origin.clone();
+        set_source(&mut origin.mirror, name, cluster_id)?;
+        Ok(origin)
+    })
+    .await
+}
+
+/// Replaces a topic's origin with the result of `edit`, which may be called more than once.
+async fn change_origin(
+    member: &Member,
+    name: &TopicName,
+    edit: impl Fn(&TopicView) -> Result<Origin, MirrorError>,
+) -> Result<(), MirrorError> {
+    let (name, mut attempts) = (name.as_str(), Attempts::new(member));
+    loop {
+        let (session, view) = attempts.next().await?;
+        let old = view.topic(name).ok_or(ChangeError::Unknown)?;
+        if attempts
+            .stored(session.set_origin(name, old, &edit(old)?))
+            .await?
+        {
+            let is_old =
+                |now: &Arc<TopicView>| now.topic_id == old.topic_id && now.version <= old.version;
+            attempts
+                .shown(|view| !view.topic(name).is_some_and(is_old))
+                .await;
+            return Ok(());
+        }
+    }
+}
