@@ -1,15 +1,12 @@
 //! Runs `[[mirror]]` tables, inside a broker or in a separate process (`process`).
 //!
 //! ```text
-//!                                                                    ┌─► Embedded ─► the broker's logs
-//!  [[mirror]] ─► connect to the source (until it replies) ─► Mirror ─┤      its board ─► the broker's metrics
-//!                                                                    ├─► Remote ─► append API ─► another broker's
-//!                                                                    └─► Kafka ─► transactions ─► any Kafka cluster
-//!                                                                          its board ─► `pages`, metrics of the process
+//!  [[mirror]] ─► connect to the source (until it replies) ─► Mirror ─► a target of `mirror-targets`
+//!                                                              └─► its board ─► the broker's metrics, or `pages`
 //! ```
 
 pub mod embedded;
-mod groups;
+
 pub mod kafka;
 mod pages;
 mod process;
@@ -23,6 +20,7 @@ use broker_client::Client;
 use broker_client::protocol::causes::in_full;
 use broker_server::{MirrorReport, MirrorStatus};
 use mirror::{Board, Error, Mirror, MirrorConfig, Selection, Target};
+use mirror_targets::Naming as _;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};

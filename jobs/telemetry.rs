@@ -14,7 +14,7 @@ use tracing_subscriber::{EnvFilter, fmt::writer::BoxMakeWriter};
 const VARIABLE: &str = "LOGFERRY_LOG";
 
 /// First parts of the targets that our own log lines have.
-const OURS: [&str; 8] = [
+const OURS: [&str; 9] = [
     "broker_client",
     "broker_log",
     "broker_protocol",
@@ -23,6 +23,7 @@ const OURS: [&str; 8] = [
     "loader_pipeline",
     "loader_store",
     "mirror",
+    "mirror_targets",
 ];
 
 /// The client of Hadoop's key server logs its URLs, which hold a token.

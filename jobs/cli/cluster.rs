@@ -40,6 +40,11 @@ enum What {
         #[arg(long)]
         json: bool,
     },
+    /// List the leader and the replicas of each of a topic's partitions.
+    Replicas {
+        /// Topic.
+        topic: String,
+    },
     /// Move a topic's replicas to other brokers, or change their number.
     Reassign(Reassign),
     /// Give a partition without a leader to its longest live log, which may lack acknowledged records.
@@ -93,6 +98,9 @@ impl ClusterCommand {
             What::Status { json } => {
                 return status::run(&self.brokers.connect().await?, json).await;
             }
+            What::Replicas { topic } => {
+                list(&self.brokers.connect().await?, &topic_name(&topic)?).await?;
+            }
             What::Reassign(reassign) => reassign.run(&self.brokers.connect().await?).await?,
             What::Elect {
                 topic, partition, ..
@@ -108,6 +116,24 @@ impl ClusterCommand {
         }
         Ok(None)
     }
+}
+
+async fn list(client: &Client, topic: &TopicName) -> Result<(), Failure> {
+    let joined = |ids: &[i32]| match ids {
+        [] => "none".to_owned(),
+        _ => ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
+    };
+    for one in partitions(client, topic, None).await? {
+        let leader = one
+            .leader
+            .map_or_else(|| "no leader".to_owned(), |id| format!("leader {id}"));
+        let (brokers, in_sync) = (joined(&one.brokers), joined(&one.in_sync));
+        out::line(&format!(
+            "{topic}-{}: {leader}, replicas {brokers}, in sync {in_sync}",
+            one.partition
+        ))?;
+    }
+    Ok(())
 }
 
 /// Returns the replicas of a topic's partitions, or of one of them.

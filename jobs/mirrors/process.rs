@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use broker_client::Client;
 use mirror::Target;
+use mirror_targets::Ends;
 use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
 
 use super::{Configured, MirrorPages, MirrorSection};
 
@@ -13,24 +13,6 @@ use super::{Configured, MirrorPages, MirrorSection};
 const LAST_TRY: Duration = Duration::from_secs(10);
 /// The time that mirrors may take to exit after that.
 const TO_END: Duration = Duration::from_secs(1);
-
-/// The two stages of a shutdown.
-#[derive(Debug, Clone)]
-pub(super) struct Ends {
-    /// Ends all retries.
-    pub(super) stop: CancellationToken,
-    /// Abandons the writes in flight.
-    pub(super) too_late: CancellationToken,
-}
-
-impl Ends {
-    pub(super) fn new(stop: CancellationToken) -> Self {
-        Self {
-            stop,
-            too_late: CancellationToken::new(),
-        }
-    }
-}
 
 /// Runs mirrors until shutdown and reports them on `pages`. `target` creates each mirror's target once its
 /// source responds.

@@ -11,15 +11,13 @@ use broker_server::host_and_port;
 use bytesize::ByteSize;
 use loader_pipeline::config::StartAt;
 use mirror::{LARGEST_BATCH, Selection, Start};
+use mirror_targets::{Naming, PATIENCE};
 use serde::{Deserialize, Serialize};
 
 /// The timeout of one lookup at a source. The mirror retries failed lookups.
 const LOOKUP_DEADLINE: Duration = Duration::from_secs(5);
 /// The maximum age of cached leaders in a lookup, which must not exceed the mirror's own refresh interval.
 const METADATA_AGE: Duration = Duration::from_secs(1);
-/// The timeout of one call. It is short because partitions of healthy brokers wait for it, and failures are
-/// retried.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// One source, `[[mirror]]`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -68,6 +66,15 @@ const fn yes() -> bool {
     true
 }
 
+impl Naming for MirrorSection {
+    fn name_of_copy(&self, topic: &TopicName) -> Result<TopicName, InvalidTopicName> {
+        match &self.rename {
+            Some(rename) => TopicName::new(rename.replace(TOPIC, topic.as_str())),
+            None => Ok(topic.clone()),
+        }
+    }
+}
+
 impl MirrorSection {
     /// Returns the key and message of each mistake.
     fn problems(&self) -> Vec<(&'static str, String)> {
@@ -98,14 +105,6 @@ impl MirrorSection {
             problems.push(("start", what.to_owned()));
         }
         problems
-    }
-
-    /// Returns the name of a topic's copy.
-    pub(crate) fn name_of_copy(&self, topic: &TopicName) -> Result<TopicName, InvalidTopicName> {
-        match &self.rename {
-            Some(rename) => TopicName::new(rename.replace(TOPIC, topic.as_str())),
-            None => Ok(topic.clone()),
-        }
     }
 
     pub(super) fn max_bytes_per_second(&self) -> Option<NonZeroU64> {

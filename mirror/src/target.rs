@@ -2,25 +2,12 @@
 
 use std::future::Future;
 
-use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::copies::RefusalKind;
+pub use broker_client::protocol::copies::{SourceTopic, Standing};
+use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::RecordBatch;
 
 use crate::groups::GroupOffsets;
-
-/// A description of a source topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SourceTopic {
-    /// Its name.
-    pub name: TopicName,
-    /// Its id.
-    pub topic_id: TopicId,
-    /// The cluster it is in.
-    pub cluster_id: String,
-    /// The partition count.
-    pub partitions: usize,
-    /// The copy's complete topic-level settings, by Kafka's names; `None` leaves them unchanged.
-    pub settings: Option<Vec<(String, String)>>,
-}
 
 /// A topic that a mirror may write.
 #[derive(Debug, Clone)]
@@ -31,17 +18,6 @@ pub struct Followed<P> {
     pub is_new: bool,
     /// One message per setting that the target did not apply.
     pub left_out: Vec<String>,
-}
-
-/// The position of a copy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
-    /// First offset of the copy.
-    pub log_start_offset: i64,
-    /// The source offset after the last record copied, where the mirror continues.
-    pub log_end_offset: i64,
-    /// The newest leader epoch of a record of the copy; `None` if it never held one.
-    pub leader_epoch: Option<i32>,
 }
 
 /// A failure at the target, classified by how to handle it.
@@ -70,6 +46,18 @@ pub enum TargetError {
 }
 
 impl TargetError {
+    /// Classifies a logferry target's refusal.
+    #[must_use]
+    pub fn of(kind: RefusalKind, message: String) -> Self {
+        match kind {
+            RefusalKind::Retriable => Self::Unavailable(message),
+            RefusalKind::Gone => Self::Gone(message),
+            RefusalKind::Refused => Self::Refused(message),
+            RefusalKind::Paused => Self::Paused(message),
+            RefusalKind::Promoted => Self::Promoted(message),
+        }
+    }
+
     /// Returns true if a retry may succeed.
     #[must_use]
     pub fn is_retriable(&self) -> bool {

@@ -149,6 +149,10 @@ fn a_single_broker_grows_into_a_cluster_and_its_dataset_continues_from_another_b
     .unwrap();
     site.status_shows("leads 0 of its 1 partition\n1 partition, every replica in sync");
     site.ok("produce views --format json --file events");
+    assert_eq!(
+        site.ok("cluster replicas views"),
+        "views-0: leader 1, replicas 1,2, in sync 1,2\n"
+    );
 
     first.terminate(PATIENCE).unwrap();
     site.status_shows("views-0: 1 of 2 in sync; heals when broker 1 has returned and caught up");

@@ -14,6 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_protocol::ByteString;
+pub use broker_protocol::copies::{
+    Refusal as MirrorRefusal, RefusalKind as MirrorRefusalKind, Standing as MirrorStanding,
+};
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::{TopicId, TopicName};
 use broker_protocol::messages::mirror_append::{
@@ -73,17 +76,6 @@ pub struct MirrorBegun {
     pub left_out: Vec<String>,
     /// The state of each existing partition, in order.
     pub partitions: Vec<std::result::Result<MirrorStanding, MirrorRefusal>>,
-}
-
-/// The state of one partition of a copy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MirrorStanding {
-    /// First offset of the copy.
-    pub log_start_offset: i64,
-    /// The offset after the last record.
-    pub log_end_offset: i64,
-    /// The latest leader epoch among its records.
-    pub leader_epoch: Option<i32>,
 }
 
 /// Batches for one partition.
@@ -147,48 +139,6 @@ pub struct MirrorMove {
     /// If true, the copy is empty and starts at the offset. Otherwise, the records before the offset are
     /// deleted.
     pub begins: bool,
-}
-
-/// The action to take when the target rejects a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MirrorRefusalKind {
-    /// Do not retry until an operator has fixed the cause.
-    Refused,
-    /// Try again later.
-    Retriable,
-    /// Start over with `mirror_begin`.
-    Gone,
-    /// Wait until an operator resumes the copy. This is not a failure.
-    Paused,
-    /// Stop writing: the topic is no longer a copy. This is not a failure.
-    Promoted,
-}
-
-impl MirrorRefusalKind {
-    /// Treats unknown codes as retriable.
-    const fn from_code(code: i8) -> Self {
-        match code {
-            0 => Self::Refused,
-            2 => Self::Gone,
-            3 => Self::Paused,
-            4 => Self::Promoted,
-            _ => Self::Retriable,
-        }
-    }
-}
-
-/// A rejection by the target.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct MirrorRefusal {
-    /// Its code.
-    pub code: ErrorCode,
-    /// The target's description of the problem and its remedy.
-    pub message: String,
-    /// The action to take.
-    pub kind: MirrorRefusalKind,
-    /// The partition's state, if this mirror may write to it.
-    pub standing: Option<MirrorStanding>,
 }
 
 /// The target's result for one item.

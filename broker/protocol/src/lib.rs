@@ -19,11 +19,13 @@
 //! - [`error_code`]: Kafka's error codes and their retry classes.
 //! - [`partitioning`]: the Java client's choice of a partition for a key.
 //! - [`topic_settings`]: names of settings that only logferry has.
+//! - [`copies`]: the terms that a mirror and its target share.
 //! - [`causes`]: an error and its causes on one line.
 //! - [`quantity`]: parsing of durations and sizes in configuration.
 //! - [`saved_text`]: byte-order marks and PEM normalisation.
 
 pub mod causes;
+pub mod copies;
 pub mod error_code;
 pub mod frame;
 pub mod ids;

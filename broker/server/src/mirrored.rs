@@ -15,7 +15,8 @@
 
 use std::sync::Arc;
 
-use broker_protocol::{TopicId, TopicName, record::RecordBatch};
+pub use broker_protocol::copies::SourceTopic as MirroredTopic;
+use broker_protocol::{TopicId, TopicName, copies::Standing, record::RecordBatch};
 
 use uuid::Uuid;
 
@@ -47,26 +48,11 @@ use self::error::failed;
 pub use self::error::{MirrorError, MirrorErrorKind};
 pub use self::groups::GroupPosition;
 pub(crate) use self::promotion::{demote, finish_promotions, promote};
-pub(crate) use self::remote::{Begun, Position, Written};
+pub(crate) use self::remote::{Begun, Written};
 pub(crate) use self::rights::{Action, Applicant, Rights};
 
 /// Maximum length of a cluster id, in bytes.
 const MAX_CLUSTER_ID: usize = 255;
-
-/// A description of a source topic.
-#[derive(Debug, Clone)]
-pub struct MirroredTopic {
-    /// The name, shared by source and copy.
-    pub name: TopicName,
-    /// The id, shared by source and copy.
-    pub topic_id: TopicId,
-    /// The source cluster.
-    pub cluster_id: String,
-    /// The partition count.
-    pub partitions: usize,
-    /// The complete topic-level settings, by Kafka's names; `None` leaves them unchanged.
-    pub settings: Option<Vec<(String, String)>>,
-}
 
 /// A topic that a mirror writes.
 #[derive(Debug)]
@@ -118,6 +104,16 @@ pub struct MirroredAt {
     pub leader_epoch: Option<i32>,
     /// True if the topic was just created.
     pub is_new: bool,
+}
+
+impl From<MirroredAt> for Standing {
+    fn from(at: MirroredAt) -> Self {
+        Self {
+            log_start_offset: at.log_start_offset,
+            log_end_offset: at.log_end_offset,
+            leader_epoch: at.leader_epoch,
+        }
+    }
 }
 
 /// The broker as a mirror's target. Clones act for the same mirror.

@@ -8,6 +8,7 @@ use broker_client::{Client, IsolationLevel, MirrorTopic, TopicMetadata};
 use clap::Args;
 use loader_pipeline::error::Exit;
 use mirror::{Selection, SourceTopic, refuse_circles};
+use mirror_targets::Naming as _;
 
 use super::{Reached, connect};
 use crate::cli::out;

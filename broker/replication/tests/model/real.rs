@@ -319,7 +319,7 @@ impl Real {
 }
 
 impl Leader {
-    /// Records a fetch as caught up at `now`, so that only [`Call::Propose`] decides who is slow.
+    /// Records a fetch as caught up at `now`, so that only [`Call::Propose`] decides that a follower is slow.
     fn fetched(&mut self, follower: usize, end: i64, now: Duration) {
         self.real
             .fetched(life(follower, self.lives[follower]), end, end, now);

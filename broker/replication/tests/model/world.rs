@@ -9,7 +9,7 @@ use crate::log::{RECORDS, Records, Stamped};
 use crate::real::{Call, LeaderId, N, Real, Seen, StateId, View, life};
 use crate::steps::Step;
 
-/// What a process knows. It is lost when the process ends.
+/// The knowledge of a process. It is lost when the process ends.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Process {
     pub(crate) is_up: bool,

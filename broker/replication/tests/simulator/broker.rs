@@ -12,7 +12,7 @@ use crate::oracle::Checked;
 use crate::plan::Fault;
 use crate::replica::{Context, Replica};
 
-/// What outlasts a process.
+/// The state that outlasts a process.
 pub(crate) struct Broker {
     /// The present or last life.
     pub(crate) life: Life,
@@ -23,7 +23,7 @@ pub(crate) struct Broker {
     pub(crate) resumes: Time,
 }
 
-/// What a process knows.
+/// The knowledge of a process.
 #[derive(Default)]
 pub(crate) struct Process {
     /// The number of ZooKeeper's changes that it has read.

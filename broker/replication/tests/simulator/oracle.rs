@@ -19,7 +19,7 @@ macro_rules! must {
     };
 }
 
-/// What has happened in a run.
+/// The history of a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) acknowledged: u64,

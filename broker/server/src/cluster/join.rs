@@ -1,5 +1,5 @@
-//! Enters a stopped broker's logs into ZooKeeper: those of a single broker that founds a cluster, or those of a member
-//! whose ZooKeeper has lost its data.
+//! Enters a stopped broker's logs into ZooKeeper, when a single broker founds a cluster or when a member's ZooKeeper
+//! has lost its data.
 //!
 //! Each partition is entered without a leader, with this broker as a replica and as an eligible one. The controller
 //! elects once the brokers run. Every step can be repeated, and the directory changes last.

@@ -24,13 +24,14 @@ use tracing::warn;
 
 use super::{
     config::Config,
-    journal::{OffsetsTopic, Owed},
+    journal::OffsetsTopic,
     member::{Answer, own},
     offsets::Offsets,
     records::{Committed, Entry, StoredGroup},
     relocation::read_and_relocate,
     requests::{Caller, Join, Sync},
     state::{At, Described, Group, State, refused_join, refused_sync},
+    state_topic::Owed,
 };
 use crate::{
     clock::Clock, cluster::member::Member, cluster::topics::Topics, pool::Pool,
@@ -241,7 +242,7 @@ impl Coordinator {
 
     /// Returns the partition of `__consumer_offsets` whose leader coordinates a group.
     pub(crate) fn home_of(&self, group: &str) -> i32 {
-        self.topic.home_of(group)
+        self.topic.state.home_of(group)
     }
 
     /// Returns true once the persisted groups are loaded.
@@ -369,14 +370,14 @@ impl Coordinator {
     /// # Errors
     /// The topic cannot be created; clients retry.
     pub(crate) async fn make_topic(&self) -> Result<(), ErrorCode> {
-        if self.topic.is_there() {
+        if self.topic.state.existing().is_some() {
             return Ok(());
         }
-        if let Some(member) = self.topic.member() {
-            return OffsetsTopic::make_in_cluster(member, &self.config).await;
+        if let Some(member) = self.topic.state.member() {
+            return self.topic.state.make_in_cluster(member, &self.config).await;
         }
         let topic = Arc::clone(&self.topic);
-        let made = self.pool.run(move || topic.make()).await;
+        let made = self.pool.run(move || topic.state.make()).await;
         made.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
     }
 
@@ -457,7 +458,7 @@ impl Coordinator {
     async fn cell_to_change(&self, group: &ByteString) -> Result<Arc<Cell>, ErrorCode> {
         self.check_served(group)?;
         self.make_topic().await?;
-        self.topic.settled(group).await;
+        self.topic.state.settled(group).await;
         self.find_or_make(group)
     }
 
@@ -542,7 +543,7 @@ impl Coordinator {
     /// The coordinator is unavailable.
     pub(crate) fn list(&self) -> Result<Vec<ListedGroup>, ErrorCode> {
         self.check_ready()?;
-        if !self.topic.unloaded().is_empty() {
+        if !self.topic.state.unloaded().is_empty() {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
         let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();

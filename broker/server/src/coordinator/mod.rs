@@ -13,6 +13,7 @@
 //! - `groups`: finds groups, runs their timers, loads and expires them. The only part that waits.
 //! - `state`, `requests`, `member`: one group, without I/O except for the journal, with time as an argument.
 //! - `offsets`: committed offsets. `journal`, `records`: persistence in Apache Kafka's format.
+//! - `state_topic`: an internal topic and the hold on its partitions; it knows nothing of groups.
 //!
 //! Lock order: a group, then a change of topics (to create the topic), then a partition's log.
 
@@ -32,6 +33,7 @@ mod records;
 mod relocation;
 mod requests;
 mod state;
+mod state_topic;
 #[cfg(test)]
 mod tests;
 

@@ -20,7 +20,7 @@ pub(super) fn read_and_relocate(topic: &OffsetsTopic) -> impl Iterator<Item = En
     topic.read_all(|index, entry| {
         let key = entry.key();
         match (
-            topic.home_of(key.group()) == index,
+            topic.state.home_of(key.group()) == index,
             entry.written_ms().is_some(),
         ) {
             (true, true) => placed.insert(key, entry),
@@ -63,7 +63,7 @@ fn relocate(
 ) -> Result<(), ErrorCode> {
     for (_, key) in moves {
         let value = placed.get(key).and_then(Entry::value);
-        topic.append(topic.home_of(key.group()), &[(key.clone(), value)])?;
+        topic.append(topic.state.home_of(key.group()), &[(key.clone(), value)])?;
     }
     topic.flush()?;
     for (index, key) in moves {

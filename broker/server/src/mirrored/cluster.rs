@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
-use broker_protocol::{ErrorCode, TopicName};
+use broker_protocol::{ErrorCode, TopicName, copies::Standing};
 use uuid::Uuid;
 
 use super::{
-    Begun, MirrorError, MirroredTopic, NO_MIRROR, Position, check_copy, check_holds, check_paused,
+    Begun, MirrorError, MirroredTopic, NO_MIRROR, check_copy, check_holds, check_paused,
     check_source, overrides, promotion::set_source, with_own,
 };
 use crate::{
@@ -81,7 +81,7 @@ impl Beginning<'_> {
             here.partitions.len()
         };
         // Only a partition's leader knows its position.
-        begun.partitions = vec![Ok(Position::default()); count];
+        begun.partitions = vec![Ok(Standing::default()); count];
         begun
             .partitions
             .extend(grown.err().map(|error| Err(error.into())));

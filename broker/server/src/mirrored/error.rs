@@ -1,5 +1,6 @@
 //! Errors of mirror writes, and how to handle them.
 
+pub use broker_protocol::copies::RefusalKind as MirrorErrorKind;
 use broker_protocol::{ErrorCode, TopicId, TopicName};
 
 use crate::{
@@ -176,34 +177,6 @@ impl From<ChangeError> for MirrorError {
         Self::Change {
             message: error.to_string(),
             code: error.error_code(),
-        }
-    }
-}
-
-/// The way to handle a [`MirrorError`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MirrorErrorKind {
-    /// Retry soon.
-    Retriable,
-    /// Follow the topic again.
-    Gone,
-    /// Stop until an operator intervenes.
-    Refused,
-    /// Wait until the copy is resumed. Not a failure.
-    Paused,
-    /// Skip the topic, which is no longer a copy. Not a failure.
-    Promoted,
-}
-
-impl MirrorErrorKind {
-    /// The number on the wire.
-    pub(crate) const fn code(self) -> i8 {
-        match self {
-            Self::Refused => 0,
-            Self::Retriable => 1,
-            Self::Gone => 2,
-            Self::Paused => 3,
-            Self::Promoted => 4,
         }
     }
 }

@@ -9,11 +9,11 @@
 use std::{sync::Arc, time::Duration};
 
 use broker_log::Visibility;
-use broker_protocol::{ErrorCode, causes::in_full, record::RecordBatch};
+use broker_protocol::{ErrorCode, causes::in_full, copies::Standing, record::RecordBatch};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use super::{MirrorError, MirrorTarget, MirroredPartition, Position, failed};
+use super::{MirrorError, MirrorTarget, MirroredPartition, failed};
 use crate::{
     cluster::{
         member::{Attempts, Member},
@@ -94,7 +94,7 @@ impl Leader<'_> {
     }
 
     /// Returns the copy's position, once all its records are committed.
-    pub(super) async fn position(&self) -> Result<Position, MirrorError> {
+    pub(super) async fn position(&self) -> Result<Standing, MirrorError> {
         let (partition, shared) = (&self.to.partition, &self.target.shared);
         let offsets = partition.reader().offsets();
         let topic = shared.topics.get(partition.id().topic.as_str());
@@ -106,7 +106,7 @@ impl Leader<'_> {
         let confirmed = partition.confirmed(offsets.log_end, self.leader_epoch, self.deadline);
         confirmed.await.map_err(|error| self.failed(&error))?;
         let mut known = partition.source_epochs.lock().await;
-        Ok(Position {
+        Ok(Standing {
             log_start_offset: offsets.log_start,
             log_end_offset: offsets.log_end,
             leader_epoch: self.source_epoch(&mut known, offsets.log_end).await?,

@@ -9,14 +9,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use broker_protocol::{ErrorCode, TopicId, record};
+use broker_protocol::{ErrorCode, TopicId, copies::Standing, record};
 use bytes::Bytes;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    Applicant, FollowedTopic, MirrorError, MirrorTarget, MirroredAt, MirroredPartition,
-    MirroredTopic, NO_MIRROR, Source, check_copy, check_holds, check_paused, check_source,
+    Applicant, FollowedTopic, MirrorError, MirrorTarget, MirroredPartition, MirroredTopic,
+    NO_MIRROR, Source, check_copy, check_holds, check_paused, check_source,
     cluster::Beginning,
     leader::{Leader, await_news},
     offline, overrides, stand,
@@ -32,32 +32,13 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Maximum number of batches parsed per write, however small they are.
 const BATCHES_AT_ONCE: usize = 1024;
 
-/// A copy's position, as a mirror is told it.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Position {
-    pub(crate) log_start_offset: i64,
-    pub(crate) log_end_offset: i64,
-    /// The source's leader epoch of the last record.
-    pub(crate) leader_epoch: Option<i32>,
-}
-
-impl From<MirroredAt> for Position {
-    fn from(at: MirroredAt) -> Self {
-        Self {
-            log_start_offset: at.log_start_offset,
-            log_end_offset: at.log_end_offset,
-            leader_epoch: at.leader_epoch,
-        }
-    }
-}
-
 /// A topic that a standalone mirror has begun or validated.
 #[derive(Debug)]
 pub(crate) struct Begun {
     pub(crate) mirror_epoch: i32,
     pub(crate) is_new: bool,
     pub(crate) left_out: Vec<String>,
-    pub(crate) partitions: Vec<Result<Position, MirrorError>>,
+    pub(crate) partitions: Vec<Result<Standing, MirrorError>>,
 }
 
 impl From<FollowedTopic> for Begun {
@@ -69,7 +50,7 @@ impl From<FollowedTopic> for Begun {
             left_out: followed.left_out,
             partitions: partitions
                 .into_iter()
-                .map(|at| at.map(Position::from))
+                .map(|at| at.map(Standing::from))
                 .collect(),
         }
     }
@@ -208,16 +189,21 @@ impl MirrorTarget {
         mirror_epoch: i32,
         deadline: Instant,
     ) -> Result<Written<'_>, MirrorError> {
-        let partition = topic.led(index).map_err(|code| match code {
-            ErrorCode::KafkaStorageError => offline(topic, index),
-            ErrorCode::NotLeaderOrFollower => MirrorError::NotLeader {
-                partition: format!("{}-{index}", topic.name),
-            },
-            _ => MirrorError::UnknownPartition {
-                topic: topic.name.clone(),
-                partition: index,
-            },
-        })?;
+        let partition = match topic.led(index) {
+            Ok(partition) => partition,
+            Err(ErrorCode::KafkaStorageError) => return Err(offline(topic, index)),
+            Err(ErrorCode::NotLeaderOrFollower) => {
+                return Err(MirrorError::NotLeader {
+                    partition: format!("{}-{index}", topic.name),
+                });
+            }
+            Err(_) => {
+                return Err(MirrorError::UnknownPartition {
+                    topic: topic.name.clone(),
+                    partition: index,
+                });
+            }
+        };
         let what = || partition.id().to_string();
         let mirror = topic
             .mirror
@@ -258,10 +244,10 @@ impl Written<'_> {
     ///
     /// # Errors
     /// The partition is gone or offline, or its replicas do not confirm the records in time.
-    pub(crate) async fn position(&self) -> Result<Position, MirrorError> {
+    pub(crate) async fn position(&self) -> Result<Standing, MirrorError> {
         match self.leader() {
             Some(leader) => leader.position().await,
-            None => stand(&self.to, false).map(Position::from),
+            None => stand(&self.to, false).map(Standing::from),
         }
     }
 

@@ -65,7 +65,7 @@ pub enum Error {
         /// The offset and the bounds of the log.
         source: Box<crate::Error>,
     },
-    /// The stored offsets are those of a deleted topic, or of another cluster's.
+    /// The stored offsets belong to a deleted topic, or to another cluster's.
     #[error(
         "the offsets in {path} belong to the topic with id {stored}, but the brokers have id {found}"
     )]

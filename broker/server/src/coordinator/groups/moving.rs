@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use tracing::info;
 
 use super::Coordinator;
+use crate::coordinator::journal::read_entries;
 use crate::{cluster::member::Member, seldom::warn_seldom};
 
 /// The time between two looks at a partition whose groups cannot be loaded yet.
@@ -37,10 +38,10 @@ impl Coordinator {
     /// Forgets the groups of ended leaderships and loads those of new ones. Returns the time after which a partition
     /// needs another look. Blocks on the disk.
     fn take_over(self: &Arc<Self>) -> Option<Duration> {
-        for index in self.topic.give_up_ended() {
+        for index in self.topic.state.give_up_ended() {
             let mut groups = self.write_groups();
             let gone: Vec<_> = groups
-                .extract_if(|id, _| self.topic.home_of(id) == index)
+                .extract_if(|id, _| self.topic.state.home_of(id) == index)
                 .collect();
             drop(groups);
             for (_, cell) in gone {
@@ -49,7 +50,7 @@ impl Coordinator {
             }
         }
         let mut pause = None;
-        for partition in self.topic.unloaded() {
+        for partition in self.topic.state.unloaded() {
             let leader_epoch = partition.leader_epoch();
             // Until then the log may end in records that are not committed.
             if !partition.knows_high_watermark() {
@@ -57,9 +58,7 @@ impl Coordinator {
                 continue;
             }
             let mut entries = HashMap::new();
-            let read = self
-                .topic
-                .read(&partition, |entry| drop(entries.insert(entry.key(), entry)));
+            let read = read_entries(&partition, |entry| drop(entries.insert(entry.key(), entry)));
             if let Err(error) = read {
                 warn_seldom!(partition = %partition.id(), %error, "cannot read the groups; they are not served");
                 pause = pause.or(Some(RETRY_FAILED));
@@ -70,7 +69,9 @@ impl Coordinator {
                 .into_values()
                 .filter(|entry| entry.written_ms().is_some());
             let cells = self.restore(live);
-            self.topic.hold(partition.id().partition, leader_epoch);
+            self.topic
+                .state
+                .hold(partition.id().partition, leader_epoch);
             cells.iter().for_each(|cell| self.arm(cell));
             if !cells.is_empty() {
                 self.unswept.store(true, Ordering::Release);

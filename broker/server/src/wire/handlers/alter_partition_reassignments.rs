@@ -15,7 +15,7 @@ use broker_protocol::{
 use futures::future::join_all;
 
 use super::{
-    Context,
+    Context, Operation,
     alter_configs::{Refusal, outcome},
 };
 use crate::cluster::{controller::requests, zookeeper::PIPELINE};
@@ -71,9 +71,8 @@ async fn reassign(
 ) -> Result<(), Refusal> {
     let partition = wanted.partition_index;
     let topic = context
-        .broker
-        .topics
-        .get(topic)
+        .topic(topic, Operation::Alter)
+        .ok()
         .filter(|topic| topic.indexes().contains(&partition));
     let topic = topic.ok_or_else(|| {
         (

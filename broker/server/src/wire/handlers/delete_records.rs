@@ -16,7 +16,7 @@ use broker_protocol::{
 };
 use tracing::warn;
 
-use super::Context;
+use super::{Context, Operation};
 use crate::pool::Failed;
 
 /// The offset that stands for the high watermark.
@@ -58,8 +58,7 @@ async fn delete(
     topic: &str,
     wanted: &DeleteRecordsPartition,
 ) -> Result<i64, ErrorCode> {
-    let topic = context.broker.topics.get(topic);
-    let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let topic = context.topic(topic, Operation::Delete)?;
     if topic.is_internal() {
         return Err(ErrorCode::InvalidTopicException);
     }

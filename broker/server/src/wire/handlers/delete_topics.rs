@@ -12,7 +12,7 @@ use broker_protocol::{
 };
 use uuid::Uuid;
 
-use super::{Context, alter_configs::Refusal};
+use super::{Context, Operation, alter_configs::Refusal};
 use crate::cluster::{
     changes,
     topics::{ChangeError, Topic},
@@ -81,14 +81,13 @@ fn find(
     wanted: &DeleteTopicState,
     doomed: &mut HashSet<Uuid>,
 ) -> Result<Arc<Topic>, Refusal> {
-    let topics = &context.broker.topics;
     let found = match (&wanted.name, wanted.topic_id) {
         (Some(_), id) if !id.is_nil() => {
             let message = "specify either the topic name or the topic id, not both".to_owned();
             return Err((ErrorCode::InvalidRequest, message));
         }
-        (Some(name), _) => topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition),
-        (None, id) => topics.by_id(id).ok_or(ErrorCode::UnknownTopicId),
+        (Some(name), _) => context.topic(name, Operation::Delete),
+        (None, id) => context.topic(id, Operation::Delete),
     };
     let topic = found.map_err(|code| (code, "no such topic".to_owned()))?;
     if !topic.is_internal() && !doomed.insert(topic.topic_id) {

@@ -13,7 +13,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, once_each};
+use super::{Context, Operation, once_each};
 use crate::{
     cluster::{
         file_store::MirrorOf,
@@ -116,13 +116,8 @@ fn describe(
         TOPIC => {
             TopicName::try_from(name.clone())
                 .map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
-            let topic = context.broker.topics.get(name);
-            let topic = topic.ok_or_else(|| {
-                (
-                    ErrorCode::UnknownTopicOrPartition,
-                    "no such topic".to_owned(),
-                )
-            })?;
+            let topic = context.topic(name, Operation::DescribeConfigs);
+            let topic = topic.map_err(|code| (code, "no such topic".to_owned()))?;
             let values = topic_values(config, &topic.overrides);
             let values = values.chain(topic.mirror.as_ref().map(mirror_value));
             let values = values.filter(chosen);

@@ -11,7 +11,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, once_each};
+use super::{Context, Operation, once_each};
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -59,9 +59,7 @@ fn producers(
     index: i32,
 ) -> Result<Vec<ActiveProducer>, (ErrorCode, String)> {
     let partition = context
-        .broker
-        .topics
-        .partition(topic.as_str(), index)
+        .led(topic.as_str(), index, Operation::Read)
         .map_err(|code| (code, "this broker leads no such partition".to_owned()))?;
     let producers = partition.with_log(|log| Ok(log.active_producers()));
     producers.map_err(|error| (error.error_code(), error.message()))

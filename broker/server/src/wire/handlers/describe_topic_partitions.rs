@@ -15,7 +15,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, topic_operations};
+use super::{Context, Operation, topic_operations};
 use crate::cluster::{layout::Placement, topics::Topic};
 
 /// Limit on partitions per response. Kafka: `max.request.partition.size.limit`.
@@ -94,8 +94,7 @@ pub(super) fn handle(
 
 fn find(context: &Context<'_>, name: &ByteString) -> Result<Arc<Topic>, ErrorCode> {
     let name = TopicName::try_from(name.clone()).map_err(|_| ErrorCode::InvalidTopicException)?;
-    let topic = context.broker.topics.get(name.as_str());
-    topic.ok_or(ErrorCode::UnknownTopicOrPartition)
+    context.topic(name.as_str(), Operation::Describe)
 }
 
 fn unknown(name: ByteString, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic {

@@ -13,7 +13,7 @@ use broker_protocol::{
 };
 
 use super::{
-    Context,
+    Context, Operation,
     alter_configs::{Refusal, outcome},
 };
 use crate::cluster::controller::requests;
@@ -90,9 +90,9 @@ async fn elect(
     kind: i8,
 ) -> Result<(), Refusal> {
     let broker = context.broker;
-    let topic = broker
-        .topics
-        .get(topic)
+    let topic = context
+        .topic(topic, Operation::Alter)
+        .ok()
         .filter(|topic| topic.indexes().contains(&partition));
     let topic = topic.ok_or_else(|| {
         (

@@ -39,7 +39,7 @@ use tracing::warn;
 use uuid::Uuid;
 
 use super::{
-    Context,
+    Context, Operation,
     fetch_roles::{Answer, Fetcher},
     reply::Permits,
 };
@@ -183,7 +183,7 @@ pub(super) async fn handle(
         request.max_bytes,
         context.broker.config.fetch_max_bytes.as_u64(),
     );
-    let mut wanted = resolve(context, asked);
+    let mut wanted = resolve(context, asked, fetcher.operation());
     for wanted in wanted
         .iter_mut()
         .filter(|_| context.broker.member.is_some())
@@ -272,13 +272,13 @@ fn at_most(limit: i32, cap: u64) -> usize {
 }
 
 /// Looks each topic up once, as long as its partitions come one after the other.
-fn resolve(context: &Context<'_>, asked: Vec<Asked>) -> Vec<Wanted> {
+fn resolve(context: &Context<'_>, asked: Vec<Asked>, operation: Operation) -> Vec<Wanted> {
     let mut last: Option<(TopicRef, Result<Arc<Topic>, ErrorCode>)> = None;
     let resolved = asked.into_iter().map(|mut asked| {
         let found = match &last {
             Some((topic, found)) if *topic == asked.topic => found.clone(),
             _ => {
-                let found = find(context, &asked);
+                let found = find(context, &asked, operation);
                 last = Some((asked.topic.clone(), found.clone()));
                 found
             }
@@ -298,16 +298,17 @@ fn resolve(context: &Context<'_>, asked: Vec<Asked>) -> Vec<Wanted> {
     resolved.collect()
 }
 
-fn find(context: &Context<'_>, asked: &Asked) -> Result<Arc<Topic>, ErrorCode> {
-    let topics = &context.broker.topics;
+fn find(
+    context: &Context<'_>,
+    asked: &Asked,
+    operation: Operation,
+) -> Result<Arc<Topic>, ErrorCode> {
     match &asked.topic {
-        TopicRef::Name(name) => topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition),
-        TopicRef::Id(id) => topics.by_id(*id).ok_or_else(|| {
+        TopicRef::Name(name) => context.topic(name, operation),
+        TopicRef::Id(id) => context.topic(*id, operation).map_err(|unknown| {
             let known = asked.known_as.as_ref();
-            match known.and_then(|name| topics.get(name.as_str())) {
-                Some(_) => ErrorCode::InconsistentTopicId,
-                None => ErrorCode::UnknownTopicId,
-            }
+            let successor = known.and_then(|name| context.topic(name.as_str(), operation).ok());
+            successor.map_or(unknown, |_| ErrorCode::InconsistentTopicId)
         }),
     }
 }

@@ -7,7 +7,7 @@ use broker_protocol::{
 };
 use broker_replication::{BrokerId, EpochEnd, Life, Position, Verdict};
 
-use super::Context;
+use super::{Context, Operation};
 use crate::replica::partition::Partition;
 
 /// The party that fetches.
@@ -63,6 +63,14 @@ impl Fetcher {
             .iter()
             .filter(|(_, broker)| broker.node.rack.as_deref() == rack);
         Self::InRack(near.map(|(id, _)| *id).collect())
+    }
+
+    /// Returns the operation that this party's fetch is.
+    pub(super) fn operation(&self) -> Operation {
+        match self {
+            Self::Follower(_) => Operation::ClusterAction,
+            Self::Consumer | Self::InRack(_) => Operation::Read,
+        }
     }
 
     /// Decides how a partition answers. A follower's fetch also confirms the records before its offset.

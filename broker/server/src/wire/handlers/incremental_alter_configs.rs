@@ -13,7 +13,7 @@ use broker_protocol::{
 };
 
 use super::{
-    Context,
+    Context, Operation,
     alter_configs::{Refusal, Setting, Target, change, check_names, doubled, outcome},
     describe_configs::{BROKER, TOPIC},
 };
@@ -115,7 +115,7 @@ async fn change_mirror(
         return Err((ErrorCode::InvalidConfig, message));
     };
     let refuse = |message: String| Err((ErrorCode::InvalidConfig, message));
-    let topic = context.broker.topics.get(&target.name);
+    let topic = context.topic(&target.name, Operation::AlterConfigs).ok();
     let topic = topic.filter(|_| target.kind == TOPIC);
     let source = match (change.config_operation, &change.value) {
         (DELETE, _) if topic.is_some_and(|topic| topic.mirror.is_none()) => return Ok(()),

@@ -18,7 +18,7 @@ use broker_protocol::{
     },
 };
 
-use super::Context;
+use super::{Context, Operation};
 use crate::{pool::Failed, replica::partition::Partition, seldom::warn_seldom};
 
 const LATEST: i64 = -1;
@@ -56,10 +56,7 @@ pub(super) async fn handle(
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in topic.partitions {
-            let partition = context
-                .broker
-                .topics
-                .partition(&topic.name, wanted.partition_index);
+            let partition = context.led(&topic.name, wanted.partition_index, Operation::Describe);
             let named = (topic.name.clone(), wanted.partition_index);
             let found = match partition {
                 _ if times.get(&named).is_some_and(|times| *times > 1) => {

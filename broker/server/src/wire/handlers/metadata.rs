@@ -17,7 +17,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, cluster_operations, once_each, topic_operations};
+use super::{Context, Operation, cluster_operations, once_each, topic_operations};
 use crate::{
     cluster::{
         changes::{self, Shape, Wish},
@@ -92,17 +92,14 @@ async fn find(
     wanted: &MetadataRequestTopic,
     may_create: bool,
 ) -> Result<Arc<Topic>, ErrorCode> {
-    let topics = &context.broker.topics;
     let by_id = !wanted.topic_id.is_nil();
     let Some(name) = wanted.name.as_ref().filter(|_| !by_id) else {
         if version < BY_ID || !by_id {
             return Err(ErrorCode::InvalidRequest);
         }
-        return topics
-            .by_id(wanted.topic_id)
-            .ok_or(ErrorCode::UnknownTopicId);
+        return context.topic(wanted.topic_id, Operation::Describe);
     };
-    if let Some(topic) = topics.get(name) {
+    if let Ok(topic) = context.topic(name, Operation::Describe) {
         return Ok(topic);
     }
     let name = TopicName::try_from(name.clone()).map_err(|_| ErrorCode::InvalidTopicException)?;

@@ -2,6 +2,7 @@
 
 use broker_protocol::{
     ByteString, ErrorCode, TopicId, TopicName,
+    copies::Standing,
     messages::{
         MirrorBeginRequest, MirrorBeginResponse,
         mirror_begin::{MirrorBeginPartition, MirrorSetting},
@@ -9,7 +10,7 @@ use broker_protocol::{
 };
 
 use super::Context;
-use crate::mirrored::{Action, Begun, MirrorError, MirrorTarget, MirroredTopic, Position};
+use crate::mirrored::{Action, Begun, MirrorError, MirrorTarget, MirroredTopic};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -76,7 +77,7 @@ async fn begin(context: &Context<'_>, request: MirrorBeginRequest) -> Result<Beg
     Ok(begun.await?)
 }
 
-fn partition((partition, at): (i32, Result<Position, MirrorError>)) -> MirrorBeginPartition {
+fn partition((partition, at): (i32, Result<Standing, MirrorError>)) -> MirrorBeginPartition {
     let mut answer = MirrorBeginPartition {
         partition,
         ..MirrorBeginPartition::default()

@@ -10,6 +10,7 @@ use std::{collections::HashSet, hash::Hash, net::SocketAddr, sync::Arc};
 use broker_protocol::messages::ApiKey;
 use tokio_util::sync::CancellationToken;
 
+use self::access::{Operation, cluster_operations, group_operations, topic_operations};
 use crate::{
     cluster::layout::{Layout, Node},
     config,
@@ -19,6 +20,7 @@ use crate::{
 };
 
 mod absent_features;
+mod access;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod api_versions;
@@ -212,29 +214,6 @@ fn once_each<T, K: Eq + Hash>(mut named: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T
     let mut seen = HashSet::new();
     named.retain(|one| seen.insert(key(one)));
     named
-}
-
-/// Builds Kafka's bit mask of authorized ACL operations.
-fn operations(allowed: &[u32]) -> i32 {
-    allowed
-        .iter()
-        .fold(0, |bits, operation| bits | (1 << operation))
-}
-
-/// ACL operations on a topic: read, write, create, delete, alter, describe, describe and alter configs.
-fn topic_operations() -> i32 {
-    operations(&[3, 4, 5, 6, 7, 8, 10, 11])
-}
-
-/// ACL operations on a group: read, delete, describe.
-fn group_operations() -> i32 {
-    operations(&[3, 6, 8])
-}
-
-/// ACL operations on a cluster: create, alter, describe, cluster action, describe and alter configs,
-/// idempotent write.
-fn cluster_operations() -> i32 {
-    operations(&[5, 7, 8, 9, 10, 11, 12])
 }
 
 #[cfg(test)]

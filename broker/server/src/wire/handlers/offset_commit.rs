@@ -14,7 +14,7 @@ use broker_protocol::{
     },
 };
 
-use super::Context;
+use super::{Context, Operation};
 use crate::coordinator::{Caller, Committed, own};
 
 pub(super) async fn handle(
@@ -73,8 +73,8 @@ fn check(
     if note.is_some_and(|note| note.len() > limit) {
         return Err(ErrorCode::OffsetMetadataTooLarge);
     }
-    let topic = context.broker.topics.get(topic);
-    let exists = topic.is_some_and(|topic| topic.indexes().contains(&partition.partition_index));
+    let topic = context.topic(topic, Operation::Read)?;
+    let exists = topic.indexes().contains(&partition.partition_index);
     exists
         .then_some(())
         .ok_or(ErrorCode::UnknownTopicOrPartition)

@@ -8,7 +8,7 @@ use broker_protocol::{
     },
 };
 
-use super::Context;
+use super::{Context, Operation};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -26,7 +26,7 @@ pub(super) async fn handle(
     let mut offsets = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let known = context.broker.topics.get(&topic.name);
+        let known = context.topic(&topic.name, Operation::Read).ok();
         let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
             let there = known.as_ref().map(|known| known.partition(index));

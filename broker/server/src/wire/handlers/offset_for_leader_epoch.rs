@@ -14,7 +14,7 @@ use broker_protocol::{
     },
 };
 
-use super::Context;
+use super::{Context, Operation};
 use crate::{cluster::topics::Topic, replica::partition::Writer};
 
 pub(super) fn handle(
@@ -23,10 +23,8 @@ pub(super) fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|wanted| {
-            let found = context.broker.topics.get(&topic.topic);
-            let end = found
-                .ok_or(ErrorCode::UnknownTopicOrPartition)
-                .and_then(|found| end(&found, wanted, request.replica_id));
+            let found = context.topic(&topic.topic, Operation::Describe);
+            let end = found.and_then(|found| end(&found, wanted, request.replica_id));
             let (code, leader_epoch, end_offset) = match end {
                 Ok(end) => (ErrorCode::None, end.leader_epoch, end.end_offset),
                 Err(code) => (code, -1, -1),

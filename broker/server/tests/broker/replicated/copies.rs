@@ -312,6 +312,11 @@ async fn a_copy_that_is_recreated_with_its_id_while_a_broker_is_away_has_none_of
         .await
         .unwrap();
     assert_eq!(refused.unwrap_err().code, ErrorCode::FencedLeaderEpoch);
+    // A follower that has missed the deletion still fetches by the source's id.
+    let mut stale = fetch_request(ORDERS, 0, 0);
+    (stale.topics[0].topic_id, stale.replica_state.replica_id) = (ID.0, 2);
+    let answer = only_partition(cluster.wire(1).await.call(&stale, 15).await);
+    assert_eq!(answer.error_code, ErrorCode::UnknownTopicId.code());
     cluster.start(&[3]).await;
     eventually("the old log goes", async || {
         cluster.log(3).is_none().then_some(())

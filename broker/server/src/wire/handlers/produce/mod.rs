@@ -33,7 +33,7 @@ use uuid::Uuid;
 
 use self::judge::judge;
 pub(super) use self::old_versions::refuse_old;
-use super::{Context, Refused};
+use super::{Context, Operation, Refused};
 use crate::{
     cluster::topics::Topic,
     replica::partition::{Now, Partition, Placed, Unavailable},
@@ -187,14 +187,13 @@ fn find(
     name: &ByteString,
     topic_id: Uuid,
 ) -> Result<Arc<Topic>, Refusal> {
-    let topics = &context.broker.topics;
     let by_id = version >= BY_ID;
     let topic = if by_id {
-        topics.by_id(topic_id)
+        context.topic(topic_id, Operation::Write)
     } else {
-        topics.get(name)
+        context.topic(name, Operation::Write)
     };
-    match topic {
+    match topic.ok() {
         Some(topic) if topic.is_internal() => refuse(
             ErrorCode::InvalidTopicException,
             "clients may not write to internal topics",

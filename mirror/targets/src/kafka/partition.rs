@@ -484,8 +484,8 @@ mod tests {
     /// values in the earlier layout, which mirrors read but no longer write.
     #[test]
     fn stored_notes_of_every_version_open() {
-        let first = include_str!("../../../tests/samples/mirror-note/version-1.txt");
-        let second = include_str!("../../../tests/samples/mirror-note/version-2.txt");
+        let first = include_str!("../../../../tests/samples/mirror-note/version-1.txt");
+        let second = include_str!("../../../../tests/samples/mirror-note/version-2.txt");
         for (text, offset_in_copy) in [(first, 0), (second, 30)] {
             let note: Note = text.trim_end().parse().unwrap();
             assert_eq!(note.source_id.to_string(), "zsmWFHxVRLCdbYV4EMYgTA");

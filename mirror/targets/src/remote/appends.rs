@@ -15,7 +15,7 @@ use broker_client::{Error, MirrorAppend, MirrorRefusal, MirrorRefusalKind, Mirro
 use tokio::sync::oneshot;
 
 use super::{PARTITION_BYTES, PAUSES, Remote, Unsent, lock};
-use crate::mirrors::section::PATIENCE;
+use crate::PATIENCE;
 
 /// The lower bound of a request's initial size; a larger batch goes alone.
 const LEAST_BYTES: usize = 64 << 10;

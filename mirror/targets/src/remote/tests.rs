@@ -7,6 +7,7 @@ use broker_server::{Broker, Config, MirrorTarget, MirroredTopic};
 use futures::future::join_all;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use super::*;
 

@@ -1,0 +1,84 @@
+//! The terms that a mirror and its target share, inside a broker and over the append API.
+
+use crate::{ErrorCode, TopicId, TopicName};
+
+/// A description of a source topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SourceTopic {
+    /// Its name.
+    pub name: TopicName,
+    /// Its id.
+    pub topic_id: TopicId,
+    /// The cluster it is in.
+    pub cluster_id: String,
+    /// The partition count.
+    pub partitions: usize,
+    /// The copy's complete topic-level settings, by Kafka's names; `None` leaves them unchanged.
+    pub settings: Option<Vec<(String, String)>>,
+}
+
+/// The position of a copy.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// First offset of the copy.
+    pub log_start_offset: i64,
+    /// The source offset after the last record copied, where the mirror continues.
+    pub log_end_offset: i64,
+    /// The source's leader epoch of the last record; `None` if it never held one.
+    pub leader_epoch: Option<i32>,
+}
+
+/// The action to take when the target rejects a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RefusalKind {
+    /// Do not retry until an operator has fixed the cause.
+    Refused,
+    /// Try again later.
+    Retriable,
+    /// Begin the topic again.
+    Gone,
+    /// Wait until an operator resumes the copy. This is not a failure.
+    Paused,
+    /// Stop writing: the topic is no longer a copy. This is not a failure.
+    Promoted,
+}
+
+impl RefusalKind {
+    /// Returns the number on the wire.
+    #[must_use]
+    pub const fn code(self) -> i8 {
+        match self {
+            Self::Refused => 0,
+            Self::Retriable => 1,
+            Self::Gone => 2,
+            Self::Paused => 3,
+            Self::Promoted => 4,
+        }
+    }
+
+    /// Treats unknown codes as retriable.
+    #[must_use]
+    pub const fn from_code(code: i8) -> Self {
+        match code {
+            0 => Self::Refused,
+            2 => Self::Gone,
+            3 => Self::Paused,
+            4 => Self::Promoted,
+            _ => Self::Retriable,
+        }
+    }
+}
+
+/// A rejection by the target.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Refusal {
+    /// Its code.
+    pub code: ErrorCode,
+    /// The target's description of the problem and its remedy.
+    pub message: String,
+    /// The action to take.
+    pub kind: RefusalKind,
+    /// The partition's state, if this mirror may write to it.
+    pub standing: Option<Standing>,
+}

@@ -1,0 +1,103 @@
+//! The broker in this process as a target.
+
+use broker_client::CommittedOffset;
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::record::RecordBatch;
+use broker_server::{GroupPosition, MirrorError, MirrorTarget, MirroredAt, MirroredPartition};
+use mirror::{Followed, GroupOffsets, SourceTopic, Standing, Target, TargetError};
+
+/// The broker in this process.
+#[derive(Debug, Clone)]
+pub struct Embedded(MirrorTarget);
+
+impl Embedded {
+    /// Wraps the broker's handle for one mirror.
+    #[must_use]
+    pub fn new(target: MirrorTarget) -> Self {
+        Self(target)
+    }
+}
+
+impl Target for Embedded {
+    type Partition = MirroredPartition;
+
+    fn cluster_id(&self) -> String {
+        self.0.cluster_id()
+    }
+
+    async fn follow(&self, topic: SourceTopic) -> Result<Followed<MirroredPartition>, TargetError> {
+        let followed = self.0.follow(topic).await.map_err(refused)?;
+        let is_new = |at: &Result<MirroredAt, _>| at.as_ref().is_ok_and(|at| at.is_new);
+        let is_new = followed.partitions.iter().any(is_new);
+        let partitions = followed.partitions.into_iter();
+        Ok(Followed {
+            partitions: partitions
+                .map(|at| at.map(|at| at.partition).map_err(refused))
+                .collect(),
+            is_new,
+            left_out: followed.left_out,
+        })
+    }
+
+    async fn look(&self, at: &MirroredPartition) -> Result<Standing, TargetError> {
+        std::future::ready(self.0.look(at).map(Standing::from).map_err(not_taken)).await
+    }
+
+    async fn append(
+        &self,
+        to: &MirroredPartition,
+        batches: Vec<RecordBatch>,
+    ) -> Result<i64, TargetError> {
+        self.0.append(to, batches).await.map_err(not_taken)
+    }
+
+    async fn begin_at(&self, to: &MirroredPartition, offset: i64) -> Result<(), TargetError> {
+        self.0.begin_at(to, offset).await.map_err(not_taken)
+    }
+
+    async fn accepts_gaps(&self, topic: &TopicName) -> Result<bool, TargetError> {
+        std::future::ready(Ok(self.0.accepts_gaps(topic))).await
+    }
+
+    async fn advance_group(
+        &self,
+        group: &str,
+        offsets: &GroupOffsets,
+    ) -> Result<bool, TargetError> {
+        let position =
+            |((topic, partition), at): (&(TopicName, i32), &CommittedOffset)| GroupPosition {
+                topic: topic.clone(),
+                partition: *partition,
+                offset: at.offset,
+                metadata: at.metadata.clone(),
+            };
+        let positions = offsets.iter().map(position).collect();
+        let advanced = self.0.advance_group(group, positions).await;
+        advanced.map_err(refused)
+    }
+
+    async fn advance_log_start(
+        &self,
+        to: &MirroredPartition,
+        offset: i64,
+    ) -> Result<(), TargetError> {
+        self.0
+            .advance_log_start(to, offset)
+            .await
+            .map_err(not_taken)
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "a map_err")]
+fn refused(error: MirrorError) -> TargetError {
+    TargetError::of(error.kind(), error.to_string())
+}
+
+/// Converts a write error like [`refused`], but the right to write may have ended. Following the topic again
+/// reveals the cause.
+fn not_taken(error: MirrorError) -> TargetError {
+    match error {
+        MirrorError::Fenced { .. } => TargetError::Gone(error.to_string()),
+        error => refused(error),
+    }
+}
