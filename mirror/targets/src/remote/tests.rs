@@ -1,5 +1,7 @@
 //! Tests against a broker in this process.
 
+#![expect(clippy::future_not_send, reason = "a test runs on one thread")]
+
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{BatchBuilder, Compression};
