@@ -230,6 +230,59 @@ fn a_mirror_copies_into_a_cluster_whose_brokers_are_killed_and_the_copy_fails_ba
 }
 
 #[test]
+fn a_dataset_moves_from_the_source_to_its_copy_in_a_cluster_unless_the_copy_was_promoted_too_early()
+{
+    let (source, target) = (Site::new(1), Site::new(1));
+    let address = format!("{}/{}", zookeeper().address(), random_topic("cli"));
+    let cluster = format!("[broker.cluster]\nzookeeper = '{address}'\nreplication_factor = 1\n");
+    let _target = start(&target.file(1, &cluster));
+    let mut origin = start(&source.file(1, ""));
+    source.ok("topics create views");
+    // The second start gives the source a leader epoch that the cluster never reaches.
+    origin.terminate(PATIENCE).unwrap();
+    let _origin = start(&source.file(1, ""));
+    let produce = |site: &Site| {
+        write(site.dir.path(), "events", "{\"n\": 1}\n{\"n\": 2}\n");
+        site.ok("produce views --format json --file events");
+    };
+    let status: Value = serde_json::from_str(&source.ok("cluster status --json")).unwrap();
+    let job = |name: &str, site: &Site| {
+        let (brokers, id) = (&site.brokers, &status["cluster_id"]);
+        let continues = if site.brokers == source.brokers {
+            String::new()
+        } else {
+            format!("continues_cluster = {id}")
+        };
+        let text = format!(
+            "[source]\nbrokers = {brokers:?}\ntopics = ['views']\n{continues}\n[output]\ndataset = '{}'\n",
+            source.dir.path().join(name).display()
+        );
+        site.run(&format!(
+            "load --create {}",
+            write(site.dir.path(), &format!("{name}.toml"), text)
+        ))
+    };
+    produce(&source);
+    for name in ["early", "late", "ahead"] {
+        ends(&job(name, &source), 0, &[]);
+    }
+    produce(&source);
+    let mut mirror = target.mirror(&source);
+    target.catches_up(&source, 4);
+    mirror.kill().unwrap();
+    produce(&source);
+    ends(&job("ahead", &source), 0, &[]);
+
+    ends(&job("early", &target), 0, &[]);
+    assert!(target.ok("verify early.toml").contains("4 rows"));
+    target.ok("mirror promote views");
+    produce(&target);
+    ends(&job("late", &target), 0, &[]);
+    assert!(target.ok("verify late.toml").contains("6 rows"));
+    ends(&job("ahead", &target), 65, &["truncat"]);
+}
+
+#[test]
 fn a_member_refuses_a_registry_and_a_mirror_at_the_start() {
     let dir = TempDir::new().unwrap();
     let text = "[broker.cluster]\nzookeeper = '127.0.0.1:1'\n[registry]\n[[mirror]]\nbrokers = ['127.0.0.1:1']\ntopics = ['a']\n";

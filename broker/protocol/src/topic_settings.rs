@@ -14,3 +14,7 @@ pub const MIRROR_ACCEPT_GAPS: &str = "logferry.mirror.accept.gaps";
 
 /// The retention settings of a copy's source. The copy itself deletes nothing by age or size.
 pub const MIRROR_RETENTION: &str = "logferry.mirror.retention";
+
+/// The last leader epoch of the copied records in a cluster's promoted copy, or -1 while it is a copy. Only such topics
+/// report it, because their leader epochs are not their source's. It cannot be set.
+pub const MIRROR_LAST_EPOCH: &str = "logferry.mirror.last.epoch";

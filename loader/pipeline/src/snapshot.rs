@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::topic_settings::MIRROR_LAST_EPOCH;
 use broker_client::{Client, EpochEnd, IsolationLevel, ListedOffset, OffsetSpec, TopicMetadata};
 use futures::StreamExt as _;
 
@@ -191,7 +192,7 @@ impl Asker<'_> {
             Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
             None => Answers::new(),
         };
-        let mut epochs = self.previous_epochs(topic, &led).await;
+        let mut epochs = self.previous_epochs(topic, &led).await?;
         let sizes = self.sizes(topic).await;
         let compacted = is_compacted(self.client, topic).await?;
 
@@ -297,21 +298,45 @@ impl Asker<'_> {
 
     /// Queries the epochs concurrently, so that a thousand partitions do not take a thousand sequential round
     /// trips.
-    async fn previous_epochs(&self, topic: &TopicName, partitions: &[i32]) -> Epochs {
+    async fn previous_epochs(
+        &self,
+        topic: &TopicName,
+        partitions: &[i32],
+    ) -> Result<Epochs, Error> {
+        let copied = self.last_copied_epoch(topic).await?;
         let asked = partitions.iter().copied();
-        let answers = asked.map(move |p| async move { (p, self.previous_epoch(topic, p).await) });
-        futures::stream::iter(answers)
+        let answers =
+            asked.map(move |p| async move { (p, self.previous_epoch(topic, p, copied).await) });
+        Ok(futures::stream::iter(answers)
             .buffer_unordered(EPOCHS_AT_ONCE)
             .collect()
-            .await
+            .await)
+    }
+
+    /// Returns the epoch that stands for all epochs of the continued cluster, if the topic is a copy with epochs of its
+    /// own. The records up to its end are the continued cluster's; -1 means that all are.
+    async fn last_copied_epoch(&self, topic: &TopicName) -> Result<Option<i32>, Error> {
+        if self.job.source.continues_cluster.is_none() {
+            return Ok(None);
+        }
+        match self.client.topic_config(topic, MIRROR_LAST_EPOCH).await {
+            Ok(value) => Ok(value.and_then(|value| value.parse().ok())),
+            Err(error) if is_denied(&error) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 
     async fn previous_epoch(
         &self,
         topic: &TopicName,
         partition: i32,
+        copied: Option<i32>,
     ) -> Result<Option<EpochEnd>, broker_client::Error> {
-        match self.known(topic, partition).map(|state| state.leader_epoch) {
+        let epoch = self.known(topic, partition).map(|state| {
+            let copied = copied.filter(|_| state.key.cluster_id != self.cluster_id);
+            copied.unwrap_or(state.leader_epoch)
+        });
+        match epoch {
             Some(epoch) if epoch >= 0 => self
                 .client
                 .offset_for_leader_epoch(topic, partition, epoch)

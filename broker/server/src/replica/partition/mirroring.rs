@@ -137,9 +137,9 @@ impl Partition {
         now_ms: i64,
     ) -> broker_log::Result<()> {
         let own_start = self.end_of_leader_epoch(promoted_in - 1).end_offset;
-        log.abort_open_transactions(self.leader_epoch(), now_ms)?;
+        let aborted = log.abort_open_transactions(self.leader_epoch(), now_ms);
         log.forget_producers_before(own_start);
-        Ok(())
+        aborted.map(drop)
     }
 
     /// Returns true if a transaction is open.

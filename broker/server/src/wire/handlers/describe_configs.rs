@@ -11,6 +11,7 @@ use broker_protocol::{
             DescribeConfigsSynonym,
         },
     },
+    topic_settings::MIRROR_LAST_EPOCH,
 };
 
 use super::{Context, Operation, once_each};
@@ -18,6 +19,7 @@ use crate::{
     cluster::{
         file_store::MirrorOf,
         topic_config::{Effect, KEYS, Kind, MIRROR, Overrides, bytes_as_long, millis, unlimited},
+        topics::Topic,
     },
     config::Config,
     wire::security::config::ListenerConfig,
@@ -120,6 +122,7 @@ fn describe(
             let topic = topic.map_err(|code| (code, "no such topic".to_owned()))?;
             let values = topic_values(config, &topic.overrides);
             let values = values.chain(topic.mirror.as_ref().map(mirror_value));
+            let values = values.chain(last_epoch_value(&topic));
             let values = values.filter(chosen);
             Ok(values
                 .map(|described| {
@@ -184,6 +187,25 @@ fn mirror_value(mirror: &MirrorOf) -> Described {
         documentation: "logferry only: the source cluster of this mirrored topic. Delete the setting to promote the topic."
             .to_owned(),
     }
+}
+
+/// The setting by which a reader from a copy's source finds the end of the copied records in a cluster.
+fn last_epoch_value(topic: &Topic) -> Option<Described> {
+    let origin = &topic.view.as_ref()?.origin;
+    let last = match origin.mirror {
+        Some(_) => -1,
+        None => origin.promoted_in? - 1,
+    };
+    Some(Described {
+        name: MIRROR_LAST_EPOCH,
+        value: last.to_string(),
+        source: FROM_DEFAULT,
+        default: last.to_string(),
+        kind: Kind::Int,
+        documentation:
+            "logferry only: the last leader epoch of the copied records; -1 until the promotion."
+                .to_owned(),
+    })
 }
 
 /// The settings of logs.

@@ -289,6 +289,23 @@ async fn every_leader_of_a_promoted_copy_forgets_the_producers_of_the_source() {
 }
 
 #[tokio::test]
+async fn a_demoted_copy_no_longer_reports_the_epochs_of_its_earlier_source() {
+    let (cluster, writer) = with_copy().await;
+    writer.append(&[at(0, 7, &batch(&["a"]))]).await;
+    for source in [None, Some("dc1")] {
+        writer
+            .client
+            .alter_topic_config(&orders(), &[(MIRROR, source)])
+            .await
+            .unwrap();
+    }
+    assert_eq!(
+        Writer::begin(&cluster.running[&1]).await.look().await,
+        (1, Some(0))
+    );
+}
+
+#[tokio::test]
 async fn a_copy_that_is_recreated_with_its_id_while_a_broker_is_away_has_none_of_the_old_records() {
     let (mut cluster, old) = with_copy().await;
     old.append(&[at(0, 7, &batch(&["old", "older"]))]).await;
