@@ -279,7 +279,7 @@ fn a_dataset_moves_from_the_source_to_its_copy_in_a_cluster_unless_the_copy_was_
     produce(&target);
     ends(&job("late", &target), 0, &[]);
     assert!(target.ok("verify late.toml").contains("6 rows"));
-    ends(&job("ahead", &target), 65, &["truncat"]);
+    ends(&job("ahead", &target), 66, &["truncated to offset 4"]);
 }
 
 #[test]
