@@ -26,6 +26,15 @@ pub trait Log {
     fn position(&self) -> Position;
     /// Returns the largest epoch with records that is not above `epoch`, and its end.
     fn end_of(&self, epoch: i32) -> Option<EpochEnd>;
+
+    /// Returns the end that the log would have without the records of epochs after `epoch`.
+    fn position_until(&self, epoch: i32) -> Position {
+        let found = self.end_of(epoch);
+        Position {
+            last_epoch: found.map(|found| found.epoch),
+            end: found.map_or_else(|| self.start(), |found| found.end),
+        }
+    }
 }
 
 /// A leader's answer to a follower's position.

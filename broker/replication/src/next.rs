@@ -81,16 +81,59 @@ pub fn needs_longest_log(state: &State, brokers: &Brokers) -> bool {
     state.leader.is_none() && state.eligible.iter().all(is_back)
 }
 
-/// Returns the replica with the longest log by last epoch, then by end; the first of equals (R7).
-#[must_use]
-pub fn longest_log(logs: &[(Life, Position)]) -> Option<Life> {
+/// Returns the replica that leads after a comparison of logs, or `None` while an answer is missing (R7).
+///
+/// The longest log of the last members has every committed record that one of them has. Another replica wins only if
+/// its log continues that one: it may end in a later epoch's uncommitted records and still lack committed ones.
+/// `until` asks a replica for [`Log::position_until`](crate::Log::position_until) an epoch.
+pub fn longest_log(
+    state: &State,
+    logs: &[(Life, Position)],
+    mut until: impl FnMut(Life, i32) -> Option<Position>,
+) -> Option<Life> {
+    let was_last = |life: &Life| state.eligible.iter().any(|last| last.broker == life.broker);
+    let mut rivals = logs.to_vec();
+    rivals.retain(|(life, _)| was_last(life));
+    let Some((
+        _,
+        Position {
+            last_epoch: Some(epoch),
+            end,
+        },
+    )) = longest(&rivals)
+    else {
+        return longest(logs).map(|(life, _)| life);
+    };
+    let mut is_complete = true;
+    rivals = logs.to_vec();
+    rivals.retain(|(life, log)| {
+        if was_last(life) {
+            return true;
+        }
+        let shared = if log.last_epoch > Some(epoch) {
+            until(*life, epoch)
+        } else {
+            Some(*log)
+        };
+        is_complete &= shared.is_some();
+        // Without an epoch, retention has deleted all that lies below the position.
+        shared.is_some_and(|shared| {
+            shared.end >= end && shared.last_epoch.is_none_or(|last| last == epoch)
+        })
+    });
+    longest(&rivals)
+        .filter(|_| is_complete)
+        .map(|(life, _)| life)
+}
+
+/// Returns the longest log by last epoch, then by end; the first of equals.
+fn longest(logs: &[(Life, Position)]) -> Option<(Life, Position)> {
     // A log that retention has emptied has no epoch, but all offsets below its end were committed.
     let positions = logs.iter().map(|(_, position)| position);
     let emptied = positions.filter(|position| position.last_epoch.is_none());
     let committed = emptied.map(|position| position.end).max();
     let whole = logs.iter().filter(|(_, log)| Some(log.end) >= committed);
-    let longest = whole.rev().max_by_key(|(_, position)| *position);
-    longest.map(|(life, _)| *life)
+    whole.rev().max_by_key(|(_, position)| *position).copied()
 }
 
 fn present(brokers: &Brokers, broker: BrokerId) -> Option<Life> {

@@ -302,8 +302,47 @@ fn a_follower_that_retention_has_emptied_keeps_its_log_end() {
 
 #[test]
 fn a_log_that_retention_has_emptied_is_longer_than_one_that_ends_before_it() {
-    let beside = |end| longest_log(&[(life(1), emptied(end)), (life(2), Fifty.position())]);
+    let beside = |end| {
+        let logs = [(life(1), emptied(end)), (life(2), Fifty.position())];
+        longest_log(&last_members(&[1, 2]), &logs, |_, _| None)
+    };
     assert_eq!(beside(101), Some(life(1)));
     assert_eq!(beside(100), Some(life(2)));
     assert_eq!(beside(0), Some(life(2)));
+}
+
+fn last_members(ids: &[BrokerId]) -> State {
+    State {
+        eligible: ids.iter().copied().map(life).collect(),
+        ..State::default()
+    }
+}
+
+fn at(epoch: i32, end: i64) -> Position {
+    Position {
+        last_epoch: Some(epoch),
+        end,
+    }
+}
+
+#[test]
+fn a_replica_that_left_earlier_wins_only_if_it_continues_the_longest_log_of_the_last_members() {
+    let winner = |other: Position, until: Option<Position>| {
+        let logs = [(life(1), at(1, 10)), (life(2), at(3, 20)), (life(3), other)];
+        let until = |asked, epoch| until.filter(|_| (asked, epoch) == (life(3), 3));
+        longest_log(&last_members(&[1, 2]), &logs, until).map(|life| life.broker)
+    };
+    for (other, until, expected) in [
+        (at(3, 21), None, Some(3)),
+        (at(2, 30), None, Some(2)),
+        (emptied(21), None, Some(3)),
+        (at(4, 30), None, None),
+        (at(4, 30), Some(at(3, 20)), Some(3)),
+        (at(4, 30), Some(at(3, 19)), Some(2)),
+        (at(4, 30), Some(at(2, 25)), Some(2)),
+        (at(4, 30), Some(emptied(20)), Some(3)),
+        (at(4, 30), Some(emptied(19)), Some(2)),
+    ] {
+        assert_eq!(winner(other, until), expected, "{other:?}, {until:?}");
+    }
 }

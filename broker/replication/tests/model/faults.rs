@@ -39,6 +39,8 @@ pub(crate) enum Fault {
     AnyLast,
     /// R7: only the last members are asked for their logs.
     LastOnly,
+    /// R7: the longest of all logs is taken, whether or not it continues a last member's.
+    AnyLongest,
     /// R8: fetches do not compare leader epochs.
     UnfencedFetch,
     /// R8: the log end of a diverging follower counts.
@@ -63,8 +65,6 @@ pub(crate) struct Bounds {
     pub(crate) stale_views: u8,
     /// True if a broker may read the version before the newest.
     pub(crate) stale_reads: bool,
-    /// True if R7 may prefer a later epoch's uncommitted record to a committed one, which is its known limit.
-    pub(crate) outranking: bool,
     pub(crate) fault: Option<Fault>,
 }
 
@@ -88,7 +88,6 @@ impl Bounds {
             moves: 0,
             stale_views: 0,
             stale_reads: false,
-            outranking: true,
             fault: None,
         }
     }

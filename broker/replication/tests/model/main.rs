@@ -120,10 +120,10 @@ fn broken_rules_are_caught() {
     assert_caught(FAULTS);
 }
 
-/// Shows the known limit of R7. A leader commits an older epoch's record without one of its own, so a log with an
-/// uncommitted record of an epoch in between counts as longer, although no broker has lost anything.
+/// A leader commits an older epoch's record without one of its own, so a log with an uncommitted record of an epoch in
+/// between is the longest. A search would need four failures to get here.
 #[test]
-fn after_power_cuts_at_all_members_a_later_epoch_outranks_a_committed_record() {
+fn after_power_cuts_at_all_members_a_later_epoch_does_not_outrank_a_committed_record() {
     use Step::*;
     let join = Propose {
         at: 2,
@@ -147,16 +147,16 @@ fn after_power_cuts_at_all_members_a_later_epoch_outranks_a_committed_record() {
     .concat();
     let bounds = Bounds::new(2, 4);
     assert_eq!(replay(bounds, &trace), Ok(()));
-    let strict = replay(
+    let broken = replay(
         Bounds {
-            outranking: false,
+            fault: Some(Fault::AnyLongest),
             ..bounds
         },
         &trace,
     );
     assert!(
-        strict.is_err_and(|invariant| invariant.starts_with("K1")),
-        "{strict:?}"
+        broken.is_err_and(|invariant| invariant.starts_with("K1")),
+        "{broken:?}"
     );
 }
 

@@ -438,20 +438,18 @@ impl World {
                 N
             })
             .collect();
-        let Some(winner) = longest_log(&logs) else {
+        let mut state = real.state(self.stored).clone();
+        if real.bounds.breaks(Fault::AnyLongest) {
+            state.eligible.clear();
+        }
+        let log = |life: Life| self.log(life.broker as usize);
+        let until = |life, epoch| Some(log(life).position_until(epoch));
+        let Some(winner) = longest_log(&state, &logs, until) else {
             return;
         };
-        let log = self.log(winner.broker as usize);
-        let missing = self.acknowledged.without(log.0);
-        for record in missing.iter() {
-            if real.bounds.outranking
-                && log.position().last_epoch > Some(self.epochs[record].into())
-            {
-                self.is_excused = true;
-            } else {
-                self.has_wasted |= asked().any(|at| self.brokers[at].log.has(record));
-            }
-        }
+        let missing = self.acknowledged.without(log(winner).0);
+        let is_at_hand = |record| asked().any(|at| self.brokers[at].log.has(record));
+        self.has_wasted |= missing.iter().any(is_at_hand);
         if self.is_excused {
             self.acknowledged = self.acknowledged.without(missing);
         }

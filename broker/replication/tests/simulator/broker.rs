@@ -135,33 +135,17 @@ impl Broker {
                     replica.produce(context, produce)?;
                 }
             }
-            (_, Message::AskPosition { partition, version }) => {
-                if process
-                    .nodes
-                    .get(partition)
-                    .is_some_and(|node| node.version == version)
-                {
-                    let position = self.replicas[&partition].log.position();
-                    context.send(
-                        from,
-                        Message::Position {
-                            partition,
-                            version,
-                            position,
-                        },
-                    );
+            (_, Message::AskPosition(question)) => {
+                let node = process.nodes.get(question.partition);
+                if node.is_some_and(|node| node.version == question.version) {
+                    let log = &self.replicas[&question.partition].log;
+                    let position = log.position_until(question.epoch);
+                    context.send(from, Message::Position(question, position));
                 }
             }
-            (
-                Address::Broker(life),
-                Message::Position {
-                    partition,
-                    version,
-                    position,
-                },
-            ) => {
+            (Address::Broker(life), Message::Position(question, position)) => {
                 if let Some(controller) = &mut process.controller {
-                    controller.answered(partition, version, life, position);
+                    controller.answered(question, life, position);
                 }
             }
             _ => panic!("a broker got a message for somebody else from {from:?}"),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_replication::{BrokerId, Event, Life, Position, longest_log, needs_longest_log, next};
 
-use crate::network::{Address, Author, Message, Node, Write};
+use crate::network::{Address, Author, Message, Node, Question, Write};
 use crate::replica::Context;
 
 /// The targets of the reassignments that no controller has taken up yet, by partition.
@@ -12,8 +12,8 @@ pub(crate) type Wishes = BTreeMap<usize, Vec<BrokerId>>;
 
 pub(crate) struct Controller {
     pub(crate) epoch: u64,
-    /// The answers of replicas, by partition and version.
-    positions: BTreeMap<(usize, i32, Life), Position>,
+    /// The answers of replicas.
+    positions: BTreeMap<(Question, Life), Position>,
 }
 
 impl Controller {
@@ -24,14 +24,8 @@ impl Controller {
         }
     }
 
-    pub(crate) fn answered(
-        &mut self,
-        partition: usize,
-        version: i32,
-        life: Life,
-        position: Position,
-    ) {
-        self.positions.insert((partition, version, life), position);
+    pub(crate) fn answered(&mut self, question: Question, life: Life, position: Position) {
+        self.positions.insert((question, life), position);
     }
 
     /// Writes the next state of each partition that needs one.
@@ -72,25 +66,33 @@ impl Controller {
         partition: usize,
         node: &Node,
     ) -> Option<Life> {
-        let (version, mut logs, mut is_complete) = (node.version, Vec::new(), true);
-        for &broker in &node.state.replicas {
-            let Some(found) = context.brokers.get(&broker) else {
+        let (state, version, brokers) = (&node.state, node.version, context.brokers);
+        let mut until = |life, epoch| {
+            let question = Question {
+                partition,
+                version,
+                epoch,
+            };
+            let answer = self.positions.get(&(question, life)).copied();
+            if answer.is_none() {
+                context.send(Address::Broker(life), Message::AskPosition(question));
+            }
+            answer
+        };
+        let (mut logs, mut is_complete) = (Vec::new(), true);
+        for &broker in &state.replicas {
+            let Some(found) = brokers.get(&broker) else {
                 continue;
             };
             let life = Life {
                 broker,
                 epoch: found.epoch,
             };
-            if let Some(position) = self.positions.get(&(partition, version, life)) {
-                logs.push((life, *position));
-            } else {
-                is_complete = false;
-                context.send(
-                    Address::Broker(life),
-                    Message::AskPosition { partition, version },
-                );
+            match until(life, state.leader_epoch) {
+                Some(position) => logs.push((life, position)),
+                None => is_complete = false,
             }
         }
-        longest_log(&logs).filter(|_| is_complete)
+        is_complete.then(|| longest_log(state, &logs, until))?
     }
 }

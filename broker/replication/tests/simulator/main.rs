@@ -68,7 +68,6 @@ fn run_all(seeds: impl Iterator<Item = u64>) -> Tally {
                 sum.leaderships += tally.leaderships;
                 sum.by_longest_log += tally.by_longest_log;
                 sum.excused += tally.excused;
-                sum.outranked += tally.outranked;
             }
             Err(violation) => failures.push(violation),
         }

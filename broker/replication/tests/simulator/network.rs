@@ -92,17 +92,19 @@ pub(crate) enum Message {
     Write(Box<Write>),
     Fetch(Vec<Fetch>),
     Fetched(Vec<Fetched>),
-    AskPosition {
-        partition: usize,
-        version: i32,
-    },
-    Position {
-        partition: usize,
-        version: i32,
-        position: Position,
-    },
+    AskPosition(Question),
+    Position(Question, Position),
     Produce(Produce),
     Acknowledge(Produce, i64),
+}
+
+/// The controller's question for the end of a log's records up to a leader epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Question {
+    pub(crate) partition: usize,
+    /// The version of the state that has no leader.
+    pub(crate) version: i32,
+    pub(crate) epoch: i32,
 }
 
 pub(crate) struct Letter {

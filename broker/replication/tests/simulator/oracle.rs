@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_replication::{BrokerId, Life, Log};
+use broker_replication::{BrokerId, Life};
 
 use crate::log::{PRODUCERS, Record, Records};
 use crate::network::{Author, Node, Produce};
@@ -27,8 +27,6 @@ pub(crate) struct Tally {
     pub(crate) by_longest_log: u64,
     /// The elections that lost records after `min.insync.replicas` brokers had lost data.
     pub(crate) excused: u64,
-    /// The elections that lost records to uncommitted ones of a later epoch, which is the known limit of R7.
-    pub(crate) outranked: u64,
 }
 
 /// The truth about one partition.
@@ -140,13 +138,8 @@ impl Oracle {
         let missing = truth.first_missing(epoch, log);
         let is_recovery = std::mem::take(&mut truth.is_recovering);
         if let Some(offset) = missing {
-            let record = truth.committed.get(offset);
             if is_recovery && truth.losers.len() >= truth.weakest_quorum {
                 self.tally.excused += 1;
-            } else if is_recovery
-                && record.is_some_and(|record| log.position().last_epoch > Some(record.epoch))
-            {
-                self.tally.outranked += 1;
             } else {
                 return Err(format!(
                     "K1: {leader:?} leads partition {partition} in epoch {epoch} without offset {offset}; its log is {}..{}",

@@ -45,6 +45,9 @@ pub(super) struct Leaderless {
     pub(super) is_unclean: bool,
 }
 
+/// A replica, its partition, and the leader epoch up to which its log counts.
+type Question<'a> = (BrokerId, &'a Leaderless, i32);
+
 /// The answers by partition and replica: the end of the log, or `None` if the replica has no usable log.
 type Answers = HashMap<(TopicPartition, BrokerId), Option<Position>>;
 
@@ -101,14 +104,29 @@ pub(super) async fn elect(
     view: &View,
     partitions: &[Leaderless],
 ) -> usize {
-    let asked = view
-        .brokers
-        .keys()
-        .map(|broker| ask(member, dialer, view, *broker, partitions));
-    let answers: Answers = join_all(asked).await.into_iter().flatten().collect();
-    let elections = partitions.iter().filter_map(|partition| {
-        let logs = partition.logs(view, &answers)?;
-        let leader = longest_log(&logs)?;
+    let mut questions = Vec::new();
+    for partition in partitions {
+        let state = &partition.stored.state;
+        let replicas = state.replicas.iter();
+        questions.extend(replicas.map(|broker| (*broker, partition, state.leader_epoch)));
+    }
+    let ends = ask_all(member, dialer, view, &questions).await;
+    let complete = partitions
+        .iter()
+        .filter_map(|partition| Some((partition, partition.logs(view, &ends)?)));
+    let complete: Vec<_> = complete.collect();
+    // A comparison without further answers reveals the questions that it needs answered.
+    questions.clear();
+    for (partition, logs) in &complete {
+        longest_log(&partition.stored.state, logs, |life, epoch| {
+            questions.push((life.broker, partition, epoch));
+            None
+        });
+    }
+    let shared = ask_all(member, dialer, view, &questions).await;
+    let elections = complete.into_iter().filter_map(|(partition, logs)| {
+        let until = |life: Life, _| *shared.get(&(partition.id.clone(), life.broker))?;
+        let leader = longest_log(&partition.stored.state, &logs, until)?;
         Some(async move {
             let Leaderless {
                 id,
@@ -159,24 +177,35 @@ impl Leaderless {
     }
 }
 
+async fn ask_all(
+    member: &Member,
+    dialer: &Dialer,
+    view: &View,
+    questions: &[Question<'_>],
+) -> Answers {
+    let brokers = view.brokers.keys();
+    let asked = brokers.map(|broker| ask(member, dialer, view, *broker, questions));
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
 /// Asks a broker for the ends of its logs. It answers only once it has stopped writing them.
 async fn ask(
     member: &Member,
     dialer: &Dialer,
     view: &View,
     broker: BrokerId,
-    partitions: &[Leaderless],
+    questions: &[Question<'_>],
 ) -> Answers {
     let mut topics: BTreeMap<&TopicName, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
-    for Leaderless { id, stored, .. } in partitions {
-        if stored.state.replicas.contains(&broker) {
+    for &(asked, Leaderless { id, stored, .. }, leader_epoch) in questions {
+        if asked == broker {
             topics
                 .entry(&id.topic)
                 .or_default()
                 .push(OffsetForLeaderPartition {
                     partition: id.partition,
                     current_leader_epoch: stored.state.leader_epoch,
-                    leader_epoch: stored.state.leader_epoch,
+                    leader_epoch,
                 });
         }
     }

@@ -59,6 +59,15 @@ impl Partition {
         )
     }
 
+    /// Returns [`Self::position`] without the records of epochs after `epoch`.
+    pub(crate) fn position_until(&self, epoch: i32) -> Position {
+        let whole = self.position();
+        if whole.last_epoch <= Some(epoch) {
+            return whole;
+        }
+        Epochs(&self.reader).position_until(epoch)
+    }
+
     /// Removes the records from `offset` on. Blocks on the disk.
     pub(super) fn truncate(&self, log: &mut PartitionLog, offset: i64) -> broker_log::Result<()> {
         if offset <= log.log_start_offset() {

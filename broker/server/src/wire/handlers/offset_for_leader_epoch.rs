@@ -1,7 +1,7 @@
 //! `OffsetForLeaderEpoch` 2–4: the end offset of a leader epoch, which lets readers detect truncation.
 //!
 //! Deviation: a broker that asks about a partition without a leader gets the last epoch and the end of this replica's
-//! log. The controller compares them (R7).
+//! log, up to the epoch that it names. The controller compares them (R7).
 
 use broker_log::EpochEnd;
 use broker_protocol::{
@@ -68,7 +68,7 @@ fn end(
     if partition.leads() || partition.writer() != Writer::Nobody {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    let position = partition.position();
+    let position = partition.position_until(wanted.leader_epoch);
     Ok(EpochEnd {
         leader_epoch: position.last_epoch.unwrap_or(-1),
         end_offset: position.end,

@@ -3,6 +3,7 @@
 mod copies;
 mod groups;
 mod joining;
+mod longest_log;
 mod refusals;
 mod replication;
 mod topics;
