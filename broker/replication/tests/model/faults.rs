@@ -1,5 +1,7 @@
 //! The bounds of a search, and the rules that a search can break on purpose.
 
+use crate::steps::Step;
+
 /// A broken rule. The driver breaks it, or wraps the inputs and outputs of the real functions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -65,6 +67,8 @@ pub(crate) struct Bounds {
     pub(crate) stale_views: u8,
     /// True if a broker may read the version before the newest.
     pub(crate) stale_reads: bool,
+    /// The steps before the search begins. They count towards the limits.
+    pub(crate) opening: &'static [Step],
     pub(crate) fault: Option<Fault>,
 }
 
@@ -88,6 +92,7 @@ impl Bounds {
             moves: 0,
             stale_views: 0,
             stale_reads: false,
+            opening: &[],
             fault: None,
         }
     }
@@ -114,6 +119,11 @@ impl Bounds {
 
     pub(crate) const fn stale_reads(mut self) -> Self {
         self.stale_reads = true;
+        self
+    }
+
+    pub(crate) const fn after(mut self, opening: &'static [Step]) -> Self {
+        self.opening = opening;
         self
     }
 

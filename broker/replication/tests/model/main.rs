@@ -37,6 +37,25 @@ const fn small(failures: u8, kinds: &'static [faults::Failure]) -> Bounds {
     Bounds::new(1, failures).only(kinds)
 }
 
+/// Two leaders lose their sessions in turn. Broker 1 is left with a record of epoch 1 at the offset at which the others
+/// have one of epoch 0.
+const FORK: &[Step] = {
+    use Step::*;
+    &[
+        Append(0),
+        Fetch(2),
+        Expire(0),
+        Look,
+        Read(1),
+        Append(1),
+        Expire(1),
+        Look,
+    ]
+};
+
+/// Two power cuts at any time after [`FORK`].
+const FORKED: Bounds = Bounds::new(2, 4).only(&[PowerCut]).after(FORK);
+
 /// Each fault, bounds that reveal it, and the invariant that fails.
 const FAULTS: &[(Fault, Bounds, &str)] = &[
     (Fault::BlindWrite, small(1, &[Expiry]), "K6"),
@@ -77,6 +96,7 @@ const FAULTS: &[(Fault, Bounds, &str)] = &[
 /// The faults whose searches take a second or more.
 const DEEP_FAULTS: &[(Fault, Bounds, &str)] = &[
     (Fault::OldFirstRead, small(2, &[Kill, Expiry]), "K1"),
+    (Fault::AnyLongest, FORKED, "K1"),
     (Fault::OldFetches, small(1, &[Kill]).moves(1), "K1"),
     (Fault::UnfencedFetch, small(1, &[Kill]).moves(1), "K1"),
 ];
@@ -121,7 +141,7 @@ fn broken_rules_are_caught() {
 }
 
 /// A leader commits an older epoch's record without one of its own, so a log with an uncommitted record of an epoch in
-/// between is the longest. A search would need four failures to get here.
+/// between is the longest.
 #[test]
 fn after_power_cuts_at_all_members_a_later_epoch_does_not_outrank_a_committed_record() {
     use Step::*;
@@ -131,8 +151,7 @@ fn after_power_cuts_at_all_members_a_later_epoch_does_not_outrank_a_committed_re
         live: 0b001,
     };
     let trace = [
-        &[Append(0), Fetch(2), Expire(0), Look][..],
-        &[Read(1), Append(1), Expire(1), Look],
+        FORK,
         &[
             Read(2),
             Register(0),
@@ -164,6 +183,7 @@ fn after_power_cuts_at_all_members_a_later_epoch_does_not_outrank_a_committed_re
 #[ignore = "takes minutes: cargo test -p broker-replication --test model -- --ignored"]
 fn long_model() {
     assert_caught(DEEP_FAULTS);
+    assert_safe(FORKED);
     assert_safe(Bounds::new(1, 2));
     assert_safe(Bounds::new(2, 1).stale_reads());
     assert_safe(Bounds::new(2, 2).only(&[PowerCut]));

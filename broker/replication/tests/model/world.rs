@@ -150,7 +150,7 @@ impl Broker {
 }
 
 impl World {
-    /// Returns a healthy cluster without records.
+    /// Returns a healthy cluster without records, after the opening steps of the bounds.
     pub(crate) fn new(real: &mut Real) -> Self {
         let mut world = Self::default();
         for at in 0..N {
@@ -160,6 +160,9 @@ impl World {
         world.stored = real.first(world.view(real, world.registered()));
         for at in 0..N {
             world.read(real, at, true);
+        }
+        for step in real.bounds.opening {
+            world.take(real, *step);
         }
         world
     }
