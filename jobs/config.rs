@@ -276,6 +276,9 @@ pub struct Security {
     /// The source of Avro schemas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registry: Option<RegistryConfig>,
+    /// TLS to the ZooKeeper of `cat --zookeeper`. Without the table: plaintext.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zookeeper_tls: Option<TlsConfig>,
 }
 
 /// Reads a client configuration; `LOGFERRY__CLIENT__SASL__PASSWORD='"…"'` overrides the file.

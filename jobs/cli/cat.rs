@@ -94,7 +94,7 @@ impl Cat {
         };
         if let Some(topic) = topic {
             let stop = shutdown::on_signal()?;
-            if let Some(mut config) = self.membership.config(&topic) {
+            if let Some(mut config) = self.membership.config(&topic, &self.brokers)? {
                 (config.start, config.end) = self.ranges.of_group(self.follow);
                 Box::pin(group::print(&client, config, &mut printer, &stop)).await?;
             } else {

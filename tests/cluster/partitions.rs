@@ -87,6 +87,7 @@ async fn kill_and_expire(broker: &mut Broker) -> Result<()> {
         address: broker.zookeeper.clone(),
         session_timeout: 5 * SESSION,
         login: None,
+        tls: None,
     };
     let client = ensemble.connect().await?;
     let path = format!("/brokers/ids/{}", broker.id);

@@ -218,12 +218,15 @@ fn build(config: &TlsConfig) -> Result<ClientConfig> {
     }
 }
 
-fn pem_text(field: &'static str, path: &Path) -> Result<Vec<u8>> {
+pub(crate) fn pem_text(field: &'static str, path: &Path) -> Result<Vec<u8>> {
     let saved = std::fs::read(path).map_err(|error| unusable(field, path, &error))?;
     Ok(normalised_pem(&saved))
 }
 
-fn certificates(field: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>> {
+pub(crate) fn certificates(
+    field: &'static str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>> {
     let text = pem_text(field, path)?;
     let found: std::result::Result<_, _> = CertificateDer::pem_slice_iter(&text).collect();
     let found: Vec<_> =

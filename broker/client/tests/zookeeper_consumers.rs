@@ -43,6 +43,7 @@ impl World {
             address: zookeeper().address(),
             session_timeout: PATIENCE,
             login: None,
+            tls: None,
         };
         let session = ensemble.connect().await.unwrap();
         let config = ConsumerConfig {

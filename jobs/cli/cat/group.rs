@@ -10,7 +10,7 @@ use clap::Args;
 use loader_pipeline::error::Exit;
 use tokio_util::sync::CancellationToken;
 
-use super::{Part, Printer};
+use super::{Brokers, Part, Printer};
 use crate::failure::Failure;
 
 /// The arguments that make `cat` a member of a group.
@@ -20,7 +20,8 @@ pub(super) struct Membership {
     /// only to a new group.
     #[arg(long, value_name = "NAME", requires = "zookeeper", conflicts_with_all = ["partition", "split"])]
     group: Option<String>,
-    /// The ZooKeeper servers that coordinate the group: `zk1:2181,zk2:2181/chroot`.
+    /// The ZooKeeper servers that coordinate the group: `zk1:2181,zk2:2181/chroot`. For TLS, put a table
+    /// `[zookeeper_tls]` into the file of --client-config.
     #[arg(long, value_name = "ADDRESS", requires = "group")]
     zookeeper: Option<String>,
     /// The time after which the group takes over from a consumer that has died.
@@ -33,20 +34,28 @@ pub(super) struct Membership {
 
 impl Membership {
     /// Returns the consumer's settings, or `None` without a group.
-    pub(super) fn config(&self, topic: &TopicName) -> Option<ConsumerConfig> {
+    pub(super) fn config(
+        &self,
+        topic: &TopicName,
+        brokers: &Brokers,
+    ) -> Result<Option<ConsumerConfig>, Failure> {
+        let (Some(address), Some(group)) = (&self.zookeeper, &self.group) else {
+            return Ok(None);
+        };
         let ensemble = Ensemble {
-            address: self.zookeeper.clone()?,
+            address: address.clone(),
             session_timeout: Duration::from_secs(self.session_timeout),
             login: None,
+            tls: brokers.security()?.zookeeper_tls,
         };
-        Some(ConsumerConfig {
+        Ok(Some(ConsumerConfig {
             host: rustix::system::uname()
                 .nodename()
                 .to_string_lossy()
                 .into_owned(),
             accept_gap: self.accept_gap,
-            ..ConsumerConfig::new(ensemble, self.group.as_deref()?, topic.clone())
-        })
+            ..ConsumerConfig::new(ensemble, group, topic.clone())
+        }))
     }
 }
 
@@ -107,6 +116,7 @@ fn failure(error: Error) -> Failure {
     let exit = match error {
         Error::Client(error) => return Failure::from(*error),
         Error::InvalidGroup { .. }
+        | Error::Tls(_)
         | Error::NoChroot { .. }
         | Error::NoSession {
             source: AuthFailed | BadArguments(_) | NoHosts,

@@ -227,6 +227,7 @@ async fn long_zookeeper_consumers() {
             address: zookeeper().address(),
             session_timeout: SESSION_TIMEOUT,
             login: None,
+            tls: None,
         };
         let observer = Ensemble {
             session_timeout: PATIENCE,

@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use rustix::process::Signal;
-use test_support::{random_topic, zookeeper};
+use test_support::{Authority, ZooKeeper, ZooKeeperOptions, random_topic, zookeeper};
 
 use crate::harness::{Loaded, OurBroker, assert_success, logferry, spawn, wait};
 
@@ -81,4 +81,38 @@ fn cat_commits_exactly_what_it_has_written() {
     Loaded::from(run(cat(&broker, &group, &[])))
         .expect(66)
         .says(&["belong to the topic with id"]);
+}
+
+#[test]
+fn cat_takes_tls_to_zookeeper_from_the_clients_file() {
+    let broker = OurBroker::holding(&["a"]);
+    let ca = Authority::new(broker.folder(), "ca").unwrap();
+    let own = ca.client("cat").unwrap();
+    let zookeeper = ZooKeeper::start(&ZooKeeperOptions {
+        tls: Some((ca.host("zookeeper", &["127.0.0.1"]).unwrap(), ca.ca_file())),
+        ..ZooKeeperOptions::default()
+    })
+    .unwrap();
+    let with = |text: &str| {
+        let file = broker.folder().join("client.toml");
+        fs::write(&file, text).unwrap();
+        let mut command = logferry();
+        command.args(["cat", "t", "--brokers", &broker.address, "--group", "g"]);
+        command.args(["--zookeeper", &zookeeper.secure_address()]);
+        command.arg("--client-config").arg(file);
+        run(command)
+    };
+    Loaded::from(with(""))
+        .expect(2)
+        .says(&["uses TLS", "set zookeeper_tls"]);
+    let anonymous = format!("[zookeeper_tls]\nca_file = {:?}\n", ca.ca_file());
+    Loaded::from(with(&anonymous))
+        .expect(2)
+        .says(&["requires a client certificate"]);
+    let (certificate, key) = (own.certificate_file, own.key_file);
+    let output = with(&format!(
+        "{anonymous}certificate_file = {certificate:?}\nkey_file = {key:?}\n"
+    ));
+    assert_success(&output);
+    assert_eq!(output.stdout, b"a\n");
 }

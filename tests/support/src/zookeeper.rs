@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::certificates::Identity;
 use crate::java::java;
 use crate::process::{Process, Scratch};
 use crate::{jars, net};
@@ -42,6 +43,13 @@ admin.enableServer=false
 clientPortAddress=127.0.0.1
 ";
 
+const TLS: &str = "\
+secureClientPortAddress=127.0.0.1
+serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory
+ssl.keyStore.location=identity.pem
+ssl.trustStore.location=ca.pem
+";
+
 /// Options for starting ZooKeeper.
 #[derive(Debug, Clone)]
 pub struct ZooKeeperOptions {
@@ -49,6 +57,9 @@ pub struct ZooKeeperOptions {
     pub nodes: usize,
     /// Names and passwords for SASL DIGEST-MD5. With any, the nodes refuse clients that do not authenticate.
     pub digest_users: Vec<(String, String)>,
+    /// The nodes' certificate, and the file of the CA that clients need a certificate from. With them, each node also
+    /// listens at [`ZooKeeper::secure_address`].
+    pub tls: Option<(Identity, PathBuf)>,
     /// Additional lines of `zoo.cfg`. The last value for a name wins.
     pub properties: Vec<(String, String)>,
 }
@@ -58,6 +69,7 @@ impl Default for ZooKeeperOptions {
         Self {
             nodes: 1,
             digest_users: Vec::new(),
+            tls: None,
             properties: Vec::new(),
         }
     }
@@ -78,6 +90,7 @@ pub struct ZooKeeper {
 struct Node {
     name: String,
     port: u16,
+    secure_port: u16,
     process: Option<Process>,
 }
 
@@ -108,19 +121,31 @@ impl ZooKeeper {
         let folder = ensemble.scratch.path();
         fs::write(folder.join("logback.xml"), LOGBACK)?;
         fs::write(folder.join("jaas.conf"), jaas(&options.digest_users))?;
-        let ports = net::free_ports(options.nodes * 3)?;
+        let ports = net::free_ports(options.nodes * 4)?;
         let ports = ports.as_chunks().0;
         let settings = settings(options, ports);
-        for (id, [port, _, _]) in (1..).zip(ports) {
+        if let Some((identity, ca_file)) = &options.tls {
+            let parts = [
+                fs::read(&identity.key_file)?,
+                fs::read(&identity.certificate_file)?,
+            ];
+            fs::write(folder.join("identity.pem"), parts.concat())?;
+            fs::copy(ca_file, folder.join("ca.pem"))?;
+        }
+        for (id, [port, _, _, secure_port]) in (1..).zip(ports) {
             let name = format!("zookeeper{id}");
             let data = folder.join(&name);
             fs::create_dir(&data)?;
             fs::write(data.join("myid"), format!("{id}\n"))?;
-            let text = format!("dataDir={}\nclientPort={port}\n{settings}", data.display());
+            let mut text = format!("dataDir={}\nclientPort={port}\n{settings}", data.display());
+            if options.tls.is_some() {
+                text.push_str(&format!("secureClientPort={secure_port}\n{TLS}"));
+            }
             fs::write(folder.join(format!("{name}.cfg")), text)?;
             ensemble.nodes.push(Node {
                 name,
                 port: *port,
+                secure_port: *secure_port,
                 process: None,
             });
         }
@@ -138,6 +163,15 @@ impl ZooKeeper {
         let nodes = self.nodes.iter();
         let addresses: Vec<String> = nodes
             .map(|node| format!("127.0.0.1:{}", node.port))
+            .collect();
+        addresses.join(",")
+    }
+
+    /// Like [`Self::address`], for the ports of [`ZooKeeperOptions::tls`].
+    pub fn secure_address(&self) -> String {
+        let nodes = self.nodes.iter();
+        let addresses: Vec<String> = nodes
+            .map(|node| format!("127.0.0.1:{}", node.secure_port))
             .collect();
         addresses.join(",")
     }
@@ -259,11 +293,11 @@ impl Node {
     }
 }
 
-/// The lines of `zoo.cfg` that all nodes share. A node's ports are: client, quorum, election.
-fn settings(options: &ZooKeeperOptions, ports: &[[u16; 3]]) -> String {
+/// The lines of `zoo.cfg` that all nodes share. A node's ports are: client, quorum, election, secure client.
+fn settings(options: &ZooKeeperOptions, ports: &[[u16; 4]]) -> String {
     let mut text = SETTINGS.to_owned();
     if ports.len() > 1 {
-        for (id, [_, quorum, election]) in (1..).zip(ports) {
+        for (id, [_, quorum, election, _]) in (1..).zip(ports) {
             text.push_str(&format!("server.{id}=127.0.0.1:{quorum}:{election}\n"));
         }
     }

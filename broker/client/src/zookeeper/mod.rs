@@ -1,13 +1,33 @@
 //! Sessions with a `ZooKeeper` ensemble, for brokers in a cluster and for consumers that coordinate themselves.
 
 pub mod consumer;
+mod tls;
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use broker_protocol::sasl::Secret;
+use futures::FutureExt as _;
+pub use tls::TlsError;
+use tokio::time::sleep;
 pub use zookeeper_client as api;
 use zookeeper_client::{Acl, Acls, AuthId, CreateMode, CreateOptions, Permission, SaslOptions};
+
+use crate::TlsConfig;
+
+/// The time without a session after which a client looks for a failure of TLS.
+const SUSPICION: Duration = Duration::from_secs(1);
+
+/// A failure to open a session.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// `BadArguments` for a malformed address, `AuthFailed` for wrong credentials, `Timeout` if no server answers.
+    #[error(transparent)]
+    Session(#[from] api::Error),
+    /// The TLS settings fit no server.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
 
 /// The place of an ensemble and the terms of a session with it.
 #[derive(Debug, Clone)]
@@ -18,6 +38,8 @@ pub struct Ensemble {
     pub session_timeout: Duration,
     /// The user and password for SASL DIGEST-MD5.
     pub login: Option<(String, Secret)>,
+    /// The TLS settings; `None` for plaintext. Each new session reads their files again.
+    pub tls: Option<TlsConfig>,
 }
 
 /// Apache Kafka's ACL under `zookeeper.set.acl`: everyone reads, and only the creator changes.
@@ -42,15 +64,35 @@ impl Ensemble {
     /// Opens a session inside the chroot, which need not exist. Gives up after about one session timeout.
     ///
     /// # Errors
-    /// `BadArguments` for a malformed address, `AuthFailed` for wrong credentials, `Timeout` if no server answers.
-    pub async fn connect(&self) -> Result<api::Client, api::Error> {
-        let mut connector = api::Client::connector().with_session_timeout(self.session_timeout);
+    /// See [`ConnectError`].
+    pub async fn connect(&self) -> Result<api::Client, ConnectError> {
+        Box::pin(self.connect_by(api::Client::connector())).await
+    }
+
+    async fn connect_by(&self, connector: api::Connector) -> Result<api::Client, ConnectError> {
+        let mut connector = connector.with_session_timeout(self.session_timeout);
         if let Some((user, password)) = &self.login {
             let password = password.expose().to_owned();
             connector = connector.with_sasl(SaslOptions::digest_md5(user.clone(), password));
         }
         let (servers, chroot) = self.servers_and_chroot();
-        Box::pin(connector.connect(&format!("{servers}{chroot}"))).await
+        let address = format!("{servers}{chroot}");
+        let (opening, tls) = match &self.tls {
+            Some(config) => {
+                let read = tls::Credentials::read(config, &servers).await?;
+                let opening = connector.with_tls(read.options).secure_connect(&address);
+                (opening.boxed(), Some(read.connector))
+            }
+            None => (connector.connect(&address).boxed(), None),
+        };
+        let diagnosis = async {
+            sleep(SUSPICION.min(self.session_timeout / 4)).await;
+            tls::diagnose(&servers, tls.as_ref(), self.session_timeout / 2).await
+        };
+        tokio::select! {
+            opened = opening => Ok(opened?),
+            Some(error) = diagnosis.boxed() => Err(error.into()),
+        }
     }
 
     /// Returns the options for a new node. With a login, only that user may change the node.

@@ -28,6 +28,8 @@ pub struct ClusterConfig {
     pub zookeeper_user: Option<String>,
     /// File with that user's password. Default: none.
     pub zookeeper_password_file: Option<PathBuf>,
+    /// TLS to ZooKeeper. Default: plaintext. Kafka: `zookeeper.ssl.client.enable`.
+    pub zookeeper_tls: Option<TlsConfig>,
     /// The rack of this broker. Default: none. Kafka: `broker.rack`.
     pub rack: Option<String>,
     /// Replicas of a new topic that names no number, and of `__consumer_offsets`. Default 3. Kafka:
@@ -59,6 +61,7 @@ impl Default for ClusterConfig {
             session_timeout: Duration::from_secs(6),
             zookeeper_user: None,
             zookeeper_password_file: None,
+            zookeeper_tls: None,
             rack: None,
             replication_factor: 3,
             offsets_partitions: 50,
@@ -77,6 +80,7 @@ impl ClusterConfig {
             address: self.zookeeper.clone(),
             session_timeout: self.session_timeout,
             login: None,
+            tls: self.zookeeper_tls.clone(),
         }
     }
 

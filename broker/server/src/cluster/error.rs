@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_client::zookeeper::api;
+use broker_client::zookeeper::{ConnectError, TlsError, api};
 
 use crate::error::Kind;
 
@@ -21,6 +21,9 @@ pub enum ClusterError {
          other brokers"
     )]
     Denied(#[source] api::Error),
+    /// The TLS settings fit no ZooKeeper server.
+    #[error("cannot connect to ZooKeeper; {}", .0.remedy())]
+    Tls(#[source] TlsError),
     /// The address or the chroot is malformed.
     #[error("cluster.zookeeper is malformed; write host:port,host:port/chroot")]
     Address(#[source] api::Error),
@@ -132,6 +135,15 @@ impl From<api::Error> for ClusterError {
             Self::TooOld
         } else {
             Self::Unreachable(error)
+        }
+    }
+}
+
+impl From<ConnectError> for ClusterError {
+    fn from(error: ConnectError) -> Self {
+        match error {
+            ConnectError::Session(error) => error.into(),
+            ConnectError::Tls(error) => Self::Tls(error),
         }
     }
 }

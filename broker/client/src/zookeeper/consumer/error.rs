@@ -1,6 +1,6 @@
 //! The failures of a consumer, and their remedies.
 
-use crate::zookeeper::api;
+use crate::zookeeper::{TlsError, api};
 
 pub(super) type Result<T> = std::result::Result<T, Error>;
 
@@ -21,6 +21,9 @@ pub enum Error {
         /// The cause.
         source: api::Error,
     },
+    /// The TLS settings fit no server.
+    #[error(transparent)]
+    Tls(TlsError),
     /// The chroot is missing.
     #[error("the chroot {path} does not exist in ZooKeeper")]
     NoChroot {
@@ -96,6 +99,7 @@ impl Error {
                 "choose a name of 1 to 249 letters, digits, `.`, `_` and `-`, other than `.` and `..`"
             }
             Self::NoSession { source, .. } | Self::Request { source, .. } => remedy(source),
+            Self::Tls(error) => error.remedy(),
             Self::NoChroot { .. } => "correct the address, or create the node with zkCli.sh",
             Self::Junk { .. } => {
                 "correct or delete the node with zkCli.sh, or choose another group"

@@ -13,8 +13,8 @@ use super::config::ConsumerConfig;
 use super::error::{Error, Result};
 use super::nodes::{self, Origin};
 use crate::config::{Clock as _, SystemClock};
-use crate::zookeeper::Ensemble;
-use crate::zookeeper::api::{self, CreateMode, MultiWriteError, SaslOptions, Stat};
+use crate::zookeeper::api::{self, CreateMode, MultiWriteError, Stat};
+use crate::zookeeper::{ConnectError, Ensemble};
 
 /// The number of nodes that are read or written at once.
 const IN_FLIGHT: usize = 64;
@@ -56,10 +56,13 @@ impl Registry {
             ..
         } = config;
         let opened = timeout(2 * ensemble.session_timeout, connect(ensemble)).await;
-        let opened = opened.unwrap_or(Err(api::Error::Timeout));
-        let session = opened.map_err(|source| Error::NoSession {
-            address: ensemble.address.clone(),
-            source,
+        let opened = opened.unwrap_or_else(|_| Err(api::Error::Timeout.into()));
+        let session = opened.map_err(|error| match error {
+            ConnectError::Session(source) => Error::NoSession {
+                address: ensemble.address.clone(),
+                source,
+            },
+            ConnectError::Tls(error) => Error::Tls(error),
         })?;
         Ok(Self {
             session,
@@ -387,16 +390,9 @@ type Answer<T> = std::result::Result<T, api::Error>;
 
 /// Opens a session that sends only the requests of ZooKeeper 3.4. [`Ensemble::connect`] assumes 3.5, whose answer to
 /// a creation has the node's [`Stat`].
-async fn connect(ensemble: &Ensemble) -> Answer<api::Client> {
-    let mut connector = api::Client::connector()
-        .with_server_version(3, 4, 0)
-        .with_session_timeout(ensemble.session_timeout);
-    if let Some((user, password)) = &ensemble.login {
-        let password = password.expose().to_owned();
-        connector = connector.with_sasl(SaslOptions::digest_md5(user.clone(), password));
-    }
-    let (servers, chroot) = ensemble.servers_and_chroot();
-    Box::pin(connector.connect(&format!("{servers}{chroot}"))).await
+async fn connect(ensemble: &Ensemble) -> std::result::Result<api::Client, ConnectError> {
+    let connector = api::Client::connector().with_server_version(3, 4, 0);
+    Box::pin(ensemble.connect_by(connector)).await
 }
 
 /// Turns a missing node into `None`.

@@ -41,7 +41,10 @@ pub(super) async fn keep(
     info!(zookeeper = ensemble.address, "waiting for ZooKeeper");
     loop {
         let Err(error) = attendance.attend(ensemble).await;
-        if !matches!(&error, Error::Cluster(error) if error.kind() == Kind::Retriable) {
+        // A certificate that expires at ZooKeeper must not end all brokers at once (R12).
+        let goes_on =
+            matches!(error, Error::Cluster(ClusterError::Tls(_))) && member.life.get().is_some();
+        if !goes_on && !matches!(&error, Error::Cluster(error) if error.kind() == Kind::Retriable) {
             return error;
         }
         member.replace_session(None);

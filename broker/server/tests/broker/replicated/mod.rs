@@ -7,6 +7,7 @@ mod longest_log;
 mod refusals;
 mod replication;
 mod topics;
+mod zookeeper_tls;
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command, sync::Arc, time::Duration};
 

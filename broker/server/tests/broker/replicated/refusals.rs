@@ -12,7 +12,7 @@ use super::{Cluster, LONG, ORDERS, chroot, settings};
 use crate::support::{PATIENCE, TestBroker, batch};
 
 /// Starts a broker that must end by itself with a caller's error that contains `cause`.
-async fn is_refused(cluster: &mut Cluster, id: i32, cause: &str) {
+pub(super) async fn is_refused(cluster: &mut Cluster, id: i32, cause: &str) {
     let ended = timeout(PATIENCE, cluster.launch(id).await.ended()).await;
     let error = ended.expect("a refusal in time").unwrap_err();
     assert!(
@@ -99,6 +99,7 @@ async fn the_data_of_apache_kafka_is_left_alone() {
         address: cluster.settings.zookeeper.clone(),
         session_timeout: LONG,
         login: None,
+        tls: None,
     };
     let (zk, options) = (
         ensemble.connect().await.unwrap(),
