@@ -149,8 +149,6 @@ fn copy(
         skips: false,
         leader_epoch: wanted.leader.epoch,
         fetch_bytes: FETCH_BYTES,
-        resume_at: None,
-        failures: 0,
         logged_legacy: false,
         leaves: None,
         recalled: CancellationToken::new(),

@@ -1,9 +1,10 @@
 //! One partition's copy: its position, and the handling of fetch responses.
 
+use broker_client::FetchedPartition;
 use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::messages::fetch::FetchPartition;
 use broker_client::protocol::record::{self, RecordBatch};
-use broker_client::{FetchPosition, FetchedPartition};
-use tokio::time::Instant;
+use broker_follow::{Key, Sink};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
@@ -13,9 +14,6 @@ use crate::error::Halt;
 
 /// Bytes asked for at a time.
 pub(crate) const FETCH_BYTES: usize = 1 << 20;
-
-/// Topic and partition index.
-pub(crate) type Id = (TopicName, i32);
 
 /// One partition that is copied.
 #[derive(Debug)]
@@ -37,10 +35,6 @@ pub(crate) struct Copy {
     pub(crate) leader_epoch: Option<i32>,
     /// Bytes to ask for: more when a batch did not fit.
     pub(crate) fetch_bytes: usize,
-    /// The end of the backoff after a failed fetch or append.
-    pub(crate) resume_at: Option<Instant>,
-    /// Deliveries in a row that failed.
-    pub(crate) failures: u32,
     /// True once the conversion of legacy messages has been logged.
     pub(crate) logged_legacy: bool,
     /// Set when the copy must leave this follower.
@@ -77,45 +71,37 @@ pub(crate) enum Found {
     Wrong(Halt),
 }
 
-impl Copy {
-    pub(crate) fn id(&self) -> Id {
-        (self.topic.clone(), self.partition)
+impl Sink for Copy {
+    fn key(&self) -> Key {
+        (self.topic_id.0, self.partition)
     }
 
+    fn wanted(&self) -> Option<FetchPartition> {
+        (!self.is_leaving()).then(|| FetchPartition {
+            partition: self.partition,
+            current_leader_epoch: self.leader_epoch.unwrap_or(-1),
+            fetch_offset: self.position,
+            partition_max_bytes: i32::try_from(self.fetch_bytes).unwrap_or(i32::MAX),
+            ..FetchPartition::default()
+        })
+    }
+}
+
+impl Copy {
     /// Returns true if the copy must leave its follower.
     pub(crate) fn is_leaving(&self) -> bool {
         self.leaves.is_some() || self.recalled.is_cancelled()
     }
 
-    /// Returns true if the copy should be included in the next fetch.
-    pub(crate) fn is_going(&self) -> bool {
-        let waits = self.resume_at.is_some_and(|at| Instant::now() < at);
-        !self.is_leaving() && !waits
-    }
-
-    /// Halts the copy, temporarily or permanently.
-    pub(crate) fn halt(&mut self, halt: &Halt, pause: std::time::Duration) {
+    /// Shows a halt, and stops the copy if a retry cannot help. Otherwise the caller pauses it.
+    pub(crate) fn halt(&mut self, halt: &Halt) {
         self.place.turn(State::from(halt));
-        if halt.is_retriable() {
-            self.resume_at = Some(Instant::now() + pause);
-        } else {
+        if !halt.is_retriable() {
             self.leaves = Some(Leave::Stopped);
         }
     }
 
-    /// Returns the fetch parameters.
-    pub(crate) fn question(&self) -> FetchPosition {
-        FetchPosition {
-            topic: self.topic.clone(),
-            topic_id: self.topic_id,
-            partition: self.partition,
-            leader_epoch: self.leader_epoch,
-            offset: self.position,
-            max_bytes: self.fetch_bytes,
-        }
-    }
-
-    /// Takes the batches from a response to [`Copy::question`], up to the first that cannot be copied.
+    /// Takes the batches from a response to [`Sink::wanted`], up to the first that cannot be copied.
     /// `largest` is the batch size limit.
     pub(crate) fn take(&mut self, fetched: &FetchedPartition, largest: usize) -> Found {
         let mut batches = record::batches_of_any_format(fetched.records.clone(), largest);
@@ -222,8 +208,6 @@ mod tests {
             skips: false,
             leader_epoch: None,
             fetch_bytes: FETCH_BYTES,
-            resume_at: None,
-            failures: 0,
             logged_legacy: false,
             leaves: None,
             recalled: CancellationToken::new(),
@@ -257,7 +241,8 @@ mod tests {
         let part = fetched(large.slice(..1000));
         let mut copy = copy(0, Some(0));
         assert!(matches!(copy.take(&part, 4 << 20), Found::MoreRoom));
-        assert_eq!(copy.question().max_bytes, large.len());
+        let asked = copy.wanted().unwrap().partition_max_bytes;
+        assert_eq!(usize::try_from(asked), Ok(large.len()));
         let found = copy.take(&part, 1 << 20);
         let Found::Wrong(halt) = found else {
             panic!("{found:?}");

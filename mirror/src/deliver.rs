@@ -1,9 +1,9 @@
 //! Delivers fetched batches to the target.
 
 use broker_client::protocol::record::RecordBatch;
+use broker_follow::Key;
 use futures::future::join_all;
 
-use crate::copy::Id;
 use crate::erased::Partition;
 use crate::error::Halt;
 use crate::target::{Standing, TargetError};
@@ -11,7 +11,7 @@ use crate::target::{Standing, TargetError};
 /// Batches for a copy.
 #[derive(Debug)]
 pub(crate) struct Delivery {
-    pub(crate) id: Id,
+    pub(crate) id: Key,
     pub(crate) to: Partition,
     /// The copy's end offset before this delivery.
     pub(crate) from: i64,
@@ -26,7 +26,7 @@ pub(crate) struct Delivery {
 /// The result of a delivery.
 #[derive(Debug)]
 pub(crate) struct Delivered {
-    pub(crate) id: Id,
+    pub(crate) id: Key,
     pub(crate) from: i64,
     /// Bytes appended.
     pub(crate) bytes: u64,

@@ -8,16 +8,16 @@
 //!   leaving (stopped, gone, recalled) ─► returned, once none of its batches is in flight
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::Bound;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::protocol::causes::in_full;
-use broker_client::protocol::error_code::ErrorCode;
+use broker_client::protocol::messages::{FetchRequest, FetchResponse};
 use broker_client::{
-    Client, ErrorKind, FetchLimits, FetchPosition, FetchedPartition, IsolationLevel, LeaderFetch,
+    Client, ErrorKind, FetchLimits, FetchedPartition, IsolationLevel, LeaderFetch,
 };
+use broker_follow::{Answer, Key, Lane, Sink, Slot, record_bytes};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -26,7 +26,7 @@ use tracing::{debug, info, warn};
 use crate::board::{Board, State};
 use crate::budget::Budget;
 use crate::config::Start;
-use crate::copy::{Copy, Found, Id, Leave};
+use crate::copy::{Copy, Found, Leave};
 use crate::deliver::{Delivered, Delivery, deliver};
 use crate::erased::AnyTarget;
 use crate::error::Halt;
@@ -37,6 +37,8 @@ use crate::pace::Pace;
 const MAX_WAIT: Duration = Duration::from_millis(500);
 /// Backoff before a retry.
 pub(crate) const PAUSE: Duration = Duration::from_secs(1);
+/// The first and the longest pause of a copy whose delivery failed. Every retry delays the other partitions.
+const BACKOFF: (Duration, Duration) = (PAUSE, Duration::from_secs(16));
 /// Maximum backoff, for failures that need an operator.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Largest batch that is copied, in bytes. The client's own bound must not be below it.
@@ -59,14 +61,22 @@ pub(crate) struct Common {
     pub(crate) budget: Budget,
 }
 
+impl Common {
+    fn isolation(&self) -> IsolationLevel {
+        if self.target.keeps_offsets() {
+            IsolationLevel::ReadUncommitted
+        } else {
+            IsolationLevel::ReadCommitted
+        }
+    }
+}
+
 /// The partitions that one broker leads.
 pub(crate) struct Follower {
     common: Arc<Common>,
     node_id: i32,
     inbox: Arc<Hand>,
-    copies: BTreeMap<Id, Copy>,
-    /// The copy to list first in the next fetch, which gives it priority in the response.
-    first: Option<Id>,
+    copies: Lane<Copy>,
     pace: Pace,
     /// The last leader failure that was logged.
     failing: Option<String>,
@@ -74,15 +84,9 @@ pub(crate) struct Follower {
     pause: Duration,
 }
 
-/// A fetch response, with each copy's position at the time of the request.
-struct Answer {
-    asked: HashMap<Id, i64>,
-    fetched: Vec<FetchedPartition>,
-}
-
 /// The event that ended a wait for the leader.
 enum Heard {
-    Answer(broker_client::Result<Answer>),
+    Answer(broker_client::Result<FetchResponse>),
     /// The inbox needs attention first.
     Rung,
     /// There is nothing to fetch.
@@ -96,8 +100,7 @@ impl Follower {
             common: Arc::clone(common),
             node_id,
             inbox: Arc::clone(inbox),
-            copies: BTreeMap::new(),
-            first: None,
+            copies: Lane::new(false),
             pace: Pace::default(),
             failing: None,
             pause: PAUSE,
@@ -138,11 +141,11 @@ impl Follower {
     /// Accepts new copies, and returns leaving ones that have no delivery `in_flight`.
     fn exchange(&mut self, in_flight: &[Delivery]) {
         for copy in self.inbox.take() {
-            self.copies.insert(copy.id(), copy);
+            self.copies.insert(copy);
         }
-        let busy: BTreeSet<&Id> = in_flight.iter().map(|delivery| &delivery.id).collect();
-        let leaving = |id: &Id, copy: &mut Copy| copy.is_leaving() && !busy.contains(id);
-        for (_, copy) in self.copies.extract_if(.., leaving) {
+        let busy: BTreeSet<Key> = in_flight.iter().map(|delivery| delivery.id).collect();
+        let leaving = |copy: &Copy| copy.is_leaving() && !busy.contains(&copy.key());
+        for copy in self.copies.remove(leaving) {
             self.common.returned.give(copy);
         }
     }
@@ -153,14 +156,10 @@ impl Follower {
         loop {
             self.exchange(&deliveries);
             // A long wait for the budget must not delay recording completed appends.
-            let questions = if deliveries.is_empty() || self.common.budget.is_paid() {
-                self.questions()
-            } else {
-                Vec::new()
-            };
+            let asks = deliveries.is_empty() || self.common.budget.is_paid();
+            let request = asks.then(|| self.request()).flatten();
             let common = &self.common;
-            let max_bytes = common.budget.answer_bytes(self.pace.answer_bytes());
-            let ask = ask(common, leader, questions, max_bytes, &self.inbox, stop);
+            let ask = ask(common, leader, request, &self.inbox, stop);
             let deliveries_now = std::mem::take(&mut deliveries);
             let deliver = async {
                 let begin = Instant::now();
@@ -177,13 +176,12 @@ impl Follower {
                 self.delivered(delivered);
             }
             match heard {
-                Heard::Answer(Ok(answer)) => {
+                Heard::Answer(Ok(response)) => {
                     self.leader_answers();
-                    for fetched in answer.fetched {
-                        deliveries.extend(self.take(&answer.asked, &fetched).await);
-                    }
-                    if let Some(served) = deliveries.first() {
-                        self.first = self.next_after(&served.id);
+                    // The client has turned a refusal into an error.
+                    self.copies.receive(response);
+                    while let Some((slot, answer)) = self.copies.next_answer() {
+                        deliveries.extend(take(&self.common, slot, answer).await);
                     }
                 }
                 Heard::Answer(Err(error)) => return self.leader_failed(&error),
@@ -198,8 +196,10 @@ impl Follower {
 
     /// Waits while all copies are backing off.
     async fn wait_for_something(&self, stop: &CancellationToken) {
-        let waits = self.copies.values().filter_map(|copy| copy.resume_at);
-        let end = waits.min().unwrap_or_else(|| Instant::now() + PAUSE);
+        let end = self
+            .copies
+            .resumes_at()
+            .unwrap_or_else(|| Instant::now() + PAUSE);
         tokio::select! {
             () = stop.cancelled() => {}
             () = tokio::time::sleep_until(end) => {}
@@ -207,105 +207,22 @@ impl Follower {
         }
     }
 
-    /// Returns the next copy in rotation; `None` means the first. The first partition of a fetch may fill the
-    /// response, leaving nothing for partitions with a large next batch.
-    fn next_after(&self, id: &Id) -> Option<Id> {
-        let later_ids = (Bound::Excluded(id.clone()), Bound::Unbounded);
-        self.copies
-            .range(later_ids)
-            .map(|(id, _)| id.clone())
-            .next()
-    }
-
-    fn questions(&self) -> Vec<FetchPosition> {
-        let from = |first: &Id| self.copies.range(first..);
-        let begin = self.first.as_ref().map(from).into_iter().flatten();
-        let from_first = begin.chain(&self.copies).take(self.copies.len());
-        let going = from_first.filter(|(_, copy)| copy.is_going());
-        going.map(|(_, copy)| copy.question()).collect()
-    }
-
-    /// Returns the delivery for a partition's response, if any.
-    async fn take(
-        &mut self,
-        asked: &HashMap<Id, i64>,
-        fetched: &FetchedPartition,
-    ) -> Option<Delivery> {
-        let id = (fetched.topic.clone(), fetched.partition);
-        let copy = self.copies.get_mut(&id)?;
-        // A refused delivery has reset the position meanwhile.
-        if asked.get(&id) != Some(&copy.position) || !copy.is_going() {
-            return None;
-        }
-        match fetched.error {
-            None => copy
-                .place
-                .note(|status| status.answered_at = Some(Instant::now())),
-            Some(ErrorCode::OffsetOutOfRange) => {
-                copy.leaves = Some(Leave::Lost);
-                return None;
-            }
-            Some(code) => {
-                copy.halt(&Halt::Unclear(format!("the source returned {code}")), PAUSE);
-                self.common.refresh.notify_one();
-                return None;
-            }
-        }
-        let (from, begins) = (copy.position, copy.written_epoch.is_none());
-        let found = copy.take(fetched, LARGEST_BATCH);
-        copy.resume_at = None;
-        copy.place
-            .note(|status| status.source_end_offset = fetched.readable_end);
-        let batches = match found {
-            Found::Batches(batches) => batches,
-            Found::Nothing | Found::MoreRoom => {
-                if matches!(found, Found::Nothing) {
-                    copy.place.turn(State::Following);
-                }
-                self.follow_log_start(&id, fetched.log_start_offset).await;
-                return None;
-            }
-            Found::Wrong(halt) => {
-                copy.halt(&halt, PAUSE);
-                return None;
-            }
+    fn request(&mut self) -> Option<FetchRequest> {
+        let limits = FetchLimits {
+            max_bytes: self.common.budget.answer_bytes(self.pace.answer_bytes()),
+            min_bytes: 1,
+            max_wait: MAX_WAIT,
+            isolation: self.common.isolation(),
         };
-        let (to, skips) = (Arc::clone(&copy.to), std::mem::take(&mut copy.skips));
-        if !begins {
-            self.follow_log_start(&id, fetched.log_start_offset).await;
-        }
-        Some(Delivery {
-            id,
-            to,
-            from,
-            begins,
-            skips,
-            batches,
-        })
-    }
-
-    /// Advances the copy's log start to the source's, if configured.
-    async fn follow_log_start(&mut self, id: &Id, start: i64) {
-        let Some(copy) = self.copies.get_mut(id) else {
-            return;
-        };
-        if !self.common.follow_log_start || start <= copy.log_start {
-            return;
-        }
-        match copy.to.advance_log_start(start).await {
-            Ok(()) => copy.log_start = start,
-            Err(error) if error.is_retriable() => {
-                debug!(topic = %copy.topic, partition = copy.partition, %error, "cannot advance the log start offset");
-            }
-            Err(error) => copy.halt(&Halt::Target(error), PAUSE),
-        }
+        self.copies.request(limits.into(), Instant::now())
     }
 
     /// Records the result of a delivery.
     fn delivered(&mut self, delivered: Delivered) {
-        let Some(copy) = self.copies.get_mut(&delivered.id) else {
+        let Some(slot) = self.copies.slot(delivered.id) else {
             return;
         };
+        let copy = &mut slot.sink;
         let Delivered {
             from,
             bytes,
@@ -323,10 +240,9 @@ impl Follower {
         copy.log_start = log_start.unwrap_or(copy.log_start);
         let failed = match outcome {
             Ok(log_end) => {
-                copy.failures = 0;
                 copy.place.note(|status| status.log_end_offset = log_end);
                 copy.place.turn(State::Following);
-                return;
+                return slot.succeeded();
             }
             Err(failed) => failed,
         };
@@ -341,16 +257,14 @@ impl Follower {
             let end = copy.position;
             copy.place.note(|status| status.log_end_offset = end);
         }
-        // Every retry delays the other partitions, so back off.
-        let pause = PAUSE * (1 << copy.failures.min(4));
-        copy.failures += 1;
-        copy.halt(&failed.halt, pause);
+        copy.halt(&failed.halt);
         if failed.halt.is_gone() {
             copy.leaves = Some(Leave::Gone);
         } else if !is_known {
             // Never append from an unknown position: a gap would be mistaken for compaction at the source.
             copy.leaves = Some(Leave::Lost);
         }
+        slot.back_off(BACKOFF);
     }
 
     /// Handles a failed connection to the leader.
@@ -373,7 +287,8 @@ impl Follower {
         } else {
             (self.pause * 2).min(LONGEST_PAUSE)
         };
-        for copy in self.copies.values().filter(|copy| !copy.is_leaving()) {
+        let copies = self.copies.slots().map(|slot| &slot.sink);
+        for copy in copies.filter(|copy| !copy.is_leaving()) {
             let reason = reason.clone();
             copy.place.turn_quietly(State::Retrying { reason });
         }
@@ -389,50 +304,95 @@ impl Follower {
     }
 }
 
-/// Fetches as soon as the budget allows.
-async fn fetch(
-    common: &Common,
-    leader: &LeaderFetch,
-    positions: &[FetchPosition],
-    limits: FetchLimits,
-) -> broker_client::Result<Vec<FetchedPartition>> {
-    common.budget.paid().await;
-    let fetched = leader.fetch(positions, limits).await?;
-    let bytes = fetched.iter().map(|partition| partition.records.len());
-    common.budget.spend(bytes.sum());
-    Ok(fetched)
+/// Returns the delivery for a partition's answer, if any.
+async fn take(common: &Common, slot: &mut Slot<Copy>, answer: Answer) -> Option<Delivery> {
+    let copy = &mut slot.sink;
+    let fetched = match answer {
+        Answer::Batches(data) => {
+            FetchedPartition::new(copy.topic.clone(), *data, common.isolation())
+        }
+        Answer::OutOfRange(_) | Answer::Diverged(_) => {
+            copy.leaves = Some(Leave::Lost);
+            return None;
+        }
+        Answer::Failed(code) => {
+            halt(slot, &Halt::Unclear(format!("the source returned {code}")));
+            common.refresh.notify_one();
+            return None;
+        }
+    };
+    let (from, begins) = (copy.position, copy.written_epoch.is_none());
+    let found = copy.take(&fetched, LARGEST_BATCH);
+    copy.place.note(|status| {
+        status.answered_at = Some(Instant::now());
+        status.source_end_offset = fetched.readable_end;
+    });
+    let delivery = match found {
+        Found::Batches(batches) => Some(Delivery {
+            id: copy.key(),
+            to: Arc::clone(&copy.to),
+            from,
+            begins,
+            skips: std::mem::take(&mut copy.skips),
+            batches,
+        }),
+        Found::Nothing => {
+            copy.place.turn(State::Following);
+            None
+        }
+        Found::MoreRoom => None,
+        Found::Wrong(wrong) => {
+            halt(slot, &wrong);
+            return None;
+        }
+    };
+    if common.follow_log_start && !(begins && delivery.is_some()) {
+        follow_log_start(slot, fetched.log_start_offset).await;
+    }
+    delivery
 }
 
-/// Fetches from the leader. An inbox notification cancels the fetch and discards its response.
+/// Advances the copy's log start to the source's.
+async fn follow_log_start(slot: &mut Slot<Copy>, start: i64) {
+    let copy = &mut slot.sink;
+    if start <= copy.log_start {
+        return;
+    }
+    match copy.to.advance_log_start(start).await {
+        Ok(()) => copy.log_start = start,
+        Err(error) if error.is_retriable() => {
+            debug!(topic = %copy.topic, partition = copy.partition, %error, "cannot advance the log start offset");
+        }
+        Err(error) => halt(slot, &Halt::Target(error)),
+    }
+}
+
+fn halt(slot: &mut Slot<Copy>, halt: &Halt) {
+    slot.sink.halt(halt);
+    slot.pause(PAUSE);
+}
+
+/// Fetches as soon as the budget allows. An inbox notification cancels the fetch and discards its response.
 async fn ask(
     common: &Common,
     leader: &LeaderFetch,
-    positions: Vec<FetchPosition>,
-    max_bytes: usize,
+    request: Option<FetchRequest>,
     inbox: &Hand,
     stop: &CancellationToken,
 ) -> Heard {
-    if positions.is_empty() {
+    let Some(request) = request else {
         return Heard::Nothing;
-    }
-    let limits = FetchLimits {
-        max_bytes,
-        min_bytes: 1,
-        max_wait: MAX_WAIT,
-        isolation: if common.target.keeps_offsets() {
-            IsolationLevel::ReadUncommitted
-        } else {
-            IsolationLevel::ReadCommitted
-        },
+    };
+    let fetch = async {
+        common.budget.paid().await;
+        let response = leader.send(request).await?;
+        common.budget.spend(record_bytes(&response));
+        Ok(response)
     };
     tokio::select! {
         biased;
         () = stop.cancelled() => Heard::Stop,
-        fetched = fetch(common, leader, &positions, limits) => {
-            let asked = positions.into_iter();
-            let asked = asked.map(|position| ((position.topic, position.partition), position.offset));
-            Heard::Answer(fetched.map(|fetched| Answer { asked: asked.collect(), fetched }))
-        }
+        fetched = fetch => Heard::Answer(fetched),
         () = inbox.rung() => Heard::Rung,
     }
 }

@@ -113,9 +113,20 @@ impl LeaderFetch {
         positions: &[FetchPosition],
         limits: FetchLimits,
     ) -> Result<Vec<FetchedPartition>> {
-        let limit = self.limit + limits.max_wait;
-        let request = |_| request(positions, limits);
-        let response = self.connection.call(&BY_ID, limit, request).await?;
+        let response = self.send(request(positions, limits)).await?;
+        Ok(read(positions, response, limits.isolation))
+    }
+
+    /// Like [`Self::fetch`], for a caller that names the partitions by topic id and reads the response itself.
+    ///
+    /// # Errors
+    /// Those of [`Self::fetch`].
+    pub async fn send(&self, request: FetchRequest) -> Result<FetchResponse> {
+        let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
+        let response = self
+            .connection
+            .call(&BY_ID, self.limit + wait, |_| request)
+            .await?;
         Answer {
             operation: "Fetch",
             code: response.error_code,
@@ -124,7 +135,7 @@ impl LeaderFetch {
             message: None,
         }
         .check()?;
-        Ok(read(positions, response, limits.isolation))
+        Ok(response)
     }
 }
 
@@ -149,14 +160,21 @@ fn request(positions: &[FetchPosition], limits: FetchLimits) -> FetchRequest {
         }
     }
     FetchRequest {
-        replica_id: -1,
-        max_wait_ms: i32::try_from(limits.max_wait.as_millis()).unwrap_or(i32::MAX),
-        isolation_level: limits.isolation.code(),
-        min_bytes: size(limits.min_bytes),
-        max_bytes: size(limits.max_bytes),
-        session_epoch: -1,
         topics,
-        ..Default::default()
+        ..limits.into()
+    }
+}
+
+impl From<FetchLimits> for FetchRequest {
+    /// Returns a consumer's request without partitions.
+    fn from(limits: FetchLimits) -> Self {
+        Self {
+            max_wait_ms: i32::try_from(limits.max_wait.as_millis()).unwrap_or(i32::MAX),
+            isolation_level: limits.isolation.code(),
+            min_bytes: size(limits.min_bytes),
+            max_bytes: size(limits.max_bytes),
+            ..Self::default()
+        }
     }
 }
 
@@ -173,23 +191,29 @@ fn read(
             .find(|position| position.topic_id.0 == topic.topic_id);
         let Some(asked) = asked else { continue };
         let of_topic = topic.partitions.into_iter();
-        fetched.extend(of_topic.map(|data| one(asked.topic.clone(), data, isolation)));
+        fetched.extend(
+            of_topic.map(|data| FetchedPartition::new(asked.topic.clone(), data, isolation)),
+        );
     }
     fetched
 }
 
-fn one(topic: TopicName, data: PartitionData, isolation: IsolationLevel) -> FetchedPartition {
-    let aborted = data.aborted_transactions.unwrap_or_default();
-    FetchedPartition {
-        topic,
-        partition: data.partition_index,
-        error: error_of(data.error_code),
-        log_start_offset: data.log_start_offset,
-        aborted: AbortedTransactions::new(&aborted),
-        readable_end: match isolation {
-            IsolationLevel::ReadUncommitted => data.high_watermark,
-            IsolationLevel::ReadCommitted => data.last_stable_offset,
-        },
-        records: data.records.unwrap_or_default().into_bytes(),
+impl FetchedPartition {
+    /// Reads one partition of a response to a request with this isolation level.
+    #[must_use]
+    pub fn new(topic: TopicName, data: PartitionData, isolation: IsolationLevel) -> Self {
+        let aborted = data.aborted_transactions.unwrap_or_default();
+        Self {
+            topic,
+            partition: data.partition_index,
+            error: error_of(data.error_code),
+            log_start_offset: data.log_start_offset,
+            aborted: AbortedTransactions::new(&aborted),
+            readable_end: match isolation {
+                IsolationLevel::ReadUncommitted => data.high_watermark,
+                IsolationLevel::ReadCommitted => data.last_stable_offset,
+            },
+            records: data.records.unwrap_or_default().into_bytes(),
+        }
     }
 }

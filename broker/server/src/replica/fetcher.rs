@@ -3,21 +3,19 @@
 //! ```text
 //!  roles ─► lanes ─► Fetch ─► append, cut or start again ─► next Fetch confirms the records
 //! ```
+//! `broker-follow` builds the requests. They belong to a fetch session, so they name only the partitions that changed.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use broker_client::{Dialer, Peer};
+use broker_follow::{Answer, Key, Lane, SMALL_LANE, Sink, Slot, record_bytes};
 use broker_log::Visibility;
 use broker_protocol::{
     ErrorCode,
     causes::in_full,
     messages::{
         FetchRequest, FetchResponse,
-        fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState},
+        fetch::{FetchPartition, ReplicaState},
     },
     record::{RecordBatch, batches},
 };
@@ -28,7 +26,6 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
-use uuid::Uuid;
 
 use super::partition::{Copied, Partition, Unavailable, Writer};
 use crate::{cluster::member::Member, seldom::warn_seldom, shared::Shared};
@@ -37,9 +34,6 @@ use crate::{cluster::member::Member, seldom::warn_seldom, shared::Shared};
 const MAX_BYTES: i32 = 8 << 20;
 /// The same for one partition.
 const PARTITION_MAX_BYTES: i32 = 2 << 20;
-/// The most partitions of one connection. Their request stays below the size that needs the leader's request memory,
-/// which the producers that wait for this follower may hold.
-const LANE_PARTITIONS: usize = 800;
 /// The longest wait of a fetch at the leader.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 /// The first and the longest pause of a partition after an error.
@@ -61,31 +55,46 @@ struct Route {
 /// A partition and the leader epoch in which it is followed.
 #[derive(Debug, Clone)]
 struct Followed {
-    topic_id: Uuid,
+    key: Key,
     partition: Arc<Partition>,
-    leader_epoch: i32,
+    /// The terms of the next or the current fetch.
+    from: Copied,
     /// True if only flushed records may be confirmed.
     flushes: bool,
+    /// True if consumers may read from this replica, which then needs each new high watermark at once.
+    serves: bool,
 }
 
 impl PartialEq for Followed {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.partition, &other.partition)
-            && (self.leader_epoch, self.flushes) == (other.leader_epoch, other.flushes)
+            && (self.from.leader_epoch, self.flushes) == (other.from.leader_epoch, other.flushes)
     }
 }
 
-impl Followed {
+impl Sink for Followed {
     fn key(&self) -> Key {
-        (self.topic_id, self.partition.id().partition)
+        self.key
+    }
+
+    fn wanted(&self) -> Option<FetchPartition> {
+        let offsets = self.partition.reader().offsets();
+        Some(FetchPartition {
+            partition: self.key.1,
+            current_leader_epoch: self.from.leader_epoch,
+            fetch_offset: self.from.position.end,
+            last_fetched_epoch: self.from.position.last_epoch.unwrap_or(-1),
+            log_start_offset: offsets.log_start,
+            partition_max_bytes: PARTITION_MAX_BYTES,
+            high_watermark: if self.serves {
+                offsets.high_watermark
+            } else {
+                i64::MAX
+            },
+            ..FetchPartition::default()
+        })
     }
 }
-
-/// A topic id and a partition index.
-type Key = (Uuid, i32);
-
-/// The partitions of a request, each with its place in the lane and the terms of its fetch.
-type Asked = HashMap<Key, (usize, Followed, Copied)>;
 
 /// Keeps one task for each route, until the future is dropped.
 pub(crate) async fn run(shared: &Arc<Shared>, member: &Member, dialer: &Arc<Dialer>, me: Life) {
@@ -104,14 +113,15 @@ pub(crate) async fn run(shared: &Arc<Shared>, member: &Member, dialer: &Arc<Dial
                 continue;
             }
             let (sender, followed) = watch::channel(followed.into());
-            let lane = Lane {
+            let settings = member.settings();
+            let fetcher = Fetcher {
                 shared: Arc::clone(shared),
                 route: route.clone(),
                 me,
-                paused: HashMap::new(),
-                turn: 0,
+                patience: MAX_WAIT + settings.max_replica_lag,
+                catch_up_rate: settings.catch_up_rate.as_u64(),
             };
-            tasks.spawn(lane.run(Arc::clone(dialer), followed));
+            tasks.spawn(fetcher.run(Arc::clone(dialer), followed));
             lanes.insert(route, sender);
         }
         while tasks.try_join_next().is_some() {}
@@ -137,10 +147,14 @@ fn routes(shared: &Shared, member: &Member, me: Life) -> BTreeMap<Route, Vec<Fol
                 });
             let followed = routes.entry((leader, throttles && catches_up)).or_default();
             followed.push(Followed {
-                topic_id: topic.topic_id,
+                key: (topic.topic_id, partition.id().partition),
                 partition: Arc::clone(partition),
-                leader_epoch: partition.leader_epoch(),
+                from: Copied {
+                    leader_epoch: partition.leader_epoch(),
+                    position: partition.position(),
+                },
                 flushes: topic.config.log.visibility == Visibility::Flushed,
+                serves: member.settings().rack.is_some(),
             });
         }
     }
@@ -149,7 +163,7 @@ fn routes(shared: &Shared, member: &Member, me: Life) -> BTreeMap<Route, Vec<Fol
         let Some(address) = member.address_of(&view, leader) else {
             continue;
         };
-        for (number, some) in followed.chunks(LANE_PARTITIONS).enumerate() {
+        for (number, some) in followed.chunks(SMALL_LANE).enumerate() {
             lanes.insert(
                 Route {
                     leader,
@@ -165,36 +179,43 @@ fn routes(shared: &Shared, member: &Member, me: Life) -> BTreeMap<Route, Vec<Fol
 }
 
 /// The task of one route.
-struct Lane {
+struct Fetcher {
     shared: Arc<Shared>,
     route: Route,
     me: Life,
-    /// The partitions with a recent error: the end and the length of their pause.
-    paused: HashMap<Key, (Instant, Duration)>,
-    /// The place after the last partition with records. The next request begins there, so that none starves.
-    turn: usize,
+    /// The time limit of a fetch.
+    patience: Duration,
+    /// The bytes per second of a throttled route.
+    catch_up_rate: u64,
 }
 
-impl Lane {
+impl Fetcher {
     /// Fetches until the route is dropped.
-    async fn run(mut self, dialer: Arc<Dialer>, mut changes: watch::Receiver<Arc<[Followed]>>) {
-        let mut peer = None;
+    async fn run(self, dialer: Arc<Dialer>, mut changes: watch::Receiver<Arc<[Followed]>>) {
+        let (mut lane, mut peer) = (Lane::new(true), None);
+        changes.mark_changed();
         while let Ok(changed) = changes.has_changed() {
             if changed {
-                self.paused.clear();
+                lane.remove(|_| true);
+                for followed in changes.borrow_and_update().iter() {
+                    lane.insert(followed.clone());
+                }
             }
-            let followed = Arc::clone(&changes.borrow_and_update());
-            self.flush(&followed).await;
-            let (request, asked) = self.request(&followed);
+            // The time is read first, so that no pause after a failed flush ends before the request.
+            let now = Instant::now();
+            self.take_positions(&mut lane).await;
+            let max_wait = lane
+                .resumes_at()
+                .map_or(MAX_WAIT, |end| MAX_WAIT.min(end - now));
             let mut waiting = changes.clone();
             let outdated = async {
                 drop(waiting.changed().await);
                 sleep(GRACE).await;
             };
-            if asked.is_empty() {
-                drop(tokio::time::timeout(self.max_wait(), outdated).await);
+            let Some(request) = lane.request(self.request(max_wait), now) else {
+                drop(tokio::time::timeout(max_wait, outdated).await);
                 continue;
-            }
+            };
             let fetched = tokio::select! {
                 fetched = self.fetch(&dialer, peer.take(), request) => fetched,
                 // A leader answers one request of a connection at a time, so the next fetch needs a new connection.
@@ -203,7 +224,7 @@ impl Lane {
             match fetched {
                 Ok((connection, response)) => {
                     peer = Some(connection);
-                    self.take(response, &asked).await;
+                    self.take(&mut lane, response).await;
                 }
                 Err(error) => {
                     let Route {
@@ -231,104 +252,35 @@ impl Lane {
             Some(peer) => peer,
             None => dialer.dial(&self.route.address).await?,
         };
-        let cluster = self.shared.config.cluster.as_ref();
-        let patience = cluster.map_or(Duration::ZERO, |cluster| cluster.max_replica_lag);
-        let response = peer.call(request, MAX_WAIT + patience).await?;
+        let response = peer.call(request, self.patience).await?;
         Ok((peer, response))
     }
 
-    /// Flushes the logs whose next fetch must confirm only flushed records, and pauses those that fail.
-    async fn flush(&mut self, followed: &[Followed]) {
-        for one in followed.iter().filter(|one| one.flushes) {
-            let (end, now) = (one.partition.position().end, self.shared.clock.monotonic());
-            if let Err(error) = one.partition.flush_to(&self.shared.pool, end, now).await {
-                self.pause(one, &error.message());
+    /// Reads the positions that the next fetch confirms. Flushes the logs that need it, and pauses those that fail.
+    async fn take_positions(&self, lane: &mut Lane<Followed>) {
+        for slot in lane.slots() {
+            let one = &mut slot.sink;
+            one.from.position = one.partition.position();
+            if one.flushes {
+                let (end, now) = (one.from.position.end, self.shared.clock.monotonic());
+                if let Err(error) = one.partition.flush_to(&self.shared.pool, end, now).await {
+                    self.pause(slot, &error.message());
+                }
             }
         }
     }
 
-    fn pause(&mut self, followed: &Followed, cause: &str) {
-        let (least, most) = BACKOFF;
-        let pause = self
-            .paused
-            .get(&followed.key())
-            .map_or(least, |(_, last)| most.min(*last * 2));
-        self.paused
-            .insert(followed.key(), (Instant::now() + pause, pause));
+    fn pause(&self, slot: &mut Slot<Followed>, cause: &str) {
         // A leader often learns of its role a moment after its followers.
-        if pause == most {
-            let (partition, leader) = (followed.partition.id(), self.route.leader);
+        if slot.back_off(BACKOFF) == BACKOFF.1 {
+            let (partition, leader) = (slot.sink.partition.id(), self.route.leader);
             warn_seldom!(%partition, leader, error = cause, "cannot replicate, retrying");
         }
     }
 
-    /// Returns the time until a paused partition is due, at most [`MAX_WAIT`].
-    fn max_wait(&self) -> Duration {
-        let now = Instant::now();
-        let ends = self.paused.values().map(|(end, _)| *end);
-        let left = ends.filter(|end| *end > now).map(|end| end - now);
-        left.fold(MAX_WAIT, Duration::min)
-    }
-
-    fn request(&self, followed: &[Followed]) -> (FetchRequest, Asked) {
-        let (max_wait, now) = (self.max_wait(), Instant::now());
-        // A follower that serves consumers needs each new high watermark at once.
-        let cluster = self.shared.config.cluster.as_ref();
-        let serves = cluster.is_some_and(|cluster| cluster.rack.is_some());
-
-        let rotated = followed
-            .iter()
-            .enumerate()
-            .cycle()
-            .skip(self.turn)
-            .take(followed.len());
-        let is_due = |(_, one): &(usize, &Followed)| {
-            self.paused
-                .get(&one.key())
-                .is_none_or(|(end, _)| *end <= now)
-        };
-        let (mut topics, mut asked) = (Vec::<FetchTopic>::new(), HashMap::new());
-        for (place, one) in rotated.filter(is_due) {
-            let (position, offsets) = (one.partition.position(), one.partition.reader().offsets());
-            let wanted = FetchPartition {
-                partition: one.partition.id().partition,
-                current_leader_epoch: one.leader_epoch,
-                fetch_offset: position.end,
-                last_fetched_epoch: position.last_epoch.unwrap_or(-1),
-                log_start_offset: offsets.log_start,
-                partition_max_bytes: PARTITION_MAX_BYTES,
-                high_watermark: if serves {
-                    offsets.high_watermark
-                } else {
-                    i64::MAX
-                },
-                ..FetchPartition::default()
-            };
-            match topics
-                .last_mut()
-                .filter(|topic| topic.topic_id == one.topic_id)
-            {
-                Some(topic) => topic.partitions.push(wanted),
-                None => topics.push(FetchTopic {
-                    topic_id: one.topic_id,
-                    partitions: vec![wanted],
-                    ..FetchTopic::default()
-                }),
-            }
-            let leader_epoch = one.leader_epoch;
-            asked.insert(
-                one.key(),
-                (
-                    place,
-                    one.clone(),
-                    Copied {
-                        leader_epoch,
-                        position,
-                    },
-                ),
-            );
-        }
-        let request = FetchRequest {
+    /// Returns a request without partitions.
+    fn request(&self, max_wait: Duration) -> FetchRequest {
+        FetchRequest {
             replica_state: ReplicaState {
                 replica_id: self.me.broker,
                 replica_epoch: self.me.epoch,
@@ -342,45 +294,29 @@ impl Lane {
             } else {
                 MAX_BYTES
             },
-            topics,
             ..FetchRequest::default()
-        };
-        (request, asked)
+        }
     }
 
     /// Applies a response, pauses the partitions that failed, and keeps to the throttle.
-    async fn take(&mut self, response: FetchResponse, asked: &Asked) {
-        if response.responses.is_empty() {
-            let (leader, code) = (self.route.leader, ErrorCode::from_i16(response.error_code));
+    async fn take(&self, lane: &mut Lane<Followed>, response: FetchResponse) {
+        let bytes = record_bytes(&response) as u64;
+        if let Some(code) = lane.receive(response) {
+            let leader = self.route.leader;
             warn_seldom!(leader, %code, "a leader refused a fetch, retrying");
             return sleep(GRACE).await;
         }
-        let mut bytes = 0;
-        for topic in response.responses {
-            for data in topic.partitions {
-                let key = (topic.topic_id, data.partition_index);
-                let Some((place, followed, from)) = asked.get(&key) else {
-                    continue;
-                };
-                let size = data.records.as_ref().map_or(0, |records| records.len());
-                if size > 0 {
-                    (bytes, self.turn) = (bytes + size, place + 1);
-                }
-                match apply(&self.shared, &followed.partition, *from, data).await {
-                    Ok(()) => drop(self.paused.remove(&key)),
-                    Err(cause) => self.pause(followed, &cause),
-                }
+        while let Some((slot, answer)) = lane.next_answer() {
+            match apply(&self.shared, &slot.sink.partition, slot.sink.from, answer).await {
+                Ok(()) => slot.succeeded(),
+                Err(cause) => self.pause(slot, &cause),
             }
         }
-        if let Some(cluster) = self
-            .shared
-            .config
-            .cluster
-            .as_ref()
-            .filter(|_| self.route.throttled)
-        {
-            let micros = bytes as u64 * 1_000_000 / cluster.catch_up_rate.as_u64().max(1);
-            sleep(Duration::from_micros(micros)).await;
+        if self.route.throttled {
+            sleep(Duration::from_micros(
+                bytes * 1_000_000 / self.catch_up_rate.max(1),
+            ))
+            .await;
         }
     }
 }
@@ -390,26 +326,27 @@ async fn apply(
     shared: &Shared,
     partition: &Arc<Partition>,
     from: Copied,
-    data: PartitionData,
+    answer: Answer,
 ) -> Result<(), String> {
-    let (start, common) = (data.log_start_offset, &data.diverging_epoch);
-    let code = ErrorCode::from_i16(data.error_code);
-    if code == ErrorCode::OffsetOutOfRange && start >= 0 {
-        return on_disk(shared, partition, move |log| log.start_again(from, start)).await;
-    }
-    if code != ErrorCode::None {
-        return Err(format!("the leader answers {code}"));
-    }
-    if common.epoch >= 0 {
-        let (epoch, end) = (common.epoch, common.end_offset);
-        let cut = move |log: &Partition| log.cut_back(from, EpochEnd { epoch, end });
-        return on_disk(shared, partition, cut).await;
-    }
+    let failed = |code: ErrorCode| Err(format!("the leader answers {code}"));
+    let data = match answer {
+        Answer::Batches(data) => data,
+        Answer::Diverged(common) => {
+            let (epoch, end) = (common.epoch, common.end_offset);
+            let cut = move |log: &Partition| log.cut_back(from, EpochEnd { epoch, end });
+            return on_disk(shared, partition, cut).await;
+        }
+        Answer::OutOfRange(start @ 0..) => {
+            return on_disk(shared, partition, move |log| log.start_again(from, start)).await;
+        }
+        Answer::OutOfRange(_) => return failed(ErrorCode::OffsetOutOfRange),
+        Answer::Failed(code) => return failed(code),
+    };
     let records = data.records.unwrap_or_default().into_bytes();
     if !records.is_empty() || data.high_watermark > partition.reader().offsets().high_watermark {
         append(shared, partition, from, records, data.high_watermark).await?;
     }
-    let own = partition.reader().offsets();
+    let (own, start) = (partition.reader().offsets(), data.log_start_offset);
     if start.min(own.high_watermark) > own.log_start {
         let from = Copied {
             position: partition.position(),

@@ -9,6 +9,10 @@
 //! A partition that returned records moves to the end of its session, so a busy partition cannot starve
 //! others.
 //!
+//! Each request of a follower confirms the last position of every partition in its session, so the session belongs to
+//! one life of that follower. A follower may have had to discard an answer, so it gets one for each partition that it
+//! names. Followers and consumers share the cache, and both send full requests while it has no room for them.
+//!
 //! Two requests of one session may be in flight on different connections; the epoch picks the winner. Each
 //! cached partition takes about 300 bytes, up to [`MAX_PARTITIONS`] in total, plus up to 249 bytes per name
 //! of a nonexistent topic. The cache lock and a session lock are never held together.
@@ -23,7 +27,7 @@ use broker_protocol::{
     ByteString, ErrorCode, TopicName,
     messages::{
         FetchRequest,
-        fetch::{FetchPartition, FetchTopic, PartitionData},
+        fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState},
     },
 };
 use uuid::Uuid;
@@ -94,6 +98,8 @@ pub(crate) enum Turn {
     Opening {
         /// True if topics are identified by id.
         by_id: bool,
+        /// The follower that fetches, or the default for a consumer.
+        owner: ReplicaState,
     },
     /// Another request of a session.
     Continuing {
@@ -149,6 +155,7 @@ fn has_records(data: &PartitionData) -> bool {
 #[derive(Debug)]
 pub(crate) struct Session {
     by_id: bool,
+    owner: ReplicaState,
     /// The epoch expected of the next request.
     epoch: i32,
     places: HashMap<Key, u64>,
@@ -158,9 +165,10 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    fn new(by_id: bool) -> Self {
+    fn new(by_id: bool, owner: ReplicaState) -> Self {
         Self {
             by_id,
+            owner,
             epoch: next_epoch(INITIAL_EPOCH),
             places: HashMap::new(),
             partitions: BTreeMap::new(),
@@ -194,8 +202,14 @@ impl Session {
 
     /// Adds a partition, or updates only its fetch parameters.
     fn ask(&mut self, asked: &Asked) {
+        let is_follower = self.owner.replica_id >= 0;
         match self.get_mut(&asked.key()) {
-            Some(cached) => cached.asked.request = asked.request.clone(),
+            Some(cached) => {
+                cached.asked.request = asked.request.clone();
+                if is_follower {
+                    cached.high_watermark = -1;
+                }
+            }
             None => self.push(Cached::new(asked.clone())),
         }
     }
@@ -313,7 +327,10 @@ impl FetchSessions {
                 self.lock().remove(id);
             }
             let turn = match epoch {
-                INITIAL_EPOCH => Turn::Opening { by_id },
+                INITIAL_EPOCH => Turn::Opening {
+                    by_id,
+                    owner: request.replica_state.clone(),
+                },
                 _ => Turn::Sessionless,
             };
             return Ok((turn, asked));
@@ -327,6 +344,9 @@ impl FetchSessions {
             (Arc::clone(&entry.session), room)
         };
         let mut session = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        if session.owner != request.replica_state {
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
         if session.epoch != epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
@@ -387,7 +407,10 @@ impl FetchSessions {
                 session,
             } => (id, next_epoch, session),
             Turn::Sessionless => return whole(0, answered),
-            Turn::Opening { by_id } => return whole(self.open(by_id, &answered, now), answered),
+            Turn::Opening { by_id, owner } => {
+                let id = self.open(Session::new(by_id, owner), &answered, now);
+                return whole(id, answered);
+            }
         };
         let mut session = session.lock().unwrap_or_else(PoisonError::into_inner);
         if session.epoch != next_epoch {
@@ -403,15 +426,14 @@ impl FetchSessions {
         whole(id, partitions)
     }
 
-    /// Creates a session from a response. Returns its id, or 0 if the cache is full.
-    fn open(&self, by_id: bool, answered: &[Answered], now: Instant) -> i32 {
+    /// Fills a new session from a response. Returns its id, or 0 if the cache is full.
+    fn open(&self, mut session: Session, answered: &[Answered], now: Instant) -> i32 {
         let storable = answered
             .iter()
             .all(|answered| is_storable(&answered.asked.topic));
         if answered.is_empty() || !storable || self.max_sessions == 0 {
             return 0;
         }
-        let mut session = Session::new(by_id);
         for Answered { asked, data } in answered {
             let mut cached = Cached::new(asked.clone());
             cached.note(data);

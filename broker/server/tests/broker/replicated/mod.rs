@@ -6,6 +6,7 @@ mod joining;
 mod longest_log;
 mod refusals;
 mod replication;
+mod sessions;
 mod topics;
 mod zookeeper_tls;
 
