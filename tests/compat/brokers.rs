@@ -21,7 +21,7 @@ pub(crate) struct Brokers {
     pub(crate) processes: Vec<Process>,
     /// `host:port` of every broker, separated by commas.
     pub(crate) bootstrap: String,
-    _zookeeper: ZooKeeper,
+    pub(crate) zookeeper: ZooKeeper,
     // Declared after the processes so that it is dropped last.
     folder: Scratch,
 }
@@ -30,15 +30,15 @@ impl Brokers {
     /// Starts the cluster and waits until each broker knows the others.
     pub(crate) fn start() -> Result<Self> {
         let zookeeper = ZooKeeper::start(&ZooKeeperOptions::default())?;
-        let ensemble = zookeeper.address();
         let ports = free_ports(NODES)?.into_iter();
         let addresses: Vec<String> = ports.map(|port| format!("127.0.0.1:{port}")).collect();
         let mut brokers = Self {
             processes: Vec::new(),
             bootstrap: addresses.join(","),
-            _zookeeper: zookeeper,
+            zookeeper,
             folder: Scratch::new("logferry-brokers-")?,
         };
+        let ensemble = brokers.zookeeper.address();
         for (node, address) in addresses.iter().enumerate() {
             let id = node + 1;
             let settings = format!(

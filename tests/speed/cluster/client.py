@@ -8,7 +8,7 @@ import signal
 import sys
 import time
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 MODE, BROKERS, TOPIC, COUNT = sys.argv[1], sys.argv[2], sys.argv[3], int(sys.argv[4])
 COMMON = {"bootstrap.servers": BROKERS, "socket.nagle.disable": True, "log_level": 0}
@@ -30,7 +30,8 @@ def latency():
     """Returns the nanoseconds from sending each record to receiving it, one record at a time."""
     producer = Producer(WRITER)
     consumer = Consumer({**COMMON, "group.id": "unused", "enable.auto.commit": False})
-    consumer.assign([TopicPartition(TOPIC, 0, OFFSET_BEGINNING)])
+    _, end = consumer.get_watermark_offsets(TopicPartition(TOPIC, 0), timeout=30)
+    consumer.assign([TopicPartition(TOPIC, 0, end)])
     took = []
     for _ in range(COUNT):
         began = time.perf_counter_ns()

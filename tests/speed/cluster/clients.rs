@@ -66,7 +66,7 @@ impl Writes {
     }
 }
 
-/// Returns the time from sending each record to receiving it, on partition 0 of an empty topic.
+/// Returns the time from sending each record to receiving it, on partition 0.
 pub(super) fn latencies(bootstrap: &str, topic: &str, records: u64) -> Result<Vec<Duration>> {
     let script = Script::start(["latency", bootstrap, topic, &records.to_string()])?;
     wait_until(PATIENCE, || !script.process.is_running())?;

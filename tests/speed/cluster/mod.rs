@@ -1,6 +1,7 @@
 //! Compares three of our brokers and one ZooKeeper with three Apache Kafka nodes, taking turns within one run.
 //!
-//! Each measurement has a topic of its own, with six partitions, which is deleted afterwards.
+//! Each measurement has a topic of its own, with six partitions, which is deleted afterwards. The shortest run that
+//! yields every figure is `cluster --rounds 1 --sections article,latency,failover --kills 1`.
 
 #[path = "../../compat/brokers.rs"]
 mod brokers;
@@ -9,7 +10,7 @@ mod side;
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use test_support::{Scratch, random_topic};
 
@@ -24,10 +25,15 @@ use side::Side;
 const PARTITIONS: i32 = 6;
 const PATIENCE: Duration = Duration::from_secs(120);
 
+/// The records in each round of `latency`, and in each step of its warm-up.
+const TIMED: u64 = 3_000;
+const WARM_UP_STEP: u64 = 10_000;
+const MOST_WARM_UP_STEPS: u64 = 10;
+
 /// The sizes of the part `cluster`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
-    /// Records in each round of `cpu`.
+    /// Records in each round of `cpu`, and in each of the two loads that warm up for `cpu` and `article`.
     #[arg(long, default_value_t = 5_000_000)]
     records: u64,
     /// Records in each row of `article`. Each takes 330 bytes of disk until its row ends.
@@ -51,7 +57,8 @@ enum Section {
     Cpu,
     /// End-to-end latency with acks=all.
     Latency,
-    /// The table of the article on two million writes a second, once.
+    /// The table of the article on two million writes a second, once. Its rows for three replicas are the loads
+    /// of `cpu`, but longer.
     Article,
     /// The gap in writes when a leader is killed or stopped. It leaves Kafka's JVMs cold.
     Failover,
@@ -83,11 +90,14 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
         writes("article: 3 producers", 3, "1", 3, records),
     ];
     say("librdkafka, 100-byte records, batches of at most 64 KB, 6 partitions")?;
-    for writes in &replicated {
-        bench.once(&Writes {
-            name: "(to warm up)",
-            ..*writes
-        })?;
+    let measures_cpu = |section: &Section| matches!(section, Section::Cpu | Section::Article);
+    if options.sections.iter().any(measures_cpu) {
+        for writes in &replicated {
+            bench.once(&Writes {
+                name: "(to warm up)",
+                ..*writes
+            })?;
+        }
     }
     for section in &options.sections {
         match section {
@@ -125,7 +135,8 @@ impl Bench {
     /// Prints the rates of a single run.
     fn once(&mut self, writes: &Writes) -> Result<()> {
         let (name, records) = (writes.name, writes.total());
-        for ((spent, batch), side) in self.produce(writes)?.iter().zip(&self.sides) {
+        let both = self.produce(writes)?;
+        for ((spent, batch), side) in both.iter().zip(&self.sides) {
             say(&format!(
                 "{name:<24} {:<14} {:>9} records/s {:>9} records/CPU s ({records} records, {batch} a batch)",
                 side.name(),
@@ -133,7 +144,13 @@ impl Bench {
                 short(spent.per_cpu_second(records)),
             ))?;
         }
-        Ok(())
+        let [(ours, _), (kafka, _)] = both.as_array().context("not two sides")?;
+        say(&format!(
+            "{name:<24} {:<14} {:>9.2} records/s {:>9.2} records/CPU s",
+            "ratio",
+            ours.per_second(records) / kafka.per_second(records),
+            ours.per_cpu_second(records) / kafka.per_cpu_second(records),
+        ))
     }
 
     fn cpu(&mut self, writes: &Writes) -> Result<()> {
@@ -148,42 +165,46 @@ impl Bench {
         })
     }
 
-    /// Measures with librdkafka, and with pre-encoded requests, which leave out the client's share.
-    fn latency(&mut self) -> Result<()> {
-        self.percentiles("librdkafka", |side, topic, records| {
-            clients::latencies(side.bootstrap(), topic, records)
-        })?;
-        self.percentiles("raw", |side, topic, records| {
+    /// Measures with pre-encoded requests, which leave out the client's share, and with librdkafka.
+    ///
+    /// All rounds use one topic: a new one could be led by a JVM that has never been the leader.
+    fn latency(&self) -> Result<()> {
+        let topic = &*random_topic("latency").leak();
+        let raw = |side: &Side, records| {
             let load = Load {
-                topic: topic.to_owned().leak(),
+                topic,
                 records,
                 value_bytes: 100,
                 ..SINGLE
             };
-            load::latencies(side.leader(topic)?, &load, -1)
-        })
+            load::latencies(side.leader(topic)?, &load, -1).with_context(|| side.describe(topic))
+        };
+        for side in &self.sides {
+            side.create_topic(topic, 3)?;
+            warm_up(side, raw)?;
+        }
+        self.percentiles("raw", raw)?;
+        self.percentiles("librdkafka", |side, records| {
+            clients::latencies(side.bootstrap(), topic, records)
+                .with_context(|| side.describe(topic))
+        })?;
+        let mut sides = self.sides.iter();
+        sides.try_for_each(|side| side.delete_topic(topic))
     }
 
     fn percentiles(
-        &mut self,
+        &self,
         client: &str,
-        measure: impl Fn(&Side, &str, u64) -> Result<Vec<Duration>>,
+        measure: impl Fn(&Side, u64) -> Result<Vec<Duration>>,
     ) -> Result<()> {
         let mut rounds = Vec::new();
-        for round in 0..=self.rounds {
-            // The JVM compiles this path only after thousands of requests.
-            let records = if round == 0 { 8_000 } else { 2_000 };
-            let topic = random_topic("latency");
-            let sides = self.sides.iter_mut();
-            let took =
-                sides.map(|side| side.with_topic(&topic, 3, |side| measure(side, &topic, records)));
+        for _ in 0..=self.rounds {
+            let took = self.sides.iter().map(|side| measure(side, TIMED));
             rounds.push(took.collect::<Result<Vec<_>>>()?);
         }
         for percent in [50, 99] {
             let name = format!("acks=all, {client} p{percent}");
-            self.print(&name, "ms", &rounds, |took| {
-                load::percentile(took, percent).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
-            })?;
+            self.print(&name, "ms", &rounds, |took| milliseconds(took, percent))?;
         }
         Ok(())
     }
@@ -235,4 +256,30 @@ impl Bench {
         };
         rounds.print(name, unit)
     }
+}
+
+/// Sends single records until two steps in a row have not lowered the best 99th percentile by a tenth. A JVM compiles
+/// this path in stages, over tens of thousands of requests.
+fn warm_up(side: &Side, measure: impl Fn(&Side, u64) -> Result<Vec<Duration>>) -> Result<()> {
+    let (mut best, mut steady) = (f64::INFINITY, 0);
+    for step in 1..=MOST_WARM_UP_STEPS {
+        let took = measure(side, WARM_UP_STEP)?;
+        let (p50, p99) = (milliseconds(&took, 50), milliseconds(&took, 99));
+        say(&format!(
+            "{:<24} {:<14} p50 {p50:.2} ms, p99 {p99:.2} ms after {} records",
+            "(to warm up)",
+            side.name(),
+            step * WARM_UP_STEP,
+        ))?;
+        steady = if p99 < best * 0.9 { 0 } else { steady + 1 };
+        best = best.min(p99);
+        if steady == 2 {
+            return Ok(());
+        }
+    }
+    say(&format!("{} may still be warming up", side.name()))
+}
+
+fn milliseconds(took: &[Duration], percent: usize) -> f64 {
+    load::percentile(took, percent).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
 }

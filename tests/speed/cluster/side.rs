@@ -1,10 +1,9 @@
 //! One side of the comparison: three of our brokers and their ZooKeeper, or three Apache Kafka nodes.
 
-use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use broker_client::protocol::TopicName;
 use broker_client::{FetchOptions, IsolationLevel};
 use test_support::{Kafka, KafkaOptions, probe, wait_until};
@@ -19,19 +18,13 @@ const KAFKA_SESSION_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// A cluster with default settings.
 pub(super) enum Side {
-    Ours {
-        brokers: Box<Brokers>,
-        zookeeper: u32,
-    },
+    Ours(Box<Brokers>),
     Kafka(Box<Kafka>),
 }
 
 impl Side {
     pub(super) fn ours() -> Result<Self> {
-        Ok(Self::Ours {
-            brokers: Box::new(Brokers::start()?),
-            zookeeper: zookeeper_pid()?,
-        })
+        Ok(Self::Ours(Box::new(Brokers::start()?)))
     }
 
     /// Starts Apache Kafka with the JVM options of its own scripts. Each node is broker and controller.
@@ -53,14 +46,14 @@ impl Side {
 
     pub(super) const fn name(&self) -> &'static str {
         match self {
-            Self::Ours { .. } => "logferry",
+            Self::Ours(_) => "logferry",
             Self::Kafka(_) => "Apache Kafka",
         }
     }
 
     pub(super) fn bootstrap(&self) -> &str {
         match self {
-            Self::Ours { brokers, .. } => &brokers.bootstrap,
+            Self::Ours(brokers) => &brokers.bootstrap,
             Self::Kafka(kafka) => kafka.bootstrap(),
         }
     }
@@ -68,14 +61,14 @@ impl Side {
     /// The time after which a silent broker is declared dead.
     pub(super) fn session_timeout(&self) -> Duration {
         match self {
-            Self::Ours { .. } => broker_server::ClusterConfig::default().session_timeout,
+            Self::Ours(_) => broker_server::ClusterConfig::default().session_timeout,
             Self::Kafka(_) => KAFKA_SESSION_TIMEOUT,
         }
     }
 
     pub(super) fn kill(&mut self, node: usize) -> Result<()> {
         match self {
-            Self::Ours { brokers, .. } => brokers.kill(node),
+            Self::Ours(brokers) => brokers.kill(node),
             Self::Kafka(kafka) => kafka.kill(node),
         }
     }
@@ -83,7 +76,7 @@ impl Side {
     /// Starts a node again and waits until it has caught up. Stops it cleanly first if it runs.
     pub(super) fn restart(&mut self, node: usize) -> Result<()> {
         match self {
-            Self::Ours { brokers, .. } => brokers.restart(node)?,
+            Self::Ours(brokers) => brokers.restart(node)?,
             Self::Kafka(kafka) => kafka.restart(node)?,
         }
         wait_in_sync(self.bootstrap())
@@ -96,6 +89,14 @@ impl Side {
         replicas: i16,
         work: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
+        self.create_topic(topic, replicas)?;
+        let result = work(self).with_context(|| self.describe(topic))?;
+        self.delete_topic(topic)?;
+        Ok(result)
+    }
+
+    /// Creates a topic and waits until the cluster is idle.
+    pub(super) fn create_topic(&self, topic: &str, replicas: i16) -> Result<()> {
         let name = TopicName::new(topic)?;
         let least = replicas.min(2).to_string();
         let settings = [("min.insync.replicas", least.as_str())];
@@ -106,16 +107,24 @@ impl Side {
         })?;
         self.wait_committed(topic, 0)?;
         wait_in_sync(self.bootstrap())?;
-        self.settle()?;
-        let result = work(self).with_context(|| match self {
-            Self::Ours { brokers, .. } => format!("logferry, {topic}:\n{}", brokers.logs()),
-            Self::Kafka(_) => format!("Apache Kafka, {topic}"),
-        })?;
+        self.settle()
+    }
+
+    /// Deletes a topic and waits until the cluster is idle.
+    pub(super) fn delete_topic(&self, topic: &str) -> Result<()> {
+        let name = TopicName::new(topic)?;
         ask(self.bootstrap(), async |client| {
             Ok(client.delete_topic(&name).await?)
         })?;
-        self.settle()?;
-        Ok(result)
+        self.settle()
+    }
+
+    /// Returns the context for a failed measurement.
+    pub(super) fn describe(&self, topic: &str) -> String {
+        match self {
+            Self::Ours(brokers) => format!("logferry, {topic}:\n{}", brokers.logs()),
+            Self::Kafka(_) => format!("Apache Kafka, {topic}"),
+        }
     }
 
     /// Produces to an empty topic. The wall time ends with the last acknowledgement, and the CPU time when all
@@ -195,29 +204,13 @@ impl Side {
     /// The CPU time of all servers. Ours include ZooKeeper, as Kafka's include the controllers.
     fn cpu(&self) -> Result<Duration> {
         match self {
-            Self::Ours { brokers, zookeeper } => {
+            Self::Ours(brokers) => {
                 let pids = brokers.processes.iter().map(test_support::Process::pid);
-                pids.chain([*zookeeper]).map(probe::cpu).sum()
+                pids.chain([brokers.zookeeper.pid(0)?])
+                    .map(probe::cpu)
+                    .sum()
             }
             Self::Kafka(kafka) => (0..NODES).map(|node| probe::cpu(kafka.pid(node)?)).sum(),
         }
     }
-}
-
-/// Finds the one ZooKeeper that this process has started. Its parent is its guard.
-fn zookeeper_pid() -> Result<u32> {
-    let read = |pid: u32, file| fs::read_to_string(format!("/proc/{pid}/{file}")).ok();
-    let parent = |pid| -> Option<u32> {
-        let status = read(pid, "status")?;
-        let line = status.lines().find_map(|line| line.strip_prefix("PPid:"));
-        line?.trim().parse().ok()
-    };
-    let found: Vec<u32> = fs::read_dir("/proc")?
-        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .filter(|pid| parent(*pid).and_then(parent) == Some(std::process::id()))
-        .filter(|pid| read(*pid, "comm").as_deref() == Some("java\n"))
-        .filter(|pid| read(*pid, "cmdline").is_some_and(|line| line.contains("QuorumPeerMain")))
-        .collect();
-    ensure!(found.len() < 2, "several ZooKeepers: {found:?}");
-    found.first().copied().context("no ZooKeeper")
 }

@@ -181,6 +181,14 @@ impl ZooKeeper {
         self.nodes.iter().map(|node| node.port).collect()
     }
 
+    /// The pid of a node's JVM, for probing it.
+    ///
+    /// # Errors
+    /// If there is no such node or it does not run.
+    pub fn pid(&self, node: usize) -> Result<u32> {
+        Ok(self.node(node)?.process()?.pid())
+    }
+
     /// Kills a node (SIGKILL).
     ///
     /// # Errors
