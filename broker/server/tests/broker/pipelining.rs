@@ -4,11 +4,12 @@ use broker_protocol::{
     frame,
     messages::{FetchRequest, MetadataRequest, ProduceRequest, Request, fetch::FetchTopic},
 };
+use broker_server::ClusterConfig;
 use bytes::{Bytes, BytesMut};
 
 use crate::support::{
-    TestBroker, Wire, batch, edited, fetch_topic, name, produce_request, read_all, sequenced,
-    values_of,
+    PATIENCE, TestBroker, Wire, batch, edited, fetch_topic, name, produce_request, read_all,
+    sequenced, values_of,
 };
 
 const VERSION: i16 = 9;
@@ -178,4 +179,52 @@ async fn an_answer_from_memory_and_files_is_one_answer() {
             assert!(records == expected, "version {version}, {size} bytes");
         }
     }
+}
+
+/// A broker in a cluster reads a fast producer in larger pieces, and waits a moment for them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_into_a_cluster_is_appended_whole_and_in_order() {
+    const REQUESTS: i32 = 300;
+    let ensemble = test_support::zookeeper().address();
+    let cluster = ClusterConfig {
+        zookeeper: format!("{ensemble}/{}", test_support::random_topic("stream")),
+        ..ClusterConfig::default()
+    };
+    let broker = TestBroker::start_with(|config| config.cluster = Some(cluster)).await;
+    let mut wire = broker.connect().await;
+    wire.create_topic("orders", 1).await;
+    // The large ones need the in-flight budget, between small ones that are gathered.
+    let value = |number: i32| {
+        let size = if number % 100 == 70 { 900_000 } else { 60_000 };
+        format!("{number} {}", "x".repeat(size))
+    };
+    let requests = |acks| -> Vec<_> {
+        let request = |number| ProduceRequest {
+            acks,
+            ..produce_request("orders", 0, batch(&[&value(number)]))
+        };
+        (0..REQUESTS).map(request).collect()
+    };
+    let ends_at = async |end: i32| {
+        let there = async || {
+            let listed = broker.connect().await.list_offset("orders", 0, -1).await;
+            (listed.error_code, listed.offset) == (0, i64::from(end))
+        };
+        test_support::wait_until_async(PATIENCE, there)
+            .await
+            .unwrap();
+    };
+    ends_at(0).await;
+    send_together(&mut wire, &requests(-1)).await;
+    for id in 0..REQUESTS {
+        assert_eq!(produced(&mut wire, id).await, ("NONE", i64::from(id)));
+    }
+    // This client leaves while the broker waits for more.
+    let mut leaving = broker.connect().await;
+    send_together(&mut leaving, &requests(0)).await;
+    drop(leaving);
+    ends_at(2 * REQUESTS).await;
+    let values = read_all(&mut wire, "orders", 0).await;
+    let sent = (0..REQUESTS).chain(0..REQUESTS).map(value);
+    assert!(values.into_iter().map(|(_, value)| value).eq(sent));
 }

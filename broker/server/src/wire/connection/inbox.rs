@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Requests are slices of the buffer, which is reused once they are dropped. It starts at 16 KiB. A client
-//! with more in flight gets a larger buffer from a shared budget, so that one read receives several requests.
+//! with more in flight gets a larger buffer from a shared budget, so that one read receives several requests. In a
+//! cluster, a fast producer gets a still wider one, and its requests wait a moment for each other ([`gather`]).
 //!
 //! A request that exceeds either size takes permits from the broker's in-flight budget before it is read:
 //! first 1 MiB, then four times the bytes received, because a client may announce more than it sends. Both
@@ -25,7 +26,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::Closed;
+use super::{
+    Closed,
+    gather::{self, Gather},
+};
 use crate::{
     config::Config,
     shared::{Shared, budget},
@@ -37,6 +41,9 @@ const SMALL_BUFFER: usize = 16 * 1024;
 
 /// Buffer size for a client with many bytes in flight.
 const LARGE_BUFFER: usize = 256 * 1024;
+
+/// Buffer size for a producer whose requests are gathered.
+const WIDE_BUFFER: usize = gather::GOAL + LARGE_BUFFER;
 
 /// The broker's total budget for large buffers.
 const LARGE_BUFFERS: usize = 32 * 1024 * 1024;
@@ -94,6 +101,10 @@ pub(super) struct Inbox {
     buffer: BytesMut,
     /// Permit for a buffer of [`LARGE_BUFFER`].
     large: Option<OwnedSemaphorePermit>,
+    /// Permit for the additional bytes of a buffer of [`WIDE_BUFFER`].
+    wide: Option<OwnedSemaphorePermit>,
+    /// Absent on a single broker, where an append is cheap.
+    gather: Option<Gather>,
     /// In-flight permit for a request that exceeds that size.
     in_flight: Option<OwnedSemaphorePermit>,
     /// Permit for the single-request reserve.
@@ -112,6 +123,8 @@ impl Inbox {
             stop: stop.clone(),
             buffer: BytesMut::new(),
             large: None,
+            wide: None,
+            gather: shared.member.as_ref().map(|_| Gather::new(Instant::now())),
             in_flight: None,
             set_aside: None,
             timer: None,
@@ -123,6 +136,13 @@ impl Inbox {
     pub(super) fn trust(&mut self) {
         let limit = self.shared.config.max_request_bytes.as_u64();
         self.limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    }
+
+    /// Counts the bytes of produce requests that were taken.
+    pub(super) fn count(&mut self, bytes: usize) {
+        if let Some(gather) = &mut self.gather {
+            gather.count(bytes, Instant::now());
+        }
     }
 
     /// Returns the buffer, for callers that read from the socket themselves.
@@ -176,14 +196,66 @@ impl Inbox {
             if read == 0 {
                 return Ok(None);
             }
-            if let Some(request) = self.ready() {
-                return Ok(Some(request));
-            }
+        }
+        if self.gathers() {
+            self.gather(stream).await;
+        }
+        if let Some(request) = self.ready() {
+            return Ok(Some(request));
         }
         let Some((length, patience)) = self.length(stream).await? else {
             return Ok(None);
         };
         self.receive(stream, length, patience).await
+    }
+
+    /// Returns true if the request that has begun to arrive should wait for more, and takes the memory for them.
+    fn gathers(&mut self) -> bool {
+        let is_small_produce = |(prefix, request): (&[u8; frame::PREFIX_LEN], &[u8])| {
+            let limit = gather::GOAL / gather::FEWEST;
+            frame::parse_length(*prefix, frame::MIN_REQUEST_LEN, limit).is_ok()
+                && handlers::is_produce(request)
+        };
+        let begun = self.buffer.split_first_chunk();
+        let suits = self.is_gathering() && begun.is_some_and(is_small_produce);
+        let budget = &self.shared.request_memory.large;
+        let may_widen = self.large.is_some() && self.wide.is_none();
+        // Half of the budget stays for large buffers, which save more.
+        if suits && may_widen && budget.available_permits() > LARGE_BUFFERS / 2 {
+            let permits = u32::try_from(WIDE_BUFFER - LARGE_BUFFER).unwrap_or(u32::MAX);
+            self.wide = Arc::clone(budget).try_acquire_many_owned(permits).ok();
+        }
+        suits && self.wide.is_some()
+    }
+
+    /// Reads on while the client keeps sending, within the limits of [`gather`].
+    async fn gather(&mut self, stream: &mut Stream) {
+        let deadline = Instant::now() + gather::LONGEST_WAIT;
+        let mut fell_silent = false;
+        while self.buffer.len() < gather::GOAL {
+            let until = deadline.min(Instant::now() + gather::SILENCE);
+            match timeout_at(until, self.fill(stream, gather::GOAL)).await {
+                Ok(Ok(1..)) => {}
+                // The buffered requests still count, for acks=0. The next read finds the connection closed again.
+                Ok(Ok(0) | Err(_)) => return,
+                Err(_) => {
+                    fell_silent = until < deadline;
+                    break;
+                }
+            }
+        }
+        let is_hit = !fell_silent && holds_requests(&self.buffer, gather::FEWEST);
+        match &mut self.gather {
+            Some(gather) if is_hit => gather.hit(),
+            Some(gather) => gather.miss(Instant::now()),
+            None => {}
+        }
+    }
+
+    /// Returns true if the client's recent history calls for gathering.
+    fn is_gathering(&self) -> bool {
+        let gather = self.gather.as_ref();
+        gather.is_some_and(|gather| gather.is_on(Instant::now()))
     }
 
     /// Reads the rest of a request of `length` bytes. The client's timeout excludes time spent waiting for
@@ -308,6 +380,10 @@ impl Inbox {
         if self.in_flight.is_some() && is_exhausted(&self.shared.request_memory.in_flight) {
             self.shrink();
         }
+        if self.wide.is_some() && !self.is_gathering() {
+            self.wide = None;
+            self.shrink();
+        }
         let idle_timeout = self.shared.config.idle_timeout;
         let linger = LINGER.min(idle_timeout);
         let since = Instant::now();
@@ -328,7 +404,7 @@ impl Inbox {
             }
             timer.as_mut().reset(since + linger);
         }
-        self.large = None;
+        (self.large, self.wide) = (None, None);
         self.shrink();
         let awaken = async {
             stream.readable().await?;
@@ -350,7 +426,9 @@ impl Inbox {
 
     /// Returns the buffer size between requests.
     fn usual(&self) -> usize {
-        if self.large.is_some() {
+        if self.wide.is_some() {
+            WIDE_BUFFER
+        } else if self.large.is_some() {
             LARGE_BUFFER
         } else {
             SMALL_BUFFER
@@ -384,6 +462,18 @@ impl Inbox {
         buffer.extend_from_slice(&self.buffer);
         self.buffer = buffer;
     }
+}
+
+/// Returns true if at least `count` requests begin in `bytes`.
+fn holds_requests(bytes: &[u8], count: usize) -> bool {
+    let starts = std::iter::successors(Some(bytes), |rest| {
+        let (prefix, rest) = rest.split_first_chunk()?;
+        rest.get(usize::try_from(u32::from_be_bytes(*prefix)).ok()?..)
+    });
+    starts
+        .filter(|rest| !rest.is_empty())
+        .nth(count - 1)
+        .is_some()
 }
 
 /// Refuses a large request that carries no records.

@@ -38,6 +38,7 @@ use crate::{
     },
 };
 
+mod gather;
 mod inbox;
 
 pub(crate) use self::inbox::RequestMemory;
@@ -313,6 +314,9 @@ impl Connection {
             && let Some(request) = self.inbox.ready_if(handlers::is_produce)
         {
             requests.push(request);
+        }
+        if is_produce {
+            self.inbox.count(requests.iter().map(Bytes::len).sum());
         }
         requests
     }

@@ -1,0 +1,144 @@
+//! Decides when a connection waits a moment for more produce requests, to handle them together.
+//!
+//! In a cluster, each append costs a fetch and a write on every follower, almost whatever its size. A producer that
+//! streams at a high rate is therefore read in pieces of up to [`GOAL`] bytes. A client that waits for its responses
+//! would only be slowed down, so each wait is judged, and gathering rests after a few that were in vain.
+//!
+//! ```text
+//!  low rate ◄─► gathering ─ too many misses ─► resting ─► gathering
+//! ```
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A wait ends with this many bytes, after the longest time, or after a silence.
+pub(super) const GOAL: usize = 1024 * 1024;
+pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(10);
+pub(super) const SILENCE: Duration = Duration::from_millis(4);
+
+/// The fewest requests of a hit. Idempotent producers, and Java's by default, keep at most five in flight.
+pub(super) const FEWEST: usize = 6;
+
+/// The bytes within [`PERIOD`] that make a high rate: 20 MB a second.
+const HIGH_RATE: usize = 1_000_000;
+const PERIOD: Duration = Duration::from_millis(50);
+
+/// The misses that end gathering: at its beginning, and at most. Each hit allows [`FIRST_CREDIT`] more.
+const FIRST_CREDIT: u8 = 4;
+const FULL_CREDIT: u8 = 16;
+
+/// The first and the longest rest. It doubles until the client earns the full credit.
+const FIRST_REST: Duration = Duration::from_millis(50);
+const LONGEST_REST: Duration = Duration::from_secs(10);
+
+/// One connection's recent history.
+#[derive(Debug)]
+pub(super) struct Gather {
+    /// The start of the present period, and its bytes.
+    period: (Instant, usize),
+    /// The moment until which the rate counts as high.
+    busy_until: Instant,
+    /// The misses until the next rest.
+    credit: u8,
+    /// The end of the last rest, and the length of the next.
+    rest: (Instant, Duration),
+}
+
+impl Gather {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            period: (now, 0),
+            busy_until: now,
+            credit: FIRST_CREDIT,
+            rest: (now, FIRST_REST),
+        }
+    }
+
+    /// Returns true if the connection should wait for more requests.
+    pub(super) fn is_on(&self, now: Instant) -> bool {
+        (self.rest.0..self.busy_until).contains(&now)
+    }
+
+    /// Counts the bytes of produce requests.
+    pub(super) fn count(&mut self, bytes: usize, now: Instant) {
+        if now - self.period.0 > PERIOD {
+            self.period = (now, 0);
+        }
+        self.period.1 += bytes;
+        if self.period.1 >= HIGH_RATE {
+            (self.period, self.busy_until) = ((now, 0), now + 2 * PERIOD);
+        }
+    }
+
+    /// Records a wait during which the client went on sending.
+    pub(super) fn hit(&mut self) {
+        self.credit = FULL_CREDIT.min(self.credit + FIRST_CREDIT);
+        if self.credit == FULL_CREDIT {
+            self.rest.1 = FIRST_REST;
+        }
+    }
+
+    /// Records a wait that may have held the client up.
+    pub(super) fn miss(&mut self, now: Instant) {
+        self.credit -= 1;
+        if self.credit == 0 {
+            let (_, length) = self.rest;
+            self.rest = (now + length, LONGEST_REST.min(length * 2));
+            self.credit = FIRST_CREDIT;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Feeds `bytes` each millisecond for ten seconds, and returns the number of waits, which `end` judges.
+    fn waits(bytes: usize, mut end: impl FnMut(&mut Gather, Instant)) -> usize {
+        let start = Instant::now();
+        let (mut gather, mut waits) = (Gather::new(start), 0);
+        for now in (0..10_000).map(|step| start + step * MS) {
+            if gather.is_on(now) {
+                waits += 1;
+                end(&mut gather, now);
+            }
+            gather.count(bytes, now);
+        }
+        waits
+    }
+
+    #[test]
+    fn a_client_below_the_high_rate_never_waits() {
+        assert_eq!(waits(19_000, |gather, _| gather.hit()), 0);
+    }
+
+    #[test]
+    fn a_fast_client_is_gathered_although_its_bursts_end_in_misses() {
+        let mut turn = 0;
+        let every_third_hits = |gather: &mut Gather, now| {
+            turn += 1;
+            if turn % 3 == 0 {
+                gather.hit();
+            } else {
+                gather.miss(now);
+            }
+        };
+        assert!(waits(100_000, every_third_hits) > 9_900);
+    }
+
+    #[test]
+    fn a_fast_client_that_waits_for_responses_is_seldom_held_up() {
+        assert_eq!(waits(100_000, Gather::miss), 32);
+    }
+
+    #[test]
+    fn gathering_ends_with_the_high_rate() {
+        let start = Instant::now();
+        let mut gather = Gather::new(start);
+        gather.count(HIGH_RATE, start);
+        assert!(gather.is_on(start + PERIOD) && !gather.is_on(start + 2 * PERIOD));
+    }
+}
