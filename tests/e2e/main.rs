@@ -29,6 +29,7 @@
 //! | `mirror_failover` | a datacentre is lost, and its consumers and producers move to the copy |
 //! | `mirror_operation` | status, pausing, resuming and bandwidth limits of running mirrors |
 //! | `mirror_verify` | manual changes to a copy are detected |
+//! | `mirror_versions` | an earlier release's mirror writes to this broker, and this mirror to its broker |
 //! | `mirror_load` | a load job moves from a live cluster to its mirror |
 //! | `mirror_kills` | kills, stops and cuts of mirror, source and network under load |
 //! | `old_formats` | pre-0.11 Kafka messages are read, loaded and copied |
@@ -102,6 +103,7 @@ mod mirror_load;
 mod mirror_operation;
 mod mirror_process;
 mod mirror_verify;
+mod mirror_versions;
 mod mirrored_transactions;
 mod offline_cluster;
 mod old_formats;
