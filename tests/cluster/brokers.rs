@@ -108,7 +108,11 @@ impl Broker {
         let mut command = Command::new("env");
         command
             .args(&self.host.enter)
-            .args([env!("CARGO_BIN_EXE_logferry"), "broker", "--config"])
+            .arg(
+                std::env::var_os("LOGFERRY_TEST_BINARY")
+                    .unwrap_or_else(|| env!("CARGO_BIN_EXE_logferry").into()),
+            )
+            .args(["broker", "--config"])
             .arg(self.folder().join("broker.toml"));
         let name = format!("broker{}", self.id);
         let process = Process::start(&name, &command, &self.folder().join("log"))?;

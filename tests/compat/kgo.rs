@@ -114,8 +114,17 @@ fn problems(outcomes: &BTreeMap<String, String>, allowed: &BTreeMap<&str, &str>)
 
 #[test]
 fn the_suite_of_franz_go_passes_but_for_what_is_allowed() {
-    let target = Target::ours();
-    let (outcomes, printed) = run(&target);
+    check(&Target::ours());
+}
+
+#[test]
+#[ignore = "the suite against three brokers: tests/long cluster_kgo"]
+fn long_cluster_kgo() {
+    check(&Target::our_cluster());
+}
+
+fn check(target: &Target) {
+    let (outcomes, printed) = run(target);
     println!("franz-go pkg/kgo, our broker: {}", count(&outcomes));
     let problems = problems(&outcomes, &allowed());
     let lines: Vec<&str> = printed

@@ -131,6 +131,7 @@ impl StandIn {
     async fn replace(cluster: &mut Cluster, id: i32) -> Self {
         cluster.kill(id).await;
         let ensemble = Ensemble {
+            tls: None,
             address: cluster.settings.zookeeper.clone(),
             session_timeout: LONG,
             login: None,
