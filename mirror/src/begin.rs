@@ -24,6 +24,7 @@ use crate::error::Halt;
 use crate::follower::Common;
 use crate::target::Standing;
 use crate::topic::Leader;
+use crate::vouch::is_vouched_for;
 
 /// A partition to be looked up.
 #[derive(Debug, Clone)]
@@ -94,7 +95,8 @@ pub(crate) async fn place(
                 } else {
                     end
                 };
-                go_on(common, copy, epoch, said(&log_starts, copy), end).await
+                let log = (said(&log_starts, copy), said(&log_ends, copy));
+                go_on(common, copy, epoch, log, end).await
             }
             None => {
                 let start = match common.start {
@@ -220,27 +222,28 @@ async fn begin_at(copy: &mut Copy, start: Result<i64, Halt>) -> Result<(), Halt>
 
 /// Checks that the copy can continue from its end. The source must still have that offset, unless the copy
 /// accepts gaps. The copy's last leader epoch must also end no earlier at the source; otherwise the source
-/// lost copied records and reuses their offsets.
+/// lost copied records and reuses their offsets, unless a checksum vouches for them.
 async fn go_on(
     common: &Common,
     copy: &mut Copy,
     epoch: i32,
-    start: Result<i64, Halt>,
+    (start, log_end): (Result<i64, Halt>, Result<i64, Halt>),
     end: Result<i64, Halt>,
 ) -> Result<(), Halt> {
-    let position = copy.position;
-    let (start, end) = (start?, end?);
+    let (position, start) = (copy.position, start?);
     if position < start {
         return skip(common, copy, start).await;
     }
-    if end < position {
-        return Err(Halt::OtherLog {
-            epoch,
-            end,
-            position,
-        });
+    if end.as_ref().is_ok_and(|end| *end >= position)
+        || is_vouched_for(common, copy, log_end?).await?
+    {
+        return Ok(());
     }
-    Ok(())
+    Err(Halt::OtherLog {
+        epoch,
+        end: end?,
+        position,
+    })
 }
 
 /// Skips records that the source deleted before they were copied, if the copy accepts gaps. The next batch

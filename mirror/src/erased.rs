@@ -23,6 +23,13 @@ pub(crate) trait AnyTarget: Send + Sync {
     fn cluster_id(&self) -> String;
     fn follow(&self, topic: SourceTopic) -> Call<'_, Followed<Partition>>;
     fn accepts_gaps<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool>;
+    fn has_own_epochs<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool>;
+    fn checksum_at<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Call<'a, Option<u32>>;
     fn advance_group<'a>(&'a self, group: &'a str, offsets: &'a GroupOffsets) -> Call<'a, bool>;
 }
 
@@ -59,6 +66,19 @@ impl<T: Target> AnyTarget for Arc<T> {
 
     fn accepts_gaps<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool> {
         Box::pin(T::accepts_gaps(self, topic))
+    }
+
+    fn has_own_epochs<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool> {
+        Box::pin(T::has_own_epochs(self, topic))
+    }
+
+    fn checksum_at<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Call<'a, Option<u32>> {
+        Box::pin(T::checksum_at(self, topic, partition, offset))
     }
 
     fn advance_group<'a>(&'a self, group: &'a str, offsets: &'a GroupOffsets) -> Call<'a, bool> {

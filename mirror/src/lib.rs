@@ -21,6 +21,7 @@
 //!   point resumes without loss or duplicates.
 //! - [`Board`]: each partition's progress and errors (`lag`: the lag of stalled partitions). A partition that
 //!   would lose or duplicate records stops with a reason; the others continue.
+//! - `vouch`: compares the two sides by a checksum where their leader epochs are unrelated.
 //! - `circles`: prevents copying a topic back to its origin.
 //! - `groups`: syncs consumer group offsets.
 //! - [`verify`]: compares a copy with its source.
@@ -50,6 +51,7 @@ mod target;
 mod tests;
 mod topic;
 mod verify;
+mod vouch;
 
 pub use board::{Board, PartitionStatus, State};
 pub use broker_client::selection::{BadPattern, Selection};
@@ -62,3 +64,4 @@ pub use mirror::Mirror;
 pub use settings::is_clusters_own;
 pub use target::{Followed, SourceTopic, Standing, Target, TargetError};
 pub use verify::{Compared, Difference, PartitionReport, Side, VerifyError, What, verify};
+pub use vouch::{checksum_at, has_own_epochs};

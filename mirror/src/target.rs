@@ -132,6 +132,30 @@ pub trait Target: Clone + Send + Sync + 'static {
         std::future::ready(Ok(false))
     }
 
+    /// Returns true if the copy's batches have the target's own leader epochs instead of the source's.
+    ///
+    /// # Errors
+    /// The request to the target failed.
+    fn has_own_epochs(
+        &self,
+        _topic: &TopicName,
+    ) -> impl Future<Output = Result<bool, TargetError>> + Send {
+        std::future::ready(Ok(false))
+    }
+
+    /// Returns the checksum of the copy's batch with this offset, if the target has it as the source wrote it.
+    ///
+    /// # Errors
+    /// The request to the target failed.
+    fn checksum_at(
+        &self,
+        _topic: &TopicName,
+        _partition: i32,
+        _offset: i64,
+    ) -> impl Future<Output = Result<Option<u32>, TargetError>> + Send {
+        std::future::ready(Ok(None))
+    }
+
     /// Advances an empty group to these offsets, and at least to the copies' log start. Never moves it back.
     /// Returns false if the group has members, whose own commits take precedence.
     ///

@@ -82,8 +82,8 @@ impl Site {
         let copied = wait_until(PATIENCE, || {
             printed(&self.run("cat views")).lines().count() == records
         });
-        let log = std::fs::read_to_string(self.dir.path().join("mirror.log")).unwrap();
-        assert!(copied.is_ok(), "{log}");
+        let log = std::fs::read_to_string(self.dir.path().join("mirror.log"));
+        assert!(copied.is_ok(), "{}", log.unwrap_or_default());
         self.ok(&format!(
             "mirror verify views --source {}",
             source.brokers.join(",")
@@ -210,13 +210,25 @@ fn a_mirror_copies_into_a_cluster_whose_brokers_are_killed_and_the_copy_fails_ba
     target.catches_up(&source, 60_000);
     mirror.kill().unwrap();
     source.ok("produce views --format json --file events");
-    let _mirror = target.mirror(&source);
+    mirror = target.mirror(&source);
     target.catches_up(&source, 80_000);
     assert!(
         target
             .ok("mirror check mirror.toml")
-            .contains("80000 offsets")
+            .contains("would continue")
     );
+
+    // A promotion is undone.
+    target.ok("mirror promote views");
+    target.ok(&format!(
+        "mirror demote views --source {}",
+        source.brokers.join(",")
+    ));
+    mirror.kill().unwrap();
+    mirror = target.mirror(&source);
+    source.ok("produce views --format json --file events");
+    target.catches_up(&source, 100_000);
+    mirror.kill().unwrap();
 
     target.ok("mirror promote views");
     write(target.dir.path(), "events", events.join("\n"));
@@ -226,7 +238,7 @@ fn a_mirror_copies_into_a_cluster_whose_brokers_are_killed_and_the_copy_fails_ba
         target.brokers.join(",")
     ));
     let _back = source.mirror(&target);
-    source.catches_up(&target, 100_000);
+    source.catches_up(&target, 120_000);
 }
 
 #[test]
@@ -280,6 +292,60 @@ fn a_dataset_moves_from_the_source_to_its_copy_in_a_cluster_unless_the_copy_was_
     ends(&job("late", &target), 0, &[]);
     assert!(target.ok("verify late.toml").contains("6 rows"));
     ends(&job("ahead", &target), 66, &["truncated to offset 4"]);
+}
+
+#[test]
+fn a_copy_of_a_recreated_copy_continues_only_if_it_has_the_same_records() {
+    let [source, middle, last] = [1; 3].map(Site::new);
+    let address = format!("{}/{}", zookeeper().address(), random_topic("cli"));
+    let cluster = format!("[broker.cluster]\nzookeeper = '{address}'\nreplication_factor = 1\n");
+    let own_mirror = format!(
+        "[[mirror]]\nbrokers = {:?}\ntopics = ['views']\n",
+        middle.brokers
+    );
+    let _middle = start(&middle.file(1, &cluster));
+    let mut origin = start(&source.file(1, ""));
+    source.ok("topics create views");
+    write(source.dir.path(), "events", "{\"n\": 1}\n");
+    let produce = || source.ok("produce views --format json --file events");
+    let copy_again = |records| {
+        middle.run("topics delete views");
+        let _mirror = middle.mirror(&source);
+        middle.catches_up(&source, records);
+        start(&last.file(1, &own_mirror))
+    };
+    produce();
+    let mut end = copy_again(1);
+    last.catches_up(&middle, 1);
+    end.terminate(PATIENCE).unwrap();
+    origin.terminate(PATIENCE).unwrap();
+    let (data, backup) = (
+        source.dir.path().join("data1"),
+        source.dir.path().join("backup"),
+    );
+    let copied = std::process::Command::new("cp")
+        .arg("-a")
+        .args([&data, &backup])
+        .status();
+    assert!(copied.unwrap().success());
+
+    origin = start(&source.file(1, ""));
+    produce();
+    end = copy_again(2);
+    last.catches_up(&middle, 2);
+    end.terminate(PATIENCE).unwrap();
+    origin.terminate(PATIENCE).unwrap();
+
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&backup, &data).unwrap();
+    let _origin = start(&source.file(1, ""));
+    (0..2).for_each(|_| drop(produce()));
+    let end = copy_again(3);
+    wait_until(PATIENCE, || {
+        end.output().unwrap().contains("copying has stopped")
+    })
+    .unwrap();
+    assert_eq!(last.ok("cat views").lines().count(), 2);
 }
 
 #[test]

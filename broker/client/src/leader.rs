@@ -117,10 +117,10 @@ impl LeaderFetch {
         Ok(read(positions, response, limits.isolation))
     }
 
-    /// Like [`Self::fetch`], for a caller that names the partitions by topic id and reads the response itself.
+    /// Fetches once for a caller that names the partitions by topic id and reads the response itself.
     ///
     /// # Errors
-    /// Those of [`Self::fetch`].
+    /// The same as [`Self::fetch`].
     pub async fn send(&self, request: FetchRequest) -> Result<FetchResponse> {
         let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
         let response = self

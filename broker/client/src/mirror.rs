@@ -6,9 +6,8 @@
 //!  mirror_move_start ─► sets the start of an empty copy, or deletes old records
 //! ```
 //! Each call tries every known broker once, or in a cluster the partitions' leaders (`routes`), on connections that
-//! do not block the client's other calls. This
-//! module does not retry: the mirror must determine whether a request without a response took effect, which
-//! the next response shows.
+//! do not block the client's other calls. This module does not retry: the mirror must determine whether a request
+//! without a response took effect, which the next response shows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -181,11 +180,14 @@ impl Client {
             }),
             validate_only,
         };
-        self.inner.copies.name(topic.topic_id, &topic.name);
+
         let response = self.on_any(&ANY, request).await?;
         let message = response.error_message;
         if let Some(refusal) = refusal(response.error_code, message, response.error_kind) {
             return Ok(Err(refusal));
+        }
+        if !validate_only {
+            self.inner.copies.name(topic.topic_id, &topic.name);
         }
         Ok(Ok(MirrorBegun {
             mirror_epoch: response.mirror_epoch,

@@ -33,8 +33,8 @@ impl PartitionLog {
         self.append_at_offsets(batches, None, now_ms)
     }
 
-    /// Like [`PartitionLog::append_replicated`], for the leader of a replicated copy: every batch gets `leader_epoch`
-    /// in place of its source's.
+    /// Appends batches at their own offsets for the leader of a replicated copy: every batch gets `leader_epoch` in place
+    /// of its source's.
     ///
     /// # Errors
     /// The same as [`PartitionLog::append_replicated`].
@@ -105,6 +105,18 @@ impl PartitionLog {
     /// [`Error::Rejected`] if the log, including the abort markers, would end after `offset`; otherwise see
     /// [`PartitionLog::append_replicated`].
     pub fn skip_to(&mut self, offset: i64, now_ms: i64) -> Result<()> {
+        self.abort_before(offset, self.epochs.latest().unwrap_or(0), now_ms)?;
+        if offset > self.log_end {
+            self.leap_to(offset)?;
+        }
+        Ok(())
+    }
+
+    /// Aborts the open transactions with markers of `leader_epoch` that lie below `offset`.
+    ///
+    /// # Errors
+    /// The same as [`PartitionLog::skip_to`].
+    pub fn abort_before(&mut self, offset: i64, leader_epoch: i32, now_ms: i64) -> Result<()> {
         self.check_online()?;
         let markers = i64::try_from(self.open_transactions().len()).unwrap_or(i64::MAX);
         let log_end_offset = self.log_end.saturating_add(markers);
@@ -114,11 +126,7 @@ impl PartitionLog {
                 log_end_offset,
             }));
         }
-        self.abort_open_transactions(self.epochs.latest().unwrap_or(0), now_ms)?;
-        if offset > self.log_end {
-            self.leap_to(offset)?;
-        }
-        Ok(())
+        self.abort_open_transactions(leader_epoch, now_ms).map(drop)
     }
 
     /// Forgets the batches that producers wrote below `offset`, and the producers that have no others and no open

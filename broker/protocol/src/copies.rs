@@ -1,6 +1,6 @@
 //! The terms that a mirror and its target share, inside a broker and over the append API.
 
-use crate::{ErrorCode, TopicId, TopicName};
+use crate::{ErrorCode, TopicId, TopicName, causes::in_full};
 
 /// A description of a source topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,4 +81,16 @@ pub struct Refusal {
     pub kind: RefusalKind,
     /// The partition's state, if this mirror may write to it.
     pub standing: Option<Standing>,
+}
+impl Refusal {
+    /// Returns the retriable refusal that stands for a request without a response.
+    #[must_use]
+    pub fn unanswered(error: &dyn std::error::Error) -> Self {
+        Self {
+            code: ErrorCode::NetworkException,
+            message: in_full(error),
+            kind: RefusalKind::Retriable,
+            standing: None,
+        }
+    }
 }

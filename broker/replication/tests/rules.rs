@@ -178,6 +178,19 @@ fn a_reassignment_waits_until_enough_members_remain() {
 }
 
 #[test]
+fn raising_the_leader_epoch_changes_nothing_else_and_never_lowers_it() {
+    let raised = next(&healthy(), Event::Raise(1000), MIN_ISR);
+    assert_eq!(
+        raised,
+        State {
+            leader_epoch: 1000,
+            ..healthy()
+        }
+    );
+    assert_eq!(next(&raised, Event::Raise(7), MIN_ISR), raised);
+}
+
+#[test]
 fn a_cancelled_reassignment_returns_to_the_origin() {
     let moving = join(&reassign(&healthy(), &[4, 5, 6]), 4);
     let back = look(&reassign(&moving, &moving.origin()), &all());

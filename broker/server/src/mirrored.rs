@@ -15,8 +15,13 @@
 
 use std::sync::Arc;
 
+use broker_log::ReadLimits;
 pub use broker_protocol::copies::SourceTopic as MirroredTopic;
-use broker_protocol::{TopicId, TopicName, copies::Standing, record::RecordBatch};
+use broker_protocol::{
+    TopicId, TopicName,
+    copies::Standing,
+    record::{RecordBatch, batches},
+};
 
 use uuid::Uuid;
 
@@ -211,6 +216,34 @@ impl MirrorTarget {
     pub fn accepts_gaps(&self, topic: &TopicName) -> bool {
         let topic = self.shared.topics.get(topic.as_str());
         topic.is_some_and(|topic| topic.config.accepts_gaps)
+    }
+
+    /// Returns the checksum of a copy's batch with this offset; `None` if it cannot be read.
+    ///
+    /// # Errors
+    /// [`MirrorError::Internal`].
+    pub async fn checksum_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<u32>, MirrorError> {
+        let partition = self.shared.topics.partition(topic.as_str(), partition).ok();
+        let read = move || {
+            let limits = ReadLimits {
+                max_bytes: 0,
+                min_one_batch: true,
+                up_to_offset: i64::MAX,
+            };
+            let bytes = partition?
+                .reader()
+                .slice(offset, limits)
+                .ok()?
+                .read()
+                .ok()?;
+            Some(batches(bytes).next()?.ok()?.header().crc)
+        };
+        self.run(move || Ok(read())).await
     }
 
     /// Appends whole batches at their own offsets and returns the new log end. Atomic, except across a large

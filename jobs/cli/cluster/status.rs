@@ -100,7 +100,7 @@ impl Status {
             .iter()
             .filter_map(|one| Ailing::of(one, &live))
             .collect();
-        ailing.sort_by_key(|one| one.leader.is_some());
+        ailing.sort_by_key(|one| (one.leader.is_some(), one.topic.starts_with("__")));
         Self {
             brokers: brokers.collect(),
             cluster_id: cluster.cluster_id,

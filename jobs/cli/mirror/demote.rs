@@ -2,9 +2,9 @@
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::MIRROR;
-use broker_client::{Client, Error, FetchOptions, IsolationLevel, OffsetSpec};
+use broker_client::{Client, IsolationLevel, OffsetSpec};
 use clap::Args;
-use mirror::LARGEST_BATCH;
+use mirror::{LARGEST_BATCH, checksum_at};
 
 use super::source::Source;
 use crate::cli::topics::{existing, topic_name};
@@ -94,29 +94,10 @@ async fn check_records(topic: &TopicName, here: &Client, source: &Client) -> Res
                 "{topic}-{partition} has records up to offset {} that the source does not have",
                 end - 1
             );
-            let remedy = "save the records that exist only here (`logferry mirror verify` lists them), then delete the topic here and mirror it again";
+            let remedy = "to keep these records, copy them to the source first: `logferry docs mirror-failover`, Failing back; to give \
+                 them up (`logferry mirror verify` lists them), delete the topic here and mirror it again";
             return Err(Failure::usage(what).try_this(remedy));
         }
     }
     Ok(())
-}
-
-/// The checksum of the batch with this offset, which lies below the log's end; `None` if it has been deleted.
-async fn checksum_at(
-    client: &Client,
-    topic: &TopicName,
-    partition: i32,
-    offset: i64,
-) -> broker_client::Result<Option<u32>> {
-    let options = FetchOptions {
-        isolation: IsolationLevel::ReadUncommitted,
-        prefetch_bytes: None,
-    };
-    let range = offset..offset + 1;
-    let mut fetch = client.fetch_range(topic.clone(), partition, range, options);
-    match fetch.next().await {
-        Ok(found) => Ok(found.map(|found| found.batch.header().crc)),
-        Err(Error::OffsetOutOfRange { .. }) => Ok(None),
-        Err(error) => Err(error),
-    }
 }

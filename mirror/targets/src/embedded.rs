@@ -59,6 +59,18 @@ impl Target for Embedded {
         std::future::ready(Ok(self.0.accepts_gaps(topic))).await
     }
 
+    async fn checksum_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<u32>, TargetError> {
+        self.0
+            .checksum_at(topic, partition, offset)
+            .await
+            .map_err(refused)
+    }
+
     async fn advance_group(
         &self,
         group: &str,

@@ -1,4 +1,4 @@
-//! A logferry cluster as a target, which a separate process writes through the append API.
+//! A logferry broker or cluster as a target, which a separate process writes through the append API.
 //!
 //! ```text
 //!  follower ─► append ─┐                            ┌─ the new log end
@@ -10,8 +10,8 @@
 //! - Each append names the log end that it expects. Without that, an append whose response was lost would
 //!   look like one that never arrived. The next response gives the real end, and the mirror sends only the
 //!   rest.
-//! - A restarted target may have lost unflushed records, so it accepts nothing until the mirror begins the
-//!   topic again. The mirror then gets new partition handles and looks up each position.
+//! - A restarted single broker may have lost unflushed records, so it accepts nothing until the mirror begins
+//!   the topic again. The mirror then gets new partition handles and looks up each position.
 //! - A repeated begin request names the mirror epoch that this mirror holds. If the target raised the epoch
 //!   each time, two processes would fence each other for ever. A replaced mirror stays out until it is
 //!   restarted.
@@ -45,7 +45,7 @@ const OVERHEAD_BYTES: usize = 1 << 10;
 /// The size of a partition's entry without its records.
 const PARTITION_BYTES: usize = 64;
 
-/// A logferry cluster as a target.
+/// A logferry broker or cluster as a target.
 #[derive(Debug, Clone)]
 pub struct Remote {
     inner: Arc<Inner>,
@@ -75,14 +75,14 @@ struct Inner {
 /// A topic that this mirror has begun.
 #[derive(Debug, Clone)]
 struct Known {
-    right: Arc<Right>,
+    right: Arc<Grant>,
     /// Another mirror has begun it since.
     is_fenced: bool,
 }
 
 /// The right to write one copy of a topic.
 #[derive(Debug)]
-struct Right {
+struct Grant {
     topic_id: TopicId,
     mirror_epoch: i32,
 }
@@ -90,7 +90,7 @@ struct Right {
 /// A partition of the target, and the right to write it.
 #[derive(Debug, Clone)]
 pub struct RemotePartition {
-    right: Arc<Right>,
+    right: Arc<Grant>,
     partition: i32,
     /// The log end that the target last reported.
     log_end: Arc<AtomicI64>,
@@ -289,10 +289,25 @@ impl Target for Remote {
 
     async fn accepts_gaps(&self, topic: &TopicName) -> Result<bool, TargetError> {
         let set = self.inner.client.topic_config(topic, MIRROR_ACCEPT_GAPS);
-        let set = set
-            .await
-            .map_err(|error| TargetError::Unavailable(in_full(&error)))?;
+        let set = set.await.map_err(|error| unavailable(&error))?;
         Ok(set.as_deref() == Some("true"))
+    }
+
+    async fn has_own_epochs(&self, topic: &TopicName) -> Result<bool, TargetError> {
+        mirror::has_own_epochs(&self.inner.client, topic)
+            .await
+            .map_err(|error| unavailable(&error))
+    }
+
+    async fn checksum_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<u32>, TargetError> {
+        mirror::checksum_at(&self.inner.client, topic, partition, offset)
+            .await
+            .map_err(|error| unavailable(&error))
     }
 
     async fn advance_group(
@@ -381,17 +396,17 @@ impl Remote {
     }
 
     /// Returns the right to write a begun topic, and reuses the previous one if it is unchanged.
-    fn right(&self, name: TopicName, topic_id: TopicId, begun: &MirrorBegun) -> Arc<Right> {
+    fn right(&self, name: TopicName, topic_id: TopicId, begun: &MirrorBegun) -> Arc<Grant> {
         let mut topics = lock(&self.inner.topics);
         let known = topics.get(&name).map(|known| &known.right);
-        let is_same = |right: &&Arc<Right>| {
+        let is_same = |right: &&Arc<Grant>| {
             let is_this = (right.topic_id, right.mirror_epoch) == (topic_id, begun.mirror_epoch);
             is_this && !begun.is_new
         };
         if let Some(right) = known.filter(is_same) {
             return Arc::clone(right);
         }
-        let right = Arc::new(Right {
+        let right = Arc::new(Grant {
             topic_id,
             mirror_epoch: begun.mirror_epoch,
         });
@@ -434,6 +449,10 @@ impl From<Unsent> for TargetError {
             Unsent::Stopping => Self::Unavailable("the mirror is stopping".to_owned()),
         }
     }
+}
+
+fn unavailable(error: &broker_client::Error) -> TargetError {
+    TargetError::Unavailable(in_full(error))
 }
 
 /// Classifies a refusal.

@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use broker_protocol::causes::in_full;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::{TopicId, TopicName};
 use futures::future::join_all;
 
-use super::{MirrorRefusal, MirrorRefusalKind, Outcome};
+use super::{MirrorRefusal, Outcome};
 use crate::client::Client;
 use crate::error::{Error, Result};
 
@@ -20,17 +19,17 @@ type Key = (TopicId, i32);
 
 /// The copies that this client has begun, by id.
 #[derive(Debug, Default)]
-pub(crate) struct Routes(Mutex<BTreeMap<TopicId, Copy>>);
+pub(crate) struct Routes(Mutex<BTreeMap<TopicId, Route>>);
 
 #[derive(Debug)]
-struct Copy {
+struct Route {
     name: TopicName,
     /// The leaders' addresses by partition, as of the last refusal.
     leaders: BTreeMap<i32, Arc<str>>,
 }
 
 impl Routes {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicId, Copy>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicId, Route>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -38,7 +37,7 @@ impl Routes {
     pub(super) fn name(&self, topic_id: TopicId, name: &TopicName) {
         let mut copies = self.lock();
         copies.retain(|id, copy| (*id == topic_id) == (copy.name == *name));
-        copies.entry(topic_id).or_insert_with(|| Copy {
+        copies.entry(topic_id).or_insert_with(|| Route {
             name: name.clone(),
             leaders: BTreeMap::new(),
         });
@@ -131,7 +130,7 @@ impl Client {
                     outcomes.extend(
                         places
                             .into_iter()
-                            .map(|place| (place, Err(unreachable(&error)))),
+                            .map(|place| (place, Err(MirrorRefusal::unanswered(&error)))),
                     );
                 }
                 Err(error) => failure = Some(error),
@@ -160,14 +159,5 @@ impl Client {
             }
         }
         Ok(())
-    }
-}
-
-fn unreachable(error: &Error) -> MirrorRefusal {
-    MirrorRefusal {
-        code: ErrorCode::NetworkException,
-        message: in_full(error),
-        kind: MirrorRefusalKind::Retriable,
-        standing: None,
     }
 }

@@ -8,7 +8,7 @@ use broker_replication::BrokerId;
 use uuid::Uuid;
 
 pub(crate) use self::in_cluster::{
-    MIN_ISR, check_replicas, create as create_in_cluster, create_as as create_copy,
+    MIN_ISR, check_replicas, create as create_in_cluster, create_as,
 };
 use super::{topic_config::Overrides, topics::ChangeError};
 use crate::{pool::Failed, shared::Shared};

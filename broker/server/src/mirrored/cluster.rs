@@ -25,9 +25,6 @@ use crate::{
     shared::Shared,
 };
 
-/// The distance from a copy's highest leader epoch to the first one after its promotion. It covers the elections that
-/// the promoting broker has not seen yet.
-const EPOCH_MARGIN: i32 = 1000;
 /// The settings of replication, which are the cluster's own.
 const OWN_SETTINGS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
 
@@ -119,6 +116,11 @@ impl Beginning<'_> {
                 mirror_epoch: MirrorOf::NOT_BEGUN,
             }),
             public_id: is_spent.then_some(source_id),
+            created_in: if is_spent && !validate_only {
+                Some(fresh_epoch(shared, member, 0).await?)
+            } else {
+                None
+            },
             ..Origin::default()
         };
         let wish = Wish {
@@ -131,7 +133,7 @@ impl Beginning<'_> {
             validate_only,
         };
         let topic_id = if is_spent { Uuid::new_v4() } else { source_id };
-        changes::create_copy(member, &shared.config, wish, topic_id, &origin)
+        changes::create_as(member, &shared.config, wish, topic_id, &origin)
             .await
             .map(drop)
     }
@@ -195,30 +197,43 @@ impl Beginning<'_> {
     }
 }
 
-/// Ends a topic's being a copy. Its leaders admit producers once the controller has raised their epochs above the
-/// copy's own and, as on a single broker, above the source's.
+/// Returns a leader epoch above `highest`, above those of deleted topics, and above the seconds since 2026, from which
+/// a single broker takes its epochs.
+async fn fresh_epoch(shared: &Shared, member: &Member, highest: i32) -> Result<i32, ChangeError> {
+    let highest = highest.max(first_epoch(shared.clock.now_ms()));
+    let mut attempts = Attempts::new(member);
+    loop {
+        let (session, _) = attempts.next().await?;
+        if let Some(epoch) = attempts.answer(session.issue_leader_epoch(highest)).await? {
+            return Ok(epoch);
+        }
+    }
+}
+
+/// Turns a copy into an ordinary topic. Its leaders admit producers once the controller has raised their epochs.
 pub(super) async fn promote(
     shared: &Arc<Shared>,
     member: &Member,
     name: &TopicName,
 ) -> Result<(), MirrorError> {
+    let view = member.view();
+    let states = view
+        .topic(name.as_str())
+        .ok_or(ChangeError::Unknown)?
+        .states
+        .iter()
+        .flatten();
+    let highest = states.map(|stored| stored.state.leader_epoch).max();
+    let first = fresh_epoch(shared, member, highest.unwrap_or(0)).await?;
     change_origin(member, name, |old| {
-        let epochs = old
-            .states
-            .iter()
-            .flatten()
-            .map(|stored| stored.state.leader_epoch);
-        let highest = epochs.fold(first_epoch(shared.clock.now_ms()), i32::max);
-        let first = old
-            .origin
-            .mirror
-            .is_some()
-            .then(|| highest.saturating_add(EPOCH_MARGIN));
-        Ok(Origin {
-            public_id: old.origin.public_id,
-            promoted_in: first.max(old.origin.promoted_in),
-            ..Origin::default()
-        })
+        let mut origin = Origin {
+            owner: None,
+            ..old.origin.clone()
+        };
+        if origin.mirror.take().is_some() {
+            origin.promoted_in = Some(first);
+        }
+        Ok(origin)
     })
     .await?;
     let without_controls = |now: &Overrides| {

@@ -6,7 +6,7 @@
 //! ```
 //! The mirror learns only committed positions. It would otherwise count records as copied that an election can remove.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use broker_log::Visibility;
 use broker_protocol::{ErrorCode, causes::in_full, copies::Standing, record::RecordBatch};
@@ -22,9 +22,6 @@ use crate::{
     },
     replica::partition::{SourceEpochs, Unavailable},
 };
-
-/// The longest wait for a change that another broker has stored.
-const NEWS: Duration = Duration::from_secs(1);
 
 /// Gives this broker a moment to learn of a copy, or of a mirror epoch, that the mirror has from another broker.
 pub(super) async fn await_news(
@@ -44,7 +41,7 @@ pub(super) async fn await_news(
                 && newest >= Some(mirror_epoch)
         })
     };
-    drop(timeout_at(deadline.min(Instant::now() + NEWS), member.shows(knows)).await);
+    drop(timeout_at(deadline, member.shows(knows)).await);
 }
 
 /// One request to the leader of one partition.
@@ -120,14 +117,11 @@ impl Leader<'_> {
         known: &mut Option<SourceEpochs>,
         end: i64,
     ) -> Result<Option<i32>, MirrorError> {
-        let reader = self.to.partition.reader();
-        let Some(own) = reader
-            .leader_epoch_at(end - 1)
-            .or_else(|| reader.leader_epoch())
-        else {
-            return Ok(None);
-        };
-        Ok(self.read(known).await?.at(own, end - 1).or(Some(own)))
+        let (reader, epochs) = (self.to.partition.reader(), self.read(known).await?);
+        Ok(match reader.leader_epoch_at(end - 1) {
+            Some(own) => epochs.at(own, end - 1).or(Some(own)),
+            None => epochs.before(end).or_else(|| reader.leader_epoch()),
+        })
     }
 
     /// Stores the source epochs of batches that are about to be appended, each with its offset, unless they are stored.

@@ -29,6 +29,8 @@ use crate::{
 
 /// The time that a request may wait for ZooKeeper and the followers. A mirror waits twice as long for the response.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The first part of that time, in which a request waits for changes that another broker has stored.
+const NEWS: Duration = Duration::from_secs(1);
 /// Maximum number of batches parsed per write, however small they are.
 const BATCHES_AT_ONCE: usize = 1024;
 
@@ -171,7 +173,7 @@ impl MirrorTarget {
             .as_ref()
             .filter(|_| newest < Some(mirror_epoch))
         {
-            await_news(member, topic_id, mirror_epoch, deadline).await;
+            await_news(member, topic_id, mirror_epoch, deadline - PATIENCE + NEWS).await;
         }
         find().ok_or(MirrorError::UnknownTopic {
             topic_id: TopicId(topic_id),

@@ -8,10 +8,8 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker_client::protocol::causes::in_full;
-use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::record::RecordBatch;
-use broker_client::{Error, MirrorAppend, MirrorRefusal, MirrorRefusalKind, MirrorStanding};
+use broker_client::{Error, MirrorAppend, MirrorRefusal, MirrorStanding};
 use tokio::sync::oneshot;
 
 use super::{PARTITION_BYTES, PAUSES, Remote, Unsent, lock};
@@ -153,14 +151,8 @@ pub(super) fn fitting(batches: &[RecordBatch], mut left: usize) -> usize {
 
 /// Fails an append. Its sender learns the cause when it begins the topic again.
 fn give_up(outcome: Option<Outcome>, error: &Error) {
-    let refusal = MirrorRefusal {
-        code: ErrorCode::NetworkException,
-        message: in_full(error),
-        kind: MirrorRefusalKind::Retriable,
-        standing: None,
-    };
     if let Some(outcome) = outcome {
         // The caller may have been cancelled.
-        let _dropped = outcome.send(Err(refusal));
+        let _dropped = outcome.send(Err(MirrorRefusal::unanswered(error)));
     }
 }

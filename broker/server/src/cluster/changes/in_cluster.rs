@@ -36,7 +36,7 @@ pub(crate) async fn create(
     create_as(member, config, wish, topic_id, &Origin::default()).await
 }
 
-/// Like [`create`], with a given id and origin.
+/// Creates a topic with a given id and origin.
 pub(crate) async fn create_as(
     member: &Member,
     config: &Config,
@@ -236,7 +236,7 @@ fn spread(
     placed.ok_or_else(|| {
         let message = format!(
             "{factor} replicas need as many running brokers, and the cluster has {}; start more, or ask for fewer \
-             replicas",
+             replicas (the default is cluster.replication_factor)",
             hosts.len()
         );
         ChangeError::refusal(ErrorCode::InvalidReplicationFactor, message)

@@ -188,7 +188,7 @@ async fn ask_all(
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Asks a broker for the ends of its logs. It answers only once it has stopped writing them.
+/// Asks a broker for the ends of its logs, up to the named epochs. It answers only once it has stopped writing them.
 async fn ask(
     member: &Member,
     dialer: &Dialer,

@@ -131,7 +131,7 @@ impl Controller {
                     None => first_state(assigned, &brokers),
                     Some(old) => Some(next(&old.state, Event::Brokers(&brokers), min_isr)),
                 };
-                if let Some(least) = topic.origin.promoted_in {
+                if let Some(least) = topic.origin.promoted_in.max(topic.origin.created_in) {
                     state = state.map(|state| next(&state, Event::Raise(least), min_isr));
                 }
                 let state = state.filter(|new| old.as_ref().is_none_or(|old| *new != old.state));

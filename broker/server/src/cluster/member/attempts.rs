@@ -33,7 +33,7 @@ impl<'a> Attempts<'a> {
         Self::until(member, Instant::now() + LIMIT)
     }
 
-    /// Like [`Self::new`], with the caller's own time limit.
+    /// Begins attempts that end at the caller's own time limit.
     pub(crate) fn until(member: &'a Member, deadline: Instant) -> Self {
         let mut views = member.views();
         views.mark_changed();

@@ -45,6 +45,8 @@ pub(super) struct Loose {
     sound_ends: HashMap<TopicPartition, i64>,
     /// The logs that a reassignment has taken from this broker while it ran.
     removed: HashSet<TopicPartition>,
+    /// The topics in which a partition could not take its role, so that the next pass serves them again.
+    unsettled: HashSet<TopicName>,
     /// The logs that were reported as no longer belonging here.
     reported: HashSet<TopicPartition>,
 }
@@ -152,6 +154,10 @@ impl Topics {
         for (name, topic) in view.live_topics() {
             pass.serve(name, topic);
         }
+        pass.loose
+            .unsettled
+            .retain(|name| view.topic(name.as_str()).is_some());
+        hosted.failed = !pass.loose.unsettled.is_empty();
         let changed = pass
             .delete(view, deleted, &mut hosted.unknown)
             .and_then(|()| pass.create());
@@ -197,7 +203,11 @@ impl Pass<'_> {
     /// Serves the topic's logs that belong here under their roles, and publishes the topic.
     fn serve(&mut self, name: &TopicName, view: &Arc<TopicView>) {
         let old = self.topics.get(name.as_str());
-        let old_view = old.as_ref().and_then(|old| old.view.as_ref());
+        let is_settled = !self.loose.unsettled.remove(name);
+        let old_view = old
+            .as_ref()
+            .and_then(|old| old.view.as_ref())
+            .filter(|_| is_settled);
         let is_whole = old
             .as_ref()
             .is_some_and(|old| old.indexed().all(|(_, slot)| slot.is_some()));
@@ -240,7 +250,8 @@ impl Pass<'_> {
                 partition.take_role(self.me, &stored.state, stored.version, terms(view))
             });
             if let Err(error) = taken {
-                warn!(partition = %partition.id(), error = error.message(), "cannot take the partition's role");
+                warn_seldom!(partition = %partition.id(), error = error.message(), "cannot take the partition's role, retrying");
+                self.loose.unsettled.insert(name.clone());
             }
         }
         self.topics.publish(Topic {

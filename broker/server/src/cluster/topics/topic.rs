@@ -121,7 +121,8 @@ impl Topic {
         match &self.mirror {
             None => Ok(()),
             Some(MirrorOf { cluster_id, .. }) => Err(format!(
-                "topic {} is a mirror of a topic in cluster {cluster_id}; to promote it, delete its setting {MIRROR}",
+                "topic {} is a mirror of a topic in cluster {cluster_id}; \
+                 write to its source, or promote it with `logferry mirror promote`, which deletes its setting {MIRROR}",
                 self.name
             )),
         }

@@ -11,6 +11,9 @@ use super::{
 };
 use crate::cluster::error::ClusterError;
 
+/// The distance between issued leader epochs. It covers the elections that the issuing broker does not know of.
+const EPOCH_MARGIN: i32 = 1000;
+
 impl Session {
     /// Issues a mirror epoch above all earlier ones of the cluster.
     pub(crate) async fn next_mirror_epoch(&self) -> Result<i32, api::Error> {
@@ -27,6 +30,28 @@ impl Session {
             .set_data(nodes::MIRROR_EPOCH, &[], None)
             .await?
             .version)
+    }
+
+    /// Issues a leader epoch that lies [`EPOCH_MARGIN`] above `highest` and above all that were issued before.
+    pub(crate) async fn issue_leader_epoch(&self, highest: i32) -> Result<i32, api::Error> {
+        let last = match self.zk.get_data(nodes::FIRST_EPOCH).await {
+            Err(api::Error::NoNode) => None,
+            read => Some(read?),
+        };
+        let issued = last
+            .as_ref()
+            .and_then(|(data, _)| serde_json::from_slice(data).ok());
+        let epoch = highest
+            .max(issued.unwrap_or(0))
+            .saturating_add(EPOCH_MARGIN);
+        self.multi(|multi| match &last {
+            Some((_, stat)) => {
+                multi.add_set_data(nodes::FIRST_EPOCH, &encode(&epoch), Some(stat.version))
+            }
+            None => multi.add_create(nodes::FIRST_EPOCH, &encode(&epoch), &self.persistent()),
+        })
+        .await?;
+        Ok(epoch)
     }
 
     /// Replaces the origin of `old`.

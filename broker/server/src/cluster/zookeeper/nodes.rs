@@ -29,6 +29,8 @@ pub(super) const PRODUCER_IDS: &str = "/latest_producer_id_block";
 pub(super) const TOPIC_IDS: &str = "/logferry/topic_ids";
 /// A counter: its version is the last mirror epoch that was issued.
 pub(super) const MIRROR_EPOCH: &str = "/logferry/mirror_epoch";
+/// The last leader epoch that was issued to a promoted or recreated copy.
+pub(super) const FIRST_EPOCH: &str = "/logferry/first_epoch";
 /// One node for each broker that ever ran, with its newest broker epoch.
 pub(super) const LIVES: &str = "/logferry/lives";
 
@@ -186,6 +188,9 @@ pub(crate) struct Origin {
     /// one that was never used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) public_id: Option<Uuid>,
+    /// The first leader epoch of a topic with a `public_id`, above the epochs that readers of the deleted topic know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) created_in: Option<i32>,
     /// The first leader epoch after the last promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) promoted_in: Option<i32>,

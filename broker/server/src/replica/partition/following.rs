@@ -136,10 +136,12 @@ impl Partition {
     /// The log fails.
     pub(crate) fn start_again(&self, from: Copied, leader_start: i64) -> Result<(), Unavailable> {
         self.repair(from, |log| {
-            info!(partition = %self.id, offset = leader_start, "starting again at the leader's log start");
+            let message = "starting again at the leader's log start";
+            info!(partition = %self.id, offset = leader_start, "{message}");
             log.truncate_fully_and_start_at(leader_start)?;
-self.flushed.store(log.recovery_point(), Ordering::Release);
-Ok(()) })
+            self.flushed.store(log.recovery_point(), Ordering::Release);
+            Ok(())
+        })
     }
 
     /// Deletes the committed records that the leader has deleted. Blocks on the disk.

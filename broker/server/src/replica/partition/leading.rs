@@ -85,7 +85,7 @@ impl Partition {
     /// Takes the role that a stored state gives to `me`, this broker's present life.
     ///
     /// # Errors
-    /// The partition is closed or poisoned, or the log fails.
+    /// The partition is closed or poisoned, or the log fails. The call can be repeated.
     pub(crate) fn take_role(
         &self,
         me: Life,
@@ -140,7 +140,8 @@ impl Partition {
                 .promoted_in
                 .filter(|_| writer == Writer::Producers && before != writer)
             {
-                self.shed_source(log, promoted_in, replication.clock.now_ms())?;
+                let shed = self.shed_source(log, promoted_in, replication.clock.now_ms());
+                shed.inspect_err(|_| self.role().writer = Writer::Nobody)?;
             }
             self.advance(log);
             Ok(())

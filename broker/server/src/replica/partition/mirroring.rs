@@ -137,9 +137,9 @@ impl Partition {
         now_ms: i64,
     ) -> broker_log::Result<()> {
         let own_start = self.end_of_leader_epoch(promoted_in - 1).end_offset;
-        let aborted = log.abort_open_transactions(self.leader_epoch(), now_ms);
+        log.abort_open_transactions(self.leader_epoch(), now_ms)?;
         log.forget_producers_before(own_start);
-        aborted.map(drop)
+        Ok(())
     }
 
     /// Returns true if a transaction is open.
@@ -178,7 +178,7 @@ impl Partition {
         let moved = self.as_mirror(right, |log| {
             match right.leader_epoch {
                 // Followers copy only records, so in a cluster the next batch makes the gap.
-                Some(epoch) => drop(log.abort_open_transactions(epoch, now.wall_ms)?),
+                Some(epoch) => log.abort_before(offset, epoch, now.wall_ms)?,
                 None => log.skip_to(offset, now.wall_ms)?,
             }
             Ok(self.advance(log))

@@ -48,6 +48,12 @@ impl SourceEpochs {
         Some(run.source_epoch)
     }
 
+    /// Returns the source epoch of the newest run that begins below `end`, for a log that has no records left.
+    pub(crate) fn before(&self, end: i64) -> Option<i32> {
+        let run = self.runs.iter().rfind(|run| run.offset < end)?;
+        Some(run.source_epoch)
+    }
+
     /// Forgets the runs from before a promotion.
     pub(crate) fn forget_before(&mut self, promoted_in: i32) {
         self.runs.retain(|run| run.leader_epoch >= promoted_in);

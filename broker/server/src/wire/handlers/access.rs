@@ -69,10 +69,10 @@ impl Context<'_> {
         }
     }
 
-    /// Like [`Self::topic`], for a partition that this broker must lead.
+    /// Looks up a partition that this broker must lead.
     ///
     /// # Errors
-    /// Also those of [`Topic::led`].
+    /// See [`Self::topic`] and [`Topic::led`].
     pub(super) fn led(
         &self,
         topic: &str,

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use broker_client::{
-    Client, ClientConfig, MirrorAppend, MirrorMove, MirrorRefusal, MirrorRefusalKind, MirrorTopic,
+    Client, ClientConfig, FetchLimits, FetchPosition, IsolationLevel, MirrorAppend, MirrorMove,
+    MirrorRefusal, MirrorRefusalKind, MirrorTopic,
 };
 use broker_protocol::{
     ErrorCode, TopicId,
@@ -322,8 +323,35 @@ async fn a_copy_that_is_recreated_with_its_id_while_a_broker_is_away_has_none_of
         new.append(&[at(0, 8, &batch(&["new"]))]).await,
         (1, Some(8))
     );
+    assert!(
+        stamps(&cluster, 1, 0).await[0].1 > 0,
+        "readers of the old copy know epoch 0"
+    );
     let described = new.client.topics(Some(&[orders()])).await.unwrap();
     assert_eq!(described[0].topic_id, Some(ID));
+    let from = FetchPosition {
+        topic: orders(),
+        topic_id: ID,
+        partition: 0,
+        leader_epoch: None,
+        offset: 0,
+        max_bytes: 1000,
+    };
+    let limits = FetchLimits {
+        max_bytes: 1000,
+        min_bytes: 0,
+        max_wait: Duration::ZERO,
+        isolation: IsolationLevel::ReadUncommitted,
+    };
+    let fetched = new
+        .client
+        .fetch_from(1)
+        .await
+        .unwrap()
+        .fetch(&[from], limits)
+        .await
+        .unwrap();
+    assert_eq!((fetched[0].error, fetched[0].readable_end), (None, 1));
     let refused = old
         .try_append(1, &[at(1, 7, &batch(&["late"]))])
         .await
@@ -345,10 +373,11 @@ async fn a_copy_that_is_recreated_with_its_id_while_a_broker_is_away_has_none_of
 async fn followers_take_over_a_late_start_and_an_accepted_gap() {
     let (cluster, writer) = with_copy().await;
     writer.begin_at(100).await.unwrap();
-    assert_eq!(
-        writer.append(&[at(100, 7, &open_transaction(3))]).await,
-        (101, Some(7))
-    );
+    let open = [
+        at(100, 7, &open_transaction(3)),
+        at(101, 7, &open_transaction(4)),
+    ];
+    assert_eq!(writer.append(&open).await, (102, Some(7)));
     assert_eq!(
         writer.begin_at(500).await.unwrap_err().code,
         ErrorCode::InvalidRequest
@@ -358,16 +387,44 @@ async fn followers_take_over_a_late_start_and_an_accepted_gap() {
         .alter_topic_config(&orders(), &[(MIRROR_ACCEPT_GAPS, Some("true"))])
         .await
         .unwrap();
-    eventually("the skip", async || writer.begin_at(500).await.ok()).await;
+    eventually("no room for both abort markers", async || {
+        let refusal = writer.begin_at(103).await.err();
+        refusal.filter(|refusal| !refusal.message.contains("already holds"))
+    })
+    .await;
+    writer.begin_at(500).await.unwrap();
     assert_eq!(
         writer.append(&[at(500, 8, &batch(&["after"]))]).await,
         (501, Some(8))
     );
     assert_eq!(
         stamps(&cluster, 1, 100).await,
-        [(100, 0), (101, 0), (500, 0)]
+        [100, 101, 102, 103, 500].map(|offset| (offset, 0))
     );
     cluster.agree(&[1, 2, 3]).await;
+}
+
+#[tokio::test]
+async fn a_leader_that_never_had_the_records_of_an_emptied_copy_knows_their_source_epoch() {
+    let (mut cluster, writer) = with_copy().await;
+    cluster.stop(1).await;
+    writer.append(&[at(0, 7, &batch(&["a"]))]).await;
+    let emptied = MirrorMove {
+        topic_id: ID,
+        mirror_epoch: writer.mirror_epoch,
+        partition: 0,
+        offset: 1,
+        begins: false,
+    };
+    writer
+        .client
+        .mirror_move_start(&emptied)
+        .await
+        .unwrap()
+        .unwrap();
+    cluster.start(&[1]).await;
+    cluster.settles(1, &[1, 2, 3]).await;
+    assert_eq!(writer.look().await, (1, Some(7)));
 }
 
 #[tokio::test]
