@@ -82,8 +82,7 @@ impl Site {
         let copied = wait_until(PATIENCE, || {
             printed(&self.run("cat views")).lines().count() == records
         });
-        let log = std::fs::read_to_string(self.dir.path().join("mirror.log"));
-        assert!(copied.is_ok(), "{}", log.unwrap_or_default());
+        assert!(copied.is_ok(), "{}", self.logs());
         self.ok(&format!(
             "mirror verify views --source {}",
             source.brokers.join(",")
@@ -92,10 +91,28 @@ impl Site {
 
     #[track_caller]
     fn status_shows(&self, text: &str) {
-        wait_until(PATIENCE, || {
-            printed(&self.run("cluster status")).contains(text)
+        let status = || printed(&self.run("cluster status"));
+        let shown = wait_until(PATIENCE, || status().contains(text));
+        assert!(shown.is_ok(), "{}{}", status(), self.logs());
+    }
+
+    /// Returns the end of each process's log.
+    fn logs(&self) -> String {
+        let paths = std::fs::read_dir(self.dir.path())
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
+        let logs =
+            paths.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
+        let tail = |path| test_support::process::tail(&std::fs::read_to_string(path).unwrap(), 30);
+        logs.map(|path| {
+            [
+                String::new(),
+                path.display().to_string(),
+                tail(path.clone()),
+            ]
+            .join("\n")
         })
-        .unwrap();
+        .collect()
     }
 }
 

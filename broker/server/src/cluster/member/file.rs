@@ -134,7 +134,8 @@ impl MemberFile {
         self.change(&opened.dir, |record| {
             let last = record.clone();
             record.stamp(opened.dir.path());
-            record.logs = opened.partitions.len();
+            let logs = opened.partitions.iter();
+            record.logs = logs.filter(|(log, _)| log.topic_id().is_some()).count();
             if let Some(reason) = last.loss(record, opened)
                 && record.intact_since.take().is_some()
             {

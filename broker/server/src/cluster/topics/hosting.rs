@@ -2,6 +2,7 @@
 //!
 //! A log is deleted only on evidence: its topic id is marked as deleted, or this process has seen a state that listed
 //! it followed by one that does not. Absence from the view is no evidence, because ZooKeeper may have lost data.
+//! Only an empty directory without a topic id goes without any.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -317,6 +318,8 @@ impl Pass<'_> {
                     }
                     false
                 }
+                // A kill during the creation has left a directory without an id.
+                None if topic_id.is_nil() && log.size_in_bytes() == 0 => true,
                 None if deleted.contains(&topic_id) => true,
                 None => {
                     unknown.insert(topic_id);
@@ -329,8 +332,12 @@ impl Pass<'_> {
             return Ok(());
         }
         let dir = &self.topics.dir;
+        let counted = doomed
+            .iter()
+            .filter_map(|id| logs.get(id)?.topic_id())
+            .count();
         self.member.file.change(dir, |record| {
-            record.logs = record.logs.saturating_sub(doomed.len());
+            record.logs = record.logs.saturating_sub(counted);
         })?;
         for id in &doomed {
             removed.remove(id);

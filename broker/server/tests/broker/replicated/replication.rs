@@ -172,6 +172,18 @@ async fn a_broker_that_misses_a_log_does_not_lead() {
 }
 
 #[tokio::test]
+async fn a_directory_without_an_id_as_a_kill_during_its_creation_leaves_it_counts_as_missing_and_is_replaced()
+ {
+    let mut cluster = Cluster::with_orders(settings(LONG)).await;
+    cluster.commit(1, batch(&["a"])).await;
+    commit_and_stop_all(&mut cluster).await;
+    let log = cluster.folder(1).path().join("data/orders-0");
+    fs::remove_dir_all(&log).unwrap();
+    fs::create_dir(&log).unwrap();
+    waits_for_the_others(cluster).await;
+}
+
+#[tokio::test]
 async fn a_replica_that_misses_a_segment_copies_it_again() {
     let mut cluster = Cluster::empty(settings(LONG));
     cluster.start(&[1, 2]).await;
