@@ -60,3 +60,10 @@ api! {
         value: f64 [..],
     }
 }
+
+impl ComponentData {
+    /// Returns the name to match exactly, if any.
+    pub fn name(&self) -> Option<&str> {
+        self._match.as_deref()
+    }
+}

@@ -6,7 +6,7 @@
 use super::prelude::*;
 
 api! {
-    EndTxn = 26, versions 0..=4, flexible 3.., EndTxnRequest => EndTxnResponse;
+    EndTxn = 26, versions 0..=5, flexible 3.., EndTxnRequest => EndTxnResponse;
 
     /// Ends the producer's transaction.
     pub struct EndTxnRequest {
@@ -26,5 +26,9 @@ api! {
         throttle_time_ms: i32 [..] ignorable,
         /// Error code, 0 for none.
         error_code: i16 [..],
+        /// The producer id for the next transaction.
+        producer_id: i64 [5..] ignorable = -1,
+        /// Its epoch.
+        producer_epoch: i16 [5..] ignorable = -1,
     }
 }

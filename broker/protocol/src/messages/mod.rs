@@ -67,6 +67,9 @@ pub trait Message: Default + Clone + Debug + PartialEq + Send + Sync + 'static {
 
     /// Calls `note` with every error code in the message, at any nesting level, including 0 for success.
     fn error_codes(&self, note: &mut dyn FnMut(i16));
+
+    /// Sets the field `throttle_time_ms`, if the message has one.
+    fn set_throttle_time_ms(&mut self, _milliseconds: i32) {}
 }
 
 /// A message that has a response.
@@ -158,6 +161,7 @@ apis! {
     AddPartitionsToTxn = add_partitions_to_txn, AddPartitionsToTxnRequest => AddPartitionsToTxnResponse;
     AddOffsetsToTxn = add_offsets_to_txn, AddOffsetsToTxnRequest => AddOffsetsToTxnResponse;
     EndTxn = end_txn, EndTxnRequest => EndTxnResponse;
+    WriteTxnMarkers = write_txn_markers, WriteTxnMarkersRequest => WriteTxnMarkersResponse;
     TxnOffsetCommit = txn_offset_commit, TxnOffsetCommitRequest => TxnOffsetCommitResponse;
     DescribeAcls = describe_acls, DescribeAclsRequest => DescribeAclsResponse;
     CreateAcls = create_acls, CreateAclsRequest => CreateAclsResponse;
@@ -186,6 +190,13 @@ apis! {
         AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse;
     DescribeCluster = describe_cluster, DescribeClusterRequest => DescribeClusterResponse;
     DescribeProducers = describe_producers, DescribeProducersRequest => DescribeProducersResponse;
+    DescribeTransactions = describe_transactions,
+        DescribeTransactionsRequest => DescribeTransactionsResponse;
+    ListTransactions = list_transactions, ListTransactionsRequest => ListTransactionsResponse;
+    ConsumerGroupHeartbeat = consumer_group_heartbeat,
+        ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse;
+    ConsumerGroupDescribe = consumer_group_describe,
+        ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse;
     DescribeTopicPartitions = describe_topic_partitions,
         DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
     MirrorBegin = mirror_begin, MirrorBeginRequest => MirrorBeginResponse;

@@ -62,8 +62,21 @@ macro_rules! note_errors {
     (error_code, $field:expr, $note:ident) => {
         $note($field)
     };
+    (partition_error_code, $field:expr, $note:ident) => {
+        $note($field)
+    };
     ($name:ident, $field:expr, $note:ident) => {
         Wire::note_errors(&$field, $note)
+    };
+}
+
+/// Sets a field if it is the throttle time, which is recognised by its name.
+macro_rules! set_throttle {
+    (throttle_time_ms, $field:expr, $milliseconds:ident) => {
+        $field = $milliseconds
+    };
+    ($name:ident, $field:expr, $milliseconds:ident) => {
+        let _ = $milliseconds;
     };
 }
 
@@ -192,6 +205,10 @@ macro_rules! api {
                 fn note_errors(&self, note: &mut dyn FnMut(i16)) {
                     $(note_errors!($field, self.$field, note);)*
                 }
+
+                fn set_throttle(&mut self, milliseconds: i32) {
+                    $(set_throttle!($field, self.$field, milliseconds);)*
+                }
             }
 
             #[cfg(test)]
@@ -250,6 +267,10 @@ macro_rules! impl_message {
 
             fn error_codes(&self, note: &mut dyn FnMut(i16)) {
                 Wire::note_errors(self, note);
+            }
+
+            fn set_throttle_time_ms(&mut self, milliseconds: i32) {
+                Wire::set_throttle(self, milliseconds);
             }
         }
     };

@@ -90,6 +90,7 @@ for_each_message! {
     AddPartitionsToTxnRequest AddPartitionsToTxnResponse
     AddOffsetsToTxnRequest AddOffsetsToTxnResponse
     EndTxnRequest EndTxnResponse
+    WriteTxnMarkersRequest WriteTxnMarkersResponse
     TxnOffsetCommitRequest TxnOffsetCommitResponse
     DescribeAclsRequest DescribeAclsResponse
     CreateAclsRequest CreateAclsResponse
@@ -110,6 +111,10 @@ for_each_message! {
     AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse
     DescribeClusterRequest DescribeClusterResponse
     DescribeProducersRequest DescribeProducersResponse
+    DescribeTransactionsRequest DescribeTransactionsResponse
+    ListTransactionsRequest ListTransactionsResponse
+    ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse
+    ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse
     DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse;
     without_tags:
     SaslHandshakeRequest SaslHandshakeResponse
@@ -122,6 +127,12 @@ trait Visitor {
 
 fn versions<O: Message>() -> std::ops::RangeInclusive<i16> {
     O::MIN_VERSION..=O::MAX_VERSION
+}
+
+/// Leaves out `WriteTxnMarkers` 2, which the reference crate lacks. Kafka's Java client sends it in `tests/long tools`.
+fn compared_versions<O: Message>() -> impl Iterator<Item = i16> {
+    versions::<O>()
+        .filter(|version| (O::API_KEY, *version) != (messages::ApiKey::WriteTxnMarkers.code(), 2))
 }
 
 fn sample<O: Ours>(shape: Shape, seed: u64, version: i16) -> O {
@@ -158,11 +169,6 @@ const NEWER_FIELDS: &[(&str, &str)] = &[
     ("InitProducerIdRequest", "keep_prepared_txn"),
     ("InitProducerIdResponse", "ongoing_txn_producer_id"),
     ("InitProducerIdResponse", "ongoing_txn_producer_epoch"),
-    ("AddPartitionsToTxnRequest", "transactions"),
-    ("AddPartitionsToTxnResponse", "error_code"),
-    ("AddPartitionsToTxnResponse", "results_by_transaction"),
-    ("EndTxnResponse", "producer_id"),
-    ("EndTxnResponse", "producer_epoch"),
     ("OffsetFetchRequestTopics", "topic_id"),
     ("OffsetFetchResponseTopics", "topic_id"),
     ("OffsetCommitRequestTopic", "topic_id"),
@@ -211,7 +217,7 @@ struct Compare {
 
 impl Visitor for Compare {
     fn visit<O: Ours, T: Theirs>(&mut self) {
-        for version in versions::<O>() {
+        for version in compared_versions::<O>() {
             assert!(
                 T::VERSIONS.min <= version && version <= T::VERSIONS.max,
                 "{}",
@@ -241,8 +247,10 @@ fn compare<O: Ours, T: Theirs>(ours: &O, version: i16) {
     );
     assert_eq!(
         without_extras(&format!("{theirs:#?}")),
-        // Kafka has two structs of this name in one API.
-        format!("{ours:#?}\n").replace("QuotaEntryResult", "EntryData"),
+        format!("{ours:#?}\n")
+            // Kafka has two structs of this name in one API.
+            .replace("QuotaEntryResult", "EntryData")
+            .replace("            transaction_version: 0,\n", ""),
         "{version}"
     );
 
@@ -363,7 +371,7 @@ struct SkipUnknownTags;
 
 impl Visitor for SkipUnknownTags {
     fn visit<O: Ours, T: Theirs>(&mut self) {
-        for version in versions::<O>().filter(|&version| O::flexible(version)) {
+        for version in compared_versions::<O>().filter(|&version| O::flexible(version)) {
             let mut bytes = BytesMut::new();
             T::default()
                 .with_unknown_tag()

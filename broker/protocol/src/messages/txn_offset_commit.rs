@@ -5,7 +5,7 @@
 use super::prelude::*;
 
 api! {
-    TxnOffsetCommit = 28, versions 0..=4, flexible 3.., TxnOffsetCommitRequest => TxnOffsetCommitResponse;
+    TxnOffsetCommit = 28, versions 0..=5, flexible 3.., TxnOffsetCommitRequest => TxnOffsetCommitResponse;
 
     /// Offsets that count once the transaction has been committed.
     pub struct TxnOffsetCommitRequest {

@@ -82,6 +82,8 @@ pub(crate) trait Wire: Sized {
     fn read(buf: &mut Bytes, form: Form) -> Result<Self, DecodeError>;
     /// Calls `note` with every nested error code.
     fn note_errors(&self, _note: &mut dyn FnMut(i16)) {}
+    /// Sets a struct's own throttle time.
+    fn set_throttle(&mut self, _milliseconds: i32) {}
 }
 
 macro_rules! fixed_width {

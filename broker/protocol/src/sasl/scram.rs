@@ -128,14 +128,49 @@ impl Credential {
     /// Derives a credential with the given salt and iteration count; 0 counts as 1.
     pub fn derive(hash: Hash, password: &str, salt: &[u8], iterations: u32) -> Self {
         let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
-        let salted = hash.salted(password, salt, rounds);
+        Self::of_key(
+            hash,
+            &hash.salted(password, salt, rounds),
+            salt,
+            rounds.get(),
+        )
+    }
+
+    /// Derives a credential from RFC 5802's `SaltedPassword`, which a client has computed (KIP-554).
+    ///
+    /// # Errors
+    /// A part has a length or a value that [`Self::parse`] refuses.
+    pub fn of_salted_password(
+        hash: Hash,
+        salted_password: &[u8],
+        salt: &[u8],
+        iterations: u32,
+    ) -> Result<Self, BadCredential> {
+        if salted_password.len() != hash.len() {
+            return Err(BadCredential(
+                "the salted password is not as long as the hash",
+            ));
+        }
+        let key = hmac::Key::new(hash.hmac(), salted_password);
+        Self::parse(
+            hash,
+            &Self::of_key(hash, &key, salt, iterations).stored_text(),
+        )
+    }
+
+    fn of_key(hash: Hash, salted: &hmac::Key, salt: &[u8], iterations: u32) -> Self {
         Self {
             hash,
             salt: salt.to_vec(),
-            iterations: rounds.get(),
-            stored_key: hash.digest(hmac::sign(&salted, b"Client Key").as_ref()),
-            server_key: hmac::sign(&salted, b"Server Key").as_ref().to_vec(),
+            iterations,
+            stored_key: hash.digest(hmac::sign(salted, b"Client Key").as_ref()),
+            server_key: hmac::sign(salted, b"Server Key").as_ref().to_vec(),
         }
+    }
+
+    /// Returns the iteration count.
+    pub const fn iterations(&self) -> u32 {
+        self.iterations
     }
 
     /// Derives a credential with the salt and iteration count that [`Self::impossible`] uses for this name.
