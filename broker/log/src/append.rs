@@ -163,18 +163,12 @@ impl PartitionLog {
     /// Validates a producer's batch, cheapest checks first.
     fn judge(&self, batch: &RecordBatch, next_offset: i64) -> Result<Judgement, Rejected> {
         let header = batch.header();
-        let size = batch.bytes().len();
         if header.magic != 2 {
             return Err(Rejected::UnsupportedMagic {
                 magic: header.magic,
             });
         }
-        if size > self.config.max_batch_bytes {
-            return Err(Rejected::TooLarge {
-                size,
-                limit: self.config.max_batch_bytes,
-            });
-        }
+        self.judge_size(batch)?;
         if header.is_control() {
             return Err(Rejected::ControlBatch);
         }
@@ -208,6 +202,14 @@ impl PartitionLog {
             return Err(Rejected::Malformed { reason });
         }
         self.producers.judge(header)
+    }
+
+    pub(crate) fn judge_size(&self, batch: &RecordBatch) -> Result<(), Rejected> {
+        let (size, limit) = (batch.bytes().len(), self.config.max_batch_bytes);
+        if size > limit {
+            return Err(Rejected::TooLarge { size, limit });
+        }
+        Ok(())
     }
 
     fn stage<'a>(

@@ -315,6 +315,22 @@ pub enum Rejected {
         /// The newest epoch seen in this partition.
         current_epoch: i16,
     },
+    /// The batch would continue an open transaction to which it does not belong.
+    #[error(
+        "producer {producer_id} has an open transaction that this batch is no part of; abort that one first"
+    )]
+    OpenTransaction {
+        /// The producer id.
+        producer_id: i64,
+    },
+    /// A newer coordinator has ended a transaction of the producer.
+    #[error("coordinator epoch {coordinator_epoch} is fenced by epoch {current_epoch}")]
+    FencedCoordinator {
+        /// The marker's coordinator epoch.
+        coordinator_epoch: i32,
+        /// The newest one.
+        current_epoch: i32,
+    },
 }
 
 impl Rejected {
@@ -332,6 +348,8 @@ impl Rejected {
             }
             Self::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::FencedProducer { .. } => ErrorCode::InvalidProducerEpoch,
+            Self::OpenTransaction { .. } => ErrorCode::InvalidTxnState,
+            Self::FencedCoordinator { .. } => ErrorCode::TransactionCoordinatorFenced,
         }
     }
 }

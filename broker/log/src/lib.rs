@@ -57,7 +57,7 @@ pub use reader::{LogSlice, Offsets, PartitionReader, ReadLimits, TimestampedOffs
 pub use recovery::{Cut, RecoveryReport};
 pub use retention::{DeletedSegment, Expiry};
 pub use topic_partition::TopicPartition;
-pub use transactions::AbortedTransaction;
+pub use transactions::{AbortedTransaction, Marker};
 pub use unstated_times::lacks_max_timestamp;
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use broker_protocol::record::{BatchHeader, ControlRecord, ControlType};
 
 use crate::error::Rejected;
 use crate::scan::end_offset_of;
-use crate::transactions::Ended;
+use crate::transactions::{Ended, Marker};
 
 mod snapshot;
 
@@ -88,19 +88,33 @@ fn add_sequence(sequence: i32, records: i32) -> i32 {
     i32::try_from(sum).unwrap_or(0)
 }
 
+impl Producer {
+    /// Checks that a batch is not fenced, and belongs to the open transaction if there is one.
+    fn judge_epoch(&self, header: &BatchHeader) -> Result<(), Rejected> {
+        if header.producer_epoch < self.epoch {
+            return Err(Rejected::FencedProducer {
+                producer_id: header.producer_id,
+                producer_epoch: header.producer_epoch,
+                current_epoch: self.epoch,
+            });
+        }
+        let continues = header.is_transactional() && header.producer_epoch == self.epoch;
+        if self.transaction.is_some() && !continues {
+            return Err(Rejected::OpenTransaction {
+                producer_id: header.producer_id,
+            });
+        }
+        Ok(())
+    }
+}
+
 impl ProducerStates {
     /// Checks a batch against the recorded state. Batches without a producer id are always new.
     pub(crate) fn judge(&self, header: &BatchHeader) -> Result<Judgement, Rejected> {
         let Some(producer) = self.producers.get(&header.producer_id) else {
             return Ok(Judgement::Append);
         };
-        if header.producer_epoch < producer.epoch {
-            return Err(Rejected::FencedProducer {
-                producer_id: header.producer_id,
-                producer_epoch: header.producer_epoch,
-                current_epoch: producer.epoch,
-            });
-        }
+        producer.judge_epoch(header)?;
         let first = header.base_sequence;
         let expected = if header.producer_epoch > producer.epoch {
             0
@@ -136,6 +150,42 @@ impl ProducerStates {
                 got: first,
             })
         }
+    }
+
+    /// Like [`Self::judge`], for a batch without a sequence.
+    pub(crate) fn judge_epoch(&self, header: &BatchHeader) -> Result<(), Rejected> {
+        let producer = self.producers.get(&header.producer_id);
+        producer.map_or(Ok(()), |producer| producer.judge_epoch(header))
+    }
+
+    /// Checks that a marker is not left over from an earlier transaction or coordinator.
+    pub(crate) fn judge_marker(&self, marker: &Marker) -> Result<(), Rejected> {
+        let Some(producer) = self.producers.get(&marker.producer_id) else {
+            return Ok(());
+        };
+        let is_of_next = marker.raises_epoch
+            && marker.producer_epoch == producer.epoch
+            && producer.transaction.is_some();
+        if marker.producer_epoch < producer.epoch || is_of_next {
+            return Err(Rejected::FencedProducer {
+                producer_id: marker.producer_id,
+                producer_epoch: marker.producer_epoch,
+                current_epoch: producer.epoch,
+            });
+        }
+        if marker.coordinator_epoch < producer.coordinator_epoch {
+            return Err(Rejected::FencedCoordinator {
+                coordinator_epoch: marker.coordinator_epoch,
+                current_epoch: producer.coordinator_epoch,
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns the epoch of a producer's open transaction.
+    pub(crate) fn open_epoch(&self, producer_id: i64) -> Option<i16> {
+        let producer = self.producers.get(&producer_id)?;
+        producer.transaction.map(|_| producer.epoch)
     }
 
     /// Records a batch at `header.base_offset`; `control` is its control record, if any. Returns the
@@ -210,10 +260,12 @@ impl ProducerStates {
         })
     }
 
-    /// Forgets the batches below `offset`, and the producers that have no others and no open transaction.
+    /// Forgets the batches below `offset`, the producers that have no others and no open transaction, and all
+    /// coordinator epochs, which may be another cluster's.
     pub(crate) fn forget_before(&mut self, offset: i64) {
         self.producers.retain(|_, producer| {
             producer.batches.retain(|sent| sent.base_offset >= offset);
+            producer.coordinator_epoch = -1;
             !producer.batches.is_empty() || producer.transaction.is_some()
         });
     }

@@ -26,8 +26,10 @@ use broker_protocol::record::{
     stamp,
 };
 
+use bytes::Bytes;
 pub(crate) use index::{TXN_INDEX_SUFFIX, TransactionIndex, encode};
 
+use crate::append::Appended;
 use crate::disk::{DiskFile, read_exact_at};
 use crate::error::{Error, Result};
 use crate::partition_log::PartitionLog;
@@ -46,6 +48,39 @@ pub struct AbortedTransaction {
     pub last_offset: i64,
     /// The last stable offset when it ended: no transaction that ended later began below this.
     pub last_stable_offset: i64,
+}
+
+/// A coordinator's order to end a producer's transaction in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Marker {
+    /// The producer id.
+    pub producer_id: i64,
+    /// The epoch from which the producer may write after the marker.
+    pub producer_epoch: i16,
+    /// True to commit, false to abort.
+    pub commits: bool,
+    /// The coordinator's epoch.
+    pub coordinator_epoch: i32,
+    /// True if the transaction's records have a lower epoch than the marker (KIP-890). An open transaction with the
+    /// marker's epoch is then the next one, which a repeated marker must not end.
+    pub raises_epoch: bool,
+}
+
+impl Marker {
+    fn encode(&self, now_ms: i64) -> Result<Bytes, RecordError> {
+        let kind = if self.commits {
+            ControlType::Commit
+        } else {
+            ControlType::Abort
+        };
+        control_batch(
+            kind,
+            self.producer_id,
+            self.producer_epoch,
+            self.coordinator_epoch,
+            now_ms,
+        )
+    }
 }
 
 /// A transaction that ended.
@@ -160,8 +195,15 @@ impl PartitionLog {
         self.producers.first_open().unwrap_or(self.log_end)
     }
 
-    /// Producers with an open transaction.
-    pub(crate) fn open_transactions(&self) -> Vec<ActiveProducer> {
+    /// Returns the epoch of a producer's open transaction, if it has one.
+    #[must_use]
+    pub fn open_transaction_epoch(&self, producer_id: i64) -> Option<i16> {
+        self.producers.open_epoch(producer_id)
+    }
+
+    /// Returns the producers with an open transaction.
+    #[must_use]
+    pub fn open_transactions(&self) -> Vec<ActiveProducer> {
         let mut open = self.producers.active();
         open.retain(|producer| producer.transaction_start.is_some());
         open
@@ -173,32 +215,101 @@ impl PartitionLog {
     /// # Errors
     /// The same as [`PartitionLog::append_replicated`].
     pub fn abort_open_transactions(&mut self, leader_epoch: i32, now_ms: i64) -> Result<usize> {
+        self.abort_transactions_where(|_| true, leader_epoch, now_ms)
+    }
+
+    /// Like [`PartitionLog::abort_open_transactions`], for the producers that `is_doomed` accepts.
+    ///
+    /// # Errors
+    /// The same as [`PartitionLog::append_replicated`].
+    pub fn abort_transactions_where(
+        &mut self,
+        is_doomed: impl Fn(&ActiveProducer) -> bool,
+        leader_epoch: i32,
+        now_ms: i64,
+    ) -> Result<usize> {
         let mut open = self.open_transactions();
+        open.retain(is_doomed);
         open.sort_unstable_by_key(|producer| producer.transaction_start);
         let mut markers = Vec::with_capacity(open.len());
         for (producer, offset) in open.iter().zip(self.log_end..) {
-            let marker = || -> Result<RecordBatch, RecordError> {
-                let bytes = control_batch(
-                    ControlType::Abort,
-                    producer.producer_id,
-                    producer.producer_epoch,
-                    producer.coordinator_epoch.max(0),
-                    now_ms,
-                )?;
-                let mut bytes = Vec::from(bytes);
-                stamp(&mut bytes, offset, leader_epoch)?;
-                RecordBatch::parse(bytes.into())
+            let marker = Marker {
+                producer_id: producer.producer_id,
+                producer_epoch: producer.producer_epoch,
+                commits: false,
+                coordinator_epoch: producer.coordinator_epoch.max(0),
+                raises_epoch: false,
             };
-            let made = marker().map_err(|source| {
-                Error::io(
-                    "create a transaction marker for",
-                    &self.dir,
-                    std::io::Error::other(source),
-                )
-            });
-            markers.push(made?);
+            markers.push(self.placed_at(marker.encode(now_ms), offset, leader_epoch)?);
         }
         self.append_replicated(&markers, now_ms)?;
         Ok(open.len())
+    }
+
+    /// Appends a marker as the partition's leader. A marker without an open transaction ends nothing, but its epochs
+    /// still fence.
+    ///
+    /// # Errors
+    /// [`Error::Rejected`] for an outdated producer epoch or coordinator epoch; otherwise the same as
+    /// [`PartitionLog::append`].
+    pub fn append_marker(
+        &mut self,
+        marker: &Marker,
+        leader_epoch: i32,
+        now_ms: i64,
+    ) -> Result<Appended> {
+        self.producers
+            .judge_marker(marker)
+            .map_err(|source| self.rejected(source))?;
+        self.append_built(marker.encode(now_ms), leader_epoch, now_ms)
+    }
+
+    /// Appends a transactional batch without a sequence, such as a coordinator builds for a producer's offsets.
+    ///
+    /// # Errors
+    /// [`Error::Rejected`] for its size or its producer's epoch; otherwise the same as [`PartitionLog::append`].
+    pub fn append_unsequenced(
+        &mut self,
+        batch: &RecordBatch,
+        leader_epoch: i32,
+        now_ms: i64,
+    ) -> Result<Appended> {
+        let judged = self
+            .judge_size(batch)
+            .and_then(|()| self.producers.judge_epoch(batch.header()));
+        judged.map_err(|source| self.rejected(source))?;
+        self.append_built(Ok(batch.bytes().clone()), leader_epoch, now_ms)
+    }
+
+    fn append_built(
+        &mut self,
+        built: Result<Bytes, RecordError>,
+        leader_epoch: i32,
+        now_ms: i64,
+    ) -> Result<Appended> {
+        let batch = self.placed_at(built, self.log_end, leader_epoch)?;
+        let appended = self.append_replicated(&[batch], now_ms)?;
+        appended.ok_or_else(|| self.offline())
+    }
+
+    /// Gives a batch that the broker has built its offset and leader epoch.
+    fn placed_at(
+        &self,
+        built: Result<Bytes, RecordError>,
+        offset: i64,
+        leader_epoch: i32,
+    ) -> Result<RecordBatch> {
+        let placed = built.and_then(|bytes| {
+            let mut bytes = Vec::from(bytes);
+            stamp(&mut bytes, offset, leader_epoch)?;
+            RecordBatch::parse(bytes.into())
+        });
+        placed.map_err(|source| {
+            Error::io(
+                "create a transaction's batch for",
+                &self.dir,
+                std::io::Error::other(source),
+            )
+        })
     }
 }

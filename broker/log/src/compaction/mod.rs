@@ -13,8 +13,9 @@
 //! - Only flushed data is compacted, so that a crash cannot lose a record that superseded others. Compaction
 //!   also stops at the last stable offset: a record of an open or aborted transaction never supersedes
 //!   another.
-//! - Records of aborted transactions are removed. Transaction markers and their index entries are kept
-//!   forever, so that no marker is removed before its data.
+//! - Records of aborted transactions are removed. A marker and its index entry go `delete.retention.ms` after a
+//!   pass has found its transaction without batches, and only if the owner allows it
+//!   ([`Compaction::remove_markers_below`]).
 //! - The owner's lock is held only to inspect the log and rename files, not to read or write. A concurrent
 //!   truncation or deletion invalidates the output.
 //! - Memory is bounded by [`CompactionLimits`]; a log with more keys than fit is compacted in several passes.
@@ -23,8 +24,7 @@
 //! - Tombstones are kept for `delete.retention.ms` after their first compaction (KIP-534 stores the time in
 //!   the batch). The next compaction after that removes them.
 //!
-//! Differences from Apache Kafka: control batches are kept, whereas Kafka removes them `delete.retention.ms`
-//! after their transaction's last record; a batch that exceeds the decompression limit is kept unchanged
+//! Differences from Apache Kafka: markers stay while a replica may lack them; a batch that exceeds the decompression limit is kept unchanged
 //! instead of stopping compaction; the last batch of every segment is kept, not just of each pass; and
 //! segments are grouped by their compacted size.
 
@@ -208,6 +208,7 @@ impl PartitionLog {
             map: OffsetMap::new(0),
             map_end: first_dirty,
             report: CompactionReport::default(),
+            markers: None,
         }))
     }
 

@@ -1,6 +1,6 @@
 //! One compaction pass over a partition: builds the offset map, then rewrites the segments.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -47,6 +47,19 @@ pub struct Compaction {
     /// The offset after the last batch whose keys are in the map.
     pub(super) map_end: i64,
     pub(super) report: CompactionReport,
+    /// `None` while every marker is kept.
+    pub(super) markers: Option<Markers>,
+}
+
+/// The knowledge by which a pass removes transaction markers.
+#[derive(Debug, Default)]
+pub(super) struct Markers {
+    /// The offset from which all markers are kept.
+    end: i64,
+    /// The producers that had a transactional batch since their last marker.
+    with_records: HashSet<i64>,
+    /// The offsets of the markers removed from the present segment.
+    removed: HashSet<i64>,
 }
 
 /// The part of a batch that compaction retains.
@@ -61,6 +74,16 @@ enum Left {
 }
 
 impl Compaction {
+    /// Lets this pass remove the markers below `end` whose transactions have had no records for
+    /// `delete.retention.ms`. Every replica must have the log up to `end`: one that holds a transaction's records and
+    /// never gets its marker would misjudge them.
+    pub fn remove_markers_below(&mut self, end: i64) {
+        self.markers = Some(Markers {
+            end,
+            ..Markers::default()
+        });
+    }
+
     /// Reads the keys of the dirty range until the map is full, leaving the rest for the next pass. Blocks
     /// while it reads and decompresses that range. Calls `should_continue` before each segment and returns false if
     /// it does; there is then nothing to write.
@@ -159,7 +182,14 @@ impl Compaction {
                     break;
                 };
                 kept_whole &= self.rewrite(&segment, &mut output)?;
-                output.add_aborted(segment.transactions().all()?);
+                let mut aborted = segment.transactions().all()?;
+                if let Some(markers) = &mut self.markers {
+                    // A reader would take an entry without its marker for the producer's later transactions too.
+                    aborted
+                        .retain(|transaction| !markers.removed.contains(&transaction.last_offset));
+                    markers.removed.clear();
+                }
+                output.add_aborted(aborted);
                 self.report.bytes_before += state.size;
                 self.next += 1;
                 if !self.fits(&output) {
@@ -221,6 +251,13 @@ impl Compaction {
         let mut batches = Batches::new(segment, self.config.max_decompressed_bytes)?;
         let mut as_it_was = true;
         while let Some(item) = batches.next()? {
+            let header = item.header();
+            if let Some(markers) = &mut self.markers
+                && header.is_transactional()
+                && !header.is_control()
+            {
+                markers.with_records.insert(header.producer_id);
+            }
             match item {
                 Item::Large { header, .. } if aborted.holds(&header) => {
                     as_it_was &= self.drop_aborted(&header, output)?;
@@ -233,7 +270,7 @@ impl Compaction {
                     as_it_was &= self.drop_aborted(batch.header(), output)?;
                 }
                 Item::Batch(batch) if batch.header().is_control() => {
-                    output.append(batch.header(), batch.bytes())?;
+                    as_it_was &= self.rewrite_marker(&batch, output)?;
                 }
                 Item::Batch(batch) => {
                     as_it_was &= self.rewrite_batch(&batch, output, batches.bytes_left())?;
@@ -241,6 +278,35 @@ impl Compaction {
             }
         }
         Ok(as_it_was)
+    }
+
+    /// Treats a marker whose transaction has no batch left like a tombstone. Returns true if it is unchanged.
+    fn rewrite_marker(&mut self, batch: &RecordBatch, output: &mut Output) -> Result<bool> {
+        let (header, records) = (batch.header(), self.decode(batch));
+        let horizon = header.delete_horizon_ms();
+        if let (Some(markers), Some(records)) = (&mut self.markers, records)
+            && (records.is_empty() || !markers.with_records.remove(&header.producer_id))
+            && header.base_offset < markers.end
+        {
+            if records.is_empty() || horizon.is_some_and(|horizon| horizon <= self.now_ms) {
+                markers.removed.insert(header.base_offset);
+                output.leave_out(header);
+                return Ok(records.is_empty());
+            }
+            if horizon.is_none() {
+                let horizon = self
+                    .now_ms
+                    .saturating_add(self.config.compaction.delete_retention_ms);
+                let stamped =
+                    retain_records(header, &records, &vec![true; records.len()], Some(horizon));
+                let stamped = stamped.and_then(RecordBatch::parse);
+                let stamped = stamped.map_err(|error| malformed(output.path(LOG_SUFFIX), error))?;
+                output.append(stamped.header(), stamped.bytes())?;
+                return Ok(false);
+            }
+        }
+        output.append(header, batch.bytes())?;
+        Ok(true)
     }
 
     fn keep_whole(&mut self, base_offset: i64) {

@@ -498,12 +498,52 @@ fn compaction_drops_aborted_records_and_touches_nothing_undecided() {
     assert_eq!(log.last_stable_offset(), open);
 }
 
+#[test]
+fn a_marker_goes_a_retention_after_its_last_batch_if_every_replica_has_it() {
+    const DAY_MS: i64 = 24 * 3600 * 1000;
+    let mut fixture = Fixture::new(LogConfig {
+        compacted: true,
+        ..config()
+    });
+    let (mut log, mut source) = (fixture.create(), Source::default());
+    append(&mut log, &mut source, &script("7d 7C 7d 7A - - 7d 7C"));
+    // The passes remove the batches, give the markers their horizon, wait for it, and wait for the replicas.
+    for (now_ms, end, markers) in [
+        (0, i64::MAX, 3),
+        (0, i64::MAX, 3),
+        (DAY_MS - 1, i64::MAX, 3),
+        (DAY_MS, 0, 3),
+        (DAY_MS, i64::MAX, 1),
+    ] {
+        append(&mut log, &mut source, &script("- - - - - - -"));
+        compact_with(&mut log, now_ms, end);
+        let left = left_of(&log, &source);
+        let found = left.iter().filter(|(what, records)| {
+            matches!(what, What::Commit(_) | What::Abort(_)) && *records > 0
+        });
+        assert_eq!(found.count(), markers, "{left:?}");
+    }
+    let (log, _) = fixture.shutdown_and_reopen(log);
+    assert_eq!(
+        log.reader()
+            .aborted_transactions(0, log.log_end_offset())
+            .unwrap(),
+        []
+    );
+    assert_eq!(log.last_stable_offset(), log.high_watermark());
+}
+
 fn compact(log: &mut PartitionLog) {
+    compact_with(log, 0, 0);
+}
+
+fn compact_with(log: &mut PartitionLog, now_ms: i64, markers_below: i64) {
     log.flush().unwrap();
     let limits = CompactionLimits { map_bytes: 1 << 20 };
-    let Some(mut compaction) = log.prepare_compaction(0, limits).unwrap() else {
+    let Some(mut compaction) = log.prepare_compaction(now_ms, limits).unwrap() else {
         return;
     };
+    compaction.remove_markers_below(markers_below);
     assert!(compaction.index(|| true).unwrap());
     while let Some(segment) = compaction.next_segment().unwrap() {
         assert!(log.swap_in(segment).unwrap());
