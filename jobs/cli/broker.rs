@@ -229,7 +229,9 @@ mod tests {
             assert_eq!(&bytes[..stopping], b"STOPPING=1");
         };
         let both = async { tokio::join!(serving, listening) };
-        let (served, ()) = timeout(Duration::from_secs(20), both).await.unwrap();
+        let (served, ()) = timeout(Duration::from_secs(20), Box::pin(both))
+            .await
+            .unwrap();
         assert!(served.is_ok());
     }
 

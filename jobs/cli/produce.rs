@@ -4,6 +4,7 @@ mod deliveries;
 mod input;
 mod rules;
 mod time;
+mod transaction;
 
 use std::path::PathBuf;
 
@@ -23,6 +24,7 @@ use self::deliveries::Deliveries;
 use self::input::{BadLine, Input, Separator, json_object};
 use self::rules::TopicRules;
 use self::time::{Unit, time_ms};
+use self::transaction::Transactional;
 use super::avro::{Encoder, SchemaSource};
 use super::topics::{existing, topic_name};
 use super::{Brokers, out, warn};
@@ -84,6 +86,8 @@ pub(super) struct Produce {
     /// The length of a window of the counts [default: 10m].
     #[arg(long, value_name = "PERIOD", requires = "audit")]
     audit_window: Option<Period>,
+    #[command(flatten)]
+    transactional: Transactional,
     #[command(flatten)]
     schemas: SchemaSource,
     #[arg(skip)]
@@ -159,39 +163,47 @@ impl Produce {
             self.encoder = Some(encoder.await?);
         }
         let rules = TopicRules::ask(&client, &topic).await;
-        let mut deliveries = Deliveries::new(self.producer(&client, &topic, &rules).await?);
-        let mut notes = Notes::default();
-        let sent = self.send_lines(&topic, &rules, &mut input, &mut deliveries, &mut notes);
-        // An audited producer must send its closing count, also after a signal.
-        let stop = match self.audit {
-            true => shutdown::on_signal()?,
-            false => CancellationToken::new(),
-        };
-        let sent = stop.run_until_cancelled(sent).await;
-        let stopped = sent
-            .and_then(Result::err)
-            .map(|failure| (input.line_number(), failure));
-        let produced = deliveries.finish(stopped).await;
-        notes.print_totals();
-        out::line(&format!(
-            "{} produced to {topic}",
-            counted(produced?, "record")
-        ))?;
-        Ok(stop.is_cancelled().then_some(Exit::Stopped))
-    }
-
-    async fn producer(
-        &self,
-        client: &Client,
-        topic: &TopicName,
-        rules: &TopicRules,
-    ) -> Result<Producer, Failure> {
         let defaults = ProducerConfig::default();
         let config = ProducerConfig {
             compression: self.compression,
             batch_bytes: defaults.batch_bytes.min(rules.safe_bytes()),
             ..defaults
         };
+        let transaction = self.transactional.begin(&client, config.clone()).await?;
+        let mut deliveries = Deliveries::new(match &transaction {
+            Some(transaction) => transaction.producer().clone(),
+            None => self.producer(&client, &topic, config).await?,
+        });
+        let mut notes = Notes::default();
+        let sent = self.send_lines(&topic, &rules, &mut input, &mut deliveries, &mut notes);
+        // An audited producer must send its closing count, and a transaction must end, also after a signal.
+        let stop = match self.audit || transaction.is_some() {
+            true => shutdown::on_signal()?,
+            false => CancellationToken::new(),
+        };
+        let sent = stop.run_until_cancelled(sent).await;
+        let is_whole = sent.is_some();
+        let stopped = sent
+            .and_then(Result::err)
+            .map(|failure| (input.line_number(), failure));
+        let produced = match &transaction {
+            Some(transaction) => deliveries.finish_in(transaction, is_whole, stopped).await,
+            None => deliveries.finish(stopped).await,
+        };
+        notes.print_totals();
+        out::line(&format!(
+            "{} produced to {topic}",
+            counted(produced?, "record")
+        ))?;
+        Ok((!is_whole || (stop.is_cancelled() && transaction.is_none())).then_some(Exit::Stopped))
+    }
+
+    async fn producer(
+        &self,
+        client: &Client,
+        topic: &TopicName,
+        config: ProducerConfig,
+    ) -> Result<Producer, Failure> {
         if !self.audit {
             return Ok(client.producer(config)?);
         }

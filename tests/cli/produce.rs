@@ -174,3 +174,28 @@ fn a_large_record_that_fits_when_compressed_is_produced() {
     ends(&broker.produce(&input, "--compression zstd"), 0, &[]);
     assert_eq!(broker.ok(&["cat", "t"]), input);
 }
+
+#[test]
+fn a_transaction_produces_the_whole_input_or_nothing() {
+    let broker = Broker::with_topic(&["--partitions", "3"]);
+    let lines = |count: usize| "{\"a\":1}\n".repeat(count);
+    let flags = "--format json --transactional";
+    ends(
+        &broker.produce(lines(60_000) + "broken\n", flags),
+        65,
+        &["line 60001", "aborted, so nothing was produced"],
+    );
+    for count in [0, 2] {
+        ends(
+            &broker.produce(lines(count), &format!("{flags} --transactional-id nightly")),
+            0,
+            &[],
+        );
+    }
+    assert_eq!(broker.ok(&["cat", "t"]), lines(2));
+    let refused = broker.produce(lines(1), &format!("{flags} --transaction-timeout 1h"));
+    assert!(
+        !refused.status.success()
+            && String::from_utf8_lossy(&refused.stderr).contains("transactions.max_timeout")
+    );
+}

@@ -77,7 +77,7 @@ pub use mirror::{
 pub use offsets::{EpochEnd, IsolationLevel, ListedOffset, OffsetSpec};
 pub use peer::{Dialer, Peer};
 pub use producer::{
-    Delivery, DeliveryHandle, Producer, ProducerRecord, TransactionalWriter, Written,
+    Delivery, DeliveryHandle, Producer, ProducerRecord, Transaction, TransactionalWriter, Written,
 };
 pub use range::{FetchOptions, RangeFetch};
 pub use replicas::Replicas;

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 
 use broker_client::protocol::error_code::ErrorCode;
-use broker_client::{Delivery, DeliveryHandle, Error, Producer, ProducerRecord};
+use broker_client::{Delivery, DeliveryHandle, Error, Producer, ProducerRecord, Transaction};
 use futures::FutureExt as _;
 
+use super::transaction::{abort, commit, explained};
 use crate::failure::Failure;
 use crate::words::counted;
 
@@ -93,6 +94,31 @@ impl Deliveries {
                 self.failed.get_or_insert((line, error));
             }
         }
+    }
+
+    /// Like [`Self::finish`], but commits only an input that `is_whole` and was all delivered.
+    pub(super) async fn finish_in(
+        mut self,
+        transaction: &Transaction,
+        is_whole: bool,
+        unsent: Option<(u64, Failure)>,
+    ) -> Result<u64, Failure> {
+        if is_whole && unsent.is_none() {
+            self.flush().await;
+        }
+        let failed = self
+            .failed
+            .map(|(line, error)| (line, explained(error)))
+            .or(unsent);
+        if is_whole && failed.is_none() {
+            return commit(transaction).await.map(|()| self.produced);
+        }
+        abort(transaction).await;
+        failed.map_or(Ok(0), |(line, failure)| {
+            Err(failure.concerning(format!(
+                "stopped at line {line}: the transaction was aborted, so nothing was produced"
+            )))
+        })
     }
 
     /// Waits for all responses and returns the number of records. `unsent` is the line that ended the input early.

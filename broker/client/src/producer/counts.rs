@@ -53,7 +53,7 @@ impl Client {
         let counts = Counts::new(self, &config, options)?;
         self.require_counts_topic(&counts.topic).await?;
         let crowded = Arc::clone(&counts.crowded);
-        let producer = self.producer_with(config, Some(counts))?;
+        let producer = self.producer_with(config, Some(counts), None)?;
         let publishing = publish_each_window(Arc::downgrade(&producer.inner), crowded);
         let stop = producer.inner.stop.clone();
         self.inner.tasks.spawn(async move {

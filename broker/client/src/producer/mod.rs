@@ -9,6 +9,7 @@
 //! An audited producer also numbers each record (`tally`), adds two headers (`marks`) and publishes `counts`.
 
 mod counts;
+mod holder;
 mod marks;
 mod partitioner;
 mod queue;
@@ -17,6 +18,7 @@ mod sender;
 mod tally;
 mod transaction;
 mod window;
+mod writer;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,6 +34,7 @@ use self::partitioner::StickyPartitioner;
 use self::queue::{BatchLimits, PartitionQueue, RecordData, Reply};
 use self::sender::{Identities, Sender};
 use self::tally::Tally;
+use self::transaction::Progress;
 use crate::backoff::{Subject, retry};
 use crate::client::Client;
 use crate::config::ProducerConfig;
@@ -39,7 +42,8 @@ use crate::error::{Error, Result};
 use crate::metadata::CachedTopic;
 
 pub use self::record::{Delivery, DeliveryHandle, ProducerRecord};
-pub use self::transaction::{TransactionalWriter, Written};
+pub use self::transaction::Transaction;
+pub use self::writer::{TransactionalWriter, Written};
 
 /// Sends records. Clones share one producer. Dropping the last clone abandons unacknowledged records, so call
 /// [`flush`](Self::flush) first.
@@ -90,14 +94,19 @@ impl Client {
     /// # Errors
     /// [`Error::InvalidConfig`].
     pub fn producer(&self, config: ProducerConfig) -> Result<Producer> {
-        self.producer_with(config, None)
+        self.producer_with(config, None, None)
     }
 
-    fn producer_with(&self, config: ProducerConfig, counts: Option<Counts>) -> Result<Producer> {
+    fn producer_with(
+        &self,
+        config: ProducerConfig,
+        counts: Option<Counts>,
+        transaction: Option<Arc<Progress>>,
+    ) -> Result<Producer> {
         config.validate()?;
         let inner = Inner {
             client: self.clone(),
-            identities: Arc::new(Identities::new(self.clone())),
+            identities: Arc::new(Identities::new(self.clone(), transaction)),
             buffer: Arc::new(Semaphore::new(config.buffer_bytes)),
             config: Arc::new(config),
             state: Mutex::default(),

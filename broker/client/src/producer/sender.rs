@@ -1,6 +1,7 @@
 //! The per-partition task that takes batches from the queue, sends them in order, and applies the window's
 //! decisions.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -19,8 +20,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use super::holder;
 use super::queue::PartitionQueue;
 use super::record::Delivery;
+use super::transaction::Progress;
 use super::window::{Appended, Identity, Patience, Settled, Window};
 use crate::backoff::{Delays, Subject, WarnThrottle, retry};
 use crate::client::{Answer, Client};
@@ -46,18 +49,26 @@ pub(crate) struct Identities {
     first: OnceLock<Identity>,
     /// Serializes the partitions that request the initial id.
     turns: Turns,
+    /// Set if the records belong to a transaction, whose producer id is the only one.
+    transaction: Option<Arc<Progress>>,
 }
 
 impl Identities {
-    pub(crate) fn new(client: Client) -> Self {
+    pub(super) fn new(client: Client, transaction: Option<Arc<Progress>>) -> Self {
         Self {
             client,
+            transaction,
             first: OnceLock::new(),
             turns: Turns::default(),
         }
     }
 
-    async fn first(&self) -> Result<Identity> {
+    async fn first(&self, topic: &TopicName, partition: i32) -> Result<Identity> {
+        if let Some(transaction) = &self.transaction {
+            transaction.has_begun.store(true, Ordering::Release);
+            Box::pin(transaction.holder.add_partition(topic, partition)).await?;
+            return Ok(transaction.holder.identity);
+        }
         if let Some(identity) = self.first.get() {
             return Ok(*identity);
         }
@@ -72,6 +83,20 @@ impl Identities {
     }
 
     async fn fresh(&self) -> Result<Identity> {
+        if self.transaction.is_some() {
+            let (code, message) = (
+                ErrorCode::ProducerFenced.code(),
+                "the broker takes no more records of this transaction".into(),
+            );
+            Answer {
+                operation: ProduceRequest::NAME,
+                code,
+                topic: None,
+                partition: None,
+                message: Some(&message),
+            }
+            .check()?;
+        }
         let operation = "InitProducerId";
         let subject = Subject {
             operation,
@@ -230,7 +255,8 @@ impl Sender {
 
     async fn send(&mut self, index: usize) -> Result<()> {
         if self.config.idempotent && self.window.identity().is_none() {
-            self.window.renew(self.identities.first().await?);
+            self.window
+                .renew(self.identities.first(&self.topic, self.partition).await?);
         }
         let encoded = match self.window.encoded(index) {
             Some(encoded) => encoded,
@@ -267,7 +293,12 @@ impl Sender {
         let limit = self.client.inner.config.request_timeout;
         let request = self.request(encoded, limit);
         // Version 13 requires topic ids.
-        let sent = Arc::clone(connection).send(&(3..=12), limit + ANSWER_GRACE, |_| request);
+        let versions = if self.identities.transaction.is_some() {
+            &holder::PRODUCE
+        } else {
+            &(3..=12)
+        };
+        let sent = Arc::clone(connection).send(versions, limit + ANSWER_GRACE, |_| request);
         let answer = sent.await?;
         let (client, topic, partition) = (self.client.clone(), self.topic.clone(), self.partition);
         let leader = leader.clone();
@@ -286,7 +317,11 @@ impl Sender {
 
     fn request(&self, encoded: Bytes, timeout: Duration) -> ProduceRequest {
         ProduceRequest {
-            transactional_id: None,
+            transactional_id: self
+                .identities
+                .transaction
+                .as_ref()
+                .map(|transaction| transaction.holder.id.clone()),
             acks: match self.config.acks {
                 Acks::All => -1,
                 Acks::Leader => 1,
@@ -304,10 +339,11 @@ impl Sender {
     }
 
     async fn encode(&mut self, index: usize) -> Result<Bytes> {
-        let encoder = self
+        let mut encoder = self
             .window
             .encoder(index, self.config.compression)
             .ok_or(Error::Closed)?;
+        encoder.is_transactional = self.identities.transaction.is_some();
         let encoded = if encoder.size() <= ENCODE_INLINE_BYTES {
             encoder.encode(self.server.as_deref())
         } else {
@@ -351,9 +387,11 @@ impl Sender {
             self.report_settled(settled);
         }
         if settlement.renew {
-            warn!(topic = %self.topic, partition = self.partition, "broker lost track of the producer, starting a new sequence");
             match self.identities.fresh().await {
-                Ok(identity) => self.window.renew(identity),
+                Ok(identity) => {
+                    warn!(topic = %self.topic, partition = self.partition, "broker lost track of the producer, starting a new sequence");
+                    self.window.renew(identity);
+                }
                 Err(error) => {
                     for settled in self.window.fail_all(&error) {
                         self.report_settled(settled);
@@ -381,6 +419,9 @@ impl Sender {
         } = settled;
         let count = replies.len();
         let failed = outcome.as_ref().err().cloned();
+        if let (Some(transaction), Some(error)) = (&self.identities.transaction, &failed) {
+            transaction.failure.get_or_init(|| error.clone());
+        }
         for (index, (record, reply)) in (0_i64..).zip(records.iter().zip(replies)) {
             let delivery = outcome.clone().map(|appended| Delivery {
                 partition: self.partition,

@@ -255,6 +255,7 @@ impl Window {
             records,
             compression,
             identity: self.identity,
+            is_transactional: false,
             base_sequence: batch.base_sequence,
             size: batch.size,
         })
@@ -483,6 +484,7 @@ fn is_outcome_unknown(error: &Error) -> bool {
 pub(crate) struct Encoder {
     records: Arc<Vec<RecordData>>,
     compression: Compression,
+    pub(crate) is_transactional: bool,
     identity: Option<Identity>,
     base_sequence: i32,
     size: usize,
@@ -502,7 +504,9 @@ impl Encoder {
             producer_epoch,
         }) = self.identity
         {
-            builder = builder.with_producer(producer_id, producer_epoch, self.base_sequence);
+            builder = builder
+                .with_producer(producer_id, producer_epoch, self.base_sequence)
+                .transactional(self.is_transactional);
         }
         let mut marks = server.map(Marks::new);
         let mut headers = Vec::new();

@@ -7,45 +7,34 @@
 //! Mirrors use the offset to store their position in the source. After an error the transaction's outcome is
 //! unknown, so a failed writer stops writing. The next writer with the same id resolves the transaction, and
 //! [`Client::committed`] then returns the position.
-//!
-//! The writer uses the request versions from before KIP-890, which all brokers since 0.11 support.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_protocol::ByteString;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
-use broker_protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
+
 use broker_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use broker_protocol::messages::txn_offset_commit::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use broker_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
-    ProduceRequest, Request, TxnOffsetCommitRequest,
-};
+use broker_protocol::messages::{AddOffsetsToTxnRequest, ProduceRequest, TxnOffsetCommitRequest};
 use broker_protocol::record::{self, RecordBatch, SentBy, resend};
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
-use tokio::time::Instant;
 
+use super::holder::{Holder, PRODUCE};
 use super::sender::{ANSWER_GRACE, appended};
 use super::window::{Identity, advance};
-use crate::client::{Answer, Client};
+use crate::client::Client;
 use crate::error::{BatchFault, Error, Result};
 use crate::group::{CommittedOffset, Coordinated};
 use crate::metadata::Leader;
 use crate::pool::Purpose;
-use crate::versions::ANY;
 
 /// The number of batches per producer for which brokers track order and sequences.
 const IN_FLIGHT: usize = 5;
-/// Produce versions that use topic names and expect the partition to have been added to the transaction.
-const PRODUCE: RangeInclusive<i16> = 3..=11;
-/// The retry delay while the previous transaction's markers are being written.
-const MARKERS: Duration = Duration::from_millis(5);
 /// The time after which the coordinator aborts the transaction of a silent producer.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -61,11 +50,9 @@ pub struct Written {
 /// Writes transactions into one partition. Not to be used after an error.
 #[derive(Debug)]
 pub struct TransactionalWriter {
-    client: Client,
-    transactional_id: ByteString,
+    holder: Holder,
     topic: TopicName,
     partition: i32,
-    identity: Identity,
     next_sequence: i32,
 }
 
@@ -83,32 +70,12 @@ impl Client {
         topic: &TopicName,
         partition: i32,
     ) -> Result<TransactionalWriter> {
-        let mut writer = TransactionalWriter {
-            client: self.clone(),
-            transactional_id: ByteString::from(transactional_id),
+        Ok(TransactionalWriter {
+            holder: Holder::take(self, transactional_id, TRANSACTION_TIMEOUT).await?,
             topic: topic.clone(),
             partition,
-            identity: Identity {
-                producer_id: -1,
-                producer_epoch: -1,
-            },
             next_sequence: 0,
-        };
-        let request = |_| InitProducerIdRequest {
-            transactional_id: Some(writer.transactional_id.clone()),
-            transaction_timeout_ms: i32::try_from(TRANSACTION_TIMEOUT.as_millis())
-                .unwrap_or(i32::MAX),
-            ..Default::default()
-        };
-        let of = Coordinated::Transaction(transactional_id);
-        let response = writer
-            .ask(of, request, |response| response.error_code)
-            .await?;
-        writer.identity = Identity {
-            producer_id: response.producer_id,
-            producer_epoch: response.producer_epoch,
-        };
-        Ok(writer)
+        })
     }
 }
 
@@ -132,48 +99,23 @@ impl TransactionalWriter {
     ) -> Result<()> {
         let mut places = Vec::new();
         if batches.iter().any(|batch| has_data(batch, from)) {
-            self.add_partition().await?;
-            let leader = self.client.leader(&self.topic, self.partition).await?;
+            self.holder
+                .add_partition(&self.topic, self.partition)
+                .await?;
+            let leader = self
+                .holder
+                .client
+                .leader(&self.topic, self.partition)
+                .await?;
             let produced = self.produce(&leader, batches, from).await;
             if produced.as_ref().is_err_and(Error::wants_refresh) {
-                let metadata = &self.client.inner.metadata;
+                let metadata = &self.holder.client.inner.metadata;
                 metadata.forget(&self.topic, leader.generation);
             }
             places = produced?;
         }
         self.add_offset(group, &committed(&places)).await?;
-        let end = |_| EndTxnRequest {
-            transactional_id: self.transactional_id.clone(),
-            producer_id: self.identity.producer_id,
-            producer_epoch: self.identity.producer_epoch,
-            committed: true,
-        };
-        let of = Coordinated::Transaction(&self.transactional_id);
-        self.ask(of, end, |response| response.error_code).await?;
-        Ok(())
-    }
-
-    async fn add_partition(&self) -> Result<()> {
-        let add = |_| AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: self.transactional_id.clone(),
-            v3_and_below_producer_id: self.identity.producer_id,
-            v3_and_below_producer_epoch: self.identity.producer_epoch,
-            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
-                name: self.topic.to_byte_string(),
-                partitions: vec![self.partition],
-            }],
-        };
-        let of = Coordinated::Transaction(&self.transactional_id);
-        self.ask(of, add, |response| {
-            let topics = response.results_by_topic_v3_and_below.iter();
-            let mut partitions = topics.flat_map(|topic| &topic.results_by_partition);
-            let first = partitions.next();
-            first.map_or(ErrorCode::UnknownServerError.code(), |result| {
-                result.partition_error_code
-            })
-        })
-        .await?;
-        Ok(())
+        self.holder.end(true).await
     }
 
     /// Sends one batch per request, as brokers require, in order and with several in flight.
@@ -183,7 +125,7 @@ impl TransactionalWriter {
         batches: &[RecordBatch],
         from: i64,
     ) -> Result<Vec<Written>> {
-        let inner = Arc::clone(&self.client.inner);
+        let inner = Arc::clone(&self.holder.client.inner);
         let purpose = Purpose::produce(self.partition);
         let connection = inner.pool.shared(&leader.address, purpose).await?;
         let limit = inner.config.request_timeout;
@@ -223,8 +165,8 @@ impl TransactionalWriter {
         max_decompressed_bytes: usize,
     ) -> Result<Option<RecordBatch>> {
         let by = SentBy {
-            producer_id: self.identity.producer_id,
-            producer_epoch: self.identity.producer_epoch,
+            producer_id: self.holder.identity.producer_id,
+            producer_epoch: self.holder.identity.producer_epoch,
             base_sequence: self.next_sequence,
         };
         let sent = resend(batch, from, by, max_decompressed_bytes);
@@ -246,7 +188,7 @@ impl TransactionalWriter {
 
     fn request(&self, batch: RecordBatch, timeout: Duration) -> ProduceRequest {
         ProduceRequest {
-            transactional_id: Some(self.transactional_id.clone()),
+            transactional_id: Some(self.holder.id.clone()),
             acks: -1,
             timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
             topic_data: vec![TopicProduceData {
@@ -261,11 +203,11 @@ impl TransactionalWriter {
     }
 
     async fn add_offset(&self, group: &str, committed: &CommittedOffset) -> Result<()> {
-        let (id, group_id) = (&self.transactional_id, ByteString::from(group));
+        let (id, group_id) = (&self.holder.id, ByteString::from(group));
         let Identity {
             producer_id,
             producer_epoch,
-        } = self.identity;
+        } = self.holder.identity;
         let add = |_| AddOffsetsToTxnRequest {
             transactional_id: id.clone(),
             producer_id,
@@ -273,7 +215,10 @@ impl TransactionalWriter {
             group_id: group_id.clone(),
         };
         let of = Coordinated::Transaction(id);
-        self.ask(of, add, |response| response.error_code).await?;
+        let about = Some((&self.topic, self.partition));
+        self.holder
+            .ask(of, about, add, |response| response.error_code)
+            .await?;
         let commit = |_| TxnOffsetCommitRequest {
             transactional_id: id.clone(),
             group_id: group_id.clone(),
@@ -290,55 +235,16 @@ impl TransactionalWriter {
             }],
             ..Default::default()
         };
-        self.ask(Coordinated::Group(group), commit, |response| {
-            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            let first = partitions.next();
-            first.map_or(ErrorCode::UnknownServerError.code(), |result| {
-                result.error_code
+        self.holder
+            .ask(Coordinated::Group(group), about, commit, |response| {
+                let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+                let first = partitions.next();
+                first.map_or(ErrorCode::UnknownServerError.code(), |result| {
+                    result.error_code
+                })
             })
-        })
-        .await?;
+            .await?;
         Ok(())
-    }
-
-    /// Sends a request to a coordinator, retrying while the previous transaction completes.
-    async fn ask<R: Request>(
-        &self,
-        of: Coordinated<'_>,
-        request: impl Fn(i16) -> R + Send + Sync,
-        code: impl Fn(&R::Response) -> i16 + Send + Sync,
-    ) -> Result<R::Response> {
-        let end = Instant::now() + self.client.inner.config.retry_deadline;
-        let read = |response: R::Response| {
-            let code = code(&response);
-            if ErrorCode::from_i16(code) == ErrorCode::UnknownTopicOrPartition {
-                // Do not wait for the topic: a new topic with this name would be a different one.
-                return Err(Error::UnknownTopic {
-                    topic: self.topic.clone(),
-                });
-            }
-            let answer = Answer {
-                operation: R::NAME,
-                code,
-                topic: Some(&self.topic),
-                partition: Some(self.partition),
-                message: None,
-            };
-            answer.check().map(|()| response)
-        };
-        loop {
-            let client = &self.client;
-            let answered = client.on_coordinator(of, Some(&self.topic), &ANY, &request, &read);
-            match answered.await {
-                Err(error)
-                    if error.code() == Some(ErrorCode::ConcurrentTransactions)
-                        && Instant::now() < end =>
-                {
-                    tokio::time::sleep(MARKERS).await;
-                }
-                answered => return answered,
-            }
-        }
     }
 }
 

@@ -103,4 +103,13 @@ impl Ensemble {
             None => Acls::anyone_all(),
         })
     }
+
+    /// Like [`Self::options`], for a node that only that user may read as well.
+    #[must_use]
+    pub fn private_options(&self, mode: CreateMode) -> CreateOptions<'static> {
+        mode.with_acls(match self.login {
+            Some(_) => Acls::creator_all(),
+            None => Acls::anyone_all(),
+        })
+    }
 }

@@ -1,0 +1,96 @@
+//! `--transactional`: the whole input in one transaction.
+
+use std::time::Duration;
+
+use broker_client::protocol::error_code::ErrorCode;
+use broker_client::{Client, ProducerConfig, Transaction};
+use clap::Args;
+use loader_pipeline::quantity::Period;
+use uuid::Uuid;
+
+use crate::cli::warn;
+use crate::failure::Failure;
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The flags of a transaction.
+#[derive(Debug, Args)]
+pub(super) struct Transactional {
+    /// Produce the whole input in one transaction: `read_committed` consumers get all of it or nothing.
+    #[arg(long, conflicts_with = "audit")]
+    transactional: bool,
+    /// The transaction's id. A new run with the same id aborts an unfinished one at once [default: a new id].
+    #[arg(long, value_name = "ID", requires = "transactional", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    transactional_id: Option<String>,
+    /// The time after which the broker aborts the transaction [default: 5m].
+    #[arg(long, value_name = "PERIOD", requires = "transactional")]
+    transaction_timeout: Option<Period>,
+}
+
+impl Transactional {
+    pub(super) async fn begin(
+        &self,
+        client: &Client,
+        config: ProducerConfig,
+    ) -> Result<Option<Transaction>, Failure> {
+        if !self.transactional {
+            return Ok(None);
+        }
+        let id = self
+            .transactional_id
+            .clone()
+            .unwrap_or_else(|| format!("logferry-produce-{}", Uuid::new_v4()));
+        let timeout = self
+            .transaction_timeout
+            .map_or(DEFAULT_TIMEOUT, Period::as_duration);
+        let begun = client.transaction(&id, timeout, config).await;
+        begun.map(Some).map_err(|error| {
+            let is_timeout = error.code() == Some(ErrorCode::InvalidTransactionTimeout);
+            let failure = Failure::from(error).concerning(format!("cannot begin the transaction {id}"));
+            if is_timeout { failure.and_then_try("choose a --transaction-timeout above 0 and within the broker's transactions.max_timeout") } else { failure }
+        })
+    }
+}
+
+/// Commits, or says whether the records can be in the topic.
+pub(super) async fn commit(transaction: &Transaction) -> Result<(), Failure> {
+    let Err(error) = transaction.commit().await else {
+        return Ok(());
+    };
+    if error
+        .code()
+        .is_some_and(|code| !code.retriable() && code != ErrorCode::UnknownServerError)
+    {
+        return Err(
+            explained(error).concerning("the transaction was aborted: nothing was produced")
+        );
+    }
+    Err(Failure::from(error)
+        .concerning("the commit got no answer: all records or none were produced")
+        .and_then_try("look for the last line with `logferry cat` before you repeat the command"))
+}
+
+/// Aborts, so that readers need not wait for the timeout.
+pub(super) async fn abort(transaction: &Transaction) {
+    if let Err(error) = transaction.abort().await
+        && error.code().is_none_or(|code| code.retriable())
+    {
+        warn(
+            "cannot abort the transaction; it holds read_committed consumers back until its timeout",
+        );
+    }
+}
+
+/// Adds the remedy to a fenced producer's error.
+pub(super) fn explained(error: broker_client::Error) -> Failure {
+    let is_fenced = matches!(
+        error.code(),
+        Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch)
+    );
+    let failure = Failure::from(error);
+    if is_fenced {
+        failure.and_then_try("raise --transaction-timeout, and give no other running producer the same --transactional-id")
+    } else {
+        failure
+    }
+}
