@@ -15,6 +15,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info, warn};
 
 use crate::{
+    access::Access,
     clock::{Clock, SystemClock},
     cluster::{
         file_store::EmbeddedMetadata,
@@ -24,14 +25,16 @@ use crate::{
         zookeeper::Endpoint,
     },
     config::Config,
-    coordinator::Coordinator,
+    coordinator::{
+        Coordinator,
+        transactions::{self, Transactions},
+    },
     descriptors,
     error::Error,
     metrics::Metrics,
     mirrored::{Claims, MirrorTarget, Rights, finish_promotions},
     pool::Pool,
     replica::{housekeeping, space::Space},
-    seldom::OnceEach,
     shared::{Shared, budget},
     steady_clock::SteadyClock,
     wire::{
@@ -162,12 +165,19 @@ impl Broker {
             pool,
             unpacking: Pool::with_places(UNPACKING, work.clone()),
             groups: Arc::new(groups),
+            transactions: Transactions::new(
+                &config,
+                Arc::clone(&clock),
+                Arc::clone(&topics),
+                member.clone(),
+            ),
             space: Space::new(config.min_free_bytes.as_u64()),
+            access: Access::open(&config, &security)?,
             security,
             metrics,
             mirrors: Claims::default(),
             mirror_rights: Rights::open(&config.data_dir)?,
-            transactional_clients: OnceEach::default(),
+
             max_connections: plan.connections,
             producer_ids: Mutex::new(0..0),
             steady_clock: SteadyClock::new(&*clock, last_written_ms),
@@ -279,6 +289,7 @@ impl Broker {
                 admin.pages.draining();
             }
             shared.groups.stop();
+            shared.transactions.stop();
 
             drain(&connections, config.drain_timeout, &abort).await;
             upkeep.close();
@@ -327,13 +338,14 @@ async fn entered(shared: &Shared) {
     }
 }
 
-/// Loads a single broker's groups, or waits for a member to enter its cluster, and reports readiness.
+/// Loads a single broker's groups and transactions, or waits for a member to enter its cluster, and reports readiness.
 async fn become_ready(shared: Arc<Shared>, ready: watch::Sender<bool>, stop: CancellationToken) {
     let is_ready = if shared.member.is_some() {
         stop.run_until_cancelled(entered(&shared)).await.is_some()
     } else {
         shared.groups.load().await;
-        shared.groups.is_loaded()
+        Box::pin(transactions::load(&shared)).await;
+        shared.groups.is_loaded() && shared.transactions.is_loaded()
     };
     if !ready.send_replace(is_ready) && is_ready {
         info!("broker is ready");

@@ -156,6 +156,10 @@ pub struct Config {
     pub drain_timeout: Duration,
     /// Consumer groups.
     pub groups: coordinator::Config,
+    /// Transactions.
+    pub transactions: coordinator::transactions::Config,
+    /// Access control lists.
+    pub acls: crate::access::AclConfig,
     /// The cluster that this broker belongs to. Default: none, which makes it a single broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterConfig>,
@@ -205,6 +209,8 @@ impl Default for Config {
             flush_on_shutdown: true,
             drain_timeout: Duration::from_secs(10),
             groups: coordinator::Config::default(),
+            transactions: coordinator::transactions::Config::default(),
+            acls: crate::access::AclConfig::default(),
             cluster: None,
         }
     }
@@ -219,6 +225,21 @@ pub struct Problem {
     pub key: &'static str,
     /// The problem with the value, and the expected value.
     pub what: String,
+}
+
+impl Problem {
+    /// Returns a problem for each check that is false.
+    pub(crate) fn of_checks(
+        checks: impl IntoIterator<Item = (bool, &'static str, &'static str)>,
+    ) -> Vec<Self> {
+        let wrong = checks.into_iter().filter(|(ok, ..)| !ok);
+        wrong
+            .map(|(_, key, what)| Self {
+                key,
+                what: what.to_owned(),
+            })
+            .collect()
+    }
 }
 
 impl Config {
@@ -283,6 +304,8 @@ impl Config {
             });
         }
         problems.extend(self.groups.problems());
+        problems.extend(self.transactions.problems());
+        problems.extend(self.acls.problems());
         problems.extend(
             self.cluster
                 .iter()
@@ -561,7 +584,7 @@ mod tests {
     #[test]
     fn the_handbook_has_every_key_with_kafkas_name_beside_it() {
         let config = Config::default();
-        let tables = ["tls", "sasl", "groups"];
+        let tables = ["tls", "sasl", "groups", "transactions", "acls"];
         let own = keys_of(&config).into_iter();
         let mut keys: Vec<String> = own.filter(|key| !tables.contains(&key.as_str())).collect();
         let groups = keys_of(&config.groups).into_iter();
@@ -578,6 +601,16 @@ mod tests {
             ),
             (security, "| key of `[broker.tls]` |", keys_of(&tls)),
             (security, "| key of `[broker.sasl]` |", keys_of(&sasl)),
+            (
+                "transactions.md",
+                "| key of `[broker.transactions]` |",
+                keys_of(&config.transactions),
+            ),
+            (
+                "access-control.md",
+                "| key of `[broker.acls]` |",
+                keys_of(&config.acls),
+            ),
             (
                 "cluster.md",
                 "| key of `[broker.cluster]` |",

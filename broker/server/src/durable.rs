@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Write},
+    os::unix::fs::OpenOptionsExt as _,
     path::Path,
 };
 
@@ -25,14 +26,34 @@ pub(crate) fn replace_file(path: &Path, content: &[u8]) -> Result<(), NotReplace
     replace_file_with(path, content, sync_folder)
 }
 
+/// Like [`replace_file`], for a file that only its owner may read.
+pub(crate) fn replace_private_file(path: &Path, content: &[u8]) -> Result<(), NotReplaced> {
+    replace(path, content, 0o600, sync_folder)
+}
+
 /// Like [`replace_file`], with a custom function to fsync the directory.
 pub(crate) fn replace_file_with(
     path: &Path,
     content: &[u8],
     sync_folder: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<(), NotReplaced> {
+    replace(path, content, 0o666, sync_folder)
+}
+
+fn replace(
+    path: &Path,
+    content: &[u8],
+    mode: u32,
+    sync_folder: impl FnOnce(&Path) -> io::Result<()>,
+) -> Result<(), NotReplaced> {
     let aside = path.with_extension("new");
-    let written = File::create(&aside).and_then(|mut file| {
+    let created = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(mode)
+        .open(&aside);
+    let written = created.and_then(|mut file| {
         file.write_all(content)?;
         file.sync_all()
     });

@@ -21,9 +21,10 @@ pub fn run_group(input: &[u8]) {
     crate::coordinator::fuzzing::run(input);
 }
 
-/// Loads the groups, so that a broker that is not serving can handle group requests.
+/// Loads the groups and transactions, so that a broker that is not serving can handle their requests.
 pub async fn load_groups(broker: &Broker) {
     broker.shared().groups.load().await;
+    crate::coordinator::transactions::load(broker.shared()).await;
 }
 
 /// Handles `frames` (without length prefixes) like a connection on the first listener, batching adjacent
@@ -52,7 +53,7 @@ pub async fn answer(broker: &Broker, frames: Vec<Bytes>) -> Bytes {
         {
             together.push(next);
         }
-        let Answers { reply, refused } = handlers::dispatch_all(&context, together).await;
+        let Answers { reply, refused, .. } = handlers::dispatch_all(&context, together).await;
         if let Some(reply) = reply {
             append_whole(reply, &mut out);
         }

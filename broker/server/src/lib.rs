@@ -4,21 +4,22 @@
 //!  TCP ─► wire ──────────────────► cluster ─────────► replica ─────────► broker-log
 //!         listener, connection,    name → partition,  one lock per
 //!         one handler per API      leader, store      partition
-//!           └─► coordinator: groups, in `__consumer_offsets` ─┘
+//!           └─► coordinator: groups and transactions ────────┘
 //! ```
 //!
 //! - [`Config`]: the settings. [`Broker`]: opens a data directory and serves it.
 //! - `wire`: listeners, connections, security, fetch sessions, and the handlers with their supported versions.
 //! - `cluster`: topics and their leaders; the store, which is a file or ZooKeeper; the controller.
 //! - `replica`: the logs on this machine, their replication and their housekeeping.
-//! - `coordinator`: consumer groups and their offsets.
+//! - `coordinator`: consumer groups, their offsets, and transactions.
+//! - `access`: ACLs, quotas, and the users that Kafka's API keeps.
 //! - `mirrored`: mirrored topics, and the interface that mirrors write through.
 //! - `shared`: the open broker's parts, as connections and housekeeping see them.
 //! - `admin`, `metrics`: health, metrics and the audit page over HTTP.
 //! - `seldom`: rate limiting for log lines that clients can trigger.
 //! - `descriptors`: the file descriptor budget.
 //!
-//! Lock order: a group, the topic change lock, a partition's flush lock, its log, its role, its waiter list, the
+//! Lock order: a group or a transactional id, the topic change lock, a partition's flush lock, its log, its role, its waiter list, the
 //! topic index. Only the flush lock is held across an `.await`. With one replica, a partition is a log, a leader
 //! epoch, and a high watermark at either the log end or the flushed offset.
 //!
@@ -29,6 +30,7 @@
 //! Other crates interpret records (the loader), define the on-disk format (`broker-log`), decide the rules of
 //! replication (`broker-replication`) and read configuration files (`jobs`).
 
+mod access;
 mod admin;
 mod broker;
 mod clock;
@@ -50,6 +52,7 @@ mod shared;
 mod steady_clock;
 mod wire;
 
+pub use access::AclConfig;
 pub use admin::{
     AUDIT_FORMAT, AUDIT_VERSION, Admin, AdminHosts, AuditPage, MAX_AUDIT_BYTES, Pages,
     mirror_metrics,
@@ -63,7 +66,7 @@ pub use cluster::{
     join::{Joined, join_cluster},
 };
 pub use config::{Config, Problem, host_and_port};
-pub use coordinator::Config as GroupConfig;
+pub use coordinator::{Config as GroupConfig, transactions::Config as TransactionConfig};
 pub use error::{Error, Kind as ErrorKind};
 pub use mirrored::{
     FollowedTopic, GroupPosition, MirrorError, MirrorErrorKind, MirrorReport, MirrorStatus,

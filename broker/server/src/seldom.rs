@@ -2,8 +2,6 @@
 //! number of suppressed lines.
 
 use std::{
-    collections::HashSet,
-    hash::{BuildHasher, Hash},
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -30,28 +28,6 @@ impl Seldom {
         }
         *last = Some(now);
         Some(std::mem::take(others))
-    }
-}
-
-/// Causes that have been logged once.
-#[derive(Debug, Default)]
-pub(crate) struct OnceEach {
-    seen: Mutex<HashSet<u64>>,
-    beyond: Seldom,
-}
-
-impl OnceEach {
-    /// The number of causes tracked; further ones share one line per ten seconds.
-    const REMEMBERED: usize = 256;
-
-    /// Returns true if this cause should be logged.
-    pub(crate) fn is_new(&self, cause: &impl Hash) -> bool {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let hash = seen.hasher().hash_one(cause);
-        if seen.len() < Self::REMEMBERED {
-            return seen.insert(hash);
-        }
-        !seen.contains(&hash) && self.beyond.due(Instant::now()).is_some()
     }
 }
 

@@ -5,15 +5,18 @@ use std::{
     time::Duration,
 };
 
+use broker_protocol::ErrorCode;
+use broker_replication::BrokerId;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
 use crate::{
+    access::Access,
     clock::Clock,
     cluster::topics::Topics,
     cluster::{error::ClusterError, member::Member},
     config::Config,
-    coordinator::Coordinator,
+    coordinator::{Coordinator, transactions::Transactions},
     error::Error,
     metrics::Metrics,
     mirrored::{Claims, Rights},
@@ -22,7 +25,7 @@ use crate::{
         partition::Now,
         space::{Full, Space},
     },
-    seldom::OnceEach,
+    seldom::warn_seldom,
     steady_clock::SteadyClock,
     wire::{connection::RequestMemory, fetch_sessions::FetchSessions, security::Security},
 };
@@ -45,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) member: Option<Arc<Member>>,
     /// Consumer groups.
     pub(crate) groups: Arc<Coordinator>,
+    /// Transactional ids.
+    pub(crate) transactions: Transactions,
     /// The pool for blocking work.
     pub(crate) pool: Pool,
     /// A small pool for decompressing batches, each up to 128 MiB.
@@ -67,8 +72,8 @@ pub(crate) struct Shared {
     pub(crate) mirrors: Claims,
     /// The clients that may act as mirrors.
     pub(crate) mirror_rights: Rights,
-    /// The transactional producers that have been logged.
-    pub(crate) transactional_clients: OnceEach,
+    /// ACLs, quotas, and the users that Kafka's API keeps.
+    pub(crate) access: Access,
     /// The effective connection limit.
     pub(crate) max_connections: usize,
     pub(crate) producer_ids: Mutex<std::ops::Range<i64>>,
@@ -104,11 +109,34 @@ impl Shared {
         self.space.take(bytes, now, free)
     }
 
-    /// A producer id that no other producer of this broker has or had.
+    /// Returns the leader of a partition, if that is another broker.
+    pub(crate) fn other_leader(&self, topic: &str, index: i32) -> Option<BrokerId> {
+        let me = self.member.as_ref()?.id();
+        self.topics
+            .get(topic)?
+            .stored(index)?
+            .state
+            .leader
+            .filter(|leader| *leader != me)
+    }
+
+    /// Returns a producer id that no other producer of this broker or cluster has or had.
     ///
     /// # Errors
     /// A block of ids could not be reserved in the metadata.
-    pub(crate) async fn next_producer_id(self: &Arc<Self>) -> Result<i64, Error> {
+    pub(crate) async fn fresh_producer_id(self: &Arc<Self>) -> Result<i64, ErrorCode> {
+        self.next_producer_id().await.map_err(|error| {
+            warn_seldom!(
+                error = &error as &dyn std::error::Error,
+                "cannot allocate a producer id"
+            );
+            // Producers retry this code. COORDINATOR_NOT_AVAILABLE makes an idempotent Java producer look for a
+            // coordinator it lacks.
+            ErrorCode::CoordinatorLoadInProgress
+        })
+    }
+
+    async fn next_producer_id(self: &Arc<Self>) -> Result<i64, Error> {
         let take = |ids: &Mutex<std::ops::Range<i64>>| {
             ids.lock().unwrap_or_else(PoisonError::into_inner).next()
         };

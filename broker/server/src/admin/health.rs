@@ -75,6 +75,8 @@ impl Pages for Health {
             reasons.push("the broker has no session with ZooKeeper".to_owned());
         } else if !broker.groups.is_loaded() {
             reasons.push("the consumer groups are being loaded".to_owned());
+        } else if !broker.transactions.is_loaded() {
+            reasons.push("the transactions are being loaded".to_owned());
         }
         let (online, offline) = broker.topics.count_partitions();
         if online == 0 && offline > 0 {

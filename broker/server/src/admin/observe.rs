@@ -55,6 +55,9 @@ pub(super) fn observe(shared: &Shared) {
     let (groups, members) = shared.groups.count();
     state.groups.set(signed(groups));
     state.members.set(signed(members));
+    let (ids, open) = shared.transactions.count();
+    state.clients.transactional_ids.set(signed(ids));
+    state.clients.open_transactions.set(signed(open));
     state.max_files.set(signed(descriptors::limit()));
     if let Some(open) = descriptors::open() {
         state.open_files.set(signed(open));

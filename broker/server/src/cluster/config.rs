@@ -13,6 +13,9 @@ use crate::{
     wire::security::config::{ListenerConfig, SecurityProtocol},
 };
 
+/// The start of the client id with which a broker calls another.
+pub(crate) const BROKER_CLIENT_ID: &str = "logferry-broker-";
+
 /// Configuration of a broker in a cluster, `[broker.cluster]`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -113,7 +116,7 @@ impl ClusterConfig {
     /// Returns the settings of connections to other brokers.
     pub(crate) fn client(&self, config: &Config) -> ClientConfig {
         ClientConfig {
-            client_id: format!("logferry-broker-{}", config.node_id),
+            client_id: format!("{BROKER_CLIENT_ID}{}", config.node_id),
             tls: self.tls.clone(),
             sasl: self.sasl.clone(),
             connect_timeout: self.session_timeout,
@@ -198,13 +201,7 @@ impl ClusterConfig {
                 "is required in a cluster for each listener on 0.0.0.0 or ::, because other brokers hand out the address",
             ),
         ];
-        let wrong = checks.into_iter().filter(|(ok, ..)| !ok);
-        wrong
-            .map(|(_, key, what)| Problem {
-                key,
-                what: what.to_owned(),
-            })
-            .collect()
+        Problem::of_checks(checks)
     }
 }
 

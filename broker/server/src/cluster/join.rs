@@ -15,15 +15,16 @@ use super::{
     error::ClusterError,
     file_store::{FILE_NAME, MirrorOf, read_cluster_id},
     member::MemberFile,
-    topic_config::{CONSUMER_OFFSETS, Overrides},
+    topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE},
     topics::first_epoch,
     zookeeper::{NewTopic, Origin, Session, Stored, Watches},
 };
 use crate::{
+    access::read_document,
     broker::Broker,
     clock::{Clock as _, SystemClock},
     config::Config,
-    coordinator::offsets_topic_settings,
+    coordinator::{state_topic_settings, transactions},
     error::Error,
 };
 
@@ -99,8 +100,13 @@ pub async fn join_cluster(config: &Config, rebuild: bool) -> Result<Joined, Erro
         (true, true) | (false, false) => {}
     }
     let session = Session::open(&settings.ensemble().await?).await?;
-    let enter =
-        async |holdings: &Holdings| enter(&session, config.node_id, &cluster_id, holdings).await;
+    let enter = async |holdings: &Holdings| {
+        enter(&session, config.node_id, &cluster_id, holdings).await?;
+        if let Some(document) = read_document(path)? {
+            session.enter_access(&document).await?;
+        }
+        Ok::<_, Error>(())
+    };
     let holdings = if rebuild {
         let opened = LogDir::open(path, LogDirConfig::default())
             .map_err(|source| Error::logs(path, source))?;
@@ -115,7 +121,7 @@ pub async fn join_cluster(config: &Config, rebuild: bool) -> Result<Joined, Erro
             cluster: None,
             ..config.clone()
         })?;
-        let holdings = of_single_broker(&broker).await?;
+        let holdings = Box::pin(of_single_broker(&broker)).await?;
         enter(&holdings).await?;
         become_member(&broker, &holdings)?;
         holdings
@@ -132,6 +138,9 @@ async fn of_single_broker(broker: &Broker) -> Result<Holdings, Error> {
     let shared = broker.shared();
     // Loading moves the groups of older directories into the partitions where a cluster looks for them.
     shared.groups.load().await;
+    // Only a single broker ends the transactions that a power cut has left without a coordinator.
+    Box::pin(transactions::load(shared)).await;
+    shared.transactions.stop();
     shared.groups.stop();
     let mut topics = BTreeMap::new();
     for topic in shared.topics.all() {
@@ -186,7 +195,7 @@ fn of_member(logs: &[PartitionLog]) -> Holdings {
         let held = topics.entry(topic.clone()).or_insert_with(|| Held {
             topic_id,
             overrides: match topic.as_str() {
-                CONSUMER_OFFSETS => offsets_topic_settings(),
+                CONSUMER_OFFSETS | TRANSACTION_STATE => state_topic_settings(),
                 _ => Overrides::of([
                     ("retention.ms", Some("-1")),
                     ("retention.bytes", Some("-1")),

@@ -21,7 +21,7 @@ use uuid::Uuid;
 use crate::{
     cluster::{
         file_store::{Deleting, MetadataStore, MirrorOf, TopicRecord},
-        topic_config::{CONSUMER_OFFSETS, Overrides, TopicConfig},
+        topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE, TopicConfig},
     },
     config::Config,
     error::Error,
@@ -43,7 +43,7 @@ pub(crate) fn first_epoch(now_ms: i64) -> i32 {
 
 /// Returns true if Kafka keeps its own state in a topic of this name.
 pub(crate) fn is_internal(name: &str) -> bool {
-    matches!(name, CONSUMER_OFFSETS | "__transaction_state")
+    matches!(name, CONSUMER_OFFSETS | TRANSACTION_STATE)
 }
 
 /// The reason that a topic change failed.

@@ -26,6 +26,13 @@ pub struct Config {
     /// to their rebalance timeout. Default 3 s. Kafka: `group.initial.rebalance.delay.ms`.
     #[serde(with = "text_duration")]
     pub initial_rebalance_delay: Duration,
+    /// Time without a heartbeat after which a member with the protocol of KIP-848 is removed. Default 45 s. Kafka:
+    /// `group.consumer.session.timeout.ms`.
+    #[serde(with = "text_duration")]
+    pub consumer_session_timeout: Duration,
+    /// Time between two heartbeats of such a member. Default 5 s. Kafka: `group.consumer.heartbeat.interval.ms`.
+    #[serde(with = "text_duration")]
+    pub consumer_heartbeat_interval: Duration,
     /// Limit on members per group. Default 10000. Kafka: `group.max.size`, which has no bound by default.
     pub max_members: usize,
     /// Limit on groups; a request that would exceed it gets `POLICY_VIOLATION`. Default 100000. No Kafka
@@ -54,6 +61,8 @@ impl Default for Config {
             min_session_timeout: Duration::from_secs(6),
             max_session_timeout: Duration::from_secs(1800),
             initial_rebalance_delay: Duration::from_secs(3),
+            consumer_session_timeout: Duration::from_secs(45),
+            consumer_heartbeat_interval: Duration::from_secs(5),
             max_members: 10_000,
             max_groups: 100_000,
             max_member_bytes: ByteSize::mib(1),
@@ -85,6 +94,17 @@ impl Config {
                 "exceeds the protocol's limit of 24 days",
             ),
             (
+                self.consumer_session_timeout <= Duration::from_millis(i32::MAX as u64),
+                "groups.consumer_session_timeout",
+                "exceeds the protocol's limit of 24 days",
+            ),
+            (
+                (Duration::from_millis(10)..self.consumer_session_timeout)
+                    .contains(&self.consumer_heartbeat_interval),
+                "groups.consumer_heartbeat_interval",
+                "must be at least 10ms, and below groups.consumer_session_timeout",
+            ),
+            (
                 self.max_members >= 1,
                 "groups.max_members",
                 "must be at least 1",
@@ -105,12 +125,6 @@ impl Config {
                 "is outside 1..=1000",
             ),
         ];
-        let wrong = checks.into_iter().filter(|(ok, ..)| !ok);
-        wrong
-            .map(|(_, key, what)| Problem {
-                key,
-                what: what.to_owned(),
-            })
-            .collect()
+        Problem::of_checks(checks)
     }
 }

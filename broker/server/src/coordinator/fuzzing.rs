@@ -144,6 +144,7 @@ impl Bench {
 
     fn with<T>(&mut self, change: impl FnOnce(&mut Group, &At<'_>) -> T) -> T {
         let at = At {
+            topics: &super::consumers::FixedTopics(&[]),
             now: self.now,
             wall_ms: self.wall_ms,
             config: &self.config,

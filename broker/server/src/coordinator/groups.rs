@@ -6,13 +6,14 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
 
 use broker_protocol::{
     ByteString, ErrorCode,
     messages::{
-        JoinGroupResponse, SyncGroupResponse, leave_group::MemberIdentity, list_groups::ListedGroup,
+        ConsumerGroupHeartbeatResponse, JoinGroupResponse, SyncGroupResponse,
+        consumer_group_describe::DescribedGroup, leave_group::MemberIdentity,
+        list_groups::ListedGroup,
     },
 };
 use tokio::{
@@ -24,26 +25,25 @@ use tracing::warn;
 
 use super::{
     config::Config,
-    journal::OffsetsTopic,
+    consumers::{Beat, Refusal, Requester},
+    journal::{OffsetsTopic, Undecided},
     member::{Answer, own},
-    offsets::Offsets,
-    records::{Committed, Entry, StoredGroup},
+    records::{Committed, Entry},
     relocation::read_and_relocate,
     requests::{Caller, Join, Sync},
+    restore::restore,
     state::{At, Described, Group, State, refused_join, refused_sync},
     state_topic::Owed,
 };
 use crate::{
     clock::Clock, cluster::member::Member, cluster::topics::Topics, pool::Pool,
-    replica::partition::Unavailable, seldom::warn_seldom,
+    replica::partition::Pass, seldom::warn_seldom,
 };
 
 mod moving;
 #[cfg(test)]
 mod tests;
-
-/// The time that the replicas have to confirm a group's records. Kafka: `offsets.commit.timeout.ms`.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+mod transactional;
 
 /// The coordinator of all groups.
 #[derive(Debug)]
@@ -62,6 +62,9 @@ pub(crate) struct Coordinator {
     groups: RwLock<HashMap<ByteString, Arc<Cell>>>,
     /// The remaining budget of `groups.max_members_bytes`.
     members_bytes: Arc<Semaphore>,
+    /// The groups with offsets in an open transaction, by partition of `__consumer_offsets` and producer id. Locked
+    /// last.
+    staged: Mutex<HashMap<(i32, i64), BTreeSet<ByteString>>>,
 }
 
 /// A group and its lock.
@@ -125,6 +128,7 @@ impl Coordinator {
             stop: CancellationToken::new(),
             groups: RwLock::default(),
             members_bytes: Arc::new(members_bytes),
+            staged: Mutex::default(),
         }
     }
 
@@ -141,42 +145,26 @@ impl Coordinator {
     }
 
     /// Adds the groups that the entries describe, and returns them without their timers.
-    fn restore(&self, entries: impl Iterator<Item = Entry>) -> Vec<Arc<Cell>> {
-        let mut found: HashMap<ByteString, (Option<StoredGroup>, Offsets)> = HashMap::new();
-        entries.for_each(|entry| match entry {
-            Entry::Group { group, stored } => found.entry(group).or_default().0 = stored,
-            Entry::Offset {
-                group,
-                topic,
-                partition,
-                committed,
-            } => {
-                let offsets = &mut found.entry(group).or_default().1;
-                match committed {
-                    Some(committed) => offsets.insert(topic, partition, committed),
-                    None => offsets.remove(&topic, partition),
-                }
-            }
-        });
-        let (now, wall_ms) = (Instant::now(), self.clock.now_ms());
-        let mut cells = Vec::new();
-        for (id, (stored, offsets)) in found {
-            let mut group = match stored {
-                Some(stored) => Group::restored(id.clone(), stored, now),
-                None => Group::new(id.clone(), wall_ms),
-            };
-            group.offsets = offsets;
-            if !group.is_vacant() {
-                let cell = Cell::new(group);
-                self.write_groups().insert(id, Arc::clone(&cell));
-                cells.push(cell);
-            }
+    fn restore(
+        &self,
+        entries: impl Iterator<Item = Entry>,
+        undecided: Undecided,
+    ) -> Vec<Arc<Cell>> {
+        for (producer_id, entry) in &undecided {
+            self.note_staged(*producer_id, &entry.key().group().into());
         }
-        cells
+        let groups = restore(entries, undecided, self.config(), self.clock.now_ms());
+        let cells = groups.map(|group| {
+            let (id, cell) = (group.id.clone(), Cell::new(group));
+            self.write_groups().insert(id, Arc::clone(&cell));
+            cell
+        });
+        cells.collect()
     }
 
     fn load_blocking(self: &Arc<Self>) {
-        for cell in self.restore(read_and_relocate(&self.topic)) {
+        let (entries, undecided) = read_and_relocate(&self.topic);
+        for cell in self.restore(entries, undecided) {
             self.arm(&cell);
         }
         // Topics that were deleted just before a shutdown or crash, and still have offsets.
@@ -282,13 +270,24 @@ impl Coordinator {
 
     /// Runs a transition under the group's lock.
     fn change<T>(&self, cell: &Cell, transition: impl FnOnce(&mut Group, &At<'_>) -> T) -> T {
+        self.change_with(cell, None, transition)
+    }
+
+    /// Like [`Self::change`]. With a pass, the transition writes within that transaction.
+    fn change_with<T>(
+        &self,
+        cell: &Cell,
+        pass: Option<&Pass>,
+        transition: impl FnOnce(&mut Group, &At<'_>) -> T,
+    ) -> T {
         let mut inner = cell.lock();
-        let journal = self.topic.of_group(inner.group.id.clone());
+        let journal = self.topic.of_group(inner.group.id.clone(), pass);
         let at = At {
             now: Instant::now(),
             wall_ms: self.clock.now_ms(),
             config: self.config(),
             journal: &journal,
+            topics: &*self.topic,
         };
         let changed = transition(&mut inner.group, &at);
         if let Some(owed) = journal.into_owed() {
@@ -302,36 +301,8 @@ impl Coordinator {
     async fn settle(&self, cell: &Cell) -> Result<(), ErrorCode> {
         let owed = cell.lock().owed.clone();
         let Some(owed) = owed else { return Ok(()) };
-        let Owed {
-            partition,
-            end_offset,
-            leader_epoch,
-            flush,
-        } = &owed;
-        let stored = async {
-            if *flush {
-                partition
-                    .flush_to(&self.pool, *end_offset, self.clock.monotonic())
-                    .await?;
-            }
-            if partition.is_replicated() {
-                partition
-                    .confirmed(*end_offset, *leader_epoch, Instant::now() + COMMIT_TIMEOUT)
-                    .await?;
-            }
-            Ok(())
-        };
-        stored.await.map_err(|error| {
-            if matches!(error, Unavailable::NotLeader) {
-                return ErrorCode::NotCoordinator;
-            }
-            warn_seldom!(partition = %partition.id(), error = error.message(), "cannot store group state");
-            ErrorCode::CoordinatorNotAvailable
-        })?;
-        let mut inner = cell.lock();
-        inner
-            .owed
-            .take_if(|later| later.end_offset == owed.end_offset);
+        owed.settle(&self.pool, &*self.clock).await?;
+        cell.lock().owed.take_if(|later| later.is(&owed));
         Ok(())
     }
 
@@ -370,15 +341,7 @@ impl Coordinator {
     /// # Errors
     /// The topic cannot be created; clients retry.
     pub(crate) async fn make_topic(&self) -> Result<(), ErrorCode> {
-        if self.topic.state.existing().is_some() {
-            return Ok(());
-        }
-        if let Some(member) = self.topic.state.member() {
-            return self.topic.state.make_in_cluster(member, &self.config).await;
-        }
-        let topic = Arc::clone(&self.topic);
-        let made = self.pool.run(move || topic.state.make()).await;
-        made.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+        self.topic.state.make(&self.pool, &self.config).await
     }
 
     /// Reserves `bytes` for a member's protocols.
@@ -462,6 +425,19 @@ impl Coordinator {
         self.find_or_make(group)
     }
 
+    /// Like [`Self::cell_to_change`]; only a caller from outside creates a group.
+    async fn cell_to_commit(
+        &self,
+        group: &ByteString,
+        caller: &Caller,
+    ) -> Result<Arc<Cell>, ErrorCode> {
+        self.check_served(group)?;
+        if caller.generation >= 0 && self.find(group).is_none() {
+            return Err(ErrorCode::IllegalGeneration);
+        }
+        self.cell_to_change(group).await
+    }
+
     /// Returns an existing group.
     fn cell(&self, group: &str) -> Result<Arc<Cell>, ErrorCode> {
         self.check_served(group)?;
@@ -472,9 +448,41 @@ impl Coordinator {
     ///
     /// # Errors
     /// See [`Group::heartbeat`].
-    pub(crate) fn heartbeat(&self, group: &str, caller: &Caller) -> Result<(), ErrorCode> {
+    pub(crate) fn heartbeat(
+        self: &Arc<Self>,
+        group: &str,
+        caller: &Caller,
+    ) -> Result<(), ErrorCode> {
         let cell = self.cell(group)?;
-        self.change(&cell, |group, at| group.heartbeat(caller, at))
+        let beaten = self.change(&cell, |group, at| group.heartbeat(caller, at));
+        beaten.inspect_err(|_| self.arm(&cell))
+    }
+
+    /// Handles the heartbeat of a member whose coordinator assigns.
+    ///
+    /// # Errors
+    /// See [`Group::beat`]; or the group could not be written.
+    pub(crate) async fn beat(
+        self: &Arc<Self>,
+        group: &ByteString,
+        beat: Beat,
+        requester: &(dyn Requester + std::marker::Sync),
+    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        let cell = if beat.epoch == 0 {
+            self.cell_to_change(group).await?
+        } else {
+            self.cell(group)?
+        };
+        let beaten = self.change(&cell, |group, at| group.beat(&beat, requester, at));
+        // Only a new member or a new assignment brings a deadline forward.
+        if !beaten
+            .as_ref()
+            .is_ok_and(|response| response.assignment.is_none())
+        {
+            self.arm(&cell);
+        }
+        self.settle(&cell).await?;
+        beaten
     }
 
     /// Removes members from a group and returns a code for each.
@@ -502,13 +510,9 @@ impl Coordinator {
         caller: &Caller,
         offsets: Vec<(ByteString, i32, Committed)>,
     ) -> Result<(), ErrorCode> {
-        self.check_served(group)?;
-        if caller.generation >= 0 && self.find(group).is_none() {
-            return Err(ErrorCode::IllegalGeneration);
-        }
-        let cell = self.cell_to_change(group).await?;
+        let cell = self.cell_to_commit(group, caller).await?;
         self.change(&cell, |group, at| {
-            group.check_commit(caller, at)?;
+            group.check_offsets(caller, &offsets, false, at)?;
             group.commit(offsets, at)
         })?;
         self.settle(&cell).await
@@ -528,13 +532,29 @@ impl Coordinator {
         Ok(cell.map(|cell| look(&cell.lock().group)))
     }
 
-    /// State and members of a group; `None` if there is none.
+    /// State and members of a classic group; `None` if there is none.
     ///
     /// # Errors
     /// The group is unavailable.
     pub(crate) fn describe(&self, group: &str) -> Result<Option<Described>, ErrorCode> {
-        let described = self.look(group, Group::describe)?;
+        let described = self
+            .look(group, |group| {
+                group.consumers.is_none().then(|| group.describe())
+            })?
+            .flatten();
         Ok(described.filter(|described| described.state != State::Dead.name()))
+    }
+
+    /// Describes a group whose coordinator assigns; `None` if there is none.
+    ///
+    /// # Errors
+    /// The group is unavailable.
+    pub(crate) fn describe_consumers(
+        &self,
+        group: &str,
+    ) -> Result<Option<DescribedGroup>, ErrorCode> {
+        let describe = |group: &Group| Some(group.consumers.as_ref()?.describe(&*self.topic));
+        Ok(self.look(group, describe)?.flatten())
     }
 
     /// All groups.

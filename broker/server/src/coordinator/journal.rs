@@ -6,44 +6,35 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use broker_protocol::{ByteString, ErrorCode};
+use broker_protocol::{ByteString, ErrorCode, record::ControlType};
 use bytes::Bytes;
 use tracing::{error, warn};
 use uuid::Uuid;
 
 use super::{
+    consumers::{Catalog, Shape},
+    pending::Pending,
     records::{Entry, Key, decode},
     state::Journal,
     state_topic::{
-        Definition, Owed, StateTopic, Unreadable, Unwritten, index_of, java_hash, modulo,
-        read_records,
+        Definition, MAX_DECOMPRESSED, Manner, Owed, StateTopic, Unreadable, Unwritten, index_of,
+        java_hash, modulo, read_batches, state_topic_settings,
     },
 };
 use crate::{
     clock::Clock,
     cluster::{
         member::Member,
-        topic_config::{CONSUMER_OFFSETS as TOPIC, Overrides},
+        topic_config::CONSUMER_OFFSETS as TOPIC,
         topics::{Topic, Topics},
     },
-    replica::partition::Partition,
+    replica::partition::{Partition, Pass},
 };
-
-/// Returns the settings of a new topic.
-pub(crate) fn offsets_topic_settings() -> Overrides {
-    let settings = Overrides::of([
-        ("cleanup.policy", Some("compact")),
-        ("compression.type", Some("producer")),
-        ("segment.bytes", Some("104857600")),
-    ]);
-    // The tests of groups fail if these constants become invalid.
-    settings.unwrap_or_default()
-}
 
 /// The groups' state topic.
 #[derive(Debug)]
 pub(crate) struct OffsetsTopic {
-    pub(super) state: StateTopic,
+    pub(super) state: Arc<StateTopic>,
     topics: Arc<Topics>,
     /// Partitions, by topic id, that could not be read completely. Their groups' offsets are unknown.
     unread: Mutex<BTreeSet<(Uuid, i32)>>,
@@ -61,18 +52,28 @@ impl OffsetsTopic {
             partitions: member
                 .as_ref()
                 .map_or(partitions, |member| member.settings().offsets_partitions),
-            settings: offsets_topic_settings(),
+            settings: state_topic_settings(),
         };
         Self {
-            state: StateTopic::new(definition, Arc::clone(&topics), clock, member),
+            state: Arc::new(StateTopic::new(
+                definition,
+                Arc::clone(&topics),
+                clock,
+                member,
+            )),
             topics,
             unread: Mutex::default(),
         }
     }
 
-    /// Returns a group's journal.
-    pub(crate) fn of_group(&self, group: ByteString) -> GroupJournal<'_> {
+    /// Returns a group's journal, which writes within a transaction if it has a pass.
+    pub(super) fn of_group<'a>(
+        &'a self,
+        group: ByteString,
+        pass: Option<&'a Pass>,
+    ) -> GroupJournal<'a> {
         GroupJournal {
+            pass,
             topic: self,
             group,
             owed: RefCell::default(),
@@ -84,18 +85,20 @@ impl OffsetsTopic {
         self.topics.get(topic).is_some()
     }
 
-    /// Reads all records in order. Blocks on the disk. Groups in a partition that cannot be read completely
-    /// are not served: see [`Self::check`].
-    pub(crate) fn read_all(&self, mut take: impl FnMut(i32, Entry)) {
+    /// Reads all partitions like [`read_entries`]. Groups in a partition that cannot be read completely are not
+    /// served: see [`Self::check`].
+    pub(super) fn read_all(&self, mut take: impl FnMut(i32, Entry)) -> Undecided {
+        let mut undecided = Vec::new();
         let Some(topic) = self.state.existing() else {
-            return;
+            return undecided;
         };
-        self.warn_of_settings(&topic);
+        self.state.warn_of_settings(&topic);
         for (index, slot) in topic.indexed() {
             let read = match slot {
                 Some(partition) => read_entries(partition, |entry| take(index, entry)),
                 None => Err("the partition is offline".into()),
             };
+            let read = read.map(|writes| undecided.extend(writes));
             if let Err(error) = read {
                 self.unread().insert((topic.topic_id, index));
                 let error = &*error as &dyn std::error::Error;
@@ -108,6 +111,7 @@ impl OffsetsTopic {
                 );
             }
         }
+        undecided
     }
 
     /// Appends records to a partition as one batch, and returns the flush that they require.
@@ -115,12 +119,20 @@ impl OffsetsTopic {
         &self,
         index: i32,
         records: &[(Key, Option<Bytes>)],
+        pass: Option<&Pass>,
     ) -> Result<Option<Owed>, ErrorCode> {
         let records = records
             .iter()
             .map(|(key, value)| (key.encode(), value.as_deref()));
         self.state
-            .append(index, records)
+            .append(
+                index,
+                records,
+                Manner {
+                    pass,
+                    flushed: false,
+                },
+            )
             .map_err(|error| match error {
                 Unwritten::TooLarge => ErrorCode::InvalidCommitOffsetSize,
                 Unwritten::Refused(code) => code,
@@ -181,37 +193,70 @@ impl OffsetsTopic {
     fn is_lost(&self, topic: &Topic, index: i32) -> bool {
         self.unread().contains(&(topic.topic_id, index)) || topic.partition(index).is_err()
     }
+}
 
-    /// Warns about settings that would lose groups, which a topic created by a client may have.
-    fn warn_of_settings(&self, topic: &Topic) {
-        if let Err(problem) = self.topics.check_settings(topic) {
-            warn!(
-                problem,
-                "the settings of {TOPIC} will cause groups to be lost; change them with: logferry topics config \
-                 {TOPIC} --set NAME=VALUE"
-            );
-        }
+impl Catalog for OffsetsTopic {
+    fn shape_of(&self, name: &str) -> Option<Shape> {
+        self.topics.get(name).map(|topic| Shape {
+            id: topic.public_id(),
+            partitions: topic.indexes().end,
+        })
+    }
+
+    fn name_of(&self, id: Uuid) -> Option<ByteString> {
+        self.topics
+            .by_id(id)
+            .map(|topic| topic.name.to_byte_string())
     }
 }
 
-/// Reads one partition's records in order. Blocks on the disk.
+/// The entries of open transactions, with their producer ids.
+pub(super) type Undecided = Vec<(i64, Entry)>;
+
+/// Reads one partition's entries in the order in which they took effect, and returns the others. Blocks on the disk.
 pub(super) fn read_entries(
     partition: &Partition,
     mut take: impl FnMut(Entry),
-) -> Result<(), Unreadable> {
-    read_records(partition, |record| match decode(record.key, record.value) {
-        Ok(entry) => take(entry),
-        Err(error) => warn!(
-            offset = record.offset,
-            error = &error as &dyn std::error::Error,
-            "skipping a record of {TOPIC} that cannot be decoded"
-        ),
-    })
+) -> Result<Undecided, Unreadable> {
+    let mut pending = Pending::default();
+    read_batches(partition, |batch| {
+        let header = batch.header();
+        if header.is_control() {
+            if let Some(control) = batch.control_record()? {
+                let decided = pending.end(
+                    header.producer_id,
+                    control.control_type == ControlType::Commit,
+                );
+                decided.into_iter().for_each(|(_, entry)| take(entry));
+            }
+            return Ok(());
+        }
+        for record in &batch.records(MAX_DECOMPRESSED)? {
+            let record = record?;
+            match decode(record.key, record.value) {
+                Ok(entry) if header.is_transactional() => {
+                    pending.stage(header.producer_id, entry.key(), entry);
+                }
+                Ok(entry) => {
+                    pending.supersede(&entry.key());
+                    take(entry);
+                }
+                Err(error) => warn!(
+                    offset = record.offset,
+                    error = &error as &dyn std::error::Error,
+                    "skipping a record of {TOPIC} that cannot be decoded"
+                ),
+            }
+        }
+        Ok(())
+    })?;
+    Ok(pending.into_writes().collect())
 }
 
 /// One group's journal. It always uses the same partition, so the records stay in order.
 #[derive(Debug)]
-pub(crate) struct GroupJournal<'a> {
+pub(super) struct GroupJournal<'a> {
+    pass: Option<&'a Pass>,
     topic: &'a OffsetsTopic,
     group: ByteString,
     owed: RefCell<Option<Owed>>,
@@ -219,16 +264,16 @@ pub(crate) struct GroupJournal<'a> {
 
 impl GroupJournal<'_> {
     /// Returns the flush that the writes require, if any.
-    pub(crate) fn into_owed(self) -> Option<Owed> {
+    pub(super) fn into_owed(self) -> Option<Owed> {
         self.owed.into_inner()
     }
 }
 
 impl Journal for GroupJournal<'_> {
     fn write(&self, records: &[(Key, Option<Bytes>)]) -> Result<(), ErrorCode> {
-        if let Some(owed) = self
-            .topic
-            .append(self.topic.state.home_of(&self.group), records)?
+        if let Some(owed) =
+            self.topic
+                .append(self.topic.state.home_of(&self.group), records, self.pass)?
         {
             self.owed.replace(Some(owed));
         }

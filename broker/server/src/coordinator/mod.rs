@@ -1,5 +1,5 @@
-//! Consumer groups: membership, assignments and committed offsets. A single broker coordinates all groups; in a
-//! cluster, a group moves with the leadership of its partition of `__consumer_offsets` (`groups/moving`).
+//! The coordinators of consumer groups and of `transactions`. A single broker coordinates everything; in a cluster, a
+//! group or a transactional id moves with the leadership of its partition of the state topic.
 //!
 //! ```text
 //!  JoinGroup, SyncGroup, Heartbeat, LeaveGroup        OffsetCommit, OffsetFetch, …
@@ -12,12 +12,16 @@
 //! ```
 //! - `groups`: finds groups, runs their timers, loads and expires them. The only part that waits.
 //! - `state`, `requests`, `member`: one group, without I/O except for the journal, with time as an argument.
-//! - `offsets`: committed offsets. `journal`, `records`: persistence in Apache Kafka's format.
+//! - `consumers`: the same for a group whose coordinator assigns (KIP-848). `subscription`: classic members' bytes.
+//! - `offsets`, `pending`: committed offsets, and those of open transactions.
+//! - `journal`, `records`, `flexible`, `restore`: persistence in Apache Kafka's format.
 //! - `state_topic`: an internal topic and the hold on its partitions; it knows nothing of groups.
 //!
-//! Lock order: a group, then a change of topics (to create the topic), then a partition's log.
+//! Lock order: a group or a transactional id, then a change of topics (to create the topic), then a partition's log.
 
 mod config;
+mod consumers;
+mod flexible;
 #[cfg(any(test, fuzzing))]
 #[expect(
     clippy::expect_used,
@@ -29,19 +33,24 @@ mod groups;
 mod journal;
 mod member;
 mod offsets;
+mod pending;
 mod records;
 mod relocation;
 mod requests;
+mod restore;
 mod state;
 mod state_topic;
+mod subscription;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transactions;
 
 pub use config::Config;
 
+pub(crate) use consumers::{ASSIGNORS, Beat, Refusal, Requester, Sight, whole_match};
 pub(crate) use groups::Coordinator;
-pub(crate) use journal::offsets_topic_settings;
 pub(crate) use member::{Profile, own};
 pub(crate) use records::Committed;
 pub(crate) use requests::{Caller, Join, Sync};
 pub(crate) use state::{Group, refused_join, refused_sync};
+pub(crate) use state_topic::state_topic_settings;

@@ -2,29 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_protocol::{
-    ByteString, DecodeError, ErrorCode,
-    primitives::{LengthForm, get_i16, get_length, get_string},
-};
-use bytes::Bytes;
+use broker_protocol::{ByteString, ErrorCode};
 
 use super::{
-    records::{Committed, Key},
+    pending::Pending,
+    records::{Committed, Key, Unreadable},
     state::{At, Group, State},
+    subscription::{CONSUMER, Subscription},
 };
-
-/// The kind of group whose members' metadata is a subscription.
-const CONSUMER: &str = "consumer";
 
 /// Offsets by topic and partition.
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     topics: BTreeMap<ByteString, BTreeMap<i32, Committed>>,
+    /// The offsets of open transactions.
+    pub(crate) pending: Pending<(ByteString, i32), Committed>,
 }
 
 impl Offsets {
     pub(crate) fn is_empty(&self) -> bool {
-        self.topics.is_empty()
+        self.topics.is_empty() && self.pending.is_empty()
     }
 
     pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&Committed> {
@@ -50,6 +47,24 @@ impl Offsets {
         }
     }
 
+    /// Applies or drops the offsets of a producer's transaction.
+    pub(super) fn end_transaction(&mut self, producer_id: i64, commits: bool) {
+        for ((topic, partition), committed) in self.pending.end(producer_id, commits) {
+            self.insert(topic, partition, committed);
+        }
+    }
+
+    /// Returns the partitions of the matching topics that have a committed or a pending offset.
+    fn all_of(&self, wanted: impl Fn(&ByteString) -> bool) -> Vec<(ByteString, i32)> {
+        let mut found = self.all_where(|topic, _| wanted(topic));
+        let pending = self
+            .pending
+            .keys()
+            .filter(|(topic, partition)| wanted(topic) && self.get(topic, *partition).is_none());
+        found.extend(pending.cloned());
+        found
+    }
+
     fn all_where(
         &self,
         wanted: impl Fn(&ByteString, &Committed) -> bool,
@@ -73,17 +88,42 @@ impl Group {
         offsets: Vec<(ByteString, i32, Committed)>,
         at: &At<'_>,
     ) -> Result<(), ErrorCode> {
+        self.write_offsets(&offsets, at)?;
+        for (topic, partition, committed) in offsets {
+            self.offsets.pending.supersede(&(topic.clone(), partition));
+            self.offsets.insert(topic, partition, committed);
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::commit`] with a transaction's journal: the offsets count once the producer commits.
+    pub(super) fn stage(
+        &mut self,
+        producer_id: i64,
+        offsets: Vec<(ByteString, i32, Committed)>,
+        at: &At<'_>,
+    ) -> Result<(), ErrorCode> {
+        self.write_offsets(&offsets, at)?;
+        for (topic, partition, committed) in offsets {
+            self.offsets
+                .pending
+                .stage(producer_id, (topic, partition), committed);
+        }
+        Ok(())
+    }
+
+    fn write_offsets(
+        &self,
+        offsets: &[(ByteString, i32, Committed)],
+        at: &At<'_>,
+    ) -> Result<(), ErrorCode> {
         if offsets.is_empty() {
             return Ok(());
         }
         let records = offsets.iter().map(|(topic, partition, committed)| {
             (self.offset_key(topic, *partition), Some(committed.encode()))
         });
-        at.journal.write(&records.collect::<Vec<_>>())?;
-        for (topic, partition, committed) in offsets {
-            self.offsets.insert(topic, partition, committed);
-        }
-        Ok(())
+        at.journal.write(&records.collect::<Vec<_>>())
     }
 
     fn offset_key(&self, topic: &ByteString, partition: i32) -> Key {
@@ -99,6 +139,9 @@ impl Group {
     /// # Errors
     /// The group has members and is not a consumer group.
     pub(crate) fn check_delete_offsets(&self) -> Result<BTreeSet<ByteString>, ErrorCode> {
+        if let Some(consumers) = &self.consumers {
+            return Ok(consumers.subscribed());
+        }
         match self.state() {
             State::Dead => Err(ErrorCode::GroupIdNotFound),
             State::Empty => Ok(BTreeSet::new()),
@@ -115,11 +158,11 @@ impl Group {
     }
 
     /// The topics that members of a consumer group have subscribed to.
-    fn subscriptions(&self) -> Result<BTreeSet<ByteString>, DecodeError> {
+    fn subscriptions(&self) -> Result<BTreeSet<ByteString>, Unreadable> {
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
             for (_, metadata) in &member.profile.protocols {
-                subscription(metadata.clone(), &mut topics)?;
+                topics.extend(Subscription::topics_in(metadata.clone())?);
             }
         }
         Ok(topics)
@@ -134,9 +177,9 @@ impl Group {
         offsets: &[(ByteString, i32)],
         at: &At<'_>,
     ) -> Result<(), ErrorCode> {
-        let known = offsets
-            .iter()
-            .filter(|(topic, partition)| self.offsets.get(topic, *partition).is_some());
+        let known = offsets.iter().filter(|key| {
+            self.offsets.get(&key.0, key.1).is_some() || self.offsets.pending.contains(key)
+        });
         let records: Vec<_> = known
             .map(|(topic, partition)| (self.offset_key(topic, *partition), None))
             .collect();
@@ -144,8 +187,9 @@ impl Group {
             return Ok(());
         }
         at.journal.write(&records)?;
-        for (topic, partition) in offsets {
-            self.offsets.remove(topic, *partition);
+        for key in offsets {
+            self.offsets.pending.supersede(key);
+            self.offsets.remove(&key.0, key.1);
         }
         Ok(())
     }
@@ -155,7 +199,7 @@ impl Group {
     /// # Errors
     /// The journal write failed.
     pub(crate) fn forget_topic(&mut self, gone: &str, at: &At<'_>) -> Result<(), ErrorCode> {
-        let offsets = self.offsets.all_where(|topic, _| **topic == *gone);
+        let offsets = self.offsets.all_of(|topic| **topic == *gone);
         self.delete_offsets(&offsets, at)
     }
 
@@ -167,6 +211,20 @@ impl Group {
     /// The journal write failed.
     pub(crate) fn expire_offsets(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
         let (read, since) = match self.state() {
+            // The topics of a pattern are unknown until the next assignment.
+            _ if self
+                .consumers
+                .as_ref()
+                .is_some_and(|group| !group.is_empty() && !group.is_assigned()) =>
+            {
+                return Ok(());
+            }
+            State::Empty
+                if let Some(consumers) =
+                    self.consumers.as_ref().filter(|group| !group.is_empty()) =>
+            {
+                (consumers.subscribed(), i64::MIN)
+            }
             State::Empty if self.protocol_type.is_some() => (BTreeSet::new(), self.empty_since_ms),
             State::Empty => (BTreeSet::new(), i64::MIN),
             State::Stable if self.protocol_type.as_deref() == Some(CONSUMER) => {
@@ -186,7 +244,8 @@ impl Group {
             let age = at.wall_ms.saturating_sub(committed.committed_ms.max(since));
             age >= retention && !read.contains(topic)
         };
-        let offsets = self.offsets.all_where(old);
+        let mut offsets = self.offsets.all_where(old);
+        offsets.retain(|key| !self.offsets.pending.contains(key));
         self.delete_offsets(&offsets, at)
     }
 
@@ -197,12 +256,14 @@ impl Group {
     pub(crate) fn delete(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
         match self.state() {
             State::Dead => return Err(ErrorCode::GroupIdNotFound),
-            State::Empty => {}
-            State::PreparingRebalance { .. }
+            State::Empty if self.count_members() == 0 => {}
+            State::Empty
+            | State::PreparingRebalance { .. }
             | State::CompletingRebalance { .. }
             | State::Stable => return Err(ErrorCode::NonEmptyGroup),
         }
-        let all = self.offsets.all_where(|_, _| true);
+        self.drop_consumers(at)?;
+        let all = self.offsets.all_of(|_| true);
         let mut records: Vec<_> = all
             .iter()
             .map(|(topic, partition)| (self.offset_key(topic, *partition), None))
@@ -229,13 +290,4 @@ impl Group {
         }
         Ok(self.state() == State::Dead)
     }
-}
-
-/// Adds the topics of a consumer's subscription: a version, then an array of names; the rest is ignored.
-fn subscription(mut metadata: Bytes, topics: &mut BTreeSet<ByteString>) -> Result<(), DecodeError> {
-    get_i16(&mut metadata)?;
-    for _ in 0..get_length(&mut metadata, LengthForm::Int32)?.unwrap_or(0) {
-        topics.extend(get_string(&mut metadata, LengthForm::Int16)?);
-    }
-    Ok(())
 }

@@ -6,7 +6,7 @@
 //!                           metadata, commit time, expiry (1)       members: id, instance id (3), client, host,
 //!                                                                   timeouts, metadata, assignment
 //! ```
-//! The broker writes key versions 1 and 2 with value version 3, and reads every version listed above. A null
+//! `consumers/records` describes key versions 3 to 8. The broker writes key versions 1 and 2 with value version 3, and reads every version listed above. A null
 //! value is a tombstone. See `OffsetCommitKey`, `OffsetCommitValue`, `GroupMetadataKey` and
 //! `GroupMetadataValue` in Kafka's message definitions.
 
@@ -15,6 +15,8 @@ use broker_protocol::{
     primitives::{LengthForm, get_bytes, get_i16, get_i32, get_i64, get_length, get_string},
 };
 use bytes::{BufMut, Bytes, BytesMut};
+
+use super::consumers::Part;
 
 const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;
@@ -95,6 +97,8 @@ pub(crate) enum Key {
     },
     /// A group.
     Group { group: ByteString },
+    /// A part of a group whose coordinator assigns.
+    Consumers { group: ByteString, part: Part },
 }
 
 /// A record's key and value. A value of `None` is a tombstone.
@@ -109,6 +113,11 @@ pub(crate) enum Entry {
     Group {
         group: ByteString,
         stored: Option<StoredGroup>,
+    },
+    Consumers {
+        group: ByteString,
+        part: Part,
+        value: Option<Bytes>,
     },
 }
 
@@ -128,6 +137,10 @@ impl Entry {
             Self::Group { group, .. } => Key::Group {
                 group: group.clone(),
             },
+            Self::Consumers { group, part, .. } => Key::Consumers {
+                group: group.clone(),
+                part: part.clone(),
+            },
         }
     }
 
@@ -136,14 +149,16 @@ impl Entry {
         match self {
             Self::Offset { committed, .. } => committed.as_ref().map(Committed::encode),
             Self::Group { stored, .. } => stored.as_ref().map(StoredGroup::encode),
+            Self::Consumers { value, .. } => value.clone(),
         }
     }
 
-    /// The wall clock in the value; `None` for a tombstone.
+    /// The wall clock in the value, or 0 if it has none; `None` for a tombstone.
     pub(crate) fn written_ms(&self) -> Option<i64> {
         match self {
             Self::Offset { committed, .. } => Some(committed.as_ref()?.committed_ms),
             Self::Group { stored, .. } => Some(stored.as_ref()?.since_ms),
+            Self::Consumers { value, .. } => value.as_ref().map(|_| 0),
         }
     }
 }
@@ -151,7 +166,9 @@ impl Entry {
 impl Key {
     pub(crate) fn group(&self) -> &str {
         match self {
-            Self::Offset { group, .. } | Self::Group { group } => group,
+            Self::Offset { group, .. } | Self::Group { group } | Self::Consumers { group, .. } => {
+                group
+            }
         }
     }
 
@@ -173,6 +190,7 @@ impl Key {
                 out.put_i16(GROUP_KEY);
                 put_string(&mut out, Some(group));
             }
+            Self::Consumers { group, part } => part.put_key(&mut out, group),
         }
         out.freeze()
     }
@@ -235,10 +253,10 @@ pub(crate) fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<Entry, 
             group: string(&mut key, "group")?,
             stored: value.as_mut().map(stored_group).transpose()?,
         }),
-        version => Err(Unreadable::Version {
-            what: "key",
-            version,
-        }),
+        version => {
+            let (group, part) = Part::read_key(version, &mut key)?;
+            Ok(Entry::Consumers { group, part, value })
+        }
     }
 }
 
@@ -288,7 +306,11 @@ fn stored_member(value: &mut Bytes, version: i16) -> Result<StoredMember, Unread
     })
 }
 
-fn version(value: &mut Bytes, what: &'static str, highest: i16) -> Result<i16, Unreadable> {
+pub(super) fn version(
+    value: &mut Bytes,
+    what: &'static str,
+    highest: i16,
+) -> Result<i16, Unreadable> {
     match get_i16(value)? {
         version if (0..=highest).contains(&version) => Ok(version),
         version => Err(Unreadable::Version { what, version }),
@@ -299,12 +321,12 @@ fn nullable(buf: &mut Bytes) -> Result<Option<ByteString>, Unreadable> {
     Ok(get_string(buf, LengthForm::Int16)?)
 }
 
-fn string(buf: &mut Bytes, what: &'static str) -> Result<ByteString, Unreadable> {
+pub(super) fn string(buf: &mut Bytes, what: &'static str) -> Result<ByteString, Unreadable> {
     nullable(buf)?.ok_or(Unreadable::Null(what))
 }
 
 /// Writes a string, truncated to fit a two-byte length.
-fn put_string(out: &mut BytesMut, text: Option<&ByteString>) {
+pub(super) fn put_string(out: &mut BytesMut, text: Option<&ByteString>) {
     let Some(text) = text else {
         out.put_i16(-1);
         return;
@@ -318,7 +340,7 @@ fn put_string(out: &mut BytesMut, text: Option<&ByteString>) {
     out.put_slice(text.as_bytes().get(..end).unwrap_or_default());
 }
 
-fn put_bytes(out: &mut BytesMut, bytes: &Bytes) {
+pub(super) fn put_bytes(out: &mut BytesMut, bytes: &Bytes) {
     // Parts of a request, whose own length has 31 bits.
     out.put_i32(i32::try_from(bytes.len()).unwrap_or(0));
     out.put_slice(bytes);

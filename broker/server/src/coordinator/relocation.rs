@@ -10,14 +10,14 @@ use broker_protocol::ErrorCode;
 use tracing::{info, warn};
 
 use super::{
-    journal::OffsetsTopic,
+    journal::{OffsetsTopic, Undecided},
     records::{Entry, Key},
 };
 
-/// Reads every partition, moves misplaced records, and returns the live entries. Blocks on the disk.
-pub(super) fn read_and_relocate(topic: &OffsetsTopic) -> impl Iterator<Item = Entry> {
+/// Reads every partition, moves misplaced records, and returns the live and the undecided entries. Blocks on the disk.
+pub(super) fn read_and_relocate(topic: &OffsetsTopic) -> (impl Iterator<Item = Entry>, Undecided) {
     let (mut placed, mut misplaced) = (HashMap::new(), HashMap::new());
-    topic.read_all(|index, entry| {
+    let undecided = topic.read_all(|index, entry| {
         let key = entry.key();
         match (
             topic.state.home_of(key.group()) == index,
@@ -53,7 +53,7 @@ pub(super) fn read_and_relocate(topic: &OffsetsTopic) -> impl Iterator<Item = En
             ),
         }
     }
-    placed.into_values()
+    (placed.into_values(), undecided)
 }
 
 fn relocate(
@@ -63,11 +63,15 @@ fn relocate(
 ) -> Result<(), ErrorCode> {
     for (_, key) in moves {
         let value = placed.get(key).and_then(Entry::value);
-        topic.append(topic.state.home_of(key.group()), &[(key.clone(), value)])?;
+        topic.append(
+            topic.state.home_of(key.group()),
+            &[(key.clone(), value)],
+            None,
+        )?;
     }
     topic.flush()?;
     for (index, key) in moves {
-        topic.append(*index, &[(key.clone(), None)])?;
+        topic.append(*index, &[(key.clone(), None)], None)?;
     }
     topic.flush()
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::{
     member::{Answer, Profile, new_member_id, reply},
+    records::Committed,
     state::{At, Group, State, answer_sync, dismiss, refused_join, refused_sync},
 };
 use crate::seldom::warn_seldom;
@@ -56,7 +57,11 @@ impl Group {
     /// Handles a join. Responds immediately or when the generation is complete.
     pub(crate) fn join(&mut self, join: Join, answer: Answer<JoinGroupResponse>, at: &At<'_>) {
         let member_id = join.member_id.clone();
-        let admission = self.admit(join, at);
+        let admission = match self.join_consumers(&join, at) {
+            Ok(None) => self.admit(join, at),
+            Ok(Some(response)) => Ok(Admission::Answered(response)),
+            Err(code) => Err(code),
+        };
         let admission =
             admission.unwrap_or_else(|code| Admission::Answered(refused_join(code, member_id)));
         match admission {
@@ -268,6 +273,14 @@ impl Group {
 
     /// Submits the leader's assignment, or waits for it.
     pub(crate) fn sync(&mut self, sync: Sync, answer: Answer<SyncGroupResponse>, at: &At<'_>) {
+        if let Some(consumers) = &mut self.consumers {
+            return reply(
+                answer,
+                consumers
+                    .sync_classic(&sync, at)
+                    .unwrap_or_else(refused_sync),
+            );
+        }
         let member_id = sync.caller.member_id.clone();
         if let Err(code) = self.check_sync(&sync) {
             reply(answer, refused_sync(code));
@@ -356,6 +369,11 @@ impl Group {
     /// # Errors
     /// A code that makes the member rejoin, with or without its id.
     pub(crate) fn heartbeat(&mut self, caller: &Caller, at: &At<'_>) -> Result<(), ErrorCode> {
+        if let Some(beaten) =
+            self.with_consumers(at, |consumers| consumers.heartbeat_classic(caller, at))
+        {
+            return beaten;
+        }
         self.check_caller(caller)?;
         self.see(&caller.member_id, at);
         match self.state {
@@ -367,6 +385,9 @@ impl Group {
 
     /// Removes members and returns a code for each.
     pub(crate) fn leave(&mut self, members: &[MemberIdentity], at: &At<'_>) -> Vec<ErrorCode> {
+        if let Some(left) = self.with_consumers(at, |consumers| Ok(consumers.remove_all(members))) {
+            return left.unwrap_or_else(|code| vec![code; members.len()]);
+        }
         let left = members.iter().map(|member| self.leave_one(member));
         let left: Vec<Result<(), ErrorCode>> = left.collect();
         if left.iter().any(Result::is_ok) && !matches!(self.state, State::Empty) {
@@ -401,6 +422,38 @@ impl Group {
             if joining.is_some() || syncing.is_some() {
                 member.seen = at.now;
             }
+        }
+    }
+
+    /// Checks that the caller may commit these offsets, under either protocol. A producer that names no member may commit
+    /// `in_transaction` whatever the group's state (KIP-447).
+    ///
+    /// # Errors
+    /// See [`Self::check_commit`].
+    pub(super) fn check_offsets(
+        &mut self,
+        caller: &Caller,
+        offsets: &[(ByteString, i32, Committed)],
+        in_transaction: bool,
+        at: &At<'_>,
+    ) -> Result<(), ErrorCode> {
+        let is_anonymous =
+            caller.generation < 0 && caller.member_id.is_empty() && caller.instance_id.is_none();
+        match self
+            .consumers
+            .as_ref()
+            .filter(|consumers| !consumers.is_empty())
+        {
+            _ if self.state == State::Dead => Err(ErrorCode::CoordinatorNotAvailable),
+            _ if in_transaction && is_anonymous => Ok(()),
+            Some(consumers) => match consumers.check_commit(caller, offsets, at) {
+                Err(ErrorCode::StaleMemberEpoch) if in_transaction => {
+                    Err(ErrorCode::IllegalGeneration)
+                }
+                checked => checked,
+            },
+            None if in_transaction => self.check_caller(caller),
+            None => self.check_commit(caller, at),
         }
     }
 

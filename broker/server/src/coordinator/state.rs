@@ -14,7 +14,7 @@
 //! members), KIP-394 (a member must know its id).
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     time::Duration,
 };
 
@@ -30,6 +30,7 @@ use tokio::time::Instant;
 
 use super::{
     config::Config,
+    consumers::{Catalog, Consumers, Part},
     member::{Member, Profile, reply, vote},
     offsets::Offsets,
     records::{Key, StoredGroup, StoredMember},
@@ -58,6 +59,8 @@ pub(crate) struct At<'a> {
     pub(crate) config: &'a Config,
     /// The group's journal.
     pub(crate) journal: &'a dyn Journal,
+    /// The broker's topics.
+    pub(crate) topics: &'a dyn Catalog,
 }
 
 /// The state of a group.
@@ -127,6 +130,10 @@ pub(crate) struct Group {
     pub(super) empty_since_ms: i64,
     /// True if the journal holds group metadata, not only offsets.
     pub(super) stored: bool,
+    /// The members while the coordinator assigns (KIP-848). The classic state is then `Empty`.
+    pub(super) consumers: Option<Box<Consumers>>,
+    /// The parts of `consumers` whose records are out of date.
+    pub(super) unstored: BTreeSet<Part>,
     /// The committed offsets.
     pub(crate) offsets: Offsets,
 }
@@ -145,6 +152,8 @@ impl Group {
             promised: HashMap::new(),
             empty_since_ms: wall_ms,
             stored: false,
+            consumers: None,
+            unstored: BTreeSet::new(),
             offsets: Offsets::default(),
         }
     }
@@ -174,12 +183,17 @@ impl Group {
 
     /// Returns true if the group has no members, pending members or offsets.
     pub(super) fn is_vacant(&self) -> bool {
-        self.state == State::Empty && self.promised.is_empty() && self.offsets.is_empty()
+        self.state == State::Empty
+            && self.count_members() == 0
+            && self.promised.is_empty()
+            && self.offsets.is_empty()
     }
 
     /// Members that have joined.
     pub(super) fn count_members(&self) -> usize {
-        self.members.len()
+        self.consumers
+            .as_ref()
+            .map_or(self.members.len(), |consumers| consumers.len())
     }
 
     /// Returns the earliest deadline.
@@ -191,12 +205,17 @@ impl Group {
         };
         let members = self.members.values().filter_map(Member::expires);
         let promised = self.promised.values().copied();
-        members.chain(promised).chain(state).min()
+        let consumers = self
+            .consumers
+            .as_ref()
+            .and_then(|consumers| consumers.next_deadline());
+        members.chain(promised).chain(state).chain(consumers).min()
     }
 
     /// Handles expired deadlines: unused member ids, sessions and the rebalance.
     pub(crate) fn tick(&mut self, at: &At<'_>) {
         self.promised.retain(|_, until| *until > at.now);
+        self.expire_consumers(at);
         let due = |member: &Member| member.expires().is_some_and(|expires| expires <= at.now);
         if self.remove_where(due) {
             self.rebalance(at);
@@ -245,7 +264,7 @@ impl Group {
         }
     }
 
-    fn insert(&mut self, member_id: ByteString, member: Member) {
+    pub(super) fn insert(&mut self, member_id: ByteString, member: Member) {
         if let Some(instance_id) = &member.profile.instance_id {
             self.instances
                 .insert(instance_id.clone(), member_id.clone());
@@ -270,6 +289,7 @@ impl Group {
     /// Discards the group after its persisted state was deleted. Its members must rejoin from scratch.
     pub(super) fn disband(&mut self) {
         self.remove_where(|_| true);
+        self.consumers = None;
         self.promised.clear();
         self.offsets = Offsets::default();
         self.state = State::Dead;
@@ -474,11 +494,15 @@ impl Group {
 
     /// Builds the `ListGroups` entry, or returns `None` if the group is dead.
     pub(crate) fn listed(&self) -> Option<ListedGroup> {
+        let (state, kind) = self.consumers.as_ref().map_or_else(
+            || (self.state.name(), "classic"),
+            |consumers| (consumers.state(), "consumer"),
+        );
         (self.state != State::Dead).then(|| ListedGroup {
             group_id: self.id.clone(),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            group_state: ByteString::from_static(self.state.name()),
-            group_type: ByteString::from_static("classic"),
+            group_state: ByteString::from_static(state),
+            group_type: ByteString::from_static(kind),
         })
     }
 

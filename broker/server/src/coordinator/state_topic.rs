@@ -6,13 +6,15 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use broker_log::ReadLimits;
 use broker_protocol::{
     ErrorCode, TopicName,
-    record::{BatchBuilder, Compression, Record, RecordBatch, batches},
+    record::{BatchBuilder, Compression, RecordBatch, batches},
 };
+use tokio::time::{Instant, timeout};
 use tracing::{debug, warn};
 
 use crate::{
@@ -23,16 +25,34 @@ use crate::{
         topic_config::Overrides,
         topics::{ChangeError, Topic, Topics},
     },
-    replica::partition::{Now, Partition},
+    pool::Pool,
+    replica::partition::{Now, Partition, Pass, Placed, Precondition, Unavailable},
     seldom::warn_seldom,
 };
 
 /// Bytes read at a time at the start.
 const READ_BYTES: usize = 1 << 20;
 /// Bound on one decompressed batch. Those written here are far smaller and not compressed.
-const MAX_DECOMPRESSED: usize = 128 << 20;
+pub(super) const MAX_DECOMPRESSED: usize = 128 << 20;
+/// The time that the replicas have to confirm a write. Kafka: `offsets.commit.timeout.ms`.
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between two looks at a partition that cannot be loaded yet.
+const RETRY: Duration = Duration::from_millis(50);
+/// The same after a failure.
+pub(super) const RETRY_FAILED: Duration = Duration::from_secs(5);
 /// Maximum size of a single-record batch, excluding key and value.
 const BATCH_OVERHEAD: usize = 100;
+
+/// Returns the settings of a new state topic.
+pub(crate) fn state_topic_settings() -> Overrides {
+    let settings = Overrides::of([
+        ("cleanup.policy", Some("compact")),
+        ("compression.type", Some("producer")),
+        ("segment.bytes", Some("104857600")),
+    ]);
+    // The tests of groups fail if these constants become invalid.
+    settings.unwrap_or_default()
+}
 
 /// The name of a state topic, and its shape when it is created.
 #[derive(Debug)]
@@ -40,6 +60,15 @@ pub(super) struct Definition {
     pub(super) name: &'static str,
     pub(super) partitions: usize,
     pub(super) settings: Overrides,
+}
+
+/// The way in which records are appended.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Manner<'a> {
+    /// The pass of the transaction that the records belong to.
+    pub(super) pass: Option<&'a Pass>,
+    /// True if a flush is owed whatever the topic's settings.
+    pub(super) flushed: bool,
 }
 
 /// The reason that records were not appended.
@@ -55,12 +84,62 @@ pub(super) type Unreadable = Box<dyn std::error::Error + Send + Sync>;
 
 /// The flush and the replication, up to an offset of a partition, that must complete before a write is acknowledged.
 #[derive(Debug, Clone)]
-pub(crate) struct Owed {
-    pub(crate) partition: Arc<Partition>,
-    pub(crate) end_offset: i64,
-    pub(crate) leader_epoch: i32,
+pub(super) struct Owed {
+    partition: Arc<Partition>,
+    end_offset: i64,
+    leader_epoch: i32,
     /// False if only replication is owed.
-    pub(crate) flush: bool,
+    flush: bool,
+}
+
+impl Owed {
+    /// Returns the wait that an append with acks=all requires, if any.
+    pub(super) fn of(partition: &Arc<Partition>, placed: &Placed, flushed: bool) -> Option<Self> {
+        let flush = flushed || placed.owes_flush(true);
+        (flush || partition.is_replicated()).then(|| Self {
+            partition: Arc::clone(partition),
+            end_offset: placed.appended.end_offset,
+            leader_epoch: placed.leader_epoch,
+            flush,
+        })
+    }
+
+    /// Returns true if both wait for the same write.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        self.end_offset == other.end_offset
+    }
+
+    /// Waits for the flush and the replicas. Cancel safe: a started flush runs to completion.
+    pub(super) async fn wait(&self, pool: &Pool, clock: &dyn Clock) -> Result<(), Unavailable> {
+        let Self {
+            partition,
+            end_offset,
+            leader_epoch,
+            flush,
+        } = self;
+        if *flush {
+            partition
+                .flush_to(pool, *end_offset, clock.monotonic())
+                .await?;
+        }
+        if partition.is_replicated() {
+            partition
+                .confirmed(*end_offset, *leader_epoch, Instant::now() + COMMIT_TIMEOUT)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::wait`], with the code that a coordinator's client gets.
+    pub(super) async fn settle(&self, pool: &Pool, clock: &dyn Clock) -> Result<(), ErrorCode> {
+        self.wait(pool, clock).await.map_err(|error| {
+            if matches!(error, Unavailable::NotLeader) {
+                return ErrorCode::NotCoordinator;
+            }
+            warn_seldom!(partition = %self.partition.id(), error = error.message(), "cannot store a coordinator's state");
+            ErrorCode::CoordinatorNotAvailable
+        })
+    }
 }
 
 /// One state topic.
@@ -104,11 +183,27 @@ impl StateTopic {
         self.member.as_deref()
     }
 
-    /// Creates the topic on a single broker if it is missing, which blocks on the disk.
+    /// Creates the topic if it is missing, off the runtime's threads.
     ///
     /// # Errors
     /// The topic cannot be created; clients retry.
-    pub(super) fn make(&self) -> Result<(), ErrorCode> {
+    pub(super) async fn make(
+        self: &Arc<Self>,
+        pool: &Pool,
+        config: &crate::Config,
+    ) -> Result<(), ErrorCode> {
+        if self.existing().is_some() {
+            return Ok(());
+        }
+        if let Some(member) = &self.member {
+            return Box::pin(self.make_in_cluster(member, config)).await;
+        }
+        let this = Arc::clone(self);
+        let made = pool.run(move || this.make_alone()).await;
+        made.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+    }
+
+    fn make_alone(&self) -> Result<(), ErrorCode> {
         let _making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
         if self.existing().is_some() {
             return Ok(());
@@ -131,7 +226,7 @@ impl StateTopic {
     }
 
     /// Creates the topic in a cluster, unless another broker does.
-    pub(super) async fn make_in_cluster(
+    async fn make_in_cluster(
         &self,
         member: &Member,
         config: &crate::Config,
@@ -167,13 +262,67 @@ impl StateTopic {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that a partition's state was loaded in this leader epoch.
-    pub(super) fn hold(&self, index: i32, leader_epoch: i32) {
-        self.held().insert(index, leader_epoch);
+    /// Returns the leader epoch in which a partition's state was loaded in a cluster.
+    pub(super) fn held_in(&self, index: i32) -> Option<i32> {
+        self.held().get(&index).copied()
+    }
+
+    /// Returns the epoch of a key's coordinator: the leader epoch in which it has loaded the key, or −1.
+    pub(super) fn epoch_of(&self, key: &str) -> i32 {
+        let index = self.home_of(key);
+        let epoch = match &self.member {
+            Some(_) => self.held_in(index),
+            None => self
+                .existing()
+                .and_then(|topic| Some(topic.partition(index).ok()?.leader_epoch())),
+        };
+        epoch.unwrap_or(-1)
+    }
+
+    /// Calls `forget` for each leadership that has ended and `load` for each new one. Returns the loaded states, and
+    /// the time after which a partition needs another look. Blocks on the disk.
+    pub(super) fn take_over<T>(
+        &self,
+        forget: impl Fn(i32),
+        load: impl Fn(&Partition) -> Result<T, Unreadable>,
+    ) -> (Vec<T>, Option<Duration>) {
+        self.give_up_ended().into_iter().for_each(forget);
+        let (mut loaded, mut pause) = (Vec::new(), None);
+        for partition in self.unloaded() {
+            let leader_epoch = partition.leader_epoch();
+            // Until then the log may end in records that are not committed.
+            if !partition.knows_high_watermark() {
+                pause = Some(RETRY);
+                continue;
+            }
+            match load(&partition) {
+                Ok(state) => {
+                    self.held().insert(partition.id().partition, leader_epoch);
+                    loaded.push(state);
+                }
+                Err(error) => {
+                    warn_seldom!(partition = %partition.id(), %error, "cannot read a coordinator's state; it is not served");
+                    pause = pause.or(Some(RETRY_FAILED));
+                }
+            }
+        }
+        (loaded, pause)
+    }
+
+    /// Warns about settings that would lose state, which a topic created by a client may have.
+    pub(super) fn warn_of_settings(&self, topic: &Topic) {
+        if let Err(problem) = self.topics.check_settings(topic) {
+            let name = self.definition.name;
+            warn!(
+                problem,
+                "the settings of {name} will cause its state to be lost; change them with: logferry topics config \
+                 {name} --set NAME=VALUE"
+            );
+        }
     }
 
     /// Returns the held partitions whose leadership has ended, and holds them no longer.
-    pub(super) fn give_up_ended(&self) -> Vec<i32> {
+    fn give_up_ended(&self) -> Vec<i32> {
         let topic = self.existing();
         let present = |index| Some(topic.as_ref()?.led(index).ok()?.leader_epoch());
         let mut held = self.held();
@@ -233,37 +382,38 @@ impl StateTopic {
         &self,
         index: i32,
         records: impl Iterator<Item = (impl AsRef<[u8]>, Option<&'v [u8]>)>,
+        manner: Manner<'_>,
     ) -> Result<Option<Owed>, Unwritten> {
         let now = Now {
             wall_ms: self.clock.now_ms(),
             monotonic: self.clock.monotonic(),
         };
         let mut builder = BatchBuilder::new(Compression::None);
+        if let Some(Pass { producer, .. }) = manner.pass {
+            builder = builder
+                .with_producer(producer.id, producer.epoch, -1)
+                .transactional(true);
+        }
         for (key, value) in records {
             let pushed = builder.push(now.wall_ms, Some(key.as_ref()), value, &[]);
             pushed.map_err(|_| Unwritten::TooLarge)?;
         }
         let batch = builder.build().and_then(RecordBatch::parse);
         let batch = batch.map_err(|_| Unwritten::TooLarge)?;
-        let held = self.held().get(&index).copied();
-        let partition = self.writable(index, held).map_err(Unwritten::Refused)?;
-        // Behaves like acks=all: flushed visibility requires a flush here too.
-        let placed = partition.append_one(batch, held, now).map_err(|error| {
-            warn_seldom!(partition = %partition.id(), error = error.message(), "cannot write a coordinator's state");
-            let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
-            if too_large.contains(&error.error_code()) {
-                Unwritten::TooLarge
-            } else {
-                Unwritten::Refused(ErrorCode::CoordinatorNotAvailable)
-            }
-        })?;
-        let flush = placed.owes_flush(true);
-        Ok((flush || partition.is_replicated()).then_some(Owed {
-            flush,
-            leader_epoch: placed.leader_epoch,
-            end_offset: placed.appended.end_offset,
-            partition,
-        }))
+        let leader_epoch = self.held_in(index);
+        let partition = self
+            .writable(index, leader_epoch)
+            .map_err(Unwritten::Refused)?;
+        let precondition = Precondition {
+            leader_epoch,
+            passes: manner.pass.as_slice(),
+        };
+        let placed = match manner.pass {
+            Some(_) => partition.append_unsequenced(&batch, precondition, now),
+            None => partition.append_one(batch, precondition, now),
+        };
+        let placed = placed.map_err(|error| unwritten(&partition, &error))?;
+        Ok(Owed::of(&partition, &placed, manner.flushed))
     }
 
     fn writable(&self, index: i32, held: Option<i32>) -> Result<Arc<Partition>, ErrorCode> {
@@ -277,6 +427,39 @@ impl StateTopic {
     }
 }
 
+fn unwritten(partition: &Partition, error: &Unavailable) -> Unwritten {
+    let code = error.error_code();
+    if [ErrorCode::InvalidProducerEpoch, ErrorCode::InvalidTxnState].contains(&code) {
+        return Unwritten::Refused(code);
+    }
+    warn_seldom!(partition = %partition.id(), error = error.message(), "cannot write a coordinator's state");
+    if [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge].contains(&code) {
+        Unwritten::TooLarge
+    } else {
+        Unwritten::Refused(ErrorCode::CoordinatorNotAvailable)
+    }
+}
+
+/// Runs `take_over` on the pool after each change of roles, and after the pause that it returns. Never ends.
+pub(super) async fn follow_leaderships(
+    member: &Member,
+    pool: &Pool,
+    take_over: impl Fn() -> Option<Duration> + Clone + Send + Sync + 'static,
+) {
+    let mut applied = member.applied();
+    loop {
+        applied.mark_unchanged();
+        match pool
+            .run(take_over.clone())
+            .await
+            .unwrap_or(Some(RETRY_FAILED))
+        {
+            Some(pause) => drop(timeout(pause, applied.changed()).await),
+            None => drop(applied.changed().await),
+        }
+    }
+}
+
 /// Returns the partition in which a key is written, by Kafka's rule.
 pub(super) fn index_of(key: &str, topic: &Topic) -> i32 {
     modulo(java_hash(key).checked_abs().unwrap_or(0), topic)
@@ -287,10 +470,10 @@ pub(super) fn modulo(hash: i32, topic: &Topic) -> i32 {
     hash.checked_rem(count).unwrap_or(0)
 }
 
-/// Reads one partition's records in order. Blocks on the disk.
-pub(super) fn read_records(
+/// Reads one partition's batches in order. Blocks on the disk.
+pub(super) fn read_batches(
     partition: &Partition,
-    mut take: impl FnMut(Record<'_>),
+    mut take: impl FnMut(&RecordBatch) -> Result<(), Unreadable>,
 ) -> Result<(), Unreadable> {
     let reader = partition.reader();
     let (mut offset, end) = (reader.offsets().log_start, reader.offsets().log_end);
@@ -308,9 +491,7 @@ pub(super) fn read_records(
         for batch in batches(slice.read()?) {
             let batch = batch?;
             batch.check_crc()?;
-            for record in &batch.records(MAX_DECOMPRESSED)? {
-                take(record?);
-            }
+            take(&batch)?;
         }
     }
     debug!(partition = %partition.id(), records_end = end, "state loaded");

@@ -18,6 +18,7 @@ use prometheus::{
 
 use crate::wire::handlers::SERVED;
 
+mod clients;
 mod cluster;
 
 /// A Prometheus metric type.
@@ -297,7 +298,7 @@ const MIRROR_PARTITION_BYTES: Definition = define(
     "Bytes of record batches copied; with metrics_per_partition",
 );
 
-/// All metrics but those in `cluster`. A test compares this list with the registered ones.
+/// All metrics but those in `clients` and `cluster`. A test compares this list with the registered ones.
 #[cfg(test)]
 const METRICS: &[Definition] = &[
     REQUESTS,
@@ -432,6 +433,8 @@ pub(crate) struct State {
     pub(crate) partition_bytes: IntGaugeVec,
     /// Cluster metrics.
     pub(crate) cluster: cluster::ClusterState,
+    /// Transactions and quotas.
+    pub(crate) clients: clients::ClientState,
     /// Mirror metrics.
     pub(crate) mirrors: MirrorState,
 }
@@ -559,6 +562,7 @@ impl State {
             partition_bytes: gauges(registry, &PARTITION_BYTES),
             mirrors: MirrorState::new(registry),
             cluster: cluster::ClusterState::new(registry),
+            clients: clients::ClientState::new(registry),
         }
     }
 }
@@ -642,7 +646,10 @@ mod tests {
     use super::*;
 
     fn all() -> impl Iterator<Item = &'static Definition> {
-        METRICS.iter().chain(&cluster::METRICS)
+        METRICS
+            .iter()
+            .chain(&clients::METRICS)
+            .chain(&cluster::METRICS)
     }
 
     /// Returns the cells of each table row in the documentation that begins with `start`.

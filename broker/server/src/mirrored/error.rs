@@ -76,6 +76,18 @@ pub enum MirrorError {
         /// The refused action.
         action: &'static str,
     },
+    /// The ACLs do not let the client mirror the topic.
+    #[error(
+        "user {user} lacks the right {operation} on topic {topic}; allow the mirror All on its topics"
+    )]
+    NotAuthorized {
+        /// The client's user.
+        user: String,
+        /// The missing operation.
+        operation: String,
+        /// The topic.
+        topic: String,
+    },
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
@@ -202,6 +214,7 @@ impl MirrorError {
             Self::Log { .. }
             | Self::Invalid(_)
             | Self::NotAllowed { .. }
+            | Self::NotAuthorized { .. }
             | Self::NoBatches { .. }
             | Self::NotThisCopy { .. }
             | Self::MorePartitions { .. }
@@ -221,6 +234,7 @@ impl MirrorError {
             Self::MorePartitions { .. } => ErrorCode::InvalidPartitions,
             Self::Paused { .. } => ErrorCode::PolicyViolation,
             Self::NotAllowed { .. } => ErrorCode::ClusterAuthorizationFailed,
+            Self::NotAuthorized { .. } => ErrorCode::TopicAuthorizationFailed,
             Self::Invalid(_) => ErrorCode::InvalidRequest,
             Self::UnknownTopic { .. } | Self::Gone { .. } => ErrorCode::UnknownTopicId,
             Self::UnknownPartition { .. } => ErrorCode::UnknownTopicOrPartition,
@@ -254,6 +268,7 @@ pub(super) fn failed(partition: &Partition, error: &Unavailable) -> MirrorError 
             };
         }
         Unavailable::Poisoned
+        | Unavailable::TransactionEnded
         | Unavailable::NotEmpty
         | Unavailable::TooFewReplicas
         | Unavailable::Unconfirmed

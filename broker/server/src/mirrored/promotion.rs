@@ -6,18 +6,19 @@
 //!    └───────────── demote ◄──────────────┘ once the source has all records and continues with higher epochs
 //! ```
 
-use std::sync::Arc;
+use std::{fs, path::PathBuf, sync::Arc};
 
-use broker_protocol::TopicName;
+use broker_protocol::{ErrorCode, TopicId, TopicName, causes::in_full};
 
 use super::{MirrorError, check_origin, cluster, failed, run};
 use crate::{
     clock::Clock,
     cluster::{
         file_store::MirrorOf,
-        topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, TopicConfig},
+        topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, TRANSACTION_STATE, TopicConfig},
         topics::{Topic, Topics},
     },
+    durable::{replace_file, sync_folder},
     replica::partition::{Now, Writer},
     shared::Shared,
 };
@@ -94,6 +95,11 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: &str) -> Result<(), Mirro
 /// because the source's producer ids can collide with local ones.
 fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
     let end = |topic: &mut Topic| {
+        let note = note_of(&shared.topics, topic);
+        replace_file(&note, &[]).map_err(|failed| MirrorError::Change {
+            message: format!("cannot write {}: {}", note.display(), failed.source),
+            code: ErrorCode::KafkaStorageError,
+        })?;
         topic.mirror = None;
         for name in [MIRROR_PAUSED, MIRROR_ACCEPT_GAPS] {
             topic.overrides.remove(name);
@@ -115,33 +121,56 @@ fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
             let released = partition.release(epoch, shared.now());
             released.map_err(|error| failed(partition, &error))?;
         }
+        remove_note(&shared.topics, topic);
         Ok(())
     };
     shared.topics.change_mirror(name, end, release)
 }
 
-/// Aborts the transactions left open by a promotion that a crash interrupted. The topic has no mirror any
-/// more, so nothing else would end them.
+/// Returns the empty file that exists from before a promotion is stored until the logs are released.
+fn note_of(topics: &Topics, topic: &Topic) -> PathBuf {
+    topics
+        .dir()
+        .path()
+        .join(format!("promoting.{}.note", TopicId(topic.topic_id)))
+}
+
+fn remove_note(topics: &Topics, topic: &Topic) {
+    let removed =
+        fs::remove_file(note_of(topics, topic)).and_then(|()| sync_folder(topics.dir().path()));
+    if let Err(error) = removed
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!(topic = %topic.name, %error, "cannot remove the note of a promotion; remove it by hand");
+    }
+}
+
+/// Releases the logs of the promotions that a crash interrupted.
 pub(crate) fn finish_promotions(topics: &Topics, clock: &dyn Clock) {
     let now = Now {
         wall_ms: clock.now_ms(),
         monotonic: clock.monotonic(),
     };
+    // Earlier builds left no note, but their open transactions can only be a source's.
+    let had_producers = topics.get(TRANSACTION_STATE).is_some();
     for topic in topics.all().iter().filter(|topic| topic.mirror.is_none()) {
-        for partition in topic.online() {
-            let released = match partition.has_open_transaction() {
-                Ok(true) => partition.release(partition.leader_epoch(), now),
-                Ok(false) => Ok(()),
-                Err(error) => Err(error),
-            };
-            if let Err(error) = released {
-                let error = &error as &dyn std::error::Error;
-                tracing::warn!(
-                    partition = %partition.id(), error,
-                    "cannot abort the open transactions of a promoted mirror; they block read_committed consumers \
-                     until the next start retries"
-                );
-            }
+        let is_noted = matches!(note_of(topics, topic).try_exists(), Ok(true));
+        let mut unfinished = topic.online().filter(|partition| {
+            is_noted
+                || (!had_producers
+                    && partition
+                        .open_transactions()
+                        .is_ok_and(|open| !open.is_empty()))
+        });
+        match unfinished.try_for_each(|partition| partition.release(partition.leader_epoch(), now))
+        {
+            Ok(()) if is_noted => remove_note(topics, topic),
+            Ok(()) => {}
+            Err(error) => tracing::warn!(
+                topic = %topic.name, error = in_full(&error),
+                "cannot finish the promotion of a copy; its source's open transactions may block read_committed \
+                 consumers until the next start retries"
+            ),
         }
     }
 }

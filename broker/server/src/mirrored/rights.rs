@@ -1,4 +1,4 @@
-//! Permissions for clients that act as mirrors, in the absence of ACLs.
+//! Permissions for clients that act as mirrors. They hold with and without ACLs.
 //!
 //! | action | `mirror_users` or `mirror_listeners` set | neither set |
 //! |---|---|---|
@@ -47,7 +47,7 @@ pub(crate) struct Applicant<'a> {
 }
 
 impl Applicant<'_> {
-    fn is_local(&self) -> bool {
+    pub(crate) fn is_local(&self) -> bool {
         self.principal.is_anonymous() && self.address.to_canonical().is_loopback()
     }
 

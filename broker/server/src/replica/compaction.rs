@@ -147,6 +147,20 @@ fn dirtiness(partition: &Partition, now_ms: i64) -> Option<Dirtiness> {
     dirty.is_due.then_some(dirty)
 }
 
+/// Returns an offset up to which every replica has the log; `None` while one is out of sync.
+fn held_by_all(shared: &Shared, partition: &Partition) -> Option<i64> {
+    let high_watermark = partition.reader().offsets().high_watermark;
+    let topic = shared.topics.get(partition.id().topic.as_str())?;
+    let state = topic
+        .stored(partition.id().partition)
+        .map(|stored| &stored.state);
+    let is_whole = state.map_or_else(
+        || !partition.is_replicated(),
+        |state| state.isr.len() == state.replicas.len(),
+    );
+    is_whole.then_some(high_watermark)
+}
+
 /// Runs one compaction, holding the lock only at the start and for each swap. Returns false if abandoned.
 fn compact(
     shared: &Shared,
@@ -164,6 +178,9 @@ fn compact(
     let (Some(mut compaction), segment_bytes) = begun else {
         return Ok(false);
     };
+    if let Some(end) = held_by_all(shared, partition) {
+        compaction.remove_markers_below(end);
+    }
     let needed = partition.reader().size_in_bytes().min(segment_bytes);
     if !has_room(shared, needed)? {
         return Ok(false);

@@ -2,7 +2,8 @@
 //!
 //! | task | interval |
 //! |---|---|
-//! | segments rolled by age, idle producers and committed offsets expired, checkpoints | every minute |
+//! | segments rolled by age, idle producers, transactional ids and committed offsets expired, checkpoints | every minute |
+//! | transactions aborted after their timeout | every second |
 //! | logs surveyed for batches without a max timestamp | every minute, each part of a log once |
 //! | old segments deleted | `retention_check_interval` |
 //! | partitions compacted, see `compaction` | `compaction_interval` |
@@ -19,6 +20,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{debug, warn};
 
 use crate::{
+    coordinator::transactions,
     pool::Failed,
     replica::{compaction, partition::Partition},
     shared::Shared,
@@ -28,6 +30,8 @@ use crate::{
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between checks for a failed disk.
 const DISK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks for transactions that have timed out.
+const TIMEOUT_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum and maximum interval between checks for logs to flush.
 const FLUSH_TICKS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 /// Limit on concurrent flushes, which leaves part of the pool for other work.
@@ -41,6 +45,10 @@ pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &TaskTracker, stop: &Cancellati
     tasks.spawn(every(shared, stop, UPKEEP_INTERVAL, survey_times));
     tasks.spawn(upkeep);
     tasks.spawn(retention);
+    tasks.spawn(
+        stop.clone()
+            .run_until_cancelled_owned(timeouts(Arc::clone(shared))),
+    );
     tasks.spawn(flushes(Arc::clone(shared), stop.clone()));
     tasks.spawn(compaction::run(Arc::clone(shared), stop.clone()));
 }
@@ -56,6 +64,13 @@ pub(crate) async fn disk_failed(shared: &Shared, stop: &CancellationToken) -> Op
         }
     }
     None
+}
+
+async fn timeouts(shared: Arc<Shared>) {
+    loop {
+        sleep(TIMEOUT_INTERVAL).await;
+        transactions::abort_overdue(&shared).await;
+    }
 }
 
 /// Runs `work` on the pool repeatedly, with `pause` between runs.
@@ -117,6 +132,15 @@ fn upkeep(shared: &Shared, stop: &CancellationToken) {
         }
     }
     shared.groups.expire(steady_ms);
+    transactions::expire(shared, steady_ms);
+    let hanging = partitions(shared, stop)
+        .filter(|partition| transactions::warn_of_hanging(shared, partition));
+    shared
+        .metrics
+        .state
+        .clients
+        .hanging
+        .set(i64::try_from(hanging.count()).unwrap_or(i64::MAX));
     if let Err(error) = shared.topics.dir().write_checkpoints() {
         let error = &error as &dyn std::error::Error;
         warn!(error, "cannot write checkpoints");

@@ -146,9 +146,11 @@ async fn internal_topics_are_not_created_like_ordinary_ones() {
     let asked = ["__consumer_offsets", "__transaction_state"];
     let made = metadata(&mut wire, &asked, true, 9).await;
     let codes = [0, 1].map(|topic| name(made.topics[topic].error_code));
-    assert_eq!(codes, ["NONE", "INVALID_TOPIC_EXCEPTION"]);
-    let policy = settings(&mut wire, 2, asked[0], Some(&["cleanup.policy"])).await;
-    assert_eq!(policy.configs[0].value.as_deref(), Some("compact"));
+    assert_eq!(codes, ["NONE"; 2]);
+    for topic in asked {
+        let policy = settings(&mut wire, 2, topic, Some(&["cleanup.policy"])).await;
+        assert_eq!(policy.configs[0].value.as_deref(), Some("compact"));
+    }
 }
 
 #[tokio::test]

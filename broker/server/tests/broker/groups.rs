@@ -29,7 +29,7 @@ async fn broker() -> TestBroker {
     TestBroker::start_with(|config| config.groups.initial_rebalance_delay = Duration::ZERO).await
 }
 
-fn join_request(member_id: &str) -> JoinGroupRequest {
+pub(crate) fn join_request(member_id: &str) -> JoinGroupRequest {
     JoinGroupRequest {
         group_id: "readers".into(),
         session_timeout_ms: 10_000,

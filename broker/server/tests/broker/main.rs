@@ -13,6 +13,8 @@ mod configs;
 #[cfg(test)]
 mod connections;
 #[cfg(test)]
+mod consumer_groups;
+#[cfg(test)]
 mod deletion;
 #[cfg(test)]
 mod disk;
@@ -43,6 +45,8 @@ mod power_cut;
 #[cfg(test)]
 mod produce;
 #[cfg(test)]
+mod quotas;
+#[cfg(test)]
 mod refusals;
 #[cfg(test)]
 mod replicated;
@@ -56,6 +60,8 @@ mod security;
 mod support;
 #[cfg(test)]
 mod timestamps;
+#[cfg(test)]
+mod transactions;
 #[cfg(test)]
 mod upgrade;
 #[cfg(test)]

@@ -320,29 +320,6 @@ async fn producer_ids_are_never_given_twice_even_over_a_restart() {
 }
 
 #[tokio::test]
-async fn transactions_are_refused_in_so_many_words() {
-    let broker = TestBroker::start().await;
-    let mut wire = broker.connect().await;
-    wire.create_topic("orders", 1).await;
-    let request = InitProducerIdRequest {
-        transactional_id: Some("tx".into()),
-        transaction_timeout_ms: 1000,
-        ..InitProducerIdRequest::default()
-    };
-    let response = wire.call(&request, 4).await;
-    assert_eq!(
-        (name(response.error_code), response.producer_id),
-        ("UNSUPPORTED_VERSION", -1)
-    );
-    let mut request = produce_request("orders", 0, batch(&["x"]));
-    request.transactional_id = Some("tx".into());
-    let response = wire.call(&request, 9).await;
-    let response = &response.responses[0].partition_responses[0];
-    assert_eq!(name(response.error_code), "UNSUPPORTED_VERSION");
-    assert_eq!(wire.fetch("orders", 0, 0).await.high_watermark, 0);
-}
-
-#[tokio::test]
 async fn acks_zero_gets_no_response() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;

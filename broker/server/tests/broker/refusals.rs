@@ -1,13 +1,11 @@
 //! Requests that the broker cannot fulfil get the codes that Kafka's clients expect.
 
 use broker_protocol::messages::{
-    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
-    DeleteAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest, DescribeClusterRequest,
-    DescribeUserScramCredentialsRequest, FindCoordinatorRequest, InitProducerIdRequest, Message,
-    Request,
+    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest,
+    FindCoordinatorRequest, InitProducerIdRequest,
 };
 
-use crate::support::{TestBroker, Wire, name};
+use crate::support::{TestBroker, errors, name};
 
 #[tokio::test]
 async fn a_producer_id_that_cannot_be_stored_is_load_in_progress() {
@@ -52,16 +50,7 @@ async fn wrong_endpoint_types_key_types_and_ids_get_kafkas_codes() {
         ..InitProducerIdRequest::default()
     };
     codes.push(wire.call(&empty, 4).await.error_code);
-    assert_eq!(codes, [114, 115, 35, 42, 42, 42]);
-}
-
-/// The errors in the response to the newest version of a request.
-async fn errors<R: Request>(wire: &mut Wire, edit: impl FnOnce(&mut R)) -> Vec<&'static str> {
-    let (mut request, mut errors) = (R::default(), Vec::new());
-    edit(&mut request);
-    let answer = wire.call(&request, R::MAX_VERSION).await;
-    answer.error_codes(&mut |code| errors.extend((code != 0).then(|| name(code))));
-    errors
+    assert_eq!(codes, [114, 115, 0, 42, 42, 42]);
 }
 
 fn one<T: Default>() -> Vec<T> {
@@ -69,7 +58,7 @@ fn one<T: Default>() -> Vec<T> {
 }
 
 #[tokio::test]
-async fn acls_quotas_and_users_are_answered_as_by_a_kafka_without_them() {
+async fn acls_are_off_by_default() {
     let broker = TestBroker::start().await;
     let wire = &mut broker.connect().await;
     let found = errors::<DescribeAclsRequest>(wire, |_| {}).await;
@@ -78,18 +67,4 @@ async fn acls_quotas_and_users_are_answered_as_by_a_kafka_without_them() {
     assert_eq!(found, ["SECURITY_DISABLED"]);
     let found = errors::<DeleteAclsRequest>(wire, |request| request.filters = one()).await;
     assert_eq!(found, ["SECURITY_DISABLED"]);
-    let found = errors::<DescribeClientQuotasRequest>(wire, |_| {}).await;
-    assert_eq!(found, [""; 0]);
-    let found = errors::<AlterClientQuotasRequest>(wire, |request| request.entries = one()).await;
-    assert_eq!(found, ["POLICY_VIOLATION"]);
-    let found = errors::<DescribeUserScramCredentialsRequest>(wire, |_| {}).await;
-    assert_eq!(found, [""; 0]);
-    let found =
-        errors::<DescribeUserScramCredentialsRequest>(wire, |request| request.users = Some(one()))
-            .await;
-    assert_eq!(found, ["RESOURCE_NOT_FOUND"]);
-    let found =
-        errors::<AlterUserScramCredentialsRequest>(wire, |request| request.upsertions = one())
-            .await;
-    assert_eq!(found, ["POLICY_VIOLATION"]);
 }

@@ -15,7 +15,7 @@ use broker_protocol::{
     ByteString, ErrorCode, frame,
     messages::{
         CreateTopicsRequest, DeleteRecordsRequest, FetchRequest, FetchResponse, ListGroupsRequest,
-        ListOffsetsRequest, ProduceRequest, Request,
+        ListOffsetsRequest, Message, ProduceRequest, Request,
         create_topics::{CreatableTopic, CreatableTopicConfig},
         delete_records::{DeleteRecordsPartition, DeleteRecordsTopic},
         fetch::{FetchPartition, FetchTopic, PartitionData},
@@ -98,8 +98,22 @@ impl TestBroker {
         disk: Arc<dyn Disk>,
     ) -> Self {
         let config = config(folder.path(), edit);
-        let open = move || Broker::open_with(config, clock, disk);
-        let broker = tokio::task::spawn_blocking(open).await.unwrap().unwrap();
+        // A process that another test starts shares the last broker's lock on the directory until it has executed.
+        let broker = eventually("the data directory", async || {
+            let (config, clock, disk) = (config.clone(), Arc::clone(&clock), Arc::clone(&disk));
+            match tokio::task::spawn_blocking(move || Broker::open_with(config, clock, disk))
+                .await
+                .unwrap()
+            {
+                Err(Error::Logs { source, .. })
+                    if matches!(*source, broker_log::Error::InUse { .. }) =>
+                {
+                    None
+                }
+                opened => Some(opened.unwrap()),
+            }
+        })
+        .await;
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -522,4 +536,41 @@ pub(crate) async fn loaded_groups(wire: &mut Wire) -> Vec<String> {
         }
     };
     timeout(PATIENCE, asking).await.expect("groups in time")
+}
+
+/// The names of the errors in a response, at any level.
+pub(crate) fn errors_in(response: &impl Message) -> Vec<&'static str> {
+    let mut errors = Vec::new();
+    response.error_codes(&mut |code| errors.extend((code != 0).then(|| name(code))));
+    errors
+}
+
+/// The first error in a response, or `NONE`.
+pub(crate) fn error_in(response: &impl Message) -> &'static str {
+    errors_in(response).first().unwrap_or(&"NONE")
+}
+
+/// The errors in the response to the newest version of a request.
+pub(crate) async fn errors<R: Request>(
+    wire: &mut Wire,
+    edit: impl FnOnce(&mut R),
+) -> Vec<&'static str> {
+    let mut request = R::default();
+    edit(&mut request);
+    errors_in(&wire.call(&request, R::MAX_VERSION).await)
+}
+
+/// Polls until `look` finds something.
+pub(crate) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    loop {
+        if let Some(found) = look().await {
+            return found;
+        }
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "not in time: {what}"
+        );
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }

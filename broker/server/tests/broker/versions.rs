@@ -5,16 +5,20 @@ use std::collections::BTreeMap;
 use broker_protocol::{
     ByteString, frame,
     messages::{
-        self, AlterConfigsRequest, AlterPartitionReassignmentsRequest, ApiVersionsRequest,
-        CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest,
-        DeleteTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
-        DescribeLogDirsRequest, DescribeProducersRequest, DescribeTopicPartitionsRequest,
-        ElectLeadersRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
+        self, AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterConfigsRequest,
+        AlterPartitionReassignmentsRequest, ApiVersionsRequest, ConsumerGroupDescribeRequest,
+        ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreateTopicsRequest,
+        DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest,
+        DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
+        DescribeProducersRequest, DescribeTopicPartitionsRequest, DescribeTransactionsRequest,
+        ElectLeadersRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
         IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
-        ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, Message,
-        MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-        OffsetForLeaderEpochRequest, ProduceRequest, Request, SaslAuthenticateRequest,
-        SaslHandshakeRequest, SyncGroupRequest, alter_configs, alter_partition_reassignments,
+        ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
+        ListTransactionsRequest, Message, MetadataRequest, OffsetCommitRequest,
+        OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest,
+        Request, SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest,
+        TxnOffsetCommitRequest, WriteTxnMarkersRequest, alter_configs,
+        alter_partition_reassignments,
         create_partitions::CreatePartitionsTopic,
         create_topics::CreatableTopic,
         delete_records::{DeleteRecordsPartition, DeleteRecordsTopic},
@@ -87,6 +91,7 @@ async fn every_version_offered_is_answered_in_its_own_form() {
     };
     answers(wire, offered, asked).await;
     group_answers(wire, offered).await;
+    coordinator_answers(wire, offered).await;
     let unnamed = |_| InitProducerIdRequest {
         transactional_id: None,
         ..InitProducerIdRequest::default()
@@ -118,6 +123,26 @@ async fn group_answers(wire: &mut Wire, offered: &mut BTreeMap<i16, (i16, i16)>)
         groups_names: groups(),
     };
     answers(wire, offered, deleted).await;
+}
+
+/// Checks only the format; `transactions` and `consumer_groups` test the semantics.
+async fn coordinator_answers(wire: &mut Wire, offered: &mut BTreeMap<i16, (i16, i16)>) {
+    answers(wire, offered, |_| AddPartitionsToTxnRequest::default()).await;
+    answers(wire, offered, |_| AddOffsetsToTxnRequest::default()).await;
+    answers(wire, offered, |_| EndTxnRequest::default()).await;
+    answers(wire, offered, |_| WriteTxnMarkersRequest::default()).await;
+    answers(wire, offered, |_| TxnOffsetCommitRequest::default()).await;
+    answers(wire, offered, |_| ListTransactionsRequest::default()).await;
+    answers(wire, offered, |_| DescribeTransactionsRequest {
+        transactional_ids: vec!["id".into()],
+    })
+    .await;
+    answers(wire, offered, |_| ConsumerGroupHeartbeatRequest::default()).await;
+    answers(wire, offered, |_| ConsumerGroupDescribeRequest {
+        group_ids: vec!["group".into()],
+        include_authorized_operations: true,
+    })
+    .await;
 }
 
 async fn data_answers(wire: &mut Wire, offered: &mut BTreeMap<i16, (i16, i16)>) {

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::Member;
 use crate::{
     cluster::{controller, error::ClusterError},
+    coordinator::transactions,
     error::Error,
     replica::{fetcher, in_sync},
     shared::Shared,
@@ -34,6 +35,7 @@ pub(super) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: &Arc
             fetcher::run(shared, member, dialer, me),
             in_sync::run(shared, member),
             shared.groups.follow_leaderships(member),
+            Box::pin(transactions::follow_leaderships(shared, member)),
         )
     };
     tokio::select! {
@@ -57,6 +59,10 @@ async fn host(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Error {
         // Roles must not wait for a place in the pool.
         let hosted = shared.work.spawn_blocking(move || {
             this.replication.set_brokers(view.registrations());
+            broker.access.follow(
+                view.access.as_ref().map(|(document, _)| document),
+                &broker.security,
+            );
             let hosted = broker.topics.host(&this, &view, me, &doomed);
             for name in &hosted.gone {
                 broker.groups.forget_topic(name.as_str());

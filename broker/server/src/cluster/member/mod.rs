@@ -35,6 +35,7 @@ use crate::{
 mod attempts;
 mod duties;
 mod file;
+mod peers;
 mod session;
 
 /// The time that a stopping broker spends on deleting its registration. The session's end deletes it otherwise.
@@ -60,6 +61,7 @@ pub(crate) struct Member {
     /// The time before which the session cannot have expired.
     lease: Mutex<Option<Instant>>,
     leaving: CancellationToken,
+    peers: peers::Peers,
 }
 
 impl Member {
@@ -103,6 +105,7 @@ impl Member {
             applied: watch::Sender::default(),
             lease: Mutex::default(),
             leaving: CancellationToken::new(),
+            peers: peers::Peers::default(),
         })))
     }
 
@@ -185,14 +188,15 @@ impl Member {
     ) -> Result<(), Error> {
         let ensemble = self.settings.ensemble().await?;
         let dialer = Dialer::new(&self.settings.client(&shared.config)).await;
-        let dialer = Arc::new(dialer.map_err(ClusterError::from)?);
+        let dialer = dialer.map_err(ClusterError::from)?;
+        let dialer = self.peers.dialer.get_or_init(|| Arc::new(dialer));
         let leave = async {
             stop.cancelled().await;
             self.hand_over(shared.config.drain_timeout).await;
         };
         let outcome = tokio::select! {
             error = Box::pin(session::keep(shared, self, &ensemble, endpoints)) => Err(error),
-            error = Box::pin(duties::run(shared, self, &dialer)) => Err(error),
+            error = Box::pin(duties::run(shared, self, dialer)) => Err(error),
             () = leave => Ok(()),
         };
         if let Some(session) = self.replace_session(None) {

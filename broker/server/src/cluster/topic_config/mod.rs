@@ -21,6 +21,8 @@ pub(crate) use overrides::Overrides;
 
 /// The name of the topic that stores group state.
 pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+/// The topic in which the transaction coordinator keeps its state.
+pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// A ratio from 0 to 1 in millionths.
 #[expect(

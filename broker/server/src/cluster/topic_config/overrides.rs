@@ -6,7 +6,7 @@ use broker_protocol::topic_settings::MIRROR_RETENTION;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use super::{CONSUMER_OFFSETS, Settings, keys};
+use super::{CONSUMER_OFFSETS, Settings, TRANSACTION_STATE, keys};
 use crate::config::Config;
 
 /// A topic's validated overrides. Serialized as a map from name to value.
@@ -68,10 +68,13 @@ impl Overrides {
     /// The `INVALID_CONFIG` message.
     pub(crate) fn check_for(&self, topic: &str, config: &Config) -> Result<(), String> {
         self.check_lags()?;
-        if topic == CONSUMER_OFFSETS {
-            self.check_offsets_topic(config)?;
+        match topic {
+            CONSUMER_OFFSETS => {
+                self.check_state_topic(topic, "committed offsets and groups", config)
+            }
+            TRANSACTION_STATE => self.check_state_topic(topic, "transactions", config),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     fn check_lags(&self) -> Result<(), String> {
@@ -85,18 +88,17 @@ impl Overrides {
         }
     }
 
-    /// Refuses settings that would lose groups, which Apache Kafka allows.
-    fn check_offsets_topic(&self, config: &Config) -> Result<(), String> {
+    /// Refuses settings that would lose a coordinator's state, which Apache Kafka allows.
+    fn check_state_topic(&self, topic: &str, content: &str, config: &Config) -> Result<(), String> {
         let settings = Settings {
             config,
             overrides: self,
         };
         if !settings.cleanup("compact") || settings.cleanup("delete") {
-            return Err(
-                "cleanup.policy of __consumer_offsets must be compact, and must be included when all settings are \
-                 replaced: otherwise retention would delete committed offsets and groups"
-                    .to_owned(),
-            );
+            return Err(format!(
+                "cleanup.policy of {topic} must be compact, and must be included when all settings are replaced: \
+                 otherwise retention would delete {content}"
+            ));
         }
         let (bytes, least) = (
             settings.size("max.message.bytes"),
@@ -104,8 +106,8 @@ impl Overrides {
         );
         if bytes < least {
             return Err(format!(
-                "max.message.bytes of __consumer_offsets ({bytes}) must not be below the broker's \
-                 max_message_bytes ({least}): commits and assignments would be refused"
+                "max.message.bytes of {topic} ({bytes}) must not be below the broker's \
+                 max_message_bytes ({least}): writes of {content} would be refused"
             ));
         }
         Ok(())

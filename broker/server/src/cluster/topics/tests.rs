@@ -23,10 +23,12 @@ fn a_topic_that_a_panic_has_left_in_doubt_is_deleted_for_good() {
     let topic = topics.create(&name, 1, Overrides::default()).unwrap();
     let partition = topic.partition(0).unwrap();
     let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(1_000, None, Some(b"value"), &[]).unwrap();
+    builder
+        .push(1_000, Default::default(), Some(b"value"), &[])
+        .unwrap();
     let batch = RecordBatch::parse(builder.build().unwrap()).unwrap();
     partition
-        .append_one(batch, None, broker.shared().now())
+        .append_one(batch, Default::default(), broker.shared().now())
         .unwrap();
     let fail = || partition.with_log::<()>(|_| panic!("as a test"));
     assert!(catch_unwind(AssertUnwindSafe(fail)).is_err());

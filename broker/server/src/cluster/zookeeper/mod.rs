@@ -2,7 +2,7 @@
 //!
 //! - `nodes`: the paths and the JSON. `view`: a copy of all nodes, kept current by watches.
 //! - `enrolment`: the cluster id and this broker's registration.
-//! - `topics`, `states`, `copies`: the writes, each a compare-and-set.
+//! - `topics`, `states`, `copies`, `access`: the writes, each a compare-and-set.
 
 use broker_client::zookeeper::{
     Ensemble,
@@ -18,6 +18,7 @@ pub(crate) use self::{
 };
 use super::error::ClusterError;
 
+mod access;
 mod copies;
 mod enrolment;
 mod nodes;

@@ -31,6 +31,8 @@ pub(super) const TOPIC_IDS: &str = "/logferry/topic_ids";
 pub(super) const MIRROR_EPOCH: &str = "/logferry/mirror_epoch";
 /// The last leader epoch that was issued to a promoted or recreated copy.
 pub(super) const FIRST_EPOCH: &str = "/logferry/first_epoch";
+/// The ACLs, quotas and users.
+pub(super) const ACCESS: &str = "/logferry/access";
 /// One node for each broker that ever ran, with its newest broker epoch.
 pub(super) const LIVES: &str = "/logferry/lives";
 

@@ -40,6 +40,20 @@ fn config_node(overrides: &Overrides) -> Vec<u8> {
 }
 
 impl Session {
+    /// Returns true if a partition exists now, whatever this broker's view shows.
+    pub(crate) async fn has_partition(
+        &self,
+        topic: &str,
+        index: i32,
+    ) -> Result<bool, ClusterError> {
+        self.root.sync("/").await?;
+        let node = self.read::<TopicNode>(&nodes::topic(topic)).await?;
+        let live = node.filter(|(node, _)| !node.logferry.deleted);
+        Ok(live.is_some_and(|(node, _)| {
+            usize::try_from(index).is_ok_and(|index| index < node.into_replicas().len())
+        }))
+    }
+
     /// Creates a topic's nodes, except for the states, which the controller adds.
     pub(crate) async fn create_topic(&self, topic: &NewTopic) -> Result<(), api::Error> {
         let (name, options) = (topic.name.as_str(), self.persistent());

@@ -21,6 +21,7 @@ use super::{
     nodes::{self, BrokerNode, ConfigNode, ControllerNode, Origin, StateNode, TopicNode},
 };
 use crate::{
+    access::Document,
     cluster::{error::ClusterError, topic_config::Overrides},
     seldom::warn_seldom,
 };
@@ -34,6 +35,8 @@ pub(crate) struct View {
     /// The controller and the session that owns its node.
     pub(crate) controller: Option<(ControllerNode, i64)>,
     pub(crate) topics: BTreeMap<TopicName, Arc<TopicView>>,
+    /// The ACLs, quotas and users, and their node's version.
+    pub(crate) access: Option<(Arc<Document>, i32)>,
 }
 
 /// A live broker.
@@ -129,6 +132,7 @@ impl TopicView {
 struct Changed {
     everything: bool,
     brokers: bool,
+    access: bool,
     topics: BTreeSet<TopicName>,
     states: BTreeSet<(TopicName, i32)>,
 }
@@ -140,6 +144,7 @@ impl Changed {
         match parts[..] {
             _ if event.event_type == EventType::Session => self.everything = true,
             ["controller"] | ["brokers", "ids", _] => self.brokers = true,
+            ["logferry", "access"] => self.access = true,
             ["brokers" | "config", "topics", topic] => self.topics.extend(name(topic)),
             ["brokers", "topics", topic, "partitions", index, "state"] => {
                 self.states.extend(name(topic).zip(index.parse().ok()));
@@ -152,7 +157,7 @@ impl Changed {
 /// A session's watches, and the changes that they have reported.
 #[derive(Debug)]
 pub(crate) struct Watches {
-    watchers: [PersistentWatcher; 3],
+    watchers: [PersistentWatcher; 4],
     changed: Changed,
 }
 
@@ -165,6 +170,7 @@ impl Watches {
                 watch("/brokers").await?,
                 watch(nodes::CONFIGS).await?,
                 watch(nodes::CONTROLLER).await?,
+                watch(nodes::ACCESS).await?,
             ],
             changed: Changed {
                 everything: true,
@@ -178,12 +184,13 @@ impl Watches {
     /// # Errors
     /// The session is over. The watches must be dropped, because they panic if they are polled again.
     pub(crate) async fn wait(&mut self) -> Result<(), api::Error> {
-        let [brokers, configs, controller] = &mut self.watchers;
+        let [brokers, configs, controller, access] = &mut self.watchers;
         let mut next = async || {
             tokio::select! {
                 event = brokers.changed() => event,
                 event = configs.changed() => event,
                 event = controller.changed() => event,
+                event = access.changed() => event,
             }
         };
         let mut event = Some(next().await);
@@ -219,6 +226,9 @@ impl Watches {
             );
             changed.topics.extend(old.topics.keys().cloned());
         }
+        if changed.everything || changed.access {
+            session.read_access(&mut view).await?;
+        }
         session.read_topics(&mut view, &mut changed).await?;
         session.read_states(&mut view, changed.states).await?;
         // The registrations come last, because older ones make the controller remove members without need.
@@ -251,6 +261,24 @@ impl Session {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Reads the rules. A broker that has never understood them must not serve, because it could allow too much.
+    async fn read_access(&self, view: &mut View) -> Result<(), ClusterError> {
+        let read = match view.number {
+            1 => self
+                .read(nodes::ACCESS)
+                .await?
+                .map_or(Read::Absent, |(node, stat)| Read::Found(node, stat)),
+            _ => self.read_or_warn(nodes::ACCESS.to_owned()).await?,
+        };
+        match read {
+            Read::Found(document, stat) => view.access = Some((Arc::new(document), stat.version)),
+
+            Read::Absent => view.access = None,
+            Read::Unusable => {}
+        }
+        Ok(())
     }
 
     /// Reads the changed topics, and adds the states that are new to `changed`.

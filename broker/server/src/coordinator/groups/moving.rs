@@ -6,79 +6,64 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::timeout;
 use tracing::info;
 
-use super::Coordinator;
-use crate::coordinator::journal::read_entries;
-use crate::{cluster::member::Member, seldom::warn_seldom};
-
-/// The time between two looks at a partition whose groups cannot be loaded yet.
-const RETRY: Duration = Duration::from_millis(50);
-/// The same after a failure.
-const RETRY_FAILED: Duration = Duration::from_secs(5);
+use super::{Cell, Coordinator};
+use crate::{
+    cluster::member::Member,
+    coordinator::{
+        journal::read_entries,
+        state_topic::{RETRY_FAILED, Unreadable, follow_leaderships},
+    },
+    replica::partition::Partition,
+};
 
 impl Coordinator {
     /// Loads and forgets groups as the leaderships change, until the future is dropped.
     pub(crate) async fn follow_leaderships(self: &Arc<Self>, member: &Member) {
         member.shows(|_| true).await;
         self.loaded.store(true, Ordering::Release);
-        let mut applied = member.applied();
-        loop {
-            applied.mark_unchanged();
-            let this = Arc::clone(self);
-            let pause = self.pool.run(move || this.take_over()).await;
-            match pause.unwrap_or(Some(RETRY_FAILED)) {
-                Some(pause) => drop(timeout(pause, applied.changed()).await),
-                None => drop(applied.changed().await),
-            }
-        }
+        let this = Arc::clone(self);
+        follow_leaderships(member, &self.pool, move || this.take_over()).await;
     }
 
-    /// Forgets the groups of ended leaderships and loads those of new ones. Returns the time after which a partition
-    /// needs another look. Blocks on the disk.
+    /// Returns the time after which a partition needs another look. Blocks on the disk.
     fn take_over(self: &Arc<Self>) -> Option<Duration> {
-        for index in self.topic.state.give_up_ended() {
-            let mut groups = self.write_groups();
-            let gone: Vec<_> = groups
-                .extract_if(|id, _| self.topic.state.home_of(id) == index)
-                .collect();
-            drop(groups);
-            for (_, cell) in gone {
-                cell.lock().group.move_away();
-                cell.sooner.notify_one();
-            }
-        }
-        let mut pause = None;
-        for partition in self.topic.state.unloaded() {
-            let leader_epoch = partition.leader_epoch();
-            // Until then the log may end in records that are not committed.
-            if !partition.knows_high_watermark() {
-                pause = Some(RETRY);
-                continue;
-            }
-            let mut entries = HashMap::new();
-            let read = read_entries(&partition, |entry| drop(entries.insert(entry.key(), entry)));
-            if let Err(error) = read {
-                warn_seldom!(partition = %partition.id(), %error, "cannot read the groups; they are not served");
-                pause = pause.or(Some(RETRY_FAILED));
-                continue;
-            }
-            // Older builds have left tombstones in other partitions than their group's.
-            let live = entries
-                .into_values()
-                .filter(|entry| entry.written_ms().is_some());
-            let cells = self.restore(live);
-            self.topic
-                .state
-                .hold(partition.id().partition, leader_epoch);
-            cells.iter().for_each(|cell| self.arm(cell));
-            if !cells.is_empty() {
-                self.unswept.store(true, Ordering::Release);
-                info!(partition = %partition.id(), groups = cells.len(), "groups taken over");
-            }
+        let (loaded, pause) = self.topic.state.take_over(
+            |index| self.forget_partition(index),
+            |partition| self.load_partition(partition),
+        );
+        for cell in loaded.iter().flatten() {
+            self.arm(cell);
+            self.unswept.store(true, Ordering::Release);
         }
         pause.into_iter().chain(self.sweep()).min()
+    }
+
+    fn forget_partition(&self, index: i32) {
+        let gone: Vec<_> = self
+            .write_groups()
+            .extract_if(|id, _| self.topic.state.home_of(id) == index)
+            .collect();
+        for (_, cell) in gone {
+            cell.lock().group.move_away();
+            cell.sooner.notify_one();
+        }
+        self.staged().retain(|(home, _), _| *home != index);
+    }
+
+    fn load_partition(&self, partition: &Partition) -> Result<Vec<Arc<Cell>>, Unreadable> {
+        let mut entries = HashMap::new();
+        let undecided = read_entries(partition, |entry| drop(entries.insert(entry.key(), entry)))?;
+        // Older builds have left tombstones in other partitions than their group's.
+        let live = entries
+            .into_values()
+            .filter(|entry| entry.written_ms().is_some());
+        let cells = self.restore(live, undecided);
+        if !cells.is_empty() {
+            info!(partition = %partition.id(), groups = cells.len(), "groups taken over");
+        }
+        Ok(cells)
     }
 
     /// Removes the offsets of topics that were deleted while their groups were moving or could not be written, so that

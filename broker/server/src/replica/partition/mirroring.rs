@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use broker_log::{PartitionLog, Visibility};
+use broker_log::{ActiveProducer, PartitionLog, Visibility};
 use broker_protocol::record::RecordBatch;
 
 use super::{Now, Partition, Unavailable, Writer};
@@ -137,17 +137,10 @@ impl Partition {
         now_ms: i64,
     ) -> broker_log::Result<()> {
         let own_start = self.end_of_leader_epoch(promoted_in - 1).end_offset;
-        log.abort_open_transactions(self.leader_epoch(), now_ms)?;
+        let is_sources = |producer: &ActiveProducer| producer.transaction_start < Some(own_start);
+        log.abort_transactions_where(is_sources, self.leader_epoch(), now_ms)?;
         log.forget_producers_before(own_start);
         Ok(())
-    }
-
-    /// Returns true if a transaction is open.
-    ///
-    /// # Errors
-    /// The partition is closed or poisoned.
-    pub(crate) fn has_open_transaction(&self) -> Result<bool, Unavailable> {
-        self.with_log(|log| Ok(log.has_open_transaction()))
     }
 
     /// Lets a mirror's empty partition begin at an offset.

@@ -8,8 +8,8 @@
 //!  fetch ───► reader ◄──────────────────────────────────────── Watch::changed
 //! ```
 //!
-//! `mirroring`, `leading` and `following` hold the operations of each kind of [`Writer`], and `watch` the waiting
-//! requests.
+//! `mirroring`, `leading` and `following` hold the operations of each kind of [`Writer`], `transactions` the
+//! passes and markers, and `watch` the waiting requests.
 //!
 //! The lock is never held across an `.await`. A panic while it is held poisons the partition: it takes no
 //! more writes until the broker is restarted, which recovers the log.
@@ -36,6 +36,7 @@ pub(crate) use self::{
     leading::{Replication, Terms},
     mirroring::Right,
     source_epochs::SourceEpochs,
+    transactions::{Pass, Producer},
     watch::{Interest, Watch},
 };
 use crate::pool::Pool;
@@ -44,6 +45,7 @@ mod following;
 mod leading;
 mod mirroring;
 mod source_epochs;
+mod transactions;
 mod watch;
 
 /// The reason that a partition refused an operation.
@@ -84,6 +86,9 @@ pub(crate) enum Unavailable {
         /// The actual log end offset.
         log_end_offset: i64,
     },
+    /// A marker overtook a transactional batch.
+    #[error("the transaction ended before its records arrived")]
+    TransactionEnded,
     /// A mirror may set the first offset only on an empty partition.
     #[error("the partition already holds records")]
     NotEmpty,
@@ -103,6 +108,7 @@ impl Unavailable {
             Self::Fenced => ErrorCode::FencedLeaderEpoch,
             Self::NotTheEnd { .. } => ErrorCode::OffsetOutOfRange,
             Self::NotEmpty => ErrorCode::InvalidRequest,
+            Self::TransactionEnded => ErrorCode::InvalidTxnState,
             Self::Log(error) => error.error_code(),
         }
     }
@@ -165,6 +171,7 @@ pub(crate) struct Partition {
     /// The time of the last warning about old timestamps.
     warned: Mutex<Option<Duration>>,
     waiting: watch::Waiting,
+    transactions: transactions::Notes,
     flush_seconds: Histogram,
 }
 
@@ -178,6 +185,15 @@ pub(crate) struct Now {
     pub(crate) wall_ms: i64,
     /// By the monotonic timer.
     pub(crate) monotonic: Duration,
+}
+
+/// The facts that must still hold when an append has the log's lock.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Precondition<'a> {
+    /// The leader epoch on which the data depends.
+    pub(crate) leader_epoch: Option<i32>,
+    /// The passes of the transactional batches.
+    pub(crate) passes: &'a [&'a Pass],
 }
 
 /// An append that succeeded.
@@ -194,6 +210,16 @@ pub(crate) struct Placed {
 }
 
 impl Placed {
+    fn new(log: &PartitionLog, appended: Appended, leader_epoch: i32) -> Self {
+        let unflushed = appended.end_offset > log.recovery_point();
+        Self {
+            appended,
+            leader_epoch,
+            flush_is_due: unflushed && log.owes_flush(),
+            hidden: unflushed && log.config().visibility == Visibility::Flushed,
+        }
+    }
+
     /// Returns true if the response must wait for [`Partition::flush_to`].
     pub(crate) fn owes_flush(&self, acks_all: bool) -> bool {
         self.flush_is_due || (self.hidden && acks_all)
@@ -224,6 +250,7 @@ impl Partition {
             source_epochs: tokio::sync::Mutex::default(),
             warned: Mutex::new(None),
             waiting: watch::Waiting::default(),
+            transactions: transactions::Notes::default(),
             flush_seconds,
         }
     }
@@ -349,8 +376,7 @@ impl Partition {
     }
 
     /// Appends batches in one write, validating each separately. With one replica they are committed
-    /// immediately, and visible unless the topic uses flushed visibility. A caller whose data depends on a leader
-    /// epoch passes it as `in_epoch`.
+    /// immediately, and visible unless the topic uses flushed visibility.
     ///
     /// Blocks on the page cache only.
     ///
@@ -359,46 +385,52 @@ impl Partition {
     pub(crate) fn append(
         &self,
         batches: &[RecordBatch],
-        in_epoch: Option<i32>,
+        precondition: Precondition<'_>,
         now: Now,
     ) -> Result<Vec<Result<Placed, Unavailable>>, Unavailable> {
-        let (placed, moved) = self.with_log(|log| {
-            // The role may have changed since the request was validated.
-            let leader_epoch = self.leader_epoch();
-            if self.writer() != Writer::Producers
-                || in_epoch.is_some_and(|epoch| epoch != leader_epoch)
-            {
-                return Ok(Err(if self.is_replicated() {
-                    Unavailable::NotLeader
-                } else {
-                    Unavailable::Fenced
-                }));
-            }
+        self.as_producer(precondition, |log, leader_epoch| {
             let outcomes = log.append(batches, leader_epoch, now.wall_ms)?;
-            let hides = log.config().visibility == Visibility::Flushed;
-            let (recovery_point, owes) = (log.recovery_point(), log.owes_flush());
-            let moved = self.advance(log);
-            let mut bytes = 0;
-            let mut placed = Vec::with_capacity(batches.len());
-            for (batch, outcome) in batches.iter().zip(outcomes) {
-                placed.push(match outcome {
-                    Ok(appended) => {
-                        if !appended.duplicate {
-                            bytes += batch.bytes().len() as u64;
-                        }
-                        let unflushed = appended.end_offset > recovery_point;
-                        Ok(Placed {
-                            appended,
-                            leader_epoch,
-                            flush_is_due: unflushed && owes,
-                            hidden: unflushed && hides,
-                        })
-                    }
-                    Err(rejected) => Err(self.rejected(rejected)),
-                });
+            let new = batches
+                .iter()
+                .zip(&outcomes)
+                .filter(|(_, outcome)| outcome.as_ref().is_ok_and(|appended| !appended.duplicate));
+            self.note_appended(
+                log,
+                new.map(|(batch, _)| batch.bytes().len() as u64).sum(),
+                now,
+            );
+            let placed = outcomes.into_iter().map(|outcome| match outcome {
+                Ok(appended) => Ok(Placed::new(log, appended, leader_epoch)),
+                Err(rejected) => Err(self.rejected(rejected)),
+            });
+            Ok(placed.collect())
+        })
+    }
+
+    /// [`Partition::append`] of one batch.
+    pub(crate) fn append_one(
+        &self,
+        batch: RecordBatch,
+        precondition: Precondition<'_>,
+        now: Now,
+    ) -> Result<Placed, Unavailable> {
+        let outcome = self.append(&[batch], precondition, now)?.pop();
+        outcome.unwrap_or(Err(Unavailable::Poisoned))
+    }
+
+    /// Runs an append in the present leader epoch, moves the high watermark and wakes the waiting requests.
+    fn as_producer<T>(
+        &self,
+        precondition: Precondition<'_>,
+        append: impl FnOnce(&mut PartitionLog, i32) -> Result<T, broker_log::Error>,
+    ) -> Result<T, Unavailable> {
+        let (appended, moved) = self.with_log(|log| {
+            if let Err(error) = self.check(precondition) {
+                return Ok(Err(error));
             }
-            self.note_bytes(bytes, hides, now.monotonic);
-            Ok(Ok((placed, moved)))
+            let before = log.high_watermark();
+            let appended = append(log, self.leader_epoch())?;
+            Ok(Ok((appended, log.high_watermark() > before)))
         })??;
         if self.is_replicated() {
             self.wake_followers();
@@ -406,18 +438,42 @@ impl Partition {
         if moved {
             self.wake();
         }
-        Ok(placed)
+        Ok(appended)
     }
 
-    /// [`Partition::append`] of one batch.
-    pub(crate) fn append_one(
+    /// Checks under the log's lock that nothing has changed since a request was validated.
+    fn check(
         &self,
-        batch: RecordBatch,
-        in_epoch: Option<i32>,
-        now: Now,
-    ) -> Result<Placed, Unavailable> {
-        let outcome = self.append(&[batch], in_epoch, now)?.pop();
-        outcome.unwrap_or(Err(Unavailable::Poisoned))
+        Precondition {
+            leader_epoch,
+            passes,
+        }: Precondition<'_>,
+    ) -> Result<(), Unavailable> {
+        let mut epochs = passes
+            .iter()
+            .map(|pass| pass.leader_epoch)
+            .chain(leader_epoch);
+        if self.writer() != Writer::Producers || epochs.any(|epoch| epoch != self.leader_epoch()) {
+            return Err(if self.is_replicated() {
+                Unavailable::NotLeader
+            } else {
+                Unavailable::Fenced
+            });
+        }
+        if passes.iter().any(|pass| pass.is_revoked()) {
+            return Err(Unavailable::TransactionEnded);
+        }
+        Ok(())
+    }
+
+    /// Moves the high watermark after an append, and then counts its bytes for the waiting fetches.
+    fn note_appended(&self, log: &mut PartitionLog, bytes: u64, now: Now) {
+        self.advance(log);
+        self.note_bytes(
+            bytes,
+            log.config().visibility == Visibility::Flushed,
+            now.monotonic,
+        );
     }
 
     fn rejected(&self, source: Rejected) -> Unavailable {

@@ -278,7 +278,11 @@ impl Connection {
                 ticket.confirm();
             }
             let requests = self.together(request);
-            let Answers { reply, refused } = self.answer(requests).await?;
+            let Answers {
+                reply,
+                refused,
+                pause,
+            } = self.answer(requests).await?;
             match reply {
                 None => {}
                 Some(reply) if self.may_wait(&reply) => {
@@ -297,7 +301,22 @@ impl Connection {
                 self.send().await?;
                 return Err(refused.into());
             }
+            if !pause.is_zero() {
+                self.throttle(pause).await?;
+            }
         }
+    }
+
+    /// Sends the responses, then handles no request for the time that a quota demands.
+    async fn throttle(&mut self, pause: Duration) -> Result<(), Closed> {
+        self.origin.shared.metrics.state.clients.throttled.inc();
+        self.send().await?;
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            () = self.origin.stop.cancelled() => {}
+            () = self.stream.client_left(self.inbox.unread()) => {}
+        }
+        Ok(())
     }
 
     /// Returns true if a response can wait in the outbox: it is short and has nothing attached.

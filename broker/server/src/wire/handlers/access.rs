@@ -1,26 +1,76 @@
-//! A client's way to a topic, and the operations that Kafka's access control distinguishes.
+//! A client's rights, and its way to a topic. Every handler checks through these functions.
 
 use std::sync::Arc;
 
 use broker_protocol::{ByteString, ErrorCode};
 use uuid::Uuid;
 
-use super::Context;
-use crate::{cluster::topics::Topic, replica::partition::Partition};
+use super::{Context, MAX_ID_BYTES, Operation, alter_configs::Refusal};
+use crate::{
+    access::acl::{CLUSTER, Kind, Subject},
+    cluster::topics::Topic,
+    mirrored::MirrorError,
+    replica::partition::Partition,
+    seldom::warn_seldom,
+};
 
-/// An operation on a resource, with Kafka's code.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operation {
-    Read = 3,
-    Write = 4,
-    Create = 5,
-    Delete = 6,
-    Alter = 7,
-    Describe = 8,
-    ClusterAction = 9,
-    DescribeConfigs = 10,
-    AlterConfigs = 11,
-    IdempotentWrite = 12,
+/// The object of an operation.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Resource<'a> {
+    Topic(&'a str),
+    Group(&'a str),
+    TransactionalId(&'a str),
+    Cluster,
+}
+
+impl<'a> Resource<'a> {
+    /// Returns its type, its name, and the code that refuses it.
+    const fn parts(self) -> (Kind, &'a str, ErrorCode) {
+        match self {
+            Self::Topic(name) => (Kind::Topic, name, ErrorCode::TopicAuthorizationFailed),
+            Self::Group(name) => (Kind::Group, name, ErrorCode::GroupAuthorizationFailed),
+            Self::TransactionalId(name) => (
+                Kind::TransactionalId,
+                name,
+                ErrorCode::TransactionalIdAuthorizationFailed,
+            ),
+            Self::Cluster => (
+                Kind::Cluster,
+                CLUSTER,
+                ErrorCode::ClusterAuthorizationFailed,
+            ),
+        }
+    }
+
+    const fn operations(self) -> &'static [Operation] {
+        use Operation::{
+            Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+            IdempotentWrite, Read, Write,
+        };
+        match self {
+            Self::Topic(_) => &[
+                Read,
+                Write,
+                Create,
+                Delete,
+                Alter,
+                Describe,
+                DescribeConfigs,
+                AlterConfigs,
+            ],
+            Self::Group(_) => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+            Self::TransactionalId(_) => &[Write, Describe],
+            Self::Cluster => &[
+                Create,
+                Alter,
+                Describe,
+                ClusterAction,
+                DescribeConfigs,
+                AlterConfigs,
+                IdempotentWrite,
+            ],
+        }
+    }
 }
 
 /// A topic as a request names it.
@@ -49,24 +99,161 @@ impl From<Uuid> for Named<'_> {
 }
 
 impl Context<'_> {
-    /// Looks up a topic for an operation. The broker has no access control lists, so it allows every operation.
+    /// Returns the client as ACLs see it, or `None` if it may do everything.
+    pub(super) fn subject(&self) -> Option<Subject<'_>> {
+        let (acls, user) = (&self.broker.config.acls, self.principal.name());
+        (acls.enabled && !acls.is_super_user(user)).then(|| Subject {
+            user,
+            address: self.peer.ip(),
+        })
+    }
+
+    /// Returns true if the client may perform an operation. A refusal is not logged.
+    pub(super) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        let (kind, name, _) = resource.parts();
+        self.subject().is_none_or(|subject| {
+            let allowed = self
+                .broker
+                .access
+                .rules()
+                .acls
+                .allows(subject, operation, kind, name);
+            allowed.unwrap_or(self.broker.config.acls.allow_everyone_if_no_acl_found)
+        })
+    }
+
+    /// Returns true if the client may write to some topic.
+    pub(super) fn may_write_somewhere(&self) -> bool {
+        // No topic has this name, so only the default and the wildcard decide it.
+        self.may(Operation::Write, Resource::Topic(""))
+            || self.subject().is_none_or(|subject| {
+                self.broker
+                    .access
+                    .rules()
+                    .acls
+                    .allows_some(subject, Operation::Write, Kind::Topic)
+            })
+    }
+
+    /// Checks an operation that the client has asked for.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION` for a name, `UNKNOWN_TOPIC_ID` for an id.
+    /// The resource's `…_AUTHORIZATION_FAILED`.
+    pub(super) fn check(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), ErrorCode> {
+        if self.may(operation, resource) {
+            return Ok(());
+        }
+        let (kind, name, code) = resource.parts();
+        warn_seldom!(principal = ?self.principal.to_string(), peer = %self.peer, ?operation, ?kind, resource = ?name, "request denied by the ACLs");
+        Err(code)
+    }
+
+    /// Like [`Self::check`], for a response that has room for a message.
+    pub(super) fn require(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), Refusal> {
+        self.check(operation, resource).map_err(|code| {
+            let (kind, name, _) = resource.parts();
+            (code, format!("{} lacks the right {operation:?} on {kind:?} {name}; an administrator can add an ACL", self.principal))
+        })
+    }
+
+    /// Checks that the client may take part in a group, and that the group can have this id.
+    pub(super) fn check_member_of(&self, group: &str) -> Result<(), ErrorCode> {
+        self.check(Operation::Read, Resource::Group(group))?;
+        (1..=MAX_ID_BYTES)
+            .contains(&group.len())
+            .then_some(())
+            .ok_or(ErrorCode::InvalidGroupId)
+    }
+
+    /// Checks an operation on a topic that a right on the cluster allows as well.
+    pub(super) fn require_of_topic(
+        &self,
+        operation: Operation,
+        topic: &str,
+    ) -> Result<(), Refusal> {
+        if self.may(operation, Resource::Cluster) {
+            Ok(())
+        } else {
+            self.require(operation, Resource::Topic(topic))
+        }
+    }
+
+    /// Like [`Self::check`], for a mirror's operation on a copy.
+    pub(super) fn check_mirror(
+        &self,
+        topic: &str,
+        operation: Operation,
+    ) -> Result<(), MirrorError> {
+        self.check(operation, Resource::Topic(topic))
+            .map_err(|_| MirrorError::NotAuthorized {
+                user: self.principal.name().to_owned(),
+                operation: format!("{operation:?}"),
+                topic: topic.to_owned(),
+            })
+    }
+
+    /// Returns Kafka's bit mask of the operations that the client may perform, if it `wants` that.
+    pub(super) fn operations(&self, wants: bool, resource: Resource<'_>) -> i32 {
+        if !wants {
+            return i32::MIN;
+        }
+        if matches!(resource, Resource::Cluster) && !self.may(Operation::Describe, resource) {
+            return 0;
+        }
+        let allowed = resource
+            .operations()
+            .iter()
+            .filter(|operation| self.may(**operation, resource));
+        allowed.fold(0, |bits, operation| bits | (1 << *operation as u32))
+    }
+
+    /// Looks up a topic for an operation. A client without the right does not learn whether a name exists.
+    ///
+    /// # Errors
+    /// `TOPIC_AUTHORIZATION_FAILED`; `UNKNOWN_TOPIC_OR_PARTITION` for a name, `UNKNOWN_TOPIC_ID` for an id.
     pub(super) fn topic<'n>(
         &self,
         named: impl Into<Named<'n>>,
         operation: Operation,
     ) -> Result<Arc<Topic>, ErrorCode> {
-        let topics = &self.broker.topics;
+        let (topics, is_broker) = (&self.broker.topics, operation == Operation::ClusterAction);
+        let check = |name: &str| {
+            let resource = if is_broker {
+                Resource::Cluster
+            } else {
+                Resource::Topic(name)
+            };
+            self.check(operation, resource)
+                .map_err(|_| ErrorCode::TopicAuthorizationFailed)
+        };
         match named.into() {
-            Named::Name(name) => topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition),
-            // A follower with the public id of a recreated copy holds a log of the deleted topic.
-            Named::Id(id) => topics
-                .by_id(id)
-                .filter(|topic| operation != Operation::ClusterAction || topic.topic_id == id)
-                .ok_or(ErrorCode::UnknownTopicId),
+            Named::Name(name) => check(name)
+                .and_then(|()| topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)),
+            Named::Id(id) => {
+                // A follower with the public id of a recreated copy holds a log of the deleted topic.
+                let topic = topics
+                    .by_id(id)
+                    .filter(|topic| !is_broker || topic.topic_id == id);
+                let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
+                check(topic.name.as_str())?;
+                Ok(topic)
+            }
         }
+    }
+
+    /// Returns the topics that the client may describe.
+    pub(super) fn visible_topics(&self) -> Vec<Arc<Topic>> {
+        let mut topics = self.broker.topics.all();
+        topics.retain(|topic| self.may(Operation::Describe, Resource::Topic(topic.name.as_str())));
+        topics
     }
 
     /// Looks up a partition that this broker must lead.
@@ -81,47 +268,4 @@ impl Context<'_> {
     ) -> Result<Arc<Partition>, ErrorCode> {
         self.topic(topic, operation)?.led(index).cloned()
     }
-}
-
-/// Builds Kafka's bit mask of authorized operations.
-fn mask(allowed: &[Operation]) -> i32 {
-    allowed
-        .iter()
-        .fold(0, |bits, operation| bits | (1 << *operation as u32))
-}
-
-/// Returns the operations that a client may perform on a topic.
-pub(super) fn topic_operations() -> i32 {
-    use Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write};
-    mask(&[
-        Read,
-        Write,
-        Create,
-        Delete,
-        Alter,
-        Describe,
-        DescribeConfigs,
-        AlterConfigs,
-    ])
-}
-
-/// Returns the operations that a client may perform on a group.
-pub(super) fn group_operations() -> i32 {
-    mask(&[Operation::Read, Operation::Delete, Operation::Describe])
-}
-
-/// Returns the operations that a client may perform on the cluster.
-pub(super) fn cluster_operations() -> i32 {
-    use Operation::{
-        Alter, AlterConfigs, ClusterAction, Create, Describe, DescribeConfigs, IdempotentWrite,
-    };
-    mask(&[
-        Create,
-        Alter,
-        Describe,
-        ClusterAction,
-        DescribeConfigs,
-        AlterConfigs,
-        IdempotentWrite,
-    ])
 }

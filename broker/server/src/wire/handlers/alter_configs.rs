@@ -2,7 +2,7 @@
 //!
 //! A change is durable before it is visible, and applies to later appends. Deviations from Apache Kafka:
 //! broker settings change only in the configuration file; loggers, groups and client metrics have no
-//! settings; `__consumer_offsets` refuses settings that would lose groups (`INVALID_CONFIG`).
+//! settings; a state topic refuses settings that would lose its state (`INVALID_CONFIG`).
 
 use std::{
     collections::{HashMap, HashSet},
@@ -19,8 +19,8 @@ use broker_protocol::{
 };
 
 use super::{
-    Context,
-    describe_configs::{BROKER, TOPIC},
+    Context, Operation,
+    describe_configs::{BROKER, TOPIC, resource_of},
 };
 use crate::{
     cluster::{changes, topic_config::Overrides, topics::ChangeError},
@@ -46,7 +46,7 @@ pub(super) async fn handle(
             name: resource.resource_name,
             validate_only: request.validate_only,
         };
-        let changed = match check_names(&target, &doubled, &resource.configs) {
+        let changed = match check(context, &target, &doubled, &resource.configs) {
             Ok(()) => {
                 let configs = resource.configs;
                 change(context, &target, move |_, _| replace(&configs)).await
@@ -107,12 +107,17 @@ pub(super) fn doubled<'a>(
         .collect()
 }
 
-/// Refuses duplicate resources, duplicate settings and missing values.
-pub(super) fn check_names(
+/// Refuses a client without the right, duplicate resources, duplicate settings and missing values.
+pub(super) fn check(
+    context: &Context<'_>,
     target: &Target,
     doubled: &HashSet<(i8, ByteString)>,
     settings: &[impl Setting],
 ) -> Result<(), Refusal> {
+    context.require(
+        Operation::AlterConfigs,
+        resource_of(target.kind, &target.name),
+    )?;
     let refuse = |message: String| Err((ErrorCode::InvalidRequest, message));
     if doubled.contains(&(target.kind, target.name.clone())) {
         return refuse("each resource must appear at most once in a request".to_owned());

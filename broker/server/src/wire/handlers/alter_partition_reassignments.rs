@@ -15,7 +15,7 @@ use broker_protocol::{
 use futures::future::join_all;
 
 use super::{
-    Context, Operation,
+    Context, Operation, Resource,
     alter_configs::{Refusal, outcome},
 };
 use crate::cluster::{controller::requests, zookeeper::PIPELINE};
@@ -30,22 +30,27 @@ pub(super) async fn handle(
         allow_replication_factor_change: may_change_factor,
         ..AlterPartitionReassignmentsResponse::default()
     };
-    if let Some(Err(error)) = context
+    let controller = context
         .broker
         .member
         .as_deref()
-        .map(requests::check_controller)
-    {
-        (response.error_code, response.error_message) =
-            (error.error_code().code(), Some(in_full(&error).into()));
+        .map_or(Ok(()), requests::check_controller);
+    let allowed = context.require(Operation::Alter, Resource::Cluster);
+    let accepted = allowed
+        .clone()
+        .and_then(|()| controller.map_err(|error| (error.error_code(), in_full(&error))));
+    (response.error_code, response.error_message) = outcome(accepted.clone());
+    // As in Kafka, a denial is repeated for each partition.
+    if allowed.is_ok() && accepted.is_err() {
         return response;
     }
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for some in topic.partitions.chunks(PIPELINE) {
-            let moves = some
-                .iter()
-                .map(|wanted| reassign(context, &topic.name, wanted, may_change_factor));
+            let moves = some.iter().map(|wanted| async {
+                allowed.clone()?;
+                reassign(context, &topic.name, wanted, may_change_factor).await
+            });
             for (wanted, moved) in some.iter().zip(join_all(moves).await) {
                 let (error_code, error_message) = outcome(moved);
                 partitions.push(ReassignablePartitionResponse {
@@ -71,8 +76,9 @@ async fn reassign(
 ) -> Result<(), Refusal> {
     let partition = wanted.partition_index;
     let topic = context
-        .topic(topic, Operation::Alter)
-        .ok()
+        .broker
+        .topics
+        .get(topic)
         .filter(|topic| topic.indexes().contains(&partition));
     let topic = topic.ok_or_else(|| {
         (

@@ -1,15 +1,21 @@
 //! `ApiVersions` 0–4: the table of [`super::SERVED`].
 //!
 //! A version that is too new gets a version 0 response with error 35 and the supported range, so the client
-//! can retry. Deviation from Apache Kafka: no features are reported.
+//! can retry. The features `group.version` and `transaction.version` tell clients which protocols to use; they
+//! come from the configuration, and no request changes them.
 //!
 //! logferry's own APIs are advertised only to clients that identify as `logferry`, so other clients never see
 //! unknown API keys.
 
 use broker_protocol::{
     ErrorCode,
-    messages::{ApiVersionsRequest, ApiVersionsResponse, api_versions::ApiVersion},
+    messages::{
+        ApiVersionsRequest, ApiVersionsResponse,
+        api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey},
+    },
 };
+
+use super::Context;
 
 /// First version in which clients name their software.
 const NAMED_SOFTWARE: i16 = 3;
@@ -17,7 +23,11 @@ const NAMED_SOFTWARE: i16 = 3;
 /// The software name that logferry's client sends.
 const OUR_SOFTWARE: &str = "logferry";
 
-pub(super) fn handle(version: i16, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub(super) fn handle(
+    context: &Context<'_>,
+    version: i16,
+    request: ApiVersionsRequest,
+) -> ApiVersionsResponse {
     let ApiVersionsRequest {
         client_software_name,
         client_software_version,
@@ -32,7 +42,29 @@ pub(super) fn handle(version: i16, request: ApiVersionsRequest) -> ApiVersionsRe
         };
     }
     let is_ours = version >= NAMED_SOFTWARE && client_software_name == OUR_SOFTWARE;
+    // Each feature's name, its level and its highest level.
+    let features = [
+        ("group.version", 1, 1),
+        (
+            "transaction.version",
+            context.broker.config.transactions.version,
+            2,
+        ),
+    ];
+    let supported = features.map(|(name, _, max_version)| SupportedFeatureKey {
+        name: name.into(),
+        min_version: 1,
+        max_version,
+    });
+    let finalized = features.map(|(name, level, _)| FinalizedFeatureKey {
+        name: name.into(),
+        max_version_level: level,
+        min_version_level: level,
+    });
     ApiVersionsResponse {
+        supported_features: supported.into(),
+        finalized_features_epoch: 1,
+        finalized_features: finalized.into(),
         api_keys: rows(is_ours),
         ..ApiVersionsResponse::default()
     }

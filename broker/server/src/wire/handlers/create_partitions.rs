@@ -11,7 +11,7 @@ use broker_protocol::{
     },
 };
 
-use super::Context;
+use super::{Context, Operation, Resource};
 use crate::cluster::{changes, topics::ChangeError};
 
 pub(super) async fn handle(
@@ -51,6 +51,7 @@ async fn grow(
     topic: &CreatePartitionsTopic,
     validate_only: bool,
 ) -> Result<(), (ErrorCode, String)> {
+    context.require(Operation::Alter, Resource::Topic(&topic.name))?;
     let Some(total) = usize::try_from(topic.count).ok().filter(|total| *total > 0) else {
         let message = format!(
             "the number of partitions must be positive, not {}",
@@ -65,8 +66,7 @@ async fn grow(
         .check_grow(&topic.name, total)
         .map_err(refused)?;
     if current.is_internal() {
-        let message =
-            "cannot add partitions to an internal topic: groups would map to different partitions";
+        let message = "cannot add partitions to an internal topic: its keys would map to different partitions";
         return Err((ErrorCode::InvalidPartitions, message.to_owned()));
     }
     current

@@ -2,7 +2,7 @@
 //!
 //! On a single broker, the replication factor must be 1 or the default, and assignments must name only this
 //! broker. Deviation from Apache Kafka: unsupported settings are refused (see `topic_config`), as are
-//! settings of `__consumer_offsets` that would lose groups.
+//! settings of a state topic that would lose its state.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, describe_configs};
+use super::{Context, Operation, Resource, describe_configs};
 use crate::{
     cluster::{
         changes::{self, Shape, Wish},
@@ -68,6 +68,7 @@ async fn create(
     topic: CreatableTopic,
     validate_only: bool,
 ) -> Result<CreatableTopicResult, Refusal> {
+    context.require_of_topic(Operation::Create, &topic.name)?;
     let name = TopicName::try_from(topic.name.clone())
         .map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
     let shape = shape(&context.broker.config, &topic)?;
@@ -89,15 +90,25 @@ async fn create(
     };
     let created = changes::create(context.broker, wish).await;
     let created = created.map_err(|error| (error.error_code(), in_full(&error)))?;
-    Ok(CreatableTopicResult {
+    let may_see = context.may(Operation::DescribeConfigs, Resource::Topic(&topic.name));
+    let result = CreatableTopicResult {
         name: topic.name,
         topic_id: created.topic_id,
         error_message: None,
+        ..CreatableTopicResult::default()
+    };
+    if !may_see {
+        return Ok(CreatableTopicResult {
+            topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            ..result
+        });
+    }
+    Ok(CreatableTopicResult {
         // The counts are bounded by max_partitions and by the request's fields.
         num_partitions: i32::try_from(created.partitions).unwrap_or(i32::MAX),
         replication_factor: i16::try_from(created.factor).unwrap_or(i16::MAX),
         configs: Some(describe(context.broker, &created.overrides)),
-        ..CreatableTopicResult::default()
+        ..result
     })
 }
 

@@ -1,11 +1,10 @@
 //! `DeleteGroups` 0–2: deletes groups without members, and their offsets.
 
-use broker_protocol::{
-    ErrorCode,
-    messages::{DeleteGroupsRequest, DeleteGroupsResponse, delete_groups::DeletableGroupResult},
+use broker_protocol::messages::{
+    DeleteGroupsRequest, DeleteGroupsResponse, delete_groups::DeletableGroupResult,
 };
 
-use super::Context;
+use super::{Context, Operation, Resource, code_of};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -13,9 +12,12 @@ pub(super) async fn handle(
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group_id in request.groups_names {
-        let deleted = context.broker.groups.delete(&group_id).await;
+        let deleted = match context.check(Operation::Delete, Resource::Group(&group_id)) {
+            Ok(()) => context.broker.groups.delete(&group_id).await,
+            Err(code) => Err(code),
+        };
         results.push(DeletableGroupResult {
-            error_code: deleted.err().unwrap_or(ErrorCode::None).code(),
+            error_code: code_of(&deleted),
             group_id,
         });
     }

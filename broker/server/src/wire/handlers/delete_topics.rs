@@ -12,10 +12,14 @@ use broker_protocol::{
 };
 use uuid::Uuid;
 
-use super::{Context, Operation, alter_configs::Refusal};
-use crate::cluster::{
-    changes,
-    topics::{ChangeError, Topic},
+use super::{Context, Operation, Resource, alter_configs::Refusal};
+use crate::{
+    cluster::{
+        changes,
+        topic_config::CONSUMER_OFFSETS,
+        topics::{ChangeError, Topic},
+    },
+    coordinator::transactions,
 };
 
 /// First version that has topics as pairs of name and id.
@@ -81,15 +85,29 @@ fn find(
     wanted: &DeleteTopicState,
     doomed: &mut HashSet<Uuid>,
 ) -> Result<Arc<Topic>, Refusal> {
+    let topics = &context.broker.topics;
     let found = match (&wanted.name, wanted.topic_id) {
         (Some(_), id) if !id.is_nil() => {
             let message = "specify either the topic name or the topic id, not both".to_owned();
             return Err((ErrorCode::InvalidRequest, message));
         }
-        (Some(name), _) => context.topic(name, Operation::Delete),
-        (None, id) => context.topic(id, Operation::Delete),
+        (Some(name), _) => {
+            if !context.may(Operation::Delete, Resource::Cluster) {
+                context.require(Operation::Describe, Resource::Topic(name))?;
+            }
+            topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)
+        }
+        (None, id) => topics.by_id(id).ok_or(ErrorCode::UnknownTopicId),
     };
     let topic = found.map_err(|code| (code, "no such topic".to_owned()))?;
+    let allowed = context.require_of_topic(Operation::Delete, topic.name.as_str());
+    // The usual message would reveal the name of a topic that was asked for by id.
+    allowed.map_err(|(code, _)| {
+        (
+            code,
+            format!("{} lacks the right Delete on the topic", context.principal),
+        )
+    })?;
     if !topic.is_internal() && !doomed.insert(topic.topic_id) {
         return Err((
             ErrorCode::UnknownTopicOrPartition,
@@ -100,17 +118,30 @@ fn find(
 }
 
 async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal> {
-    if !context.broker.groups.are_damaged() {
+    let (broker, has_groups) = (context.broker, topic.name.as_str() == CONSUMER_OFFSETS);
+    let is_damaged = if has_groups {
+        broker.groups.are_damaged()
+    } else {
+        broker.transactions.are_damaged()
+    };
+    if !is_damaged {
         let message = "an internal topic can be deleted only if it is damaged".to_owned();
         return Err((ErrorCode::InvalidRequest, message));
     }
     let name = topic.name.clone();
-    let deleted = changes::on_disk(context.broker, move |broker| {
-        broker
-            .groups
-            .reset_all(|| broker.topics.delete(name.as_str()))
+    let deleted = changes::on_disk(broker, move |broker| {
+        let delete = || broker.topics.delete(name.as_str());
+        if has_groups {
+            broker.groups.reset_all(delete)
+        } else {
+            delete()
+        }
     });
-    deleted.await.map_err(|error| refusal(&error))
+    deleted.await.map_err(|error| refusal(&error))?;
+    if !has_groups {
+        transactions::reset(broker).await;
+    }
+    Ok(())
 }
 
 fn refusal(error: &ChangeError) -> Refusal {

@@ -7,7 +7,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, cluster_operations};
+use super::{Context, Resource};
 
 /// Endpoints of brokers, as opposed to controllers.
 const BROKERS: i8 = 1;
@@ -15,10 +15,14 @@ const CONTROLLERS: i8 = 2;
 
 pub(super) fn handle(
     context: &Context<'_>,
-    request: &DescribeClusterRequest,
+    DescribeClusterRequest {
+        endpoint_type,
+        include_cluster_authorized_operations: wants,
+        ..
+    }: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    if request.endpoint_type != BROKERS {
-        let (code, message) = match request.endpoint_type {
+    if endpoint_type != BROKERS {
+        let (code, message) = match endpoint_type {
             CONTROLLERS => (
                 ErrorCode::MismatchedEndpointType,
                 "this broker has no separate controllers",
@@ -28,7 +32,7 @@ pub(super) fn handle(
         return DescribeClusterResponse {
             error_code: code.code(),
             error_message: Some(message.into()),
-            endpoint_type: request.endpoint_type,
+            endpoint_type,
             ..DescribeClusterResponse::default()
         };
     }
@@ -45,11 +49,7 @@ pub(super) fn handle(
         cluster_id: context.broker.topics.cluster_id().into(),
         controller_id: layout.controller,
         brokers: brokers.collect(),
-        cluster_authorized_operations: if request.include_cluster_authorized_operations {
-            cluster_operations()
-        } else {
-            i32::MIN
-        },
+        cluster_authorized_operations: context.operations(wants, Resource::Cluster),
         ..DescribeClusterResponse::default()
     }
 }

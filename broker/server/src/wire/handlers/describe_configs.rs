@@ -14,7 +14,7 @@ use broker_protocol::{
     topic_settings::MIRROR_LAST_EPOCH,
 };
 
-use super::{Context, Operation, once_each};
+use super::{Context, Operation, Resource, once_each};
 use crate::{
     cluster::{
         file_store::MirrorOf,
@@ -37,6 +37,15 @@ const GROUP: i8 = 32;
 const FROM_TOPIC: i8 = 1;
 const FROM_FILE: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
+
+/// Returns the resource whose ACLs govern some settings.
+pub(super) fn resource_of(kind: i8, name: &str) -> Resource<'_> {
+    match kind {
+        TOPIC => Resource::Topic(name),
+        GROUP => Resource::Group(name),
+        _ => Resource::Cluster,
+    }
+}
 
 /// One setting and its value.
 pub(super) struct Described {
@@ -104,6 +113,10 @@ fn describe(
     resource: &DescribeConfigsResource,
     wants: Wants,
 ) -> Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, String)> {
+    context.require(
+        Operation::DescribeConfigs,
+        resource_of(resource.resource_type, &resource.resource_name),
+    )?;
     let config = &context.broker.config;
     let name = &resource.resource_name;
     // Null and an empty list ask for all, as in Kafka.

@@ -1,11 +1,11 @@
-//! `DescribeGroups` 0–6: state and members of groups. An unknown group is `Dead`, or an error from version 6.
+//! `DescribeGroups` 0–6: state and members of classic groups. Any other group is `Dead`, or an error from version 6.
 
 use broker_protocol::{
     ByteString, ErrorCode,
     messages::{DescribeGroupsRequest, DescribeGroupsResponse, describe_groups::DescribedGroup},
 };
 
-use super::{Context, group_operations, once_each};
+use super::{Context, Operation, Resource, once_each};
 
 /// First version in which an unknown group is an error.
 const ABSENCE_IS_AN_ERROR: i16 = 6;
@@ -15,14 +15,14 @@ pub(super) fn handle(
     version: i16,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
-    let operations = match request.include_authorized_operations {
-        true => group_operations(),
-        false => i32::MIN,
-    };
     let groups = once_each(request.groups, ByteString::clone).into_iter();
-    let groups = groups.map(|group_id| DescribedGroup {
-        authorized_operations: operations,
-        ..describe(context, version, group_id)
+    let groups = groups.map(|group_id| {
+        let wants = request.include_authorized_operations
+            && context.may(Operation::Describe, Resource::Group(&group_id));
+        DescribedGroup {
+            authorized_operations: context.operations(wants, Resource::Group(&group_id)),
+            ..describe(context, version, group_id)
+        }
     });
     DescribeGroupsResponse {
         groups: groups.collect(),
@@ -31,7 +31,8 @@ pub(super) fn handle(
 }
 
 fn describe(context: &Context<'_>, version: i16, group_id: ByteString) -> DescribedGroup {
-    let described = context.broker.groups.describe(&group_id);
+    let allowed = context.check(Operation::Describe, Resource::Group(&group_id));
+    let described = allowed.and_then(|()| context.broker.groups.describe(&group_id));
     let absent = DescribedGroup {
         group_id,
         ..DescribedGroup::default()
@@ -46,7 +47,9 @@ fn describe(context: &Context<'_>, version: i16, group_id: ByteString) -> Descri
         },
         Ok(None) if version >= ABSENCE_IS_AN_ERROR => DescribedGroup {
             error_code: ErrorCode::GroupIdNotFound.code(),
-            error_message: Some(ByteString::from_static("there is no such group")),
+            error_message: Some(ByteString::from_static(
+                "there is no such group, or it is not a classic one",
+            )),
             group_state: ByteString::from_static("Dead"),
             ..absent
         },

@@ -15,13 +15,19 @@ use broker_protocol::{
     },
 };
 
-use super::Context;
+use super::{Context, Operation, Resource};
 use crate::{cluster::topics::Topic, pool::Failed, shared::Shared};
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
+    if let Err(code) = context.check(Operation::Describe, Resource::Cluster) {
+        return DescribeLogDirsResponse {
+            error_code: code.code(),
+            ..DescribeLogDirsResponse::default()
+        };
+    }
     let broker = Arc::clone(context.broker);
     let described = context
         .broker

@@ -1,6 +1,4 @@
 //! `DescribeProducers` 0: the unexpired producer ids that wrote to a partition.
-//!
-//! Any transactions come from a mirror's source: local producers cannot open them.
 
 use broker_log::ActiveProducer;
 use broker_protocol::{
@@ -11,7 +9,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, Operation, once_each};
+use super::{Context, Operation, Resource, once_each};
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -58,6 +56,7 @@ fn producers(
     topic: &TopicName,
     index: i32,
 ) -> Result<Vec<ActiveProducer>, (ErrorCode, String)> {
+    context.require(Operation::Read, Resource::Topic(topic.as_str()))?;
     let partition = context
         .led(topic.as_str(), index, Operation::Read)
         .map_err(|code| (code, "this broker leads no such partition".to_owned()))?;

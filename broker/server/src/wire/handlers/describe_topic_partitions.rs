@@ -15,7 +15,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, Operation, topic_operations};
+use super::{Context, Operation, Resource};
 use crate::cluster::{layout::Placement, topics::Topic};
 
 /// Limit on partitions per response. Kafka: `max.request.partition.size.limit`.
@@ -25,11 +25,10 @@ pub(super) fn handle(
     context: &Context<'_>,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
-    let topics = &context.broker.topics;
     let limit = request.response_partition_limit.clamp(1, MAX_PARTITIONS);
     let cursor = request.cursor.map_or_else(Cursor::default, |at| *at);
     let names: BTreeSet<ByteString> = if request.topics.is_empty() {
-        let all = topics.all();
+        let all = context.visible_topics();
         all.iter()
             .map(|topic| topic.name.to_byte_string())
             .collect()
@@ -80,7 +79,8 @@ pub(super) fn handle(
                 topic_id: topic.public_id(),
                 is_internal: topic.is_internal(),
                 partitions: partitions.collect(),
-                topic_authorized_operations: topic_operations(),
+                topic_authorized_operations: context
+                    .operations(true, Resource::Topic(topic.name.as_str())),
                 ..DescribeTopicPartitionsResponseTopic::default()
             });
         }

@@ -12,18 +12,16 @@ use bytes::{Bytes, BytesMut};
 use tracing::trace;
 
 use super::{
-    Context, SERVED, Served, absent_features, alter_configs, alter_partition_reassignments,
-    api_versions, create_partitions, create_topics, delete_groups, delete_records, delete_topics,
-    describe_cluster, describe_configs, describe_groups, describe_log_dirs, describe_producers,
-    describe_topic_partitions, elect_leaders, fetch, find_coordinator, heartbeat,
-    incremental_alter_configs, init_producer_id, join_group, leave_group, list_groups,
-    list_offsets, list_partition_reassignments, metadata, mirror_append, mirror_begin,
-    mirror_move_start, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch,
-    produce,
-    reply::{Refused, Reply, answered, encode, reply, reply_into},
-    sasl_authenticate, sasl_handshake, sync_group,
+    Context, SERVED, Served, api_versions, produce,
+    reply::{Refused, Reply, encode, reply},
+    routes::Call,
+    sasl_authenticate, sasl_handshake,
+    throttle::{Throttle, announce},
 };
-use crate::wire::security::Session;
+use crate::{access::quota::Measure, wire::security::Session};
+
+/// The keys of the APIs that share consumers and their tools send (KIP-932).
+const SHARE_GROUPS: [i16; 7] = [76, 77, 78, 79, 90, 91, 92];
 
 /// Decodes one request, runs its handler and encodes the response. Returns `None` for acks=0.
 ///
@@ -64,6 +62,8 @@ pub(crate) struct Answers {
     pub(crate) reply: Option<Reply>,
     /// The reason that the following request was refused.
     pub(crate) refused: Option<Refused>,
+    /// The pause that a quota demands before the next request.
+    pub(crate) pause: Duration,
 }
 
 /// Like [`dispatch`], but also accepts consecutive requests of one connection that all satisfy
@@ -74,12 +74,14 @@ pub(crate) async fn dispatch_all(context: &Context<'_>, mut bodies: Vec<Bytes>) 
     };
     match dispatch(context, body).await {
         Ok(reply) => Answers {
+            pause: reply.as_ref().map_or(Duration::ZERO, |reply| reply.pause),
             reply,
             refused: None,
         },
         Err(refused) => Answers {
             reply: None,
             refused: Some(refused),
+            pause: Duration::ZERO,
         },
     }
 }
@@ -90,7 +92,7 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Answers 
     let mut requests = Vec::with_capacity(bodies.len());
     let mut malformed = None;
     for mut body in bodies {
-        let mut counted = Counted::begin(context, &body);
+        let (mut counted, bytes) = (Counted::begin(context, &body), body.len());
         let decoded = read_header(context, &mut body).and_then(|(header, api)| {
             counted.api = Some(api);
             let request = Message::decode(&mut body, header.api_version)?;
@@ -99,7 +101,7 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Answers 
         match decoded {
             Ok((header, request)) => {
                 requests.push((header.api_version, request));
-                headers.push((header, counted));
+                headers.push((Throttle::of(context, &header), header, counted, bytes));
             }
             Err(refused) => {
                 malformed = Some((counted, refused));
@@ -107,14 +109,21 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Answers 
             }
         }
     }
-    let responses = produce::handle(context, requests).await;
+    let responses = match headers.first() {
+        Some((throttle, ..)) => throttle.timed(produce::handle(context, requests)).await,
+        None => Vec::new(),
+    };
     let taken = begun.elapsed();
     let mut frame = BytesMut::new();
-    let mut refused = None;
-    for ((header, counted), response) in headers.into_iter().zip(responses) {
+    let (mut refused, mut pause) = (None, Duration::ZERO);
+    for ((throttle, header, counted, bytes), response) in headers.into_iter().zip(responses) {
+        pause = throttle.pause(Some((Measure::BytesIn, bytes)));
         let before = frame.len();
         let encoded = response.and_then(|response| match response {
-            Some(response) => Ok(encode(&mut frame, &response, header.api_version, &header)?),
+            Some(mut response) => {
+                announce(&mut response, pause);
+                Ok(encode(&mut frame, &response, header.api_version, &header)?)
+            }
             None => Ok(Vec::new()),
         });
         match encoded {
@@ -130,16 +139,11 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Answers 
         counted.refused(context);
         refused.get_or_insert(error);
     }
-    Answers::new(frame, refused)
-}
-
-impl Answers {
-    fn new(frame: BytesMut, refused: Option<Refused>) -> Self {
-        let reply = Reply::whole(frame, Vec::new());
-        Self {
-            reply: Some(reply).filter(|reply| reply.len() > 0),
-            refused,
-        }
+    let reply = Some(Reply::whole(frame, Vec::new())).filter(|reply| reply.len() > 0);
+    Answers {
+        reply,
+        refused,
+        pause,
     }
 }
 
@@ -199,90 +203,13 @@ async fn dispatch_counted(
     if api == ApiKey::Produce && version < produce::MIN_VERSION {
         return produce::refuse_old(body, &header);
     }
-    call(context, api, &header, body).await
-}
-
-/// Runs the handler of an API that is served in this version.
-async fn call(
-    context: &Context<'_>,
-    api: ApiKey,
-    header: &RequestHeader,
-    mut body: Bytes,
-) -> Result<Option<Reply>, Refused> {
-    let version = header.api_version;
-    let client_id = header.client_id.as_ref();
-    /// Decodes, calls, encodes.
-    macro_rules! answer {
-        ($module:ident::$handler:ident($($argument:expr),*)$(.$await:tt)?) => {{
-            let request = Message::decode(&mut body, version)?;
-            let response = $module::$handler($($argument,)* request)$(.$await)?;
-            answered(&response, version, header)
-        }};
-    }
-    match api {
-        ApiKey::Fetch => {
-            let request = Message::decode(&mut body, version)?;
-            let mut fetched = fetch::handle(context, version, request).await;
-            let frame = BytesMut::with_capacity(fetch::size_of(&fetched.response));
-            let mut reply = reply_into(frame, &fetched.response, version, header)?;
-            reply.files = fetched.files();
-            let missing = reply.files.iter().map(|(_, slice)| slice.len()).sum();
-            frame::lengthen(&mut reply.frame, missing)?;
-            reply.permits = fetched.permits;
-            Ok(Some(reply))
-        }
-        ApiKey::ListOffsets => answer!(list_offsets::handle(context, version).await),
-        ApiKey::Metadata => answer!(metadata::handle(context, version).await),
-        ApiKey::ApiVersions => answer!(api_versions::handle(version)),
-        ApiKey::FindCoordinator => {
-            answer!(find_coordinator::handle(context, version, client_id).await)
-        }
-        ApiKey::OffsetCommit => answer!(offset_commit::handle(context).await),
-        ApiKey::OffsetFetch => answer!(offset_fetch::handle(context, version)),
-        ApiKey::JoinGroup => {
-            answer!(join_group::handle(context, version, client_id).await)
-        }
-        ApiKey::Heartbeat => answer!(heartbeat::handle(context)),
-        ApiKey::LeaveGroup => answer!(leave_group::handle(context, version)),
-        ApiKey::SyncGroup => answer!(sync_group::handle(context).await),
-        ApiKey::DescribeGroups => answer!(describe_groups::handle(context, version)),
-        ApiKey::ListGroups => answer!(list_groups::handle(context)),
-        ApiKey::DeleteGroups => answer!(delete_groups::handle(context).await),
-        ApiKey::OffsetDelete => answer!(offset_delete::handle(context).await),
-        ApiKey::SaslHandshake => answered(&sasl_handshake::too_late(), version, header),
-        ApiKey::SaslAuthenticate => answered(&sasl_authenticate::too_late(), version, header),
-        ApiKey::CreateTopics => answer!(create_topics::handle(context).await),
-        ApiKey::DeleteTopics => answer!(delete_topics::handle(context, version).await),
-        ApiKey::DeleteRecords => answer!(delete_records::handle(context).await),
-        ApiKey::InitProducerId => answer!(init_producer_id::handle(context, client_id).await),
-        ApiKey::OffsetForLeaderEpoch => answer!(offset_for_leader_epoch::handle(context)),
-        ApiKey::DescribeConfigs => answer!(describe_configs::handle(context)),
-        ApiKey::AlterConfigs => answer!(alter_configs::handle(context).await),
-        ApiKey::DescribeLogDirs => answer!(describe_log_dirs::handle(context).await),
-        ApiKey::CreatePartitions => answer!(create_partitions::handle(context).await),
-        ApiKey::ElectLeaders => answer!(elect_leaders::handle(context).await),
-        ApiKey::IncrementalAlterConfigs => {
-            answer!(incremental_alter_configs::handle(context).await)
-        }
-        ApiKey::AlterPartitionReassignments => {
-            answer!(alter_partition_reassignments::handle(context).await)
-        }
-        ApiKey::ListPartitionReassignments => {
-            answer!(list_partition_reassignments::handle(context))
-        }
-        ApiKey::DescribeProducers => answer!(describe_producers::handle(context)),
-        ApiKey::DescribeTopicPartitions => answer!(describe_topic_partitions::handle(context)),
-        ApiKey::MirrorBegin => answer!(mirror_begin::handle(context).await),
-        ApiKey::MirrorAppend => answer!(mirror_append::handle(context).await),
-        ApiKey::MirrorMoveStart => answer!(mirror_move_start::handle(context).await),
-        ApiKey::DescribeCluster => {
-            let request = Message::decode(&mut body, version)?;
-            let response = describe_cluster::handle(context, &request);
-            answered(&response, version, header)
-        }
-        // Produce requests are batched: see `dispatch_produce`.
-        ApiKey::Produce | _ => absent_features::call(api, header, body),
-    }
+    let throttle = Throttle::of(context, &header);
+    let call = Call {
+        context,
+        header: &header,
+        throttle: &throttle,
+    };
+    throttle.timed(call.run(api, body)).await.map(Some)
 }
 
 /// Handles one request from an unauthenticated client; `session` holds the SASL state.
@@ -311,7 +238,7 @@ fn authenticate_counted(
         return Ok(reply);
     }
     if api == ApiKey::ApiVersions {
-        let response = api_versions::handle(version, Message::decode(&mut body, version)?);
+        let response = api_versions::handle(context, version, Message::decode(&mut body, version)?);
         return Ok(reply(&response, version, &header)?);
     }
     if api == ApiKey::SaslHandshake {
@@ -336,8 +263,10 @@ fn read_header(
     let version = header.api_version;
     let row = SERVED.iter().find(|row| row.api.code() == header.api_key);
     let Some(&Served { api, min, max }) = row else {
-        let api = ApiKey::from_i16(header.api_key).unwrap_or(ApiKey::ApiVersions);
-        return Err(Refused::NotServed { api, version });
+        return Err(match header.api_key {
+            key if SHARE_GROUPS.contains(&key) => Refused::ShareGroups,
+            key => Refused::UnknownApi { key },
+        });
     };
     trace!(
         peer = %context.peer,

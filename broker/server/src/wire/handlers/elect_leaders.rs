@@ -13,7 +13,7 @@ use broker_protocol::{
 };
 
 use super::{
-    Context, Operation,
+    Context, Operation, Resource,
     alter_configs::{Refusal, outcome},
 };
 use crate::cluster::controller::requests;
@@ -28,6 +28,7 @@ const OFF_LINE: &str = "the only replica is offline after a disk failure; check 
 
 pub(super) async fn handle(
     context: &Context<'_>,
+    version: i16,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
     let mut response = ElectLeadersResponse::default();
@@ -36,7 +37,11 @@ pub(super) async fn handle(
         response.error_code = ErrorCode::InvalidRequest.code();
         return response;
     }
-    if let Some(Err(error)) = context
+    // Version 0 has no error of the whole request, so each partition carries it as well.
+    let allowed = context.require(Operation::Alter, Resource::Cluster);
+    if let Err((code, _)) = &allowed {
+        response.error_code = if version > 0 { code.code() } else { 0 };
+    } else if let Some(Err(error)) = context
         .broker
         .member
         .as_deref()
@@ -52,7 +57,12 @@ pub(super) async fn handle(
             .map(|named| (named.topic, named.partitions))
             .collect(),
         None => {
-            let all = context.broker.topics.all().into_iter();
+            let all = context
+                .broker
+                .topics
+                .all()
+                .into_iter()
+                .filter(|_| allowed.is_ok());
             all.map(|topic| (topic.name.to_byte_string(), topic.indexes().collect()))
                 .collect()
         }
@@ -60,8 +70,11 @@ pub(super) async fn handle(
     for (topic, indexes) in wanted {
         let mut partition_result = Vec::new();
         for partition_id in indexes {
-            let (error_code, error_message) =
-                outcome(elect(context, &topic, partition_id, kind).await);
+            let (error_code, error_message) = outcome(if allowed.is_ok() {
+                elect(context, &topic, partition_id, kind).await
+            } else {
+                allowed.clone()
+            });
             // A request for all partitions reports only the ones that needed an election.
             if !is_for_all || error_code != ErrorCode::ElectionNotNeeded.code() {
                 partition_result.push(PartitionResult {
@@ -90,9 +103,9 @@ async fn elect(
     kind: i8,
 ) -> Result<(), Refusal> {
     let broker = context.broker;
-    let topic = context
-        .topic(topic, Operation::Alter)
-        .ok()
+    let topic = broker
+        .topics
+        .get(topic)
         .filter(|topic| topic.indexes().contains(&partition));
     let topic = topic.ok_or_else(|| {
         (

@@ -131,6 +131,7 @@ pub(super) struct Fetched {
     pub(super) response: FetchResponse,
     /// Kept until the response has been written: bytes and open files.
     pub(super) permits: Permits,
+    pub(super) record_bytes: usize,
     /// Records to send from files, indexed by their position in the response.
     apart: Vec<Option<LogSlice>>,
 }
@@ -143,6 +144,7 @@ impl Fetched {
                 ..FetchResponse::default()
             },
             permits: Permits::default(),
+            record_bytes: 0,
             apart: Vec::new(),
         }
     }
@@ -183,7 +185,7 @@ pub(super) async fn handle(
         request.max_bytes,
         context.broker.config.fetch_max_bytes.as_u64(),
     );
-    let mut wanted = resolve(context, asked, fetcher.operation());
+    let mut wanted = resolve(context, asked, fetcher.operation(context, &request));
     for wanted in wanted
         .iter_mut()
         .filter(|_| context.broker.member.is_some())
@@ -226,6 +228,7 @@ pub(super) async fn handle(
     Fetched {
         response,
         permits,
+        record_bytes: bytes,
         apart,
     }
 }
@@ -306,7 +309,10 @@ fn find(
     match &asked.topic {
         TopicRef::Name(name) => context.topic(name, operation),
         TopicRef::Id(id) => context.topic(*id, operation).map_err(|unknown| {
-            let known = asked.known_as.as_ref();
+            let known = asked
+                .known_as
+                .as_ref()
+                .filter(|_| unknown == ErrorCode::UnknownTopicId);
             let successor = known.and_then(|name| context.topic(name.as_str(), operation).ok());
             successor.map_or(unknown, |_| ErrorCode::InconsistentTopicId)
         }),

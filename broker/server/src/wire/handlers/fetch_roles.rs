@@ -65,11 +65,14 @@ impl Fetcher {
         Self::InRack(near.map(|(id, _)| *id).collect())
     }
 
-    /// Returns the operation that this party's fetch is.
-    pub(super) fn operation(&self) -> Operation {
-        match self {
-            Self::Follower(_) => Operation::ClusterAction,
-            Self::Consumer | Self::InRack(_) => Operation::Read,
+    /// Returns the operation that this party's fetch is. As in Kafka, ACLs take the word of a client that says it is a
+    /// broker, even if it is served like a consumer.
+    pub(super) fn operation(&self, context: &Context<'_>, request: &FetchRequest) -> Operation {
+        let says_broker = request.replica_id >= 0 || request.replica_state.replica_id >= 0;
+        if matches!(self, Self::Follower(_)) || (says_broker && context.subject().is_some()) {
+            Operation::ClusterAction
+        } else {
+            Operation::Read
         }
     }
 

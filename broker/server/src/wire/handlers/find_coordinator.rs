@@ -1,16 +1,18 @@
-//! `FindCoordinator` 0–4: the leader of the group's partition of `__consumer_offsets`, or the single broker.
+//! `FindCoordinator` 0–4: the leader of the key's partition of its state topic, or the single broker.
 //!
-//! Deviation: there are no transactions, so a transactional id has no coordinator; the error is one that clients do not
-//! retry. The API is offered from version 0 on because librdkafka up to 2.x takes it for the sign of a broker that
-//! knows lz4, and `kcat` uses groups with nothing newer.
+//! The API is offered from version 0 on because librdkafka up to 2.x takes it for the sign of a broker that knows lz4,
+//! and `kcat` uses groups with nothing newer.
 
 use broker_protocol::{
     ByteString, ErrorCode,
     messages::{FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator::Coordinator},
 };
 
-use super::{Context, absent_features::warn_of_transactions};
-use crate::cluster::{layout::Layout, topic_config::CONSUMER_OFFSETS};
+use super::{Context, Operation, Resource, alter_configs::Refusal};
+use crate::cluster::{
+    layout::{Layout, Node},
+    topic_config::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+};
 
 /// First version that asks for several.
 const SEVERAL: i16 = 4;
@@ -18,24 +20,30 @@ const SEVERAL: i16 = 4;
 const GROUP: i8 = 0;
 /// The type of key that is a transactional id.
 const TRANSACTION: i8 = 1;
-const UNKNOWN_TYPE: ByteString = ByteString::from_static("unknown key type");
-const NOT_SERVED: ByteString = ByteString::from_static(
-    "the broker is stopping, or the group's partition of __consumer_offsets is offline",
-);
-const NO_TRANSACTIONS: ByteString = ByteString::from_static("this broker has no transactions");
+/// The type of key that is a partition of a share group.
+const SHARE: i8 = 2;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     version: i16,
-    client_id: Option<&ByteString>,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    if request.key_type == TRANSACTION {
-        warn_of_transactions(context, client_id);
-    }
-    if request.key_type == GROUP && context.broker.member.is_some() {
-        // A failure is logged, and leaves every group without a coordinator.
-        let _made = context.broker.groups.make_topic().await;
+    let broker = context.broker;
+    let mut keys = request
+        .coordinator_keys
+        .iter()
+        .chain((version < SEVERAL).then_some(&request.key));
+    if broker.member.is_some()
+        && keys.any(|key| {
+            resource(request.key_type, key)
+                .is_ok_and(|resource| context.may(Operation::Describe, resource))
+        })
+    {
+        // A failure is logged, and leaves every key without a coordinator.
+        let _made = match request.key_type {
+            GROUP => broker.groups.make_topic().await,
+            _ => broker.transactions.make_topic(broker).await,
+        };
     }
     let layout = context.layout();
     if version < SEVERAL {
@@ -58,42 +66,70 @@ pub(super) async fn handle(
 }
 
 fn find(context: &Context<'_>, layout: &Layout, key_type: i8, key: &ByteString) -> Coordinator {
-    let none = |code: ErrorCode, message| Coordinator {
-        key: key.clone(),
-        node_id: -1,
-        port: -1,
-        error_code: code.code(),
-        error_message: Some(message),
-        ..Coordinator::default()
-    };
-    if key_type == TRANSACTION {
-        return none(ErrorCode::UnsupportedVersion, NO_TRANSACTIONS);
-    }
-    if key_type != GROUP {
-        return none(ErrorCode::InvalidRequest, UNKNOWN_TYPE);
-    }
-    let Some(node) = coordinator(context, layout, key).and_then(|id| layout.node(id)) else {
-        return none(ErrorCode::CoordinatorNotAvailable, NOT_SERVED);
-    };
-    Coordinator {
-        key: key.clone(),
-        node_id: node.id,
-        host: node.host.clone().into(),
-        port: node.port,
-        error_message: None,
-        ..Coordinator::default()
+    let (key, node) = (key.clone(), coordinator(context, layout, key_type, key));
+    match node {
+        Ok(node) => Coordinator {
+            key,
+            node_id: node.id,
+            host: node.host.clone().into(),
+            port: node.port,
+            error_message: None,
+            ..Coordinator::default()
+        },
+        Err((code, message)) => Coordinator {
+            key,
+            node_id: -1,
+            port: -1,
+            error_code: code.code(),
+            error_message: Some(message.into()),
+            ..Coordinator::default()
+        },
     }
 }
 
-fn coordinator(context: &Context<'_>, layout: &Layout, group: &str) -> Option<i32> {
-    let broker = context.broker;
-    if broker.member.is_none() {
-        let is_served =
-            broker.groups.check_served(group) != Err(ErrorCode::CoordinatorNotAvailable);
-        return is_served.then_some(layout.controller);
+fn resource(key_type: i8, key: &str) -> Result<Resource<'_>, Refusal> {
+    match key_type {
+        GROUP => Ok(Resource::Group(key)),
+        TRANSACTION => Ok(Resource::TransactionalId(key)),
+        SHARE => Err((
+            ErrorCode::InvalidRequest,
+            "this broker has no share groups; use a consumer group".to_owned(),
+        )),
+        _ => Err((ErrorCode::InvalidRequest, "unknown key type".to_owned())),
     }
-    let topic = broker.topics.get(CONSUMER_OFFSETS)?;
-    layout
-        .placement(&topic, broker.groups.home_of(group))
-        .leader
+}
+
+fn coordinator<'a>(
+    context: &Context<'_>,
+    layout: &'a Layout,
+    key_type: i8,
+    key: &str,
+) -> Result<&'a Node, Refusal> {
+    context.require(Operation::Describe, resource(key_type, key)?)?;
+    let broker = context.broker;
+    let (topic, home, served) = match key_type {
+        GROUP => (
+            CONSUMER_OFFSETS,
+            broker.groups.home_of(key),
+            broker.groups.check_served(key),
+        ),
+        _ => (
+            TRANSACTION_STATE,
+            broker.transactions.home_of(key),
+            broker.transactions.check_served(key),
+        ),
+    };
+    let leader = match &broker.member {
+        None => (served != Err(ErrorCode::CoordinatorNotAvailable)).then_some(layout.controller),
+        Some(_) => broker
+            .topics
+            .get(topic)
+            .and_then(|topic| layout.placement(&topic, home).leader),
+    };
+    leader.and_then(|id| layout.node(id)).ok_or_else(|| {
+        (
+            ErrorCode::CoordinatorNotAvailable,
+            format!("the broker is stopping, or the key's partition of {topic} is offline"),
+        )
+    })
 }

@@ -1,11 +1,8 @@
 //! `Heartbeat` 0–4: keeps a member's session alive and notifies it of a rebalance.
 
-use broker_protocol::{
-    ErrorCode,
-    messages::{HeartbeatRequest, HeartbeatResponse},
-};
+use broker_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-use super::Context;
+use super::{Context, code_of};
 use crate::coordinator::Caller;
 
 pub(super) fn handle(context: &Context<'_>, request: HeartbeatRequest) -> HeartbeatResponse {
@@ -14,12 +11,11 @@ pub(super) fn handle(context: &Context<'_>, request: HeartbeatRequest) -> Heartb
         instance_id: request.group_instance_id,
         generation: request.generation_id,
     };
-    let beaten = match request.group_id.is_empty() {
-        true => Err(ErrorCode::InvalidGroupId),
-        false => context.broker.groups.heartbeat(&request.group_id, &caller),
-    };
+    let beaten = context
+        .check_member_of(&request.group_id)
+        .and_then(|()| context.broker.groups.heartbeat(&request.group_id, &caller));
     HeartbeatResponse {
-        error_code: beaten.err().unwrap_or(ErrorCode::None).code(),
+        error_code: code_of(&beaten),
         ..HeartbeatResponse::default()
     }
 }

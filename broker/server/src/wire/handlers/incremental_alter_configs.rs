@@ -14,7 +14,7 @@ use broker_protocol::{
 
 use super::{
     Context, Operation,
-    alter_configs::{Refusal, Setting, Target, change, check_names, doubled, outcome},
+    alter_configs::{Refusal, Setting, Target, change, check, doubled, outcome},
     describe_configs::{BROKER, TOPIC},
 };
 use crate::{
@@ -52,7 +52,7 @@ pub(super) async fn handle(
             name: resource.resource_name,
             validate_only: request.validate_only,
         };
-        let changed = match check_names(&target, &doubled, &resource.configs) {
+        let changed = match check(context, &target, &doubled, &resource.configs) {
             Ok(())
                 if resource
                     .configs
@@ -116,7 +116,9 @@ async fn change_mirror(
     };
     let refuse = |message: String| Err((ErrorCode::InvalidConfig, message));
     let topic = context.topic(&target.name, Operation::AlterConfigs).ok();
-    let topic = topic.filter(|_| target.kind == TOPIC);
+    if target.kind != TOPIC {
+        return refuse(format!("only a topic has the setting {MIRROR}"));
+    }
     let source = match (change.config_operation, &change.value) {
         (DELETE, _) if topic.is_some_and(|topic| topic.mirror.is_none()) => return Ok(()),
         (DELETE, _) => None,

@@ -1,48 +1,59 @@
-//! `InitProducerId` 0–4: a producer id for an idempotent producer.
+//! `InitProducerId` 0–5: a producer id and an epoch.
 //!
-//! Each request without a transactional id gets a new id with epoch 0, as in Apache Kafka, also when it names
-//! an id it has. Deviation: there are no transactions, a transactional id is `UNSUPPORTED_VERSION`.
+//! Each request without a transactional id gets a new id with epoch 0, as in Apache Kafka, also when it names an id it
+//! has. Deviation: a producer that names an outdated epoch is fenced without aborting its successor's transaction.
 
 use broker_protocol::{
-    ByteString, ErrorCode,
+    ErrorCode,
     messages::{InitProducerIdRequest, InitProducerIdResponse},
 };
 
-use super::{Context, absent_features::warn_of_transactions};
-use crate::seldom::warn_seldom;
+use super::{Context, MAX_ID_BYTES, Operation, Resource, code_of, end_txn::fenced_as};
+use crate::{coordinator::transactions, replica::partition::Producer};
+
+/// First version that knows `PRODUCER_FENCED`.
+const KNOWS_FENCED: i16 = 4;
 
 pub(super) async fn handle(
     context: &Context<'_>,
-    client_id: Option<&ByteString>,
+    version: i16,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let refuse = |code: ErrorCode| InitProducerIdResponse {
-        error_code: code.code(),
-        producer_id: -1,
-        producer_epoch: -1,
+    let outcome = fenced_as(version >= KNOWS_FENCED, init(context, &request).await);
+    InitProducerIdResponse {
+        error_code: code_of(&outcome),
+        producer_id: outcome.map_or(-1, |producer| producer.id),
+        producer_epoch: outcome.map_or(-1, |producer| producer.epoch),
         ..InitProducerIdResponse::default()
+    }
+}
+
+async fn init(
+    context: &Context<'_>,
+    request: &InitProducerIdRequest,
+) -> Result<Producer, ErrorCode> {
+    let Some(id) = &request.transactional_id else {
+        if !context.may_write_somewhere() {
+            context.check(Operation::IdempotentWrite, Resource::Cluster)?;
+        }
+        return Ok(Producer {
+            id: context.broker.fresh_producer_id().await?,
+            epoch: 0,
+        });
     };
-    if let Some(id) = request.transactional_id {
-        if id.is_empty() {
-            return refuse(ErrorCode::InvalidRequest);
-        }
-        warn_of_transactions(context, client_id);
-        return refuse(ErrorCode::UnsupportedVersion);
+    context.check(Operation::Write, Resource::TransactionalId(id))?;
+    let has = Producer {
+        id: request.producer_id,
+        epoch: request.producer_epoch,
+    };
+    if !(1..=MAX_ID_BYTES).contains(&id.len()) || (has.id < 0) != (has.epoch < 0) {
+        return Err(ErrorCode::InvalidRequest);
     }
-    match context.broker.next_producer_id().await {
-        Ok(producer_id) => InitProducerIdResponse {
-            producer_id,
-            producer_epoch: 0,
-            ..InitProducerIdResponse::default()
-        },
-        Err(error) => {
-            warn_seldom!(
-                error = &error as &dyn std::error::Error,
-                "cannot allocate a producer id"
-            );
-            // Producers retry this code. COORDINATOR_NOT_AVAILABLE makes the Java producer look for a
-            // coordinator it lacks.
-            refuse(ErrorCode::CoordinatorLoadInProgress)
-        }
-    }
+    transactions::init(
+        context.broker,
+        id,
+        Some(has).filter(|has| has.id >= 0),
+        request.transaction_timeout_ms,
+    )
+    .await
 }

@@ -53,9 +53,7 @@ fn check(
     context: &Context<'_>,
     request: &JoinGroupRequest,
 ) -> Result<Arc<OwnedSemaphorePermit>, ErrorCode> {
-    if request.group_id.is_empty() {
-        return Err(ErrorCode::InvalidGroupId);
-    }
+    context.check_member_of(&request.group_id)?;
     let config = &context.broker.config.groups;
     let session = duration(request.session_timeout_ms);
     if !(config.min_session_timeout..=config.max_session_timeout).contains(&session) {
@@ -89,7 +87,7 @@ fn join(
         profile: Profile {
             instance_id: request.group_instance_id.as_ref().map(own),
             client_id: client_id.map(own).unwrap_or_default(),
-            client_host: format!("/{}", context.peer.ip().to_canonical()).into(),
+            client_host: context.client_host(),
             session_timeout: duration(request.session_timeout_ms),
             rebalance_timeout: duration(rebalance_timeout_ms),
             protocols: request.protocols.iter().map(protocol).collect(),

@@ -26,10 +26,9 @@ pub(super) fn handle(
     } else {
         request.members
     };
-    let left = match request.group_id.is_empty() {
-        true => Err(ErrorCode::InvalidGroupId),
-        false => context.broker.groups.leave(&request.group_id, &members),
-    };
+    let left = context
+        .check_member_of(&request.group_id)
+        .and_then(|()| context.broker.groups.leave(&request.group_id, &members));
     let codes = match left {
         Ok(codes) => codes,
         // An unknown group is reported per member; any other error applies to the whole request.

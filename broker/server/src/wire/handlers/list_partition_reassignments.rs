@@ -7,12 +7,20 @@ use broker_protocol::messages::{
     list_partition_reassignments::{OngoingPartitionReassignment, OngoingTopicReassignment},
 };
 
-use super::Context;
+use super::{Context, Operation, Resource, alter_configs::outcome};
 
 pub(super) fn handle(
     context: &Context<'_>,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
+    if let Err(refusal) = context.require(Operation::Describe, Resource::Cluster) {
+        let (error_code, error_message) = outcome(Err(refusal));
+        return ListPartitionReassignmentsResponse {
+            error_code,
+            error_message,
+            ..ListPartitionReassignmentsResponse::default()
+        };
+    }
     let named: Option<HashMap<_, _>> = request.topics.map(|topics| {
         topics
             .into_iter()

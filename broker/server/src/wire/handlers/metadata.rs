@@ -1,8 +1,7 @@
 //! Metadata 0–13: brokers, topics, leaders; with topic ids from 10, lookups by them from 12.
 //!
 //! If the configuration and the request allow it, an unknown topic is created before the response; Apache
-//! Kafka first returns `LEADER_NOT_AVAILABLE`. Other deviations: all operations are reported as authorized,
-//! and names that differ only in `.` and `_` do not collide.
+//! Kafka first returns `LEADER_NOT_AVAILABLE`. Another deviation: names that differ only in `.` and `_` do not collide.
 
 use std::sync::Arc;
 
@@ -17,13 +16,13 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, Operation, cluster_operations, once_each, topic_operations};
+use super::{Context, Operation, Resource, once_each};
 use crate::{
     cluster::{
         changes::{self, Shape, Wish},
         layout::Layout,
-        topic_config::{CONSUMER_OFFSETS, Overrides},
-        topics::{ChangeError, Topic, is_internal},
+        topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE},
+        topics::{ChangeError, Topic},
     },
     seldom::warn_seldom,
 };
@@ -45,12 +44,22 @@ pub(super) async fn handle(
     let topics = &context.broker.topics;
     let layout = context.layout();
     let operations = request.include_topic_authorized_operations;
-    let describe = |topic: &Topic| describe(topic, &layout, operations);
+    let describe = |topic: &Topic| {
+        describe(
+            topic,
+            &layout,
+            context.operations(operations, Resource::Topic(topic.name.as_str())),
+        )
+    };
     let named = request
         .topics
         .filter(|named| version >= NULL_IS_ALL || !named.is_empty());
     let answers = match named {
-        None => topics.all().iter().map(|topic| describe(topic)).collect(),
+        None => context
+            .visible_topics()
+            .iter()
+            .map(|topic| describe(topic))
+            .collect(),
         Some(named) => {
             let may_create = version < SAYS_AUTO_CREATION || request.allow_auto_topic_creation;
             let may_create = may_create && context.broker.config.auto_create_topics;
@@ -59,7 +68,7 @@ pub(super) async fn handle(
             for wanted in named {
                 answers.push(match find(context, version, &wanted, may_create).await {
                     Ok(topic) => describe(&topic),
-                    Err(code) => unknown(wanted, code),
+                    Err(code) => unknown(version, wanted, code),
                 });
             }
             answers
@@ -77,11 +86,10 @@ pub(super) async fn handle(
         cluster_id: Some(topics.cluster_id().into()),
         controller_id: layout.controller,
         topics: answers,
-        cluster_authorized_operations: if ask_cluster && CLUSTER_OPERATIONS.contains(&version) {
-            cluster_operations()
-        } else {
-            i32::MIN
-        },
+        cluster_authorized_operations: context.operations(
+            ask_cluster && CLUSTER_OPERATIONS.contains(&version),
+            Resource::Cluster,
+        ),
         ..MetadataResponse::default()
     }
 }
@@ -99,26 +107,35 @@ async fn find(
         }
         return context.topic(wanted.topic_id, Operation::Describe);
     };
-    if let Ok(topic) = context.topic(name, Operation::Describe) {
-        return Ok(topic);
+    match context.topic(name, Operation::Describe) {
+        Err(ErrorCode::UnknownTopicOrPartition) => {}
+        found => return found,
     }
     let name = TopicName::try_from(name.clone()).map_err(|_| ErrorCode::InvalidTopicException)?;
     if !may_create {
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
+    context
+        .require_of_topic(Operation::Create, name.as_str())
+        .map_err(|(code, _)| code)?;
     create(context, name).await
 }
 
 async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, ErrorCode> {
     let broker = context.broker;
-    if name.as_str() == CONSUMER_OFFSETS {
-        // Use the settings that groups need: default retention would delete them.
-        broker.groups.make_topic().await?;
-        let made = broker.topics.get(name.as_str());
-        return made.ok_or(ErrorCode::UnknownTopicOrPartition);
-    }
-    if is_internal(name.as_str()) {
-        return Err(ErrorCode::InvalidTopicException);
+    // State topics need their own settings: default retention would delete their state.
+    let made = match name.as_str() {
+        CONSUMER_OFFSETS => Some(broker.groups.make_topic().await),
+        TRANSACTION_STATE => Some(broker.transactions.make_topic(broker).await),
+        _ => None,
+    };
+    if let Some(made) = made {
+        return made.and_then(|()| {
+            broker
+                .topics
+                .get(name.as_str())
+                .ok_or(ErrorCode::UnknownTopicOrPartition)
+        });
     }
     // Validated to be at least 1.
     let partitions = usize::try_from(broker.config.num_partitions).unwrap_or(1);
@@ -144,9 +161,9 @@ async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, Er
     }
 }
 
-fn unknown(wanted: MetadataRequestTopic, code: ErrorCode) -> MetadataResponseTopic {
+fn unknown(version: i16, wanted: MetadataRequestTopic, code: ErrorCode) -> MetadataResponseTopic {
     // The name is null only for a lookup by id; earlier versions do not allow null.
-    let by_id = !wanted.topic_id.is_nil() && code == ErrorCode::UnknownTopicId;
+    let by_id = !wanted.topic_id.is_nil() && version >= BY_ID;
     MetadataResponseTopic {
         error_code: code.code(),
         name: if by_id {
@@ -159,7 +176,7 @@ fn unknown(wanted: MetadataRequestTopic, code: ErrorCode) -> MetadataResponseTop
     }
 }
 
-fn describe(topic: &Topic, layout: &Layout, operations: bool) -> MetadataResponseTopic {
+fn describe(topic: &Topic, layout: &Layout, operations: i32) -> MetadataResponseTopic {
     let partitions = topic.indexes().map(|partition_index| {
         let placement = layout.placement(topic, partition_index);
         MetadataResponsePartition {
@@ -177,11 +194,7 @@ fn describe(topic: &Topic, layout: &Layout, operations: bool) -> MetadataRespons
         topic_id: topic.public_id(),
         is_internal: topic.is_internal(),
         partitions: partitions.collect(),
-        topic_authorized_operations: if operations {
-            topic_operations()
-        } else {
-            i32::MIN
-        },
+        topic_authorized_operations: operations,
         ..MetadataResponseTopic::default()
     }
 }

@@ -13,7 +13,7 @@ use broker_protocol::{
 use tracing::warn;
 use uuid::Uuid;
 
-use super::Context;
+use super::{Context, Operation};
 use crate::mirrored::{Action, MirrorError, MirrorErrorKind, MirrorTarget, Written};
 
 /// A partition whose append has been tried.
@@ -39,7 +39,12 @@ pub(super) async fn handle(
         let topic = context
             .applicant()
             .check(context.broker, Action::Write(topic_id))
-            .and(found);
+            .and(found)
+            .and_then(|topic| {
+                context
+                    .check_mirror(topic.name.as_str(), Operation::Write)
+                    .map(|()| topic)
+            });
         let mut partitions = Vec::with_capacity(wanted.partitions.len());
         for wanted in wanted.partitions {
             let partition = wanted.partition;

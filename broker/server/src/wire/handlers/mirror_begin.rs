@@ -9,7 +9,7 @@ use broker_protocol::{
     },
 };
 
-use super::Context;
+use super::{Context, Operation};
 use crate::mirrored::{Action, Begun, MirrorError, MirrorTarget, MirroredTopic};
 
 pub(super) async fn handle(
@@ -65,6 +65,16 @@ async fn begin(context: &Context<'_>, request: MirrorBeginRequest) -> Result<Beg
         partitions: usize::try_from(request.partition_count).unwrap_or(0),
         settings,
     };
+    // A mirror creates, grows, configures and recreates its copy.
+    for operation in [
+        Operation::Write,
+        Operation::Create,
+        Operation::Alter,
+        Operation::AlterConfigs,
+        Operation::Delete,
+    ] {
+        context.check_mirror(topic.name.as_str(), operation)?;
+    }
     let applicant = context.applicant();
     applicant.check(context.broker, Action::Write(request.topic_id))?;
     let target = MirrorTarget::elsewhere(context.broker);

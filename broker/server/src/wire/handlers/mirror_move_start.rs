@@ -2,7 +2,7 @@
 
 use broker_protocol::messages::{MirrorMoveStartRequest, MirrorMoveStartResponse};
 
-use super::Context;
+use super::{Context, Operation};
 use crate::mirrored::{Action, MirrorError, MirrorTarget};
 
 pub(super) async fn handle(
@@ -31,6 +31,7 @@ async fn change(
     let topic = target
         .topic(request.topic_id, mirror_epoch, deadline)
         .await?;
+    context.check_mirror(topic.name.as_str(), Operation::Delete)?;
     let written = target.find(&topic, request.partition, mirror_epoch, deadline)?;
     written.move_start(request.offset, request.begins).await
 }

@@ -1,5 +1,5 @@
-//! Request handlers, one file per API. This module lists the supported versions, `dispatch` routes frames to
-//! handlers, and `reply` encodes responses.
+//! Request handlers, one file per API. This module lists the supported versions, `dispatch` and `routes` take frames
+//! to handlers, `access` and `throttle` apply ACLs and quotas, and `reply` encodes responses.
 //!
 //! A handler turns a decoded request into a response, including per-topic and per-partition error codes. A
 //! malformed request or an unsupported API or version closes the connection, as in Apache Kafka; clients
@@ -7,11 +7,12 @@
 
 use std::{collections::HashSet, hash::Hash, net::SocketAddr, sync::Arc};
 
-use broker_protocol::messages::ApiKey;
+use broker_protocol::{ByteString, ErrorCode, messages::ApiKey};
 use tokio_util::sync::CancellationToken;
 
-use self::access::{Operation, cluster_operations, group_operations, topic_operations};
+use self::access::Resource;
 use crate::{
+    access::acl::Operation,
     cluster::layout::{Layout, Node},
     config,
     mirrored::Applicant,
@@ -19,11 +20,15 @@ use crate::{
     wire::security::{Principal, config::ListenerConfig},
 };
 
-mod absent_features;
 mod access;
+mod acls;
+mod add_to_txn;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod api_versions;
+mod client_quotas;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod create_partitions;
 mod create_topics;
 mod delete_groups;
@@ -35,8 +40,10 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_topic_partitions;
+mod describe_transactions;
 mod dispatch;
 mod elect_leaders;
+mod end_txn;
 mod fetch;
 mod fetch_roles;
 mod find_coordinator;
@@ -48,6 +55,7 @@ mod leave_group;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod list_transactions;
 mod metadata;
 mod mirror_append;
 mod mirror_begin;
@@ -58,9 +66,14 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
 mod reply;
+mod routes;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod scram_users;
 mod sync_group;
+mod throttle;
+mod txn_offset_commit;
+mod write_txn_markers;
 
 pub(crate) use dispatch::{Answers, authenticate, dispatch_all, has_records, is_produce};
 pub(crate) use reply::{Refused, Reply};
@@ -102,8 +115,13 @@ pub(crate) const SERVED: &[Served] = &[
     served(ApiKey::CreateTopics, 2, 7),
     served(ApiKey::DeleteTopics, 1, 6),
     served(ApiKey::DeleteRecords, 0, 2),
-    served(ApiKey::InitProducerId, 0, 4),
+    served(ApiKey::InitProducerId, 0, 5),
     served(ApiKey::OffsetForLeaderEpoch, 2, 4),
+    served(ApiKey::AddPartitionsToTxn, 0, 5),
+    served(ApiKey::AddOffsetsToTxn, 0, 4),
+    served(ApiKey::EndTxn, 0, 5),
+    served(ApiKey::WriteTxnMarkers, 1, 2),
+    served(ApiKey::TxnOffsetCommit, 0, 5),
     served(ApiKey::DescribeAcls, 1, 3),
     served(ApiKey::CreateAcls, 1, 3),
     served(ApiKey::DeleteAcls, 1, 3),
@@ -124,6 +142,10 @@ pub(crate) const SERVED: &[Served] = &[
     served(ApiKey::AlterUserScramCredentials, 0, 0),
     served(ApiKey::DescribeCluster, 0, 2),
     served(ApiKey::DescribeProducers, 0, 0),
+    served(ApiKey::DescribeTransactions, 0, 0),
+    served(ApiKey::ListTransactions, 0, 2),
+    served(ApiKey::ConsumerGroupHeartbeat, 0, 1),
+    served(ApiKey::ConsumerGroupDescribe, 0, 1),
     served(ApiKey::DescribeTopicPartitions, 0, 0),
     served(ApiKey::MirrorBegin, 0, 0),
     served(ApiKey::MirrorAppend, 0, 0),
@@ -155,6 +177,11 @@ impl Context<'_> {
             listener: &self.listener.name,
             address: self.peer.ip(),
         }
+    }
+
+    /// Returns the client's address as descriptions of groups show it.
+    fn client_host(&self) -> ByteString {
+        format!("/{}", self.peer.ip().to_canonical()).into()
     }
 
     /// Returns the live brokers as this client reaches them.
@@ -206,6 +233,14 @@ impl Context<'_> {
             |(host, port)| (host.to_owned(), i32::from(port)),
         )
     }
+}
+
+/// The longest group id, member id or transactional id: a record's key has two bytes for its length.
+const MAX_ID_BYTES: usize = i16::MAX as usize;
+
+/// Returns the code of an outcome, 0 for success.
+fn code_of<T>(outcome: &Result<T, ErrorCode>) -> i16 {
+    outcome.as_ref().err().map_or(0, |code| code.code())
 }
 
 /// Deduplicates a request's items, so a small request cannot produce an arbitrarily large response. Apache

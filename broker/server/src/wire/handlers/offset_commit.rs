@@ -5,17 +5,21 @@
 //! setting; `groups.offsets_retention` applies.
 
 use broker_protocol::{
-    ErrorCode,
+    ByteString, ErrorCode,
     messages::{
         OffsetCommitRequest, OffsetCommitResponse,
         offset_commit::{
-            OffsetCommitRequestPartition, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+            OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
+            OffsetCommitResponseTopic,
         },
     },
 };
 
-use super::{Context, Operation};
-use crate::coordinator::{Caller, Committed, own};
+use super::{Context, MAX_ID_BYTES, Operation, Resource, code_of};
+use crate::{
+    cluster::topics::Topic,
+    coordinator::{Caller, Committed, own},
+};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -26,46 +30,100 @@ pub(super) async fn handle(
         instance_id: request.group_instance_id,
         generation: request.generation_id_or_member_epoch,
     };
-    let now_ms = context.broker.clock.now_ms();
-    let mut offsets = Vec::new();
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in request.topics {
-        let name = own(&topic.name);
-        let partitions = topic.partitions.into_iter().map(|partition| {
-            let index = partition.partition_index;
-            let checked = check(context, &name, &partition);
-            if checked.is_ok() {
-                offsets.push((name.clone(), index, committed(partition, now_ms)));
-            }
-            (index, checked)
-        });
-        let partitions: Vec<_> = partitions.collect();
-        topics.push((topic.name, partitions));
-    }
-    let groups = &context.broker.groups;
-    let stored = groups.commit(&request.group_id, &caller, offsets).await;
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        let partitions = partitions.into_iter().map(|(partition_index, checked)| {
-            let code = checked.and(stored).err().unwrap_or(ErrorCode::None);
-            OffsetCommitResponsePartition {
-                partition_index,
-                error_code: code.code(),
-            }
-        });
-        OffsetCommitResponseTopic {
-            name,
-            partitions: partitions.collect(),
-        }
-    });
+    let (sorted, offsets) = Sorted::of(
+        context,
+        Ok(()),
+        &request.group_id,
+        request.topics.into_iter(),
+    );
+    let stored = if offsets.is_empty() {
+        Ok(())
+    } else {
+        context
+            .broker
+            .groups
+            .commit(&request.group_id, &caller, offsets)
+            .await
+    };
+    let partition = |partition_index, error_code| OffsetCommitResponsePartition {
+        partition_index,
+        error_code,
+    };
+    let topics = sorted
+        .codes(stored, partition)
+        .map(|(name, partitions)| OffsetCommitResponseTopic { name, partitions });
     OffsetCommitResponse {
         topics: topics.collect(),
         ..OffsetCommitResponse::default()
     }
 }
 
+/// Offsets by topic and partition.
+pub(super) type Offsets = Vec<(ByteString, i32, Committed)>;
+
+/// A partition's index, and the result of its own checks.
+type Checked = (i32, Result<(), ErrorCode>);
+
+/// The partitions of a commit in the order of the request.
+pub(super) struct Sorted(Vec<(ByteString, Vec<Checked>)>);
+
+impl Sorted {
+    /// Checks each partition of a commit that is `allowed` so far, and returns the valid offsets.
+    pub(super) fn of(
+        context: &Context<'_>,
+        allowed: Result<(), ErrorCode>,
+        group: &str,
+        topics: impl Iterator<Item = OffsetCommitRequestTopic>,
+    ) -> (Self, Offsets) {
+        let allowed = allowed.and_then(|()| context.check(Operation::Read, Resource::Group(group)));
+        let allowed = allowed.and_then(|()| {
+            (group.len() <= MAX_ID_BYTES)
+                .then_some(())
+                .ok_or(ErrorCode::InvalidGroupId)
+        });
+        let (now_ms, mut offsets) = (context.broker.clock.now_ms(), Vec::new());
+        let topics = topics.map(|topic| {
+            let (name, found) = (
+                own(&topic.name),
+                allowed.and_then(|()| context.topic(&topic.name, Operation::Read)),
+            );
+            let partitions = topic.partitions.into_iter().map(|partition| {
+                let index = partition.partition_index;
+                let checked = found
+                    .as_ref()
+                    .map_err(|code| *code)
+                    .and_then(|found| check(context, found, &partition));
+                if checked.is_ok() {
+                    offsets.push((name.clone(), index, committed(partition, now_ms)));
+                }
+                (index, checked)
+            });
+            (topic.name, partitions.collect())
+        });
+        (Self(topics.collect()), offsets)
+    }
+
+    /// Builds each partition's result from its index and its code, given the outcome for the valid offsets.
+    pub(super) fn codes<P>(
+        self,
+        stored: Result<(), ErrorCode>,
+        result: impl Fn(i32, i16) -> P,
+    ) -> impl Iterator<Item = (ByteString, Vec<P>)> {
+        self.0.into_iter().map(move |(name, partitions)| {
+            (
+                name,
+                partitions
+                    .into_iter()
+                    .map(|(index, checked)| result(index, code_of(&checked.and(stored))))
+                    .collect(),
+            )
+        })
+    }
+}
+
 fn check(
     context: &Context<'_>,
-    topic: &str,
+    topic: &Topic,
     partition: &OffsetCommitRequestPartition,
 ) -> Result<(), ErrorCode> {
     let limit = context.broker.config.groups.max_offset_metadata_bytes;
@@ -73,7 +131,7 @@ fn check(
     if note.is_some_and(|note| note.len() > limit) {
         return Err(ErrorCode::OffsetMetadataTooLarge);
     }
-    let topic = context.topic(topic, Operation::Read)?;
+
     let exists = topic.indexes().contains(&partition.partition_index);
     exists
         .then_some(())

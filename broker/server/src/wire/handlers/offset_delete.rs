@@ -8,7 +8,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, Operation};
+use super::{Context, Operation, Resource};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -19,23 +19,24 @@ pub(super) async fn handle(
         ..OffsetDeleteResponse::default()
     };
     let groups = &context.broker.groups;
-    let subscribed = match groups.check_delete_offsets(&request.group_id) {
+    let allowed = context.check(Operation::Delete, Resource::Group(&request.group_id));
+    let subscribed = match allowed.and_then(|()| groups.check_delete_offsets(&request.group_id)) {
         Ok(subscribed) => subscribed,
         Err(code) => return refuse(code),
     };
     let mut offsets = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let known = context.topic(&topic.name, Operation::Read).ok();
+        let known = context.topic(&topic.name, Operation::Read);
         let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
-            let there = known.as_ref().map(|known| known.partition(index));
-            let code = match there {
-                None | Some(Err(ErrorCode::UnknownTopicOrPartition)) => {
+            let code = match &known {
+                Err(code) => *code,
+                Ok(known) if !known.indexes().contains(&index) => {
                     ErrorCode::UnknownTopicOrPartition
                 }
-                Some(_) if subscribed.contains(&topic.name) => ErrorCode::GroupSubscribedToTopic,
-                Some(_) => {
+                Ok(_) if subscribed.contains(&topic.name) => ErrorCode::GroupSubscribedToTopic,
+                Ok(_) => {
                     offsets.push((topic.name.clone(), index));
                     ErrorCode::None
                 }

@@ -1,8 +1,9 @@
 //! `OffsetFetch` 1–9: a group's committed offsets, or −1 if there is none. Version 8 adds multiple groups.
 //!
-//! There are no transactions, so every offset is stable.
+//! A client that requires stable offsets gets `UNSTABLE_OFFSET_COMMIT` for a partition with an offset in an open
+//! transaction, and retries (KIP-447).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker_protocol::{
     ByteString, ErrorCode,
@@ -16,8 +17,8 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, once_each};
-use crate::coordinator::{Committed, Group};
+use super::{Context, Operation, Resource, code_of, once_each};
+use crate::coordinator::Group;
 
 /// First version that asks for several groups.
 const SEVERAL: i16 = 8;
@@ -29,9 +30,13 @@ pub(super) fn handle(
     version: i16,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
+    let reading = Reading {
+        context,
+        is_stable: request.require_stable,
+    };
     if version >= SEVERAL {
         let groups = once_each(request.groups, |group| group.group_id.clone());
-        let groups = groups.into_iter().map(|group| fetch(context, &once(group)));
+        let groups = groups.into_iter().map(|group| reading.fetch(&once(group)));
         return OffsetFetchResponse {
             groups: groups.collect(),
             ..OffsetFetchResponse::default()
@@ -49,7 +54,7 @@ pub(super) fn handle(
         topics,
         ..OffsetFetchRequestGroup::default()
     });
-    respond_to_one(version, &group, fetch(context, &group))
+    respond_to_one(&reading, version, &group, reading.fetch(&group))
 }
 
 /// Deduplicates a group's topics and partitions.
@@ -65,65 +70,105 @@ fn once(group: OffsetFetchRequestGroup) -> OffsetFetchRequestGroup {
     OffsetFetchRequestGroup { topics, ..group }
 }
 
-fn fetch(context: &Context<'_>, wanted: &OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
-    let groups = &context.broker.groups;
-    let found = groups.look(&wanted.group_id, |group| topics(Some(group), wanted));
-    let (error_code, topics) = match found {
-        Ok(Some(topics)) => (ErrorCode::None, topics),
-        Ok(None) => (ErrorCode::None, topics(None, wanted)),
-        Err(code) => (code, Vec::new()),
-    };
-    OffsetFetchResponseGroup {
-        group_id: wanted.group_id.clone(),
-        topics,
-        error_code: error_code.code(),
+/// One request's terms.
+struct Reading<'a> {
+    context: &'a Context<'a>,
+    is_stable: bool,
+}
+
+impl Reading<'_> {
+    fn fetch(&self, wanted: &OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
+        let read = |group: &Group| {
+            group.check_reader(
+                wanted.member_id.as_deref().unwrap_or_default(),
+                wanted.member_epoch,
+            )?;
+            Ok(self.topics(Some(group), wanted))
+        };
+        let allowed = self
+            .context
+            .check(Operation::Describe, Resource::Group(&wanted.group_id));
+        let found = allowed.and_then(|()| self.context.broker.groups.look(&wanted.group_id, read));
+        let topics = found.and_then(|found| found.unwrap_or_else(|| Ok(self.topics(None, wanted))));
+        OffsetFetchResponseGroup {
+            group_id: wanted.group_id.clone(),
+            error_code: code_of(&topics),
+            topics: topics.unwrap_or_default(),
+        }
     }
-}
 
-fn topics(
-    group: Option<&Group>,
-    wanted: &OffsetFetchRequestGroup,
-) -> Vec<OffsetFetchResponseTopics> {
-    let Some(wanted) = &wanted.topics else {
-        let all = group.into_iter().flat_map(|group| group.offsets.topics());
-        return all
-            .map(|(name, partitions)| whole(name, partitions))
-            .collect();
-    };
-    let found = |topic: &str, partition| group?.offsets.get(topic, partition);
-    let topics = wanted.iter().map(|topic| OffsetFetchResponseTopics {
-        name: topic.name.clone(),
-        partitions: topic
-            .partition_indexes
-            .iter()
-            .map(|&partition| describe(partition, found(&topic.name, partition)))
-            .collect(),
-    });
-    topics.collect()
-}
-
-fn whole(name: &ByteString, partitions: &BTreeMap<i32, Committed>) -> OffsetFetchResponseTopics {
-    let partitions = partitions
-        .iter()
-        .map(|(&partition, committed)| describe(partition, Some(committed)));
-    OffsetFetchResponseTopics {
-        name: name.clone(),
-        partitions: partitions.collect(),
+    fn topics(
+        &self,
+        group: Option<&Group>,
+        wanted: &OffsetFetchRequestGroup,
+    ) -> Vec<OffsetFetchResponseTopics> {
+        if let Some(named) = &wanted.topics {
+            return named
+                .iter()
+                .map(|topic| self.topic(group, &topic.name, &topic.partition_indexes))
+                .collect();
+        }
+        let mut all: BTreeMap<&ByteString, BTreeSet<i32>> = BTreeMap::new();
+        if let Some(group) = group {
+            all.extend(
+                group
+                    .offsets
+                    .topics()
+                    .map(|(name, partitions)| (name, partitions.keys().copied().collect())),
+            );
+            for (name, index) in group.offsets.pending.keys().filter(|_| self.is_stable) {
+                all.entry(name).or_default().insert(*index);
+            }
+        }
+        all.retain(|name, _| self.context.may(Operation::Describe, Resource::Topic(name)));
+        all.iter()
+            .map(|(name, indexes)| self.topic(group, name, indexes))
+            .collect()
     }
-}
 
-fn describe(partition_index: i32, committed: Option<&Committed>) -> OffsetFetchResponsePartitions {
-    OffsetFetchResponsePartitions {
-        partition_index,
-        committed_offset: committed.map_or(-1, |committed| committed.offset),
-        committed_leader_epoch: committed.map_or(-1, |committed| committed.leader_epoch),
-        metadata: Some(committed.map_or_else(ByteString::new, |c| c.metadata.clone())),
-        error_code: ErrorCode::None.code(),
+    fn topic<'i>(
+        &self,
+        group: Option<&Group>,
+        name: &ByteString,
+        indexes: impl IntoIterator<Item = &'i i32>,
+    ) -> OffsetFetchResponseTopics {
+        let allowed = self
+            .context
+            .check(Operation::Describe, Resource::Topic(name));
+        let partitions = indexes.into_iter().map(|&partition_index| {
+            let found = allowed.and_then(|()| match group {
+                Some(group)
+                    if self.is_stable
+                        && group
+                            .offsets
+                            .pending
+                            .contains(&(name.clone(), partition_index)) =>
+                {
+                    Err(ErrorCode::UnstableOffsetCommit)
+                }
+                _ => Ok(group.and_then(|group| group.offsets.get(name, partition_index))),
+            });
+            let committed = found.unwrap_or_default();
+            OffsetFetchResponsePartitions {
+                partition_index,
+                committed_offset: committed.map_or(-1, |committed| committed.offset),
+                committed_leader_epoch: committed.map_or(-1, |committed| committed.leader_epoch),
+                metadata: Some(
+                    committed.map_or_else(ByteString::new, |committed| committed.metadata.clone()),
+                ),
+                error_code: code_of(&found),
+            }
+        });
+        OffsetFetchResponseTopics {
+            name: name.clone(),
+            partitions: partitions.collect(),
+        }
     }
 }
 
 /// The form of versions 1–7. Version 1 has no error of the group, so each partition carries it.
 fn respond_to_one(
+    reading: &Reading<'_>,
     version: i16,
     wanted: &OffsetFetchRequestGroup,
     group: OffsetFetchResponseGroup,
@@ -131,7 +176,7 @@ fn respond_to_one(
     let error_code = group.error_code;
     let failed = version < GROUP_ERROR && error_code != ErrorCode::None.code();
     let topics = if failed {
-        topics(None, wanted)
+        reading.topics(None, wanted)
     } else {
         group.topics
     };
@@ -142,7 +187,11 @@ fn respond_to_one(
             committed_offset: partition.committed_offset,
             committed_leader_epoch: partition.committed_leader_epoch,
             metadata: partition.metadata,
-            error_code: if failed { error_code } else { 0 },
+            error_code: if failed {
+                error_code
+            } else {
+                partition.error_code
+            },
         });
         OffsetFetchResponseTopic {
             name: topic.name,

@@ -14,16 +14,22 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, Operation};
+use super::{Context, Operation, Resource};
 use crate::{cluster::topics::Topic, replica::partition::Writer};
 
 pub(super) fn handle(
     context: &Context<'_>,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
+    let is_broker = context.may(Operation::ClusterAction, Resource::Cluster);
+    let operation = if is_broker {
+        Operation::ClusterAction
+    } else {
+        Operation::Describe
+    };
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|wanted| {
-            let found = context.topic(&topic.topic, Operation::Describe);
+            let found = context.topic(&topic.topic, operation);
             let end = found.and_then(|found| end(&found, wanted, request.replica_id));
             let (code, leader_epoch, end_offset) = match end {
                 Ok(end) => (ErrorCode::None, end.leader_epoch, end.end_offset),

@@ -1,5 +1,7 @@
 //! The result of a request: a response frame, or the reason to close the connection.
 
+use std::time::Duration;
+
 use broker_log::LogSlice;
 use broker_protocol::{
     DecodeError, EncodeError,
@@ -24,6 +26,8 @@ pub(crate) struct Reply {
     pub(crate) permits: Permits,
     /// The error codes in the response.
     pub(crate) errors: Vec<i16>,
+    /// The pause that a quota demands after it.
+    pub(super) pause: Duration,
 }
 
 impl Reply {
@@ -33,6 +37,7 @@ impl Reply {
             frame,
             files: Vec::new(),
             permits: Permits::default(),
+            pause: Duration::ZERO,
             errors,
         }
     }
@@ -53,6 +58,12 @@ pub(crate) enum Refused {
     /// The API or version is unsupported.
     #[error("{} version {version} is not supported", api.name())]
     NotServed { api: ApiKey, version: i16 },
+    /// The API is unknown.
+    #[error("API key {key} is not supported")]
+    UnknownApi { key: i16 },
+    /// The API belongs to share groups.
+    #[error("this broker has no share groups; use a consumer group")]
+    ShareGroups,
     /// A produce request without acknowledgement failed; closing is the only way to say so.
     #[error("a produce request with acks=0 failed: {reason}")]
     Unacknowledged { reason: String },
@@ -62,15 +73,6 @@ pub(crate) enum Refused {
     /// The response is invalid for its version: a bug in a handler.
     #[error("cannot encode the response")]
     Unencodable(#[from] EncodeError),
-}
-
-/// Like [`reply`], for a handler that always responds.
-pub(super) fn answered<M: Message>(
-    response: &M,
-    version: i16,
-    header: &RequestHeader,
-) -> Result<Option<Reply>, Refused> {
-    Ok(Some(reply(response, version, header)?))
 }
 
 /// The frame of a message.

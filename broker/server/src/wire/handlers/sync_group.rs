@@ -3,17 +3,14 @@
 //! As in Apache Kafka, an assignment too large for a record of `__consumer_offsets` fails all members with
 //! `UNKNOWN_SERVER_ERROR`, and the group starts a new generation.
 
-use broker_protocol::{
-    ErrorCode,
-    messages::{SyncGroupRequest, SyncGroupResponse},
-};
+use broker_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::Context;
 use crate::coordinator::{Caller, Sync, refused_sync};
 
 pub(super) async fn handle(context: &Context<'_>, request: SyncGroupRequest) -> SyncGroupResponse {
-    if request.group_id.is_empty() {
-        return refused_sync(ErrorCode::InvalidGroupId);
+    if let Err(code) = context.check_member_of(&request.group_id) {
+        return refused_sync(code);
     }
     let assignments = request.assignments.into_iter();
     let sync = Sync {

@@ -5,9 +5,11 @@
 //! may instead hold a SCRAM credential as printed by Kafka's tools or [`user_line`](super::user_line), `user
 //! = SCRAM-SHA-256=[salt=…,stored_key=…,server_key=…,iterations=…]`, with one line per mechanism. The broker
 //! keeps only verifiers, not passwords.
+//!
+//! Further users come through Kafka's API (KIP-554). For a name that both have, the configuration decides.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     fs,
     path::{Path, PathBuf},
     sync::{Arc, PoisonError, RwLock},
@@ -22,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 use super::{FileFault, Stamp, config::SaslConfig, data_dir::Seed, reload::Why, unusable};
-use crate::error::Error;
+use crate::{access::document::StoredUser, error::Error};
 
 /// All SASL users.
 #[derive(Debug)]
@@ -33,15 +35,35 @@ pub(crate) struct Users {
     current: RwLock<Current>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Current {
     seen: Vec<Stamp>,
+    configured: HashMap<String, User>,
+    stored: HashMap<String, User>,
+    /// Both together.
     users: Arc<HashMap<String, User>>,
 }
 
-#[derive(Debug, Default)]
+impl Current {
+    /// Brings `users` up to date, and closes removed users' connections.
+    fn merge(&mut self) {
+        let mut users = self.stored.clone();
+        users.extend(self.configured.clone());
+        for (name, before) in &*self.users {
+            if let Some(user) = users.get_mut(name) {
+                user.removed = before.removed.clone();
+            } else {
+                tracing::info!(user = name, "user removed; closing its connections");
+                before.removed.cancel();
+            }
+        }
+        self.users = Arc::new(users);
+    }
+}
+
+#[derive(Debug, Clone, Default)]
 struct User {
-    plain: Option<plain::Stored>,
+    plain: Option<Arc<plain::Stored>>,
     sha256: Option<Credential>,
     sha512: Option<Credential>,
     /// Cancelled when the user is removed.
@@ -51,8 +73,14 @@ struct User {
 impl Users {
     /// Reads the users. Blocks: a password costs some milliseconds for each SCRAM mechanism.
     pub(super) fn open(config: &SaslConfig, seed: Seed) -> Result<Self, Error> {
+        let mut current = Current {
+            seen: Stamp::all(&config.users_file),
+            configured: read(config, &seed)?,
+            ..Current::default()
+        };
+        current.merge();
         Ok(Self {
-            current: RwLock::new(read(config, &seed, &HashMap::new())?),
+            current: RwLock::new(current),
             seed,
             config: config.clone(),
         })
@@ -87,15 +115,37 @@ impl Users {
         }
         // Even on failure, do not retry until the file changes.
         lock().seen = seen;
-        let before = self.users();
-        let read = read(&self.config, &self.seed, &before)?;
-        let now = Arc::clone(&read.users);
-        *lock() = read;
-        for (name, user) in before.iter().filter(|(name, _)| !now.contains_key(*name)) {
-            tracing::info!(user = name, "user removed; closing its connections");
-            user.removed.cancel();
-        }
+        let configured = read(&self.config, &self.seed)?;
+        let mut current = lock();
+        current.configured = configured;
+        current.merge();
+        drop(current);
         Ok(true)
+    }
+
+    /// Replaces the users that Kafka's API keeps.
+    pub(crate) fn adopt(&self, stored: &BTreeMap<String, StoredUser>) {
+        let user = |stored: &StoredUser| User {
+            sha256: stored.credential(Hash::Sha256),
+            sha512: stored.credential(Hash::Sha512),
+            ..User::default()
+        };
+        let stored = stored
+            .iter()
+            .map(|(name, stored)| (name.clone(), user(stored)))
+            .collect();
+        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        current.stored = stored;
+        current.merge();
+    }
+
+    /// Returns true if the configuration or the users file has this user.
+    pub(crate) fn is_configured(&self, username: &str) -> bool {
+        self.current
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .configured
+            .contains_key(username)
     }
 
     /// A token that is cancelled when the user is removed; `None` if that has happened.
@@ -146,12 +196,7 @@ impl Users {
     }
 }
 
-fn read(
-    config: &SaslConfig,
-    seed: &Seed,
-    before: &HashMap<String, User>,
-) -> Result<Current, Error> {
-    let seen = Stamp::all(&config.users_file);
+fn read(config: &SaslConfig, seed: &Seed) -> Result<HashMap<String, User>, Error> {
     let mut users = HashMap::new();
     if let Some(path) = &config.users_file {
         let text = fs::read_to_string(path)
@@ -170,15 +215,7 @@ fn read(
             unusable(&place, FileFault::Line { line: 1, what })
         })?;
     }
-    for (name, user) in &mut users {
-        if let Some(known) = before.get(name) {
-            user.removed = known.removed.clone();
-        }
-    }
-    Ok(Current {
-        seen,
-        users: Arc::new(users),
-    })
+    Ok(users)
 }
 
 fn add_line(
@@ -225,7 +262,7 @@ fn add(
     let no_random = |_| "cannot get random bytes from the operating system".to_owned();
     for mechanism in &config.mechanisms {
         match mechanism.scram() {
-            None => user.plain = Some(plain::Stored::new(secret).map_err(no_random)?),
+            None => user.plain = Some(Arc::new(plain::Stored::new(secret).map_err(no_random)?)),
             Some(hash) => {
                 let derived = Credential::seeded(hash, seed, name, secret);
                 user.set(*mechanism, derived, name)?;

@@ -1,5 +1,6 @@
 //! Several brokers in this process, with a real ZooKeeper. `tests/cluster` runs real processes under faults.
 
+mod access;
 mod copies;
 mod groups;
 mod joining;
@@ -8,6 +9,7 @@ mod refusals;
 mod replication;
 mod sessions;
 mod topics;
+mod transactions;
 mod zookeeper_tls;
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command, sync::Arc, time::Duration};
@@ -24,9 +26,8 @@ use broker_protocol::{
 use broker_server::{ClusterConfig, Config};
 use bytes::Bytes;
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
 
-use crate::support::{PATIENCE, TestBroker, Wire, name, produce_request, read_all};
+use crate::support::{TestBroker, Wire, eventually, name, produce_request, read_all};
 
 /// The topic of most tests.
 const ORDERS: &str = "orders";
@@ -55,18 +56,6 @@ fn settings(session_timeout: Duration) -> ClusterConfig {
 
 fn orders() -> TopicName {
     TopicName::new(ORDERS).unwrap()
-}
-
-/// Polls until `look` finds something.
-async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = look().await {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        sleep(Duration::from_millis(20)).await;
-    }
 }
 
 /// Brokers with the ids 1, 2, …, each of which is running or has left its directory behind.

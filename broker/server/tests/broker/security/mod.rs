@@ -1,10 +1,12 @@
 //! TLS and SASL: logferry's client, other clients, and clients that must be refused.
 
 mod access;
+pub(crate) mod acls;
 mod client;
 mod cluster;
 mod kcat;
 mod mirrors;
+mod scram_users;
 mod wire;
 
 use std::{path::Path, sync::Arc, time::Duration};

@@ -88,6 +88,8 @@ pub(super) async fn judge(
         partition: Arc::clone(partition),
         batch,
         acks_all: acks == -1,
+        claim: None,
+        pass: None,
     })
 }
 
@@ -190,12 +192,7 @@ fn check_header(header: &BatchHeader, version: i16) -> Result<(), Refusal> {
             "clients may not write control batches",
         );
     }
-    if header.is_transactional() {
-        return refuse(
-            ErrorCode::InvalidTxnState,
-            "this broker has no transactions",
-        );
-    }
+
     if header.base_offset != 0 {
         let message = format!(
             "the base offset of a produced batch must be 0, not {}",

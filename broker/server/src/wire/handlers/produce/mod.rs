@@ -3,15 +3,15 @@
 //!
 //! Each partition takes exactly one batch of record format 2, stored as received. Deviations from Apache
 //! Kafka: compressed records are not inspected unless the topic is compacted; an unknown codec gives
-//! `UNSUPPORTED_COMPRESSION_TYPE` instead of an unknown server error; a transactional id gives
-//! `UNSUPPORTED_VERSION`, and a transactional batch `INVALID_TXN_STATE`. See also `timestamps`.
+//! `UNSUPPORTED_COMPRESSION_TYPE` instead of an unknown server error. See also `timestamps` and
+//! `transactional`.
 //!
 //! If `flush.messages` is reached, or acks=all is used with flushed visibility, the response waits for a
 //! flush that all waiting requests share. The request's timeout does not end that wait. In a cluster, acks=all then
 //! waits for the in-sync replicas, up to the longest timeout among the requests that are handled together.
 //!
 //! ```text
-//!  requests ─► validate each partition's data ─► append per partition ─► flushes ─► replicas ─► responses
+//!  requests ─► validate ─► enlist in transactions ─► append per partition ─► flushes ─► replicas ─► responses
 //! ```
 
 use std::{sync::Arc, time::Duration};
@@ -33,10 +33,11 @@ use uuid::Uuid;
 
 use self::judge::judge;
 pub(super) use self::old_versions::refuse_old;
-use super::{Context, Operation, Refused};
+use super::{Context, Operation, Refused, Resource};
 use crate::{
     cluster::topics::Topic,
-    replica::partition::{Now, Partition, Placed, Unavailable},
+    coordinator::transactions::Claim,
+    replica::partition::{Now, Partition, Pass, Placed, Precondition, Unavailable},
     seldom::warn_seldom,
 };
 
@@ -44,6 +45,7 @@ mod judge;
 mod old_versions;
 mod restate;
 mod timestamps;
+mod transactional;
 
 /// Lowest version that appends.
 pub(super) const MIN_VERSION: i16 = 3;
@@ -86,6 +88,10 @@ struct Piece {
     partition: Arc<Partition>,
     batch: RecordBatch,
     acks_all: bool,
+    /// The transaction that the batch names, and the version of its request.
+    claim: Option<(Claim, i16)>,
+    /// Set once the transaction is known to include the partition.
+    pass: Option<Pass>,
 }
 
 /// The outcome of validating one partition's data.
@@ -121,10 +127,20 @@ pub(super) async fn handle(
     for (version, request) in requests {
         waiting.push(take_apart(context, version, request, now, &mut pieces).await);
     }
+    let mut appended: Appended = Vec::new();
+    appended.resize_with(pieces.len(), || None);
+    if pieces.iter().any(|piece| piece.claim.is_some()) {
+        Box::pin(transactional::enlist_all(
+            context,
+            &mut pieces,
+            &mut appended,
+        ))
+        .await;
+    }
     for piece in &pieces {
         piece.partition.settled().await;
     }
-    let (mut appended, owing) = append(context, &pieces, now);
+    let owing = append(context, &pieces, &mut appended, now);
     flush(context, &mut appended, owing).await;
     if context.broker.member.is_some() {
         replicate(context, &pieces, &mut appended, timeout_ms.unwrap_or(0)).await;
@@ -144,17 +160,16 @@ async fn take_apart(
     pieces: &mut Vec<Piece>,
 ) -> Waiting {
     let acks = request.acks;
-    let transactional = request.transactional_id.is_some();
+    let id = request.transactional_id;
+    let allowed = id.as_ref().map_or(Ok(()), |id| {
+        context.require(Operation::Write, Resource::TransactionalId(id))
+    });
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for topic_data in request.topic_data {
         let TopicProduceData { name, topic_id, .. } = topic_data;
-        let topic = if transactional {
-            refuse(
-                ErrorCode::UnsupportedVersion,
-                "this broker has no transactions; produce without a transactional id",
-            )
-        } else {
-            find(context, version, &name, topic_id)
+        let topic = match &allowed {
+            Ok(()) => find(context, version, &name, topic_id),
+            Err((code, message)) => refuse(*code, message),
         };
         let mut outcomes = Vec::with_capacity(topic_data.partition_data.len());
         for data in topic_data.partition_data {
@@ -163,13 +178,14 @@ async fn take_apart(
                 Ok(topic) => judge(context, version, acks, now, topic, data).await,
                 Err(refusal) => Err(refusal.clone()),
             };
-            let outcome = match piece {
-                Ok(piece) => {
-                    pieces.push(piece);
-                    Outcome::Piece(pieces.len() - 1)
-                }
-                Err(refusal) => Outcome::Refused(refusal),
-            };
+            let outcome =
+                match piece.and_then(|piece| transactional::claim(piece, id.as_ref(), version)) {
+                    Ok(piece) => {
+                        pieces.push(piece);
+                        Outcome::Piece(pieces.len() - 1)
+                    }
+                    Err(refusal) => Outcome::Refused(refusal),
+                };
             outcomes.push((index, outcome));
         }
         topics.push(WaitingTopic {
@@ -193,17 +209,21 @@ fn find(
     } else {
         context.topic(name, Operation::Write)
     };
-    match topic.ok() {
-        Some(topic) if topic.is_internal() => refuse(
+    match topic {
+        Ok(topic) if topic.is_internal() => refuse(
             ErrorCode::InvalidTopicException,
             "clients may not write to internal topics",
         ),
-        Some(topic) => Ok(topic),
-        None if by_id => refuse(ErrorCode::UnknownTopicId, "unknown topic id"),
-        None if TopicName::try_from(name.clone()).is_err() => {
+        Ok(topic) => Ok(topic),
+        Err(code @ ErrorCode::TopicAuthorizationFailed) => refuse(
+            code,
+            format!("{} lacks the right Write on the topic", context.principal),
+        ),
+        Err(code) if by_id => refuse(code, "unknown topic id"),
+        Err(_) if TopicName::try_from(name.clone()).is_err() => {
             refuse(ErrorCode::InvalidTopicException, "invalid topic name")
         }
-        None => refuse(ErrorCode::UnknownTopicOrPartition, "no such topic"),
+        Err(code) => refuse(code, "no such topic"),
     }
 }
 
@@ -217,11 +237,15 @@ struct Owing {
 /// The result of each piece, by index.
 type Appended = Vec<Option<Result<Placed, Refusal>>>;
 
-/// Appends all pieces, with one write per partition.
-fn append(context: &Context<'_>, pieces: &[Piece], now: Now) -> (Appended, Vec<Owing>) {
-    let mut appended: Appended = Vec::new();
-    appended.resize_with(pieces.len(), || None);
+/// Appends the pieces that have no result yet, with one write per partition.
+fn append(
+    context: &Context<'_>,
+    pieces: &[Piece],
+    appended: &mut Appended,
+    now: Now,
+) -> Vec<Owing> {
     let mut order: Vec<(usize, &Piece)> = pieces.iter().enumerate().collect();
+    order.retain(|(at, _)| matches!(appended.get(*at), Some(None)));
     // The stable sort keeps each partition's pieces in order.
     order.sort_by_key(|(_, piece)| Arc::as_ptr(&piece.partition));
     let mut owing = Vec::new();
@@ -250,7 +274,7 @@ fn append(context: &Context<'_>, pieces: &[Piece], now: Now) -> (Appended, Vec<O
             owing.push(owes);
         }
     }
-    (appended, owing)
+    owing
 }
 
 /// Appends pieces of one partition.
@@ -260,7 +284,18 @@ fn append_run(
     now: Now,
 ) -> Vec<Result<Placed, Refusal>> {
     let batches: Vec<RecordBatch> = run.iter().map(|(_, piece)| piece.batch.clone()).collect();
-    match partition.append(&batches, None, now) {
+    let passes: Vec<&Pass> = run
+        .iter()
+        .filter_map(|(_, piece)| piece.pass.as_ref())
+        .collect();
+    match partition.append(
+        &batches,
+        Precondition {
+            leader_epoch: None,
+            passes: &passes,
+        },
+        now,
+    ) {
         Ok(outcomes) => {
             let outcomes = outcomes.into_iter();
             let outcomes =

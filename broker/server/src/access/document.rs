@@ -1,0 +1,115 @@
+//! The stored form of ACLs, quotas and users: one JSON document, so that a change is atomic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_protocol::{
+    ErrorCode,
+    sasl::scram::{Credential, Hash},
+};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+
+use super::{acl::Acl, quota::Quotas};
+use crate::cluster::topics::ChangeError;
+
+const FORMAT: u32 = 1;
+/// The size limit, which a node of ZooKeeper sets.
+const MAX_BYTES: usize = 1_000_000;
+
+/// All rules. Unknown fields are refused, because a build that ignored a rule could allow too much.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Document {
+    #[serde(deserialize_with = "known_format")]
+    format: u32,
+    pub(crate) acls: BTreeSet<Acl>,
+    pub(crate) quotas: Quotas,
+    pub(crate) users: BTreeMap<String, StoredUser>,
+}
+
+/// A user's SCRAM credentials, in the text form of the users file.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StoredUser {
+    #[serde(
+        rename = "SCRAM-SHA-256",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    sha256: Option<String>,
+    #[serde(
+        rename = "SCRAM-SHA-512",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    sha512: Option<String>,
+}
+
+impl std::fmt::Debug for StoredUser {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StoredUser").finish_non_exhaustive()
+    }
+}
+
+impl StoredUser {
+    pub(crate) fn credential(&self, hash: Hash) -> Option<Credential> {
+        let text = match hash {
+            Hash::Sha256 => &self.sha256,
+            Hash::Sha512 => &self.sha512,
+        };
+        Credential::parse(hash, text.as_ref()?).ok()
+    }
+
+    /// Sets or deletes a credential, and returns true if there was one.
+    pub(crate) fn replace(&mut self, hash: Hash, credential: Option<&Credential>) -> bool {
+        let text = match hash {
+            Hash::Sha256 => &mut self.sha256,
+            Hash::Sha512 => &mut self.sha512,
+        };
+        std::mem::replace(text, credential.map(Credential::stored_text)).is_some()
+    }
+}
+
+impl Default for Document {
+    fn default() -> Self {
+        Self {
+            format: FORMAT,
+            acls: BTreeSet::new(),
+            quotas: Quotas::default(),
+            users: BTreeMap::new(),
+        }
+    }
+}
+
+impl Document {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        // It holds only finite numbers, text, lists, and maps with text as keys.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// Returns the result of an edit, and the new document if it differs.
+    pub(super) fn edited<T>(
+        &self,
+        edit: impl FnOnce(&mut Self) -> T,
+    ) -> Result<(T, Option<Self>), ChangeError> {
+        let mut edited = self.clone();
+        let result = edit(&mut edited);
+        let size = edited.encode().len();
+        if size > MAX_BYTES {
+            let message = format!(
+                "ACLs, quotas and users would take {size} bytes, and the limit is {MAX_BYTES}; nothing was changed: \
+                 replace literal ACLs by prefixed ones"
+            );
+            return Err(ChangeError::refusal(ErrorCode::PolicyViolation, message));
+        }
+        Ok((result, (edited != *self).then_some(edited)))
+    }
+}
+
+fn known_format<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
+    match u32::deserialize(deserializer)? {
+        FORMAT => Ok(FORMAT),
+        other => Err(D::Error::custom(format!(
+            "it has format {other}, and this build reads format {FORMAT}"
+        ))),
+    }
+}

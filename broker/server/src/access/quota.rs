@@ -1,0 +1,194 @@
+//! Quotas by user and client id. Each broker applies them to its own traffic.
+//!
+//! Each amount adds the time that it takes at the quota's rate to a client's debt, and the debt passes with the time. A
+//! client pauses for the debt beyond [`BURST`]. The response tells it so, and the broker reads nothing from the
+//! connection meanwhile (KIP-219).
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    hash::{BuildHasher as _, RandomState},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Access, Rules};
+
+/// The debt that causes no pause.
+const BURST: Duration = Duration::from_secs(1);
+/// The longest pause, which stays below the usual timeout of a request. The rest of a debt goes to the next one.
+const MAX_PAUSE: Duration = Duration::from_secs(20);
+/// The number of debts that are kept apart. Further clients share one.
+const MAX_DEBTS: usize = 65_536;
+
+/// The quantity that a quota limits, with Kafka's key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum Measure {
+    #[serde(rename = "producer_byte_rate")]
+    BytesIn,
+    #[serde(rename = "consumer_byte_rate")]
+    BytesOut,
+    /// The time spent handling requests, in per cent of one thread.
+    #[serde(rename = "request_percentage")]
+    RequestTime,
+}
+
+impl Measure {
+    pub(crate) const ALL: [Self; 3] = [Self::BytesIn, Self::BytesOut, Self::RequestTime];
+
+    pub(crate) const fn key(self) -> &'static str {
+        match self {
+            Self::BytesIn => "producer_byte_rate",
+            Self::BytesOut => "consumer_byte_rate",
+            Self::RequestTime => "request_percentage",
+        }
+    }
+}
+
+/// The users or the client ids that a quota is for. An earlier variant takes precedence.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Scope {
+    Named(String),
+    /// Each one separately.
+    Each,
+    /// All together: the quota does not mention this attribute.
+    All,
+}
+
+/// The subject of a quota: its users, then its client ids.
+pub(crate) type Entity = (Scope, Scope);
+
+/// The limits of each entity.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(from = "Rows", into = "Rows")]
+pub(crate) struct Quotas(pub(crate) BTreeMap<Entity, BTreeMap<Measure, f64>>);
+
+type Rows = Vec<(Entity, BTreeMap<Measure, f64>)>;
+
+impl From<Rows> for Quotas {
+    fn from(rows: Rows) -> Self {
+        Self(rows.into_iter().collect())
+    }
+}
+
+impl From<Quotas> for Rows {
+    fn from(quotas: Quotas) -> Self {
+        quotas.0.into_iter().collect()
+    }
+}
+
+/// The monotonic time at which each debt has passed, by a hash of its measure and its clients.
+#[derive(Debug, Default)]
+pub(super) struct Debts {
+    until: Mutex<HashMap<u64, Duration>>,
+    hasher: RandomState,
+}
+
+impl Debts {
+    pub(super) fn forgive(&self) {
+        self.until
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clear();
+    }
+
+    /// Adds to a debt, and returns the pause.
+    fn add(&self, mut key: u64, cost: Duration, now: Duration) -> Duration {
+        let mut debts = self.until.lock().unwrap_or_else(PoisonError::into_inner);
+        if !debts.contains_key(&key) {
+            if debts.len() == debts.capacity() {
+                debts.retain(|_, until| *until > now);
+            }
+            if debts.len() >= MAX_DEBTS {
+                key = 0;
+            }
+        }
+        let until = debts.entry(key).or_default();
+        *until = now.max(*until).saturating_add(cost);
+        (*until - now).saturating_sub(BURST).min(MAX_PAUSE)
+    }
+}
+
+/// The quotas that apply to one client.
+#[derive(Debug)]
+pub(crate) struct Meter<'a> {
+    debts: &'a Debts,
+    /// The measure, the rate, and the key of the debt.
+    limits: Vec<(Measure, f64, u64)>,
+}
+
+impl Access {
+    /// Returns the quotas of a client, or `None` if it has none.
+    pub(crate) fn meter(&self, user: &str, client_id: &str) -> Option<Meter<'_>> {
+        let rules: Arc<Rules> =
+            Some(self.rules()).filter(|rules| !rules.document.quotas.0.is_empty())?;
+        let scopes = |name: &str| [Scope::Named(name.to_owned()), Scope::Each, Scope::All];
+        let entities = scopes(user)
+            .into_iter()
+            .flat_map(|user| scopes(client_id).map(|client| (user.clone(), client)));
+        let mut limits: Vec<(Measure, f64, u64)> = Vec::new();
+        for ((users, clients), rates) in
+            entities.filter_map(|entity| rules.document.quotas.0.get_key_value(&entity))
+        {
+            let debtor = (
+                (*users != Scope::All).then_some(user),
+                (*clients != Scope::All).then_some(client_id),
+            );
+            for (measure, rate) in rates {
+                if limits.iter().all(|(known, ..)| known != measure) {
+                    limits.push((
+                        *measure,
+                        *rate,
+                        self.debts.hasher.hash_one((measure, debtor)),
+                    ));
+                }
+            }
+        }
+        (!limits.is_empty()).then_some(Meter {
+            debts: &self.debts,
+            limits,
+        })
+    }
+}
+
+impl Meter<'_> {
+    fn limit(&self, wanted: Measure) -> Option<(f64, u64)> {
+        self.limits
+            .iter()
+            .find(|(measure, ..)| *measure == wanted)
+            .map(|(_, rate, key)| (*rate, *key))
+    }
+
+    /// Returns the bytes that one response may hold without a long pause.
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
+    pub(crate) fn max_bytes_out(&self) -> i32 {
+        self.limit(Measure::BytesOut)
+            .map_or(i32::MAX, |(rate, _)| (rate * BURST.as_secs_f64()) as i32)
+    }
+
+    /// Counts bytes, and returns the pause that they call for. `now` is monotonic time.
+    pub(crate) fn count_bytes(&self, measure: Measure, bytes: usize, now: Duration) -> Duration {
+        self.count(
+            measure,
+            u32::try_from(bytes).unwrap_or(u32::MAX).into(),
+            now,
+        )
+    }
+
+    /// Like [`Self::count_bytes`], for the time of a request.
+    pub(crate) fn count_time(&self, busy: Duration, now: Duration) -> Duration {
+        self.count(Measure::RequestTime, busy.as_secs_f64() * 100.0, now)
+    }
+
+    fn count(&self, measure: Measure, amount: f64, now: Duration) -> Duration {
+        self.limit(measure).map_or(Duration::ZERO, |(rate, key)| {
+            self.debts.add(
+                key,
+                Duration::try_from_secs_f64(amount / rate).unwrap_or(Duration::MAX),
+                now,
+            )
+        })
+    }
+}

@@ -1,0 +1,182 @@
+//! Turns the members' subscriptions into their targets, and notices when the topics have changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_protocol::ByteString;
+use regex_lite::{Regex, RegexBuilder};
+
+use super::{
+    Catalog, Consumers, Part, Shape,
+    assignors::{self, Candidate, DEFAULT},
+    member::Consumer,
+};
+
+/// The memory that one compiled pattern may take.
+const MAX_PATTERN_BYTES: usize = 256 * 1024;
+
+/// The topics that a member's pattern may match.
+pub(crate) trait Sight {
+    /// Returns a number that clients share only if they have the same rights.
+    fn viewer(&self) -> u64;
+    /// Returns a number that changes with [`Self::topics`], and costs less.
+    fn stamp(&self) -> u64;
+    fn topics(&self) -> Vec<ByteString>;
+}
+
+/// Compiles a pattern that must match a whole name.
+///
+/// # Errors
+/// The pattern is malformed or too large.
+pub(crate) fn whole_match(pattern: &str) -> Result<Regex, regex_lite::Error> {
+    let compile = |pattern: &str| {
+        RegexBuilder::new(pattern)
+            .size_limit(MAX_PATTERN_BYTES)
+            .build()
+    };
+    // Within the parentheses, `a)|(b` would be valid.
+    compile(pattern)?;
+    compile(&format!("^(?:{pattern})$"))
+}
+
+fn matching(pattern: &str, names: impl IntoIterator<Item = ByteString>) -> BTreeSet<ByteString> {
+    let regex = whole_match(pattern).ok();
+    let names = names.into_iter();
+    names
+        .filter(|name| regex.as_ref().is_some_and(|regex| regex.is_match(name)))
+        .collect()
+}
+
+fn key_of(member: &Consumer) -> Option<(ByteString, Option<u64>)> {
+    Some((member.details.pattern.clone()?, member.viewer))
+}
+
+impl Consumers {
+    /// Returns the topics that some member has subscribed to.
+    pub(in crate::coordinator) fn subscribed(&self) -> BTreeSet<ByteString> {
+        self.members
+            .values()
+            .flat_map(|member| self.topics_of(member))
+            .cloned()
+            .collect()
+    }
+
+    fn topics_of<'a>(&'a self, member: &'a Consumer) -> impl Iterator<Item = &'a ByteString> {
+        let matched = key_of(member).and_then(|key| self.matches.get(&key));
+        member
+            .details
+            .topics
+            .iter()
+            .chain(matched.into_iter().flat_map(|(_, names)| names))
+    }
+
+    /// Matches a member's pattern again if the topics or its rights have changed.
+    pub(super) fn match_pattern(&mut self, id: &str, sight: &dyn Sight) {
+        let Some(member) = self.members.get_mut(id) else {
+            return;
+        };
+        let Some(pattern) = member.details.pattern.clone() else {
+            return;
+        };
+        let viewer = Some(sight.viewer());
+        if std::mem::replace(&mut member.viewer, viewer) != viewer {
+            self.topics = None;
+        }
+        let (key, stamp) = ((pattern, viewer), sight.stamp());
+        if self
+            .matches
+            .get(&key)
+            .is_none_or(|(known, _)| *known != stamp)
+        {
+            let names = matching(&key.0, sight.topics());
+            if self
+                .matches
+                .get(&key)
+                .is_none_or(|(_, known)| *known != names)
+            {
+                self.topics = None;
+            }
+            self.matches.insert(key, (stamp, names));
+        }
+    }
+
+    /// Computes the targets again if the group has changed, or one of this member's topics.
+    pub(super) fn refresh(&mut self, id: &str, catalog: &dyn Catalog) {
+        let is_current =
+            self.topics
+                .as_ref()
+                .zip(self.members.get(id))
+                .is_some_and(|(known, member)| {
+                    self.topics_of(member)
+                        .all(|name| known.get(name).copied() == catalog.shape_of(name))
+                });
+        if !is_current || self.target_epoch != self.epoch {
+            self.assign(catalog);
+        }
+    }
+
+    fn assign(&mut self, catalog: &dyn Catalog) {
+        self.match_unheard(catalog);
+        let names = self.subscribed().into_iter();
+        let topics: BTreeMap<ByteString, Shape> = names
+            .filter_map(|name| Some((name.clone(), catalog.shape_of(&name)?)))
+            .collect();
+        let candidates = self.members.iter().map(|(id, member)| Candidate {
+            name: member.details.instance_id.as_ref().unwrap_or(id),
+            topics: self
+                .topics_of(member)
+                .filter_map(|name| Some(topics.get(name)?.id))
+                .collect(),
+            target: &member.target,
+        });
+        let shapes: Vec<Shape> = topics.values().copied().collect();
+        let targets = assignors::assign(&self.assignor(), &candidates.collect::<Vec<_>>(), &shapes);
+        let mut moved = false;
+        for ((id, member), target) in self.members.iter_mut().zip(targets) {
+            if member.target != target {
+                (member.target, moved) = (target, true);
+                self.changed.insert(Part::Target(id.clone()));
+            }
+        }
+        if moved && self.target_epoch == self.epoch {
+            self.advance();
+        }
+        if std::mem::replace(&mut self.target_epoch, self.epoch) != self.epoch {
+            self.changed.insert(Part::TargetEpoch);
+        }
+        self.topics = Some(topics);
+    }
+
+    /// Drops unused matches. The rights of a member that was loaded are unknown until its next heartbeat, so its pattern
+    /// sees only the topics that the group has already.
+    fn match_unheard(&mut self, catalog: &dyn Catalog) {
+        let used: BTreeSet<_> = self.members.values().filter_map(key_of).collect();
+        self.matches.retain(|key, _| used.contains(key));
+        for key in used {
+            self.matches.entry(key).or_insert_with_key(|(pattern, _)| {
+                let slots = self.members.values().flat_map(|member| &member.target);
+                let ids: BTreeSet<_> = slots.map(|(id, _)| *id).collect();
+                (
+                    0,
+                    matching(
+                        pattern,
+                        ids.into_iter().filter_map(|id| catalog.name_of(id)),
+                    ),
+                )
+            });
+        }
+    }
+
+    /// Returns the assignor that most members ask for.
+    pub(super) fn assignor(&self) -> ByteString {
+        let mut votes: BTreeMap<&ByteString, usize> = BTreeMap::new();
+        for name in self
+            .members
+            .values()
+            .filter_map(|member| member.details.assignor.as_ref())
+        {
+            *votes.entry(name).or_default() += 1;
+        }
+        let chosen = votes.into_iter().max_by_key(|(_, votes)| *votes);
+        chosen.map_or(ByteString::from_static(DEFAULT), |(name, _)| name.clone())
+    }
+}

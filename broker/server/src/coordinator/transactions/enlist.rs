@@ -1,0 +1,132 @@
+//! The leader's question to the coordinator before a transaction's first batch in a partition (KIP-890).
+
+use std::{sync::Arc, time::Duration};
+
+use broker_protocol::{
+    ByteString, ErrorCode,
+    messages::{
+        AddPartitionsToTxnRequest, Message as _,
+        add_partitions_to_txn::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
+    },
+};
+use tokio::time::{Instant, sleep};
+
+use super::{Partitions, add, verify};
+use crate::{
+    cluster::topic_config::TRANSACTION_STATE,
+    coordinator::state_topic::COMMIT_TIMEOUT,
+    replica::partition::{Partition, Pass, Producer},
+    seldom::warn_seldom,
+    shared::Shared,
+};
+
+/// The time for which a coordinator that is loading or moving is asked again, and the pause in between.
+const PATIENCE: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// A producer's statement that its batches belong to a transaction.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Claim {
+    pub(crate) transactional_id: ByteString,
+    pub(crate) producer: Producer,
+    /// True if the producer leaves adding the partitions to the broker, as in version 2 of the protocol.
+    pub(crate) adds: bool,
+}
+
+/// Returns a pass for each partition, in their order, once the transaction is known to include them. Cancel safe.
+///
+/// # Errors
+/// `INVALID_PRODUCER_EPOCH`, `INVALID_PRODUCER_ID_MAPPING` or `INVALID_TXN_STATE` if the claim is false. After
+/// `COORDINATOR_NOT_AVAILABLE` or a partition's own error, the client may try again.
+pub(crate) async fn enlist(
+    broker: &Arc<Shared>,
+    claim: &Claim,
+    partitions: &[&Partition],
+) -> Result<Vec<Pass>, ErrorCode> {
+    let mut deadline = None;
+    loop {
+        let (mut passes, mut unopened) = (Vec::with_capacity(partitions.len()), Partitions::new());
+        for partition in partitions {
+            let pass = partition
+                .pass(claim.producer)
+                .await
+                .map_err(|error| error.error_code())?;
+            if !pass.is_open {
+                let id = partition.id();
+                unopened
+                    .entry(id.topic.to_byte_string())
+                    .or_default()
+                    .insert(id.partition);
+            }
+            passes.push(pass);
+        }
+        let asked = if unopened.is_empty() {
+            Ok(())
+        } else {
+            ask(broker, claim, &unopened).await
+        };
+        match asked {
+            Ok(()) if !passes.iter().any(Pass::is_revoked) => return Ok(passes),
+            Err(ErrorCode::ProducerFenced) => return Err(ErrorCode::InvalidProducerEpoch),
+            Err(code @ (ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerIdMapping)) => {
+                return Err(code);
+            }
+            _ if Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + PATIENCE) => {
+                warn_seldom!(transactional_id = ?claim.transactional_id, ?asked, "the transaction's coordinator does not confirm a partition; the producer retries");
+                return Err(ErrorCode::CoordinatorNotAvailable);
+            }
+            // The coordinator has waited for the marker of the transaction before.
+            Ok(()) => {}
+            Err(_) => sleep(PAUSE).await,
+        }
+    }
+}
+
+async fn ask(
+    broker: &Arc<Shared>,
+    claim: &Claim,
+    partitions: &Partitions,
+) -> Result<(), ErrorCode> {
+    let Claim {
+        transactional_id,
+        producer,
+        adds,
+    } = claim;
+    let coordinator = broker.other_leader(
+        TRANSACTION_STATE,
+        broker.transactions.home_of(transactional_id),
+    );
+    let Some((member, coordinator)) = broker.member.as_ref().zip(coordinator) else {
+        return match adds {
+            true => add(broker, transactional_id, *producer, partitions).await,
+            false => verify(broker, transactional_id, *producer, partitions).await,
+        };
+    };
+    let topics = partitions
+        .iter()
+        .map(|(name, indexes)| AddPartitionsToTxnTopic {
+            name: name.clone(),
+            partitions: indexes.iter().copied().collect(),
+        });
+    let request = AddPartitionsToTxnRequest {
+        transactions: vec![AddPartitionsToTxnTransaction {
+            transactional_id: transactional_id.clone(),
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            verify_only: !adds,
+            topics: topics.collect(),
+        }],
+        ..AddPartitionsToTxnRequest::default()
+    };
+    let response = member
+        .call(coordinator, request, 2 * COMMIT_TIMEOUT)
+        .await
+        .ok_or(ErrorCode::NetworkException)?;
+    let mut asked = Ok(());
+    response.error_codes(&mut |code| {
+        if code != 0 {
+            asked = Err(ErrorCode::from_i16(code));
+        }
+    });
+    asked
+}

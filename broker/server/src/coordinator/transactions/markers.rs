@@ -1,0 +1,253 @@
+//! Carries a decision out: a marker into each partition of the transaction, then the record that it is complete.
+//!
+//! The coordinator repeats this until it succeeds or the id has moved. A repeated marker ends nothing more.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use broker_log::Marker;
+use broker_protocol::{
+    ByteString, ErrorCode,
+    messages::{
+        WriteTxnMarkersRequest,
+        write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic},
+    },
+};
+use broker_replication::BrokerId;
+use futures::{FutureExt as _, future::join_all};
+use tokio::time::sleep;
+
+use super::{
+    Cell,
+    state::{Partitions, Phase},
+};
+use crate::{
+    cluster::{member::Member, topic_config::CONSUMER_OFFSETS},
+    coordinator::state_topic::{COMMIT_TIMEOUT, Owed},
+    replica::partition::Precondition,
+    seldom::warn_seldom,
+    shared::Shared,
+};
+
+/// The first and the longest pause between two attempts.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+
+/// A partition, and the outcome of its marker.
+type Written = (ByteString, i32, Result<(), ErrorCode>);
+
+/// Begins to carry out the id's decision, if it has one that no task has taken on.
+pub(super) fn begin(broker: &Arc<Shared>, cell: &Arc<Cell>) {
+    let mut inner = cell.lock();
+    let Some(transaction) = inner
+        .transaction
+        .as_ref()
+        .filter(|_| !inner.is_completing && !inner.is_gone)
+    else {
+        return;
+    };
+    let Phase::Decided { commits } = transaction.phase else {
+        return;
+    };
+    let marker = Marker {
+        producer_id: transaction.producer.id,
+        producer_epoch: transaction.producer.epoch,
+        commits,
+        coordinator_epoch: broker.transactions.topic.epoch_of(&cell.id),
+        raises_epoch: transaction.raised,
+    };
+    let left = transaction.partitions.clone();
+    inner.is_completing = true;
+    drop(inner);
+    let mut completing = Box::pin(complete(Arc::clone(broker), Arc::clone(cell), marker, left));
+    // A single broker has nothing to wait for, so the records are visible before the producer gets its response.
+    if completing.as_mut().now_or_never().is_none() {
+        broker.work.spawn(
+            broker
+                .transactions
+                .stop
+                .clone()
+                .run_until_cancelled_owned(completing),
+        );
+    }
+}
+
+async fn complete(broker: Arc<Shared>, cell: Arc<Cell>, marker: Marker, mut left: Partitions) {
+    let (mut pause, longest) = PAUSES;
+    while let Err(code) = attempt(&broker, &cell, &marker, &mut left).await {
+        if cell.lock().is_gone {
+            break;
+        }
+        if pause == longest {
+            warn_seldom!(transactional_id = ?cell.id, %code, partitions = ?left, "cannot complete a transaction yet, retrying");
+        }
+        sleep(pause).await;
+        pause = longest.min(pause * 2);
+    }
+    cell.completed.notify_waiters();
+}
+
+/// Writes the markers that are `left`, and removes the partitions that have theirs.
+async fn attempt(
+    broker: &Shared,
+    cell: &Cell,
+    marker: &Marker,
+    left: &mut Partitions,
+) -> Result<(), ErrorCode> {
+    cell.settle(broker).await?;
+    let mut outcome = Ok(());
+    for (topic, index, written) in deliver(broker, marker, left).await {
+        match written {
+            // A newer epoch in the partition shows that an earlier attempt's marker is there.
+            Ok(()) | Err(ErrorCode::InvalidProducerEpoch | ErrorCode::PolicyViolation) => {}
+            Err(ErrorCode::UnknownTopicOrPartition) if is_deleted(broker, &topic, index).await => {}
+            Err(code) => {
+                outcome = Err(code);
+                continue;
+            }
+        }
+        left.get_mut(&topic).map(|indexes| indexes.remove(&index));
+    }
+    left.retain(|_, indexes| !indexes.is_empty());
+    outcome?;
+    let mut inner = cell.lock();
+    let complete = inner
+        .transaction
+        .as_ref()
+        .map(|transaction| transaction.complete(broker.clock.now_ms()));
+    cell.write(broker, &mut inner, complete)?;
+    inner.is_completing = false;
+    Ok(())
+}
+
+/// Returns true if a partition does not exist. A member asks ZooKeeper, because any broker's view may be behind.
+async fn is_deleted(broker: &Shared, topic: &str, index: i32) -> bool {
+    let Some(member) = &broker.member else {
+        return true;
+    };
+    let Some(session) = member.session() else {
+        return false;
+    };
+    matches!(
+        Box::pin(session.has_partition(topic, index)).await,
+        Ok(false)
+    )
+}
+
+/// Sends the marker to the leaders of all partitions at once, and returns an outcome for each partition.
+async fn deliver(broker: &Shared, marker: &Marker, partitions: &Partitions) -> Vec<Written> {
+    let (mut here, mut elsewhere) = (Vec::new(), BTreeMap::<BrokerId, Partitions>::new());
+    for (name, indexes) in partitions {
+        for &index in indexes {
+            match broker.other_leader(name, index) {
+                Some(leader) => drop(
+                    elsewhere
+                        .entry(leader)
+                        .or_default()
+                        .entry(name.clone())
+                        .or_default()
+                        .insert(index),
+                ),
+                None => here.push(async move {
+                    (
+                        name.clone(),
+                        index,
+                        write_marker(broker, name, index, marker).await,
+                    )
+                }),
+            }
+        }
+    }
+    let sent = elsewhere.into_iter().filter_map(|(leader, partitions)| {
+        Some(send(broker.member.as_ref()?, leader, marker, partitions))
+    });
+    let (mut written, sent) = futures::join!(join_all(here), join_all(sent));
+    written.extend(sent.into_iter().flatten());
+    written
+}
+
+async fn send(
+    member: &Member,
+    leader: BrokerId,
+    marker: &Marker,
+    partitions: Partitions,
+) -> Vec<Written> {
+    let topics = partitions
+        .iter()
+        .map(|(name, indexes)| WritableTxnMarkerTopic {
+            name: name.clone(),
+            partition_indexes: indexes.iter().copied().collect(),
+        });
+    let request = WriteTxnMarkersRequest {
+        markers: vec![WritableTxnMarker {
+            producer_id: marker.producer_id,
+            producer_epoch: marker.producer_epoch,
+            transaction_result: marker.commits,
+            topics: topics.collect(),
+            coordinator_epoch: marker.coordinator_epoch,
+            transaction_version: if marker.raises_epoch { 2 } else { 1 },
+        }],
+    };
+    let response = member
+        .call(leader, request, 2 * COMMIT_TIMEOUT)
+        .await
+        .unwrap_or_default();
+    let mut codes = BTreeMap::new();
+    for topic in response.markers.iter().flat_map(|result| &result.topics) {
+        codes.extend(
+            topic
+                .partitions
+                .iter()
+                .map(|result| ((&topic.name, result.partition_index), result.error_code)),
+        );
+    }
+    let all = partitions
+        .iter()
+        .flat_map(|(name, indexes)| indexes.iter().map(move |index| (name, *index)));
+    let written = all.map(|(name, index)| match codes.get(&(name, index)) {
+        Some(0) => (name.clone(), index, Ok(())),
+        code => (
+            name.clone(),
+            index,
+            Err(code.map_or(ErrorCode::NetworkException, |code| {
+                ErrorCode::from_i16(*code)
+            })),
+        ),
+    });
+    written.collect()
+}
+
+/// Appends a marker to a partition that this broker leads, and waits like a producer with acks=all. Cancel safe.
+///
+/// # Errors
+/// `POLICY_VIOLATION` for a copy; the marker is outdated; or the errors of an append.
+pub(crate) async fn write_marker(
+    broker: &Shared,
+    topic: &str,
+    index: i32,
+    marker: &Marker,
+) -> Result<(), ErrorCode> {
+    let topic = broker
+        .topics
+        .get(topic)
+        .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    topic.check_own().map_err(|_| ErrorCode::PolicyViolation)?;
+    let partition = topic.led(index)?;
+    if !partition.has_quorum() {
+        return Err(ErrorCode::NotEnoughReplicas);
+    }
+    partition.settled().await;
+    let placed = if topic.name.as_str() == CONSUMER_OFFSETS {
+        broker
+            .groups
+            .end_transaction(partition, marker, broker.now())?
+    } else {
+        let appended = partition.append_marker(marker, Precondition::default(), broker.now());
+        appended.map_err(|error| error.error_code())?
+    };
+    match Owed::of(partition, &placed, false) {
+        Some(owed) => owed
+            .wait(&broker.pool, &*broker.clock)
+            .await
+            .map_err(|error| error.error_code()),
+        None => Ok(()),
+    }
+}

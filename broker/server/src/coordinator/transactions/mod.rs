@@ -1,0 +1,329 @@
+//! The transaction coordinator.
+//!
+//! ```text
+//!  InitProducerId, AddPartitionsToTxn, EndTxn ─► requests ─► state ─► record ─► __transaction_state
+//!  Produce, TxnOffsetCommit ─► enlist ───────────────┘ │ decision stored and replicated
+//!                                                      └─► markers ─► each partition's leader ─► Complete
+//! ```
+//! - This module: the ids, their locks and their writes. `state`: one id, without I/O.
+//! - `requests`: runs a transition and waits for its record. `markers`: carries a decision out.
+//! - `enlist`: a partition's leader asks the coordinator before it opens a transaction.
+//! - `upkeep`: loading, timeouts, expiry, and transactions that hang.
+//!
+//! A transition takes effect in memory when its record is appended. No response and no marker depends on it before the
+//! replicas have that record. If they never get it, the leadership has ended, and the state is loaded again.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use broker_log::Visibility;
+use broker_protocol::{ByteString, ErrorCode};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+pub use self::config::Config;
+pub(crate) use self::{
+    enlist::{Claim, enlist},
+    markers::write_marker,
+    requests::{add, end, init, verify},
+    state::{Partitions, Phase, Transaction},
+    upkeep::{abort_overdue, expire, follow_leaderships, load, reset, warn_of_hanging},
+};
+use super::{
+    own,
+    state_topic::{Definition, Manner, Owed, StateTopic, Unwritten, state_topic_settings},
+};
+use crate::{
+    clock::Clock,
+    cluster::{member::Member, topic_config::TRANSACTION_STATE, topics::Topics},
+    seldom::warn_seldom,
+    shared::{Shared, budget},
+};
+
+mod config;
+mod enlist;
+mod markers;
+mod record;
+mod requests;
+mod state;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+
+/// The memory of an idle transactional id beside its name.
+const ID_BYTES: usize = 400;
+
+/// The transactional ids that this broker coordinates.
+#[derive(Debug)]
+pub(crate) struct Transactions {
+    topic: Arc<StateTopic>,
+    /// Locked before a cell.
+    cells: RwLock<HashMap<ByteString, Arc<Cell>>>,
+    loaded: AtomicBool,
+    /// A single broker's partitions that could not be read completely.
+    unread: Mutex<BTreeSet<i32>>,
+    /// The remaining budget of `transactions.max_ids_bytes`.
+    room: Arc<Semaphore>,
+    stop: CancellationToken,
+}
+
+/// A transactional id and its lock.
+#[derive(Debug)]
+struct Cell {
+    id: ByteString,
+    inner: Mutex<Inner>,
+    /// Notifies its waiters when a transaction is complete.
+    completed: Notify,
+    /// Its share of the budget; `None` if it was loaded beyond that.
+    _room: Option<OwnedSemaphorePermit>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    /// `None` until the first record is written.
+    transaction: Option<Transaction>,
+    /// The wait that the last record requires.
+    owed: Option<Owed>,
+    /// The monotonic time at which the ongoing transaction is aborted.
+    deadline: Option<Duration>,
+    /// True while a task writes the markers.
+    is_completing: bool,
+    /// True once the id has expired here or moved to another broker.
+    is_gone: bool,
+}
+
+impl Cell {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        // The state changes by one assignment, after its record is written.
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Appends the id's next state, or a tombstone, and adopts it.
+    fn write(
+        &self,
+        broker: &Shared,
+        inner: &mut Inner,
+        next: Option<Transaction>,
+    ) -> Result<(), ErrorCode> {
+        if inner.is_gone {
+            return Err(ErrorCode::NotCoordinator);
+        }
+        // A power cut must not take the state of a transaction whose records it spares.
+        let is_flushed = |name: &ByteString| {
+            broker.topics.get(name).is_some_and(|topic| {
+                topic.config.log.visibility == Visibility::Flushed
+                    || topic.config.log.flush_messages == 1
+            })
+        };
+        let flushed = next
+            .iter()
+            .flat_map(|next| next.partitions.keys())
+            .any(is_flushed);
+        let (topic, value) = (&broker.transactions.topic, next.as_ref().map(record::value));
+        let records = std::iter::once((record::key(&self.id), value.as_deref()));
+        let appended = topic.append(
+            topic.home_of(&self.id),
+            records,
+            Manner {
+                pass: None,
+                flushed,
+            },
+        );
+        inner.owed = appended.map_err(|error| match error {
+            Unwritten::TooLarge => ErrorCode::UnknownServerError,
+            Unwritten::Refused(code) => code,
+        })?;
+        let ongoing = next.as_ref().filter(|next| next.phase == Phase::Ongoing);
+        inner.deadline = ongoing.map(|next| {
+            inner
+                .deadline
+                .unwrap_or_else(|| broker.clock.monotonic() + duration(next.timeout_ms.into()))
+        });
+        inner.transaction = next;
+        Ok(())
+    }
+
+    /// Waits until the id's records are flushed and replicated as far as they must be. Cancel safe.
+    async fn settle(&self, broker: &Shared) -> Result<(), ErrorCode> {
+        let Some(owed) = self.lock().owed.clone() else {
+            return Ok(());
+        };
+        owed.settle(&broker.pool, &*broker.clock).await?;
+        self.lock().owed.take_if(|later| later.is(&owed));
+        Ok(())
+    }
+}
+
+fn duration(milliseconds: i64) -> Duration {
+    Duration::from_millis(u64::try_from(milliseconds).unwrap_or(0))
+}
+
+impl Transactions {
+    pub(crate) fn new(
+        config: &crate::Config,
+        clock: Arc<dyn Clock>,
+        topics: Arc<Topics>,
+        member: Option<Arc<Member>>,
+    ) -> Self {
+        let like_offsets = config
+            .cluster
+            .as_ref()
+            .map_or(config.groups.offsets_partitions, |cluster| {
+                cluster.offsets_partitions
+            });
+        let definition = Definition {
+            name: TRANSACTION_STATE,
+            partitions: config.transactions.state_partitions.unwrap_or(like_offsets),
+            settings: state_topic_settings(),
+        };
+        Self {
+            topic: Arc::new(StateTopic::new(definition, topics, clock, member)),
+            cells: RwLock::default(),
+            loaded: AtomicBool::new(false),
+            unread: Mutex::default(),
+            room: budget(config.transactions.max_ids_bytes.as_u64()),
+            stop: CancellationToken::new(),
+        }
+    }
+
+    /// Creates the state topic if it is missing.
+    ///
+    /// # Errors
+    /// The topic cannot be created; clients retry.
+    pub(crate) async fn make_topic(&self, broker: &Shared) -> Result<(), ErrorCode> {
+        self.topic.make(&broker.pool, &broker.config).await
+    }
+
+    /// Returns the partition of `__transaction_state` whose leader coordinates an id.
+    pub(crate) fn home_of(&self, id: &str) -> i32 {
+        self.topic.home_of(id)
+    }
+
+    /// Ends the waits and the writing of markers, for shutdown. The next coordinator continues.
+    pub(crate) fn stop(&self) {
+        self.stop.cancel();
+    }
+
+    /// Returns true once a single broker has loaded its ids, or a member has begun to.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.loaded.load(Ordering::Acquire)
+    }
+
+    /// Returns true if some ids are not served because their state is unreadable.
+    pub(crate) fn are_damaged(&self) -> bool {
+        !self.unread().is_empty()
+    }
+
+    fn unread(&self) -> MutexGuard<'_, BTreeSet<i32>> {
+        self.unread.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn check_ready(&self) -> Result<(), ErrorCode> {
+        if self.stop.is_cancelled() {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
+        self.is_loaded()
+            .then_some(())
+            .ok_or(ErrorCode::CoordinatorLoadInProgress)
+    }
+
+    /// Checks that this broker serves an id.
+    ///
+    /// # Errors
+    /// Another broker does, its state is loading or unreadable, or the broker is stopping.
+    pub(crate) fn check_served(&self, id: &str) -> Result<(), ErrorCode> {
+        self.check_ready()?;
+        match self.topic.member() {
+            Some(member) => self.topic.check_held(member, id),
+            None if self.unread().contains(&self.home_of(id)) => {
+                Err(ErrorCode::CoordinatorNotAvailable)
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn cells_mut(&self) -> RwLockWriteGuard<'_, HashMap<ByteString, Arc<Cell>>> {
+        self.cells.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Collects a value for each id from its state.
+    fn collect<T>(&self, pick: impl Fn(&Arc<Cell>, &Inner) -> Option<T>) -> Vec<T> {
+        let cells = self.cells.read().unwrap_or_else(PoisonError::into_inner);
+        cells
+            .values()
+            .filter_map(|cell| pick(cell, &cell.lock()))
+            .collect()
+    }
+
+    fn find(&self, id: &str) -> Result<Option<Arc<Cell>>, ErrorCode> {
+        // Under the lock, the check cannot fall between the end of a leadership and the removal of its ids.
+        let cells = self.cells.read().unwrap_or_else(PoisonError::into_inner);
+        self.check_served(id)?;
+        Ok(cells.get(id).cloned())
+    }
+
+    fn find_or_make(&self, id: &ByteString) -> Result<Arc<Cell>, ErrorCode> {
+        let mut cells = self.cells_mut();
+        self.check_served(id)?;
+        if let Some(cell) = cells.get(id) {
+            return Ok(Arc::clone(cell));
+        }
+        let Some(room) = self.room_for(id) else {
+            warn_seldom!(
+                "transactional id refused: transactions.max_ids_bytes is reached; raise it, or lower transactions.id_retention"
+            );
+            return Err(ErrorCode::PolicyViolation);
+        };
+        let cell = Arc::new(Cell {
+            id: own(id),
+            inner: Mutex::default(),
+            completed: Notify::new(),
+            _room: Some(room),
+        });
+        cells.insert(cell.id.clone(), Arc::clone(&cell));
+        Ok(cell)
+    }
+
+    fn room_for(&self, id: &str) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.room)
+            .try_acquire_many_owned(u32::try_from(id.len() + ID_BYTES).ok()?)
+            .ok()
+    }
+
+    /// Returns the state of an id, if it has one.
+    ///
+    /// # Errors
+    /// See [`Self::check_served`].
+    pub(crate) fn describe(&self, id: &str) -> Result<Option<Transaction>, ErrorCode> {
+        Ok(self
+            .find(id)?
+            .and_then(|cell| cell.lock().transaction.clone()))
+    }
+
+    /// Collects a value for each id.
+    ///
+    /// # Errors
+    /// Some ids are still loading, or the broker is stopping.
+    pub(crate) fn list<T>(
+        &self,
+        pick: impl Fn(&ByteString, &Transaction) -> Option<T>,
+    ) -> Result<Vec<T>, ErrorCode> {
+        self.check_ready()?;
+        if !self.topic.unloaded().is_empty() {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
+        }
+        Ok(self.collect(|cell, inner| pick(&cell.id, inner.transaction.as_ref()?)))
+    }
+
+    /// Returns the numbers of ids and of open transactions.
+    pub(crate) fn count(&self) -> (usize, usize) {
+        let open = self.collect(|_, inner| Some(inner.transaction.as_ref()?.phase.is_open()));
+        (open.len(), open.iter().filter(|is_open| **is_open).count())
+    }
+}

@@ -1,0 +1,305 @@
+//! The state machine of one transactional id, without I/O.
+//!
+//! ```text
+//!            InitProducerId         a partition is added        EndTxn, the timeout,
+//!  (none) ─────────────────► Empty ─────────────────► Ongoing ─ or a new producer ─► Decided
+//!                              ▲                         ▲                              │ all markers
+//!                              └─────────────────────────┴──────── Complete ◄───────────┘
+//! ```
+//! A higher epoch fences the earlier producer. It rises with each `InitProducerId` and each abort by the coordinator
+//! (KIP-360), and in version 2 of the protocol with each `EndTxn` (KIP-890).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_protocol::{ByteString, ErrorCode};
+
+use crate::{coordinator::own, replica::partition::Producer};
+
+/// Partition indexes by topic name.
+pub(crate) type Partitions = BTreeMap<ByteString, BTreeSet<i32>>;
+
+/// The progress of the last transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Empty,
+    Ongoing,
+    /// The outcome is fixed, and the markers are being written.
+    Decided {
+        commits: bool,
+    },
+    Complete {
+        commits: bool,
+    },
+}
+
+impl Phase {
+    /// The phases with Kafka's names, in the order of Kafka's codes.
+    pub(crate) const NAMED: [(Self, &str); 6] = [
+        (Self::Empty, "Empty"),
+        (Self::Ongoing, "Ongoing"),
+        (Self::Decided { commits: true }, "PrepareCommit"),
+        (Self::Decided { commits: false }, "PrepareAbort"),
+        (Self::Complete { commits: true }, "CompleteCommit"),
+        (Self::Complete { commits: false }, "CompleteAbort"),
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        Self::NAMED
+            .iter()
+            .find(|(phase, _)| *phase == self)
+            .map_or("", |(_, name)| name)
+    }
+
+    /// Returns true while the transaction holds `read_committed` consumers back.
+    pub(crate) fn is_open(self) -> bool {
+        matches!(self, Self::Ongoing | Self::Decided { .. })
+    }
+}
+
+/// The state of a transactional id.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Transaction {
+    /// The producer; in [`Phase::Decided`], the one that the markers name.
+    pub(crate) producer: Producer,
+    /// The producer id that follows the markers, because they take the last epoch.
+    pub(super) next_id: Option<i64>,
+    /// The producer before the epoch last rose, if it may not have heard of that. It may repeat its request.
+    pub(super) earlier: Option<Producer>,
+    /// True if the epoch rose with the decision.
+    pub(super) raised: bool,
+    pub(crate) timeout_ms: i32,
+    pub(crate) phase: Phase,
+    pub(crate) partitions: Partitions,
+    /// The wall clock at the start of the last transaction; −1 for none.
+    pub(crate) started_ms: i64,
+    pub(super) updated_ms: i64,
+}
+
+/// The input of a transition beside its request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Moment {
+    pub(super) wall_ms: i64,
+    /// An unused producer id, after [`Hold::NeedsId`].
+    pub(super) fresh_id: Option<i64>,
+}
+
+/// The result of a transition.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Unchanged,
+    To(Transaction),
+    /// The request must be repeated once this abort is complete.
+    AbortFirst(Transaction),
+}
+
+/// The reason that a transition did not happen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hold {
+    Refused(ErrorCode),
+    /// The markers of the last transaction are still being written.
+    Busy,
+    NeedsId,
+}
+
+const FENCED: Hold = Hold::Refused(ErrorCode::ProducerFenced);
+const INVALID: Hold = Hold::Refused(ErrorCode::InvalidTxnState);
+
+impl Moment {
+    fn fresh(self) -> Result<Producer, Hold> {
+        Ok(Producer {
+            id: self.fresh_id.ok_or(Hold::NeedsId)?,
+            epoch: 0,
+        })
+    }
+}
+
+impl Transaction {
+    /// Gives a transactional id to a producer. One that `has` an identity keeps the id only if no other has taken it.
+    pub(super) fn init(
+        known: Option<&Self>,
+        has: Option<Producer>,
+        timeout_ms: i32,
+        at: Moment,
+    ) -> Result<Step, Hold> {
+        let producer = match known {
+            None => at.fresh()?,
+            Some(known) => {
+                let repeats = has.is_some() && has == known.earlier;
+                if has.is_some_and(|has| has != known.successor()) && !repeats {
+                    return Err(FENCED);
+                }
+                match known.phase {
+                    Phase::Decided { .. } => return Err(Hold::Busy),
+                    Phase::Ongoing => {
+                        return Ok(Step::AbortFirst(Self {
+                            earlier: has,
+                            ..known.decide_raising(false, at)?
+                        }));
+                    }
+                    Phase::Empty | Phase::Complete { .. } if repeats => known.producer,
+                    Phase::Empty | Phase::Complete { .. } => {
+                        known.decide_raising(false, at)?.successor()
+                    }
+                }
+            }
+        };
+        Ok(Step::To(Self {
+            producer,
+            next_id: None,
+            earlier: has,
+            raised: false,
+            timeout_ms,
+            phase: Phase::Empty,
+            partitions: Partitions::new(),
+            started_ms: -1,
+            updated_ms: at.wall_ms,
+        }))
+    }
+
+    /// Returns the producer that may begin the next transaction.
+    pub(super) fn successor(&self) -> Producer {
+        self.next_id
+            .map_or(self.producer, |id| Producer { id, epoch: 0 })
+    }
+
+    fn check(&self, producer: Producer) -> Result<(), Hold> {
+        let ids = [
+            Some(self.producer.id),
+            self.next_id,
+            self.earlier.map(|earlier| earlier.id),
+        ];
+        if producer == self.successor() {
+            Ok(())
+        } else if ids.contains(&Some(producer.id)) {
+            Err(FENCED)
+        } else {
+            Err(Hold::Refused(ErrorCode::InvalidProducerIdMapping))
+        }
+    }
+
+    /// Returns true if the open transaction includes a partition.
+    pub(super) fn includes(&self, topic: &str, index: i32) -> bool {
+        self.partitions
+            .get(topic)
+            .is_some_and(|indexes| indexes.contains(&index))
+    }
+
+    /// Checks that the producer is in a transaction that includes all these partitions.
+    pub(super) fn verify(&self, producer: Producer, partitions: &Partitions) -> Result<Step, Hold> {
+        self.check(producer)?;
+        let includes_all = partitions
+            .iter()
+            .all(|(topic, indexes)| indexes.iter().all(|index| self.includes(topic, *index)));
+        if self.phase == Phase::Ongoing && includes_all {
+            Ok(Step::Unchanged)
+        } else {
+            Err(INVALID)
+        }
+    }
+
+    /// Adds partitions; the first ones begin a transaction.
+    pub(super) fn add(
+        &self,
+        producer: Producer,
+        partitions: &Partitions,
+        at: Moment,
+    ) -> Result<Step, Hold> {
+        match self.verify(producer, partitions) {
+            Err(INVALID) => {}
+            verified => return verified,
+        }
+        let started_ms = match self.phase {
+            Phase::Decided { .. } => return Err(Hold::Busy),
+            Phase::Ongoing => self.started_ms,
+            Phase::Empty | Phase::Complete { .. } => at.wall_ms,
+        };
+        let mut next = Self {
+            earlier: None,
+            raised: false,
+            phase: Phase::Ongoing,
+            started_ms,
+            updated_ms: at.wall_ms,
+            ..self.clone()
+        };
+        for (topic, indexes) in partitions {
+            next.partitions
+                .entry(own(topic))
+                .or_default()
+                .extend(indexes);
+        }
+        Ok(Step::To(next))
+    }
+
+    /// Decides the transaction. If the request `raises` the epoch, its repetition names the epoch before.
+    pub(super) fn end(
+        &self,
+        producer: Producer,
+        commits: bool,
+        raises: bool,
+        at: Moment,
+    ) -> Result<Step, Hold> {
+        let repeats = raises && Some(producer) == self.earlier;
+        if !repeats {
+            self.check(producer)?;
+        }
+        match self.phase {
+            Phase::Decided { commits: decided } | Phase::Complete { commits: decided }
+                if repeats || !raises =>
+            {
+                match (decided, commits) {
+                    _ if decided == commits => Ok(Step::Unchanged),
+                    // The timeout came first. Programs know that as fencing, and start over.
+                    (false, true) if repeats => Err(FENCED),
+                    _ => Err(INVALID),
+                }
+            }
+            _ if repeats => Err(FENCED),
+            Phase::Decided { .. } => Err(Hold::Busy),
+            Phase::Ongoing if raises => self.decide_raising(commits, at).map(Step::To),
+            Phase::Ongoing => Ok(Step::To(Self {
+                phase: Phase::Decided { commits },
+                updated_ms: at.wall_ms,
+                ..self.clone()
+            })),
+            // The producer cannot know whether its first batch has reached a partition, and the new epoch fences that.
+            Phase::Empty | Phase::Complete { .. } if raises && !commits => Ok(Step::To(
+                self.decide_raising(false, at)?.complete(at.wall_ms),
+            )),
+            Phase::Empty | Phase::Complete { .. } => Err(INVALID),
+        }
+    }
+
+    /// Decides the transaction under the next epoch. Only markers get the last epoch, so an id can always be fenced.
+    pub(super) fn decide_raising(&self, commits: bool, at: Moment) -> Result<Self, Hold> {
+        let epoch = self.producer.epoch.saturating_add(1);
+        Ok(Self {
+            producer: Producer {
+                epoch,
+                ..self.producer
+            },
+            next_id: (epoch == i16::MAX)
+                .then(|| at.fresh())
+                .transpose()?
+                .map(|fresh| fresh.id),
+            earlier: Some(self.producer),
+            raised: true,
+            phase: Phase::Decided { commits },
+            updated_ms: at.wall_ms,
+            ..self.clone()
+        })
+    }
+
+    /// Returns the state after the last marker.
+    pub(super) fn complete(&self, wall_ms: i64) -> Self {
+        Self {
+            producer: self.successor(),
+            next_id: None,
+            phase: Phase::Complete {
+                commits: self.phase == Phase::Decided { commits: true },
+            },
+            partitions: Partitions::new(),
+            updated_ms: wall_ms,
+            ..*self
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! The coordinator's work without a request: loading, timeouts, expiry, and transactions that no coordinator will end.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, atomic::Ordering},
+    time::Duration,
+};
+
+use broker_log::Marker;
+use futures::{StreamExt as _, stream};
+use tokio::sync::Notify;
+use tracing::{error, info, warn};
+
+use super::{
+    Cell, Inner, Phase, duration, markers, record,
+    requests::change,
+    state::{Moment, Step, Transaction},
+};
+use crate::{
+    cluster::{
+        member::Member,
+        topic_config::{TRANSACTION_STATE, millis},
+    },
+    coordinator::state_topic::{self, MAX_DECOMPRESSED, Unreadable, read_batches},
+    replica::partition::{Partition, Writer},
+    shared::Shared,
+};
+
+/// The time beyond `transactions.max_timeout` after which an open transaction counts as hanging, as in Kafka.
+const GRACE: Duration = Duration::from_secs(300);
+/// The number of timeouts that are stored at once.
+const ABORTS: usize = 64;
+
+/// Loads a single broker's ids, and ends the transactions that were decided or that it does not know.
+pub(crate) async fn load(broker: &Arc<Shared>) {
+    let this = Arc::clone(broker);
+    let Ok(cells) = broker.pool.run(move || load_all(&this)).await else {
+        return warn!("internal error while loading transactions; they are not served");
+    };
+    abort_unknown(broker).await;
+    cells.iter().for_each(|cell| markers::begin(broker, cell));
+    broker.transactions.loaded.store(true, Ordering::Release);
+}
+
+fn load_all(broker: &Shared) -> Vec<Arc<Cell>> {
+    let Some(topic) = broker.transactions.topic.existing() else {
+        return Vec::new();
+    };
+    broker.transactions.topic.warn_of_settings(&topic);
+    let mut cells = Vec::new();
+    for (index, slot) in topic.indexed() {
+        match slot.map_or_else(
+            || Err("the partition is offline".into()),
+            |partition| load_partition(broker, partition),
+        ) {
+            Ok(loaded) => cells.extend(loaded),
+            Err(error) => {
+                broker.transactions.unread().insert(index);
+                error!(
+                    partition = index,
+                    error = &*error as &dyn std::error::Error,
+                    "{TRANSACTION_STATE} cannot be read completely: the transactional ids in this partition are not \
+                     served; restore the partition and restart the broker, or delete the topic, which aborts all open \
+                     transactions"
+                );
+            }
+        }
+    }
+    cells
+}
+
+/// Adds one partition's ids. Blocks on the disk.
+fn load_partition(broker: &Shared, partition: &Partition) -> Result<Vec<Arc<Cell>>, Unreadable> {
+    let mut found = HashMap::new();
+    read_batches(partition, |batch| {
+        for read in &batch.records(MAX_DECOMPRESSED)? {
+            let read = read?;
+            match record::decode(read.key, read.value)? {
+                (id, Some(transaction)) => found.insert(id, transaction),
+                (id, None) => found.remove(&id),
+            };
+        }
+        Ok(())
+    })?;
+    let (transactions, now) = (&broker.transactions, broker.now());
+    let cells = found
+        .into_iter()
+        .map(|(id, transaction): (_, Transaction)| {
+            let timeout_ms = i64::from(transaction.timeout_ms);
+            let left_ms = transaction
+                .started_ms
+                .saturating_add(timeout_ms)
+                .saturating_sub(now.wall_ms)
+                .min(timeout_ms);
+            let deadline =
+                (transaction.phase == Phase::Ongoing).then(|| now.monotonic + duration(left_ms));
+            let inner = Mutex::new(Inner {
+                transaction: Some(transaction),
+                deadline,
+                ..Inner::default()
+            });
+            Arc::new(Cell {
+                _room: transactions.room_for(&id),
+                id,
+                inner,
+                completed: Notify::new(),
+            })
+        });
+    let cells: Vec<Arc<Cell>> = cells.collect();
+    transactions
+        .cells_mut()
+        .extend(cells.iter().map(|cell| (cell.id.clone(), Arc::clone(cell))));
+    Ok(cells)
+}
+
+/// Aborts the open transactions of a single broker that its coordinator has no record of, as after a power cut.
+async fn abort_unknown(broker: &Shared) {
+    if broker.transactions.are_damaged() {
+        return;
+    }
+    let open = broker.transactions.collect(|_, inner| {
+        inner
+            .transaction
+            .clone()
+            .filter(|known| known.phase.is_open())
+    });
+    let known: HashMap<i64, Transaction> = open
+        .into_iter()
+        .map(|known| (known.producer.id, known))
+        .collect();
+    for topic in broker
+        .topics
+        .all()
+        .iter()
+        .filter(|topic| topic.mirror.is_none())
+    {
+        for partition in topic.online() {
+            let (name, index) = (topic.name.as_str(), partition.id().partition);
+            for producer in partition.open_transactions().unwrap_or_default() {
+                if known
+                    .get(&producer.producer_id)
+                    .is_some_and(|known| known.includes(name, index))
+                {
+                    continue;
+                }
+                let marker = Marker {
+                    producer_id: producer.producer_id,
+                    producer_epoch: producer.producer_epoch,
+                    commits: false,
+                    coordinator_epoch: producer.coordinator_epoch.max(0),
+                    raises_epoch: false,
+                };
+                let failure = markers::write_marker(broker, name, index, &marker)
+                    .await
+                    .err();
+                warn!(
+                    partition = %partition.id(), producer.producer_id, offset = producer.transaction_start, ?failure,
+                    "aborting an open transaction that {TRANSACTION_STATE} has no record of"
+                );
+            }
+        }
+    }
+}
+
+/// Forgets all ids after the damaged state topic was deleted, and aborts their transactions.
+pub(crate) async fn reset(broker: &Arc<Shared>) {
+    broker.transactions.loaded.store(false, Ordering::Release);
+    forget(broker, |_| true);
+    broker.transactions.unread().clear();
+    let this = Arc::clone(broker);
+    drop(broker.work.spawn(async move { load(&this).await }).await);
+}
+
+fn forget(broker: &Shared, is_gone: impl Fn(&str) -> bool) {
+    for (_, cell) in broker
+        .transactions
+        .cells_mut()
+        .extract_if(|id, _| is_gone(id))
+    {
+        cell.lock().is_gone = true;
+        cell.completed.notify_waiters();
+    }
+}
+
+/// Loads and forgets ids as the leaderships change, until the future is dropped.
+pub(crate) async fn follow_leaderships(broker: &Arc<Shared>, member: &Member) {
+    member.shows(|_| true).await;
+    broker.transactions.loaded.store(true, Ordering::Release);
+    let this = Arc::clone(broker);
+    let take_over = move || {
+        let topic = &this.transactions.topic;
+        let (loaded, pause) = topic.take_over(
+            |index| forget(&this, |id| topic.home_of(id) == index),
+            |partition| load_partition(&this, partition),
+        );
+        loaded
+            .iter()
+            .flatten()
+            .for_each(|cell| markers::begin(&this, cell));
+        pause
+    };
+    state_topic::follow_leaderships(member, &broker.pool, take_over).await;
+}
+
+/// Aborts the transactions whose timeout has passed. Cancel safe.
+pub(crate) async fn abort_overdue(broker: &Arc<Shared>) {
+    let now = broker.clock.monotonic();
+    let overdue = broker.transactions.collect(|cell, inner| {
+        let seen = inner
+            .transaction
+            .as_ref()
+            .filter(|_| inner.deadline.is_some_and(|deadline| deadline <= now))?;
+        Some((Arc::clone(cell), seen.clone()))
+    });
+    let abort = |(cell, seen): (Arc<Cell>, Transaction)| async move {
+        let step = |known: Option<&Transaction>, at: Moment| match known {
+            Some(known) if *known == seen => known.decide_raising(false, at).map(Step::To),
+            _ => Ok(Step::Unchanged),
+        };
+        if broker.transactions.check_served(&cell.id).is_ok()
+            && change(broker, &cell, step)
+                .await
+                .is_ok_and(|next| next != seen.producer)
+        {
+            info!(transactional_id = ?cell.id, seen.timeout_ms, "transaction aborted: it has exceeded its timeout");
+        }
+    };
+    stream::iter(overdue)
+        .for_each_concurrent(ABORTS, abort)
+        .await;
+}
+
+/// Forgets the ids that were idle for `transactions.id_retention`. `steady_ms` comes from the clock that does not jump.
+pub(crate) fn expire(broker: &Shared, steady_ms: i64) {
+    let since_ms = steady_ms.saturating_sub(millis(broker.config.transactions.id_retention));
+    let is_idle = |inner: &Inner| {
+        inner
+            .transaction
+            .as_ref()
+            .is_none_or(|known| !known.phase.is_open() && known.updated_ms <= since_ms)
+    };
+    for cell in broker
+        .transactions
+        .collect(|cell, inner| is_idle(inner).then(|| Arc::clone(cell)))
+    {
+        let (mut cells, mut inner) = (broker.transactions.cells_mut(), cell.lock());
+        // After a failure, the next round tries again.
+        if is_idle(&inner) && cell.write(broker, &mut inner, None).is_ok() {
+            inner.is_gone = true;
+            cells.remove(&cell.id);
+        }
+    }
+}
+
+/// Warns if a partition has a transaction that is older than any coordinator allows (KIP-664), and returns true then.
+pub(crate) fn warn_of_hanging(broker: &Shared, partition: &Partition) -> bool {
+    let oldest = partition.oldest_transaction(broker.clock.monotonic());
+    let limit = broker.config.transactions.max_timeout + GRACE;
+    let Some((producer, age)) =
+        oldest.filter(|(_, age)| *age > limit && partition.writer() == Writer::Producers)
+    else {
+        return false;
+    };
+    warn!(
+        partition = %partition.id(), producer.producer_id, start_offset = producer.transaction_start, ?age,
+        "a transaction hangs and holds read_committed consumers back; check it with kafka-transactions.sh find-hanging, \
+         and end it with kafka-transactions.sh abort"
+    );
+    true
+}

@@ -1,0 +1,171 @@
+//! A partition's side of transactions: it admits their batches and takes their markers.
+//!
+//! A transactional batch that lands after its transaction's marker opens a transaction that nobody ends. So a writer
+//! first takes a [`Pass`], then asks the coordinator, and then appends. A marker in between revokes the pass (KIP-890).
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use broker_log::{ActiveProducer, Marker, PartitionLog};
+use broker_protocol::record::RecordBatch;
+
+use super::{Now, Partition, Placed, Precondition, Unavailable};
+
+/// The size of a marker in the log.
+const MARKER_BYTES: u64 = 78;
+
+/// A producer id and an epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Producer {
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
+}
+
+/// A producer's permission to append transactional batches until its next marker.
+#[derive(Debug)]
+pub(crate) struct Pass {
+    pub(crate) producer: Producer,
+    /// True if the log has the transaction open, which makes the coordinator's consent unnecessary.
+    pub(crate) is_open: bool,
+    /// The partition's leader epoch. Under another leader, a marker could have come without revoking the pass.
+    pub(super) leader_epoch: i32,
+    revoked: Arc<AtomicBool>,
+}
+
+impl Pass {
+    /// Returns true if a marker of the producer has been appended since the pass was issued.
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.revoked.load(Ordering::Acquire)
+    }
+}
+
+/// A partition's notes on transactions. Locked after the log.
+#[derive(Debug, Default)]
+pub(super) struct Notes(Mutex<Noted>);
+
+#[derive(Debug, Default)]
+struct Noted {
+    /// The flag that all passes of a producer id share.
+    passes: HashMap<i64, Weak<AtomicBool>>,
+    /// The first offset of the oldest open transaction, and the monotonic time since which it has been the oldest.
+    oldest: Option<(i64, Duration)>,
+}
+
+impl Notes {
+    fn lock(&self) -> MutexGuard<'_, Noted> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn flag_of(&self, producer_id: i64) -> Arc<AtomicBool> {
+        let passes = &mut self.lock().passes;
+        if let Some(flag) = passes.get(&producer_id).and_then(Weak::upgrade) {
+            return flag;
+        }
+        // A refused producer never gets the marker that would remove its entry.
+        if passes.len() == passes.capacity() {
+            passes.retain(|_, flag| flag.strong_count() > 0);
+        }
+        let flag = Arc::default();
+        passes.insert(producer_id, Arc::downgrade(&flag));
+        flag
+    }
+
+    fn revoke(&self, producer_id: i64) {
+        let flag = self.lock().passes.remove(&producer_id);
+        if let Some(flag) = flag.as_ref().and_then(Weak::upgrade) {
+            flag.store(true, Ordering::Release);
+        }
+    }
+}
+
+impl Partition {
+    /// Issues a pass. Cancel safe.
+    ///
+    /// # Errors
+    /// The partition is closed or poisoned.
+    pub(crate) async fn pass(&self, producer: Producer) -> Result<Pass, Unavailable> {
+        self.settled().await;
+        self.with_log(|log| {
+            Ok(Pass {
+                producer,
+                is_open: log.open_transaction_epoch(producer.id) == Some(producer.epoch),
+                leader_epoch: self.leader_epoch(),
+                revoked: self.transactions.flag_of(producer.id),
+            })
+        })
+    }
+
+    /// Appends a marker and revokes its producer's passes. Blocks on the page cache only.
+    ///
+    /// # Errors
+    /// The marker is outdated, producers may not write here, or the log fails.
+    pub(crate) fn append_marker(
+        &self,
+        marker: &Marker,
+        precondition: Precondition<'_>,
+        now: Now,
+    ) -> Result<Placed, Unavailable> {
+        self.as_producer(precondition, |log, leader_epoch| {
+            let appended = log.append_marker(marker, leader_epoch, now.wall_ms)?;
+            self.transactions.revoke(marker.producer_id);
+            self.note_appended(log, MARKER_BYTES, now);
+            Ok(Placed::new(log, appended, leader_epoch))
+        })
+    }
+
+    /// Appends a transactional batch that a coordinator has built, and that therefore has no sequence.
+    ///
+    /// # Errors
+    /// See [`Self::append`].
+    pub(crate) fn append_unsequenced(
+        &self,
+        batch: &RecordBatch,
+        precondition: Precondition<'_>,
+        now: Now,
+    ) -> Result<Placed, Unavailable> {
+        self.as_producer(precondition, |log, leader_epoch| {
+            let appended = log.append_unsequenced(batch, leader_epoch, now.wall_ms)?;
+            self.note_appended(log, batch.bytes().len() as u64, now);
+            Ok(Placed::new(log, appended, leader_epoch))
+        })
+    }
+
+    /// Returns the producers that have an open transaction.
+    ///
+    /// # Errors
+    /// The partition is closed or poisoned.
+    pub(crate) fn open_transactions(&self) -> Result<Vec<ActiveProducer>, Unavailable> {
+        self.with_log(|log| Ok(open_in(log)))
+    }
+
+    /// Returns the oldest open transaction's producer, and the time since a call first found it the oldest.
+    pub(crate) fn oldest_transaction(
+        &self,
+        monotonic: Duration,
+    ) -> Option<(ActiveProducer, Duration)> {
+        let open = self.open_transactions().unwrap_or_default();
+        let producer = open
+            .into_iter()
+            .min_by_key(|producer| producer.transaction_start);
+        let start = producer.and_then(|producer| producer.transaction_start);
+        let oldest = &mut self.transactions.lock().oldest;
+        if oldest.map(|(known, _)| known) != start {
+            *oldest = start.map(|start| (start, monotonic));
+        }
+        producer.zip(oldest.map(|(_, since)| monotonic.saturating_sub(since)))
+    }
+}
+
+fn open_in(log: &PartitionLog) -> Vec<ActiveProducer> {
+    if log.has_open_transaction() {
+        log.open_transactions()
+    } else {
+        Vec::new()
+    }
+}
