@@ -6,7 +6,7 @@
 use crate::programs::{CLIENTS, Client};
 
 /// Each capability with a description of its check.
-pub(crate) const CAPABILITIES: [(&str, &str); 17] = [
+pub(crate) const CAPABILITIES: [(&str, &str); 20] = [
     (
         "none",
         "50 records with keys and headers, uncompressed, produced and consumed",
@@ -51,6 +51,18 @@ pub(crate) const CAPABILITIES: [(&str, &str); 17] = [
         "idempotent",
         "an idempotent producer in many small batches: offsets without gap or repeat",
     ),
+    (
+        "transactions",
+        "commit and abort over three partitions, read with both isolation levels; a second producer fences the first",
+    ),
+    (
+        "transaction-offsets",
+        "consume, transform, produce: the group gets the offsets of a committed transaction, not of an aborted one",
+    ),
+    (
+        "new-group",
+        "KIP-848: two members, one by a regular expression, share four partitions and commit; the group's type",
+    ),
 ];
 
 /// Capabilities that a client lacks with any broker.
@@ -64,9 +76,13 @@ pub(crate) const LACKS: &[(Client, &[&str], &str)] = &[
             "append",
             "delete-records",
             "log-dirs",
+            "transaction-offsets",
         ],
         "kcat has no such command",
     ),
+    (Client::Kcat, &["new-group"], "not in librdkafka 2.0"),
+    (Client::Sarama, &["new-group"], "not in the client"),
+    (Client::KafkaPython, &["new-group"], "not in the client"),
     (Client::ConfluentKafka, &["log-dirs"], "not in the client"),
     (
         Client::Kafkajs,
@@ -75,12 +91,12 @@ pub(crate) const LACKS: &[(Client, &[&str], &str)] = &[
     ),
     (
         Client::Kafkajs,
-        &["append", "log-dirs"],
+        &["append", "log-dirs", "new-group"],
         "not in the client",
     ),
     (
         Client::Aiokafka,
-        &["append", "log-dirs"],
+        &["append", "log-dirs", "new-group"],
         "not in the client",
     ),
 ];

@@ -15,6 +15,17 @@ use crate::target::Target;
 /// The slowest client takes 15 s, but a failing one may time out in every check.
 const PATIENCE: Duration = Duration::from_secs(240);
 
+/// The suffix and the number of partitions of each topic that a client's program expects.
+const TOPICS: [(&str, i32); 7] = [
+    ("", 8),
+    ("-group", 4),
+    ("-txn", 3),
+    ("-in", 1),
+    ("-out", 1),
+    ("-new-a", 2),
+    ("-new-b", 2),
+];
+
 /// Codec of partition 0, 1, …
 const CODECS: [(&str, Compression); 5] = [
     ("none", Compression::None),
@@ -77,8 +88,9 @@ smokes! {
 
 fn check(client: Client, target: &Target) {
     let topic = random_topic(client.name());
-    target.create_topic(&topic, 8);
-    target.create_topic(&format!("{topic}-group"), 4);
+    for (suffix, partitions) in TOPICS {
+        target.create_topic(&format!("{topic}{suffix}"), partitions);
+    }
     let printed = run(client, target, &topic);
     let lines = lines(client, &printed);
     let mut problems = problems(client, target.is_ours(), &lines);

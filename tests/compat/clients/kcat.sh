@@ -84,6 +84,48 @@ idempotent() {
   same "$(cat_ -C -q -e -o beginning -t "$name" -p 7 -f '%o %s\n')" "$(for n in $(seq 50); do echo "$((n - 1)) $n"; done)"
 }
 
+keyed() { # keyed VALUE: one record for each partition of NAME-txn, by the hashes of the keys
+  printf '%s:%s\n' 7 "$1" 2 "$1" 1 "$1"
+}
+
+visible() { # visible ISOLATION: the partitions and values of NAME-txn
+  cat_ -C -q -e -o beginning -t "$name-txn" -X "isolation.level=$1" -X fetch.wait.max.ms=10 -f '%p %s\n' | sort -s -n -k1,1
+}
+
+await() { # await ISOLATION VALUE...: waits until each partition shows exactly these values
+  local isolation=$1 expected end=$((SECONDS + 20))
+  shift
+  expected=$(printf '0 %s\n' "$@"; printf '1 %s\n' "$@"; printf '2 %s\n' "$@")
+  until [ "$(visible "$isolation")" = "$expected" ] || [ "$SECONDS" -gt "$end" ]; do sleep 0.05; done
+  same "$(visible "$isolation")" "$expected"
+}
+
+begin() { # begin VALUE: starts a producer whose transaction stays open until descriptor 3 is closed
+  rm -f "$folder/input" && mkfifo "$folder/input"
+  timeout --foreground 60 kcat -b "$brokers" -P "${writer[@]}" <"$folder/input" 2>"$folder/said" &
+  exec 3>"$folder/input"
+  # kcat reads whole blocks, and skips the empty lines that fill this one.
+  { keyed "$1"; printf '\n%.0s' $(seq 4096); } >&3
+}
+
+transactions() {
+  local writer=(-t "$name-txn" -K : -m 30 -X "transactional.id=$name-writer")
+  keyed first | produce "${writer[@]}" || return
+  begin aborted
+  await read_uncommitted first aborted || return
+  kill -TERM $! # makes kcat abort
+  until grep -q Aborting "$folder/said" || ! kill -0 $!; do (printf '\n%.0s' $(seq 1024) >&3); sleep 0.05; done
+  exec 3>&-
+  wait $!
+  grep -q Aborting "$folder/said" || { cat "$folder/said"; return 1; }
+  begin fenced
+  await read_uncommitted first aborted fenced || return
+  keyed last | produce "${writer[@]}" || return
+  exec 3>&-
+  if wait $! || ! grep -q fenced "$folder/said"; then echo "not fenced: $(cat "$folder/said")"; return 1; fi
+  await read_committed first last && await read_uncommitted first aborted fenced last
+}
+
 partition=0
 for codec in none gzip snappy lz4 zstd; do
   check "$codec" codec "$codec" "$partition"
@@ -95,6 +137,8 @@ check timestamps timestamps
 check group group
 check cluster cluster
 check idempotent idempotent
-for capability in group-admin topics configs append delete-records log-dirs; do
+check transactions transactions
+say n/a new-group "not in librdkafka 2.0"
+for capability in group-admin topics configs append delete-records log-dirs transaction-offsets; do
   say n/a "$capability" "kcat has no such command"
 done

@@ -16,6 +16,7 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.AlterConfigOp.OpType;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.ConsumerGroupDescription;
 import org.apache.kafka.clients.admin.LogDirDescription;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
@@ -25,13 +26,17 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.consumer.OffsetAndTimestamp;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.GroupState;
+import org.apache.kafka.common.GroupType;
 import org.apache.kafka.common.Node;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.InvalidProducerEpochException;
+import org.apache.kafka.common.errors.ProducerFencedException;
 import org.apache.kafka.common.errors.TopicExistsException;
 import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.header.Headers;
@@ -58,12 +63,15 @@ public final class JavaSmoke {
 
     private JavaSmoke() {}
 
-    public static void main(String[] arguments) {
+    public static void main(String[] arguments) throws InterruptedException {
         brokers = arguments[0];
         name = arguments[1];
         groupTopic = name + "-group";
         made = name + "-made";
         group = name + "-members";
+        // This check mostly waits for heartbeats, so it runs beside the others.
+        Thread beside = new Thread(() -> check("new-group", () -> withAdmin(JavaSmoke::newGroup)));
+        beside.start();
         for (int partition = 0; partition < CODECS.size(); partition++) {
             int index = partition;
             check(CODECS.get(index), () -> codec(CODECS.get(index), index));
@@ -80,6 +88,9 @@ public final class JavaSmoke {
         check("delete-records", () -> withAdmin(JavaSmoke::deleteRecords));
         check("log-dirs", () -> withAdmin(JavaSmoke::logDirs));
         check("idempotent", JavaSmoke::idempotent);
+        check("transactions", JavaSmoke::transactions);
+        check("transaction-offsets", JavaSmoke::transactionOffsets);
+        beside.join();
         System.exit(0);
     }
 
@@ -142,7 +153,9 @@ public final class JavaSmoke {
         properties.put("auto.offset.reset", "earliest");
         properties.put("enable.auto.commit", "false");
         properties.put("default.api.timeout.ms", "14000");
-        properties.put("heartbeat.interval.ms", "500");
+        if (!"consumer".equals(properties.get("group.protocol"))) {
+            properties.put("heartbeat.interval.ms", "500");
+        }
         return new KafkaConsumer<>(properties, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
@@ -427,5 +440,120 @@ public final class JavaSmoke {
         }
         same(send(records, "enable.idempotence", "true", "batch.size", "2000", "linger.ms", "0"), expected, "offsets");
         compare(read(IDEMPOTENT, -1, COUNT), records);
+    }
+
+    private static KafkaProducer<byte[], byte[]> transactional(String id) {
+        KafkaProducer<byte[], byte[]> producer = producer("transactional.id", id);
+        producer.initTransactions();
+        return producer;
+    }
+
+    private static void begin(KafkaProducer<byte[], byte[]> producer, String topic, int partitions, String value) throws Exception {
+        producer.beginTransaction();
+        for (int partition = 0; partition < partitions; partition++) {
+            producer.send(new ProducerRecord<>(topic, partition, null, bytes(value))).get();
+        }
+    }
+
+    /** Checks that each partition shows exactly these values, up to the last of them. */
+    private static void shows(String topic, int partitions, String isolation, String... values) throws Exception {
+        Map<TopicPartition, List<String>> found = new HashMap<>();
+        for (int partition = 0; partition < partitions; partition++) {
+            found.put(new TopicPartition(topic, partition), new ArrayList<>());
+        }
+        String last = values[values.length - 1];
+        try (KafkaConsumer<byte[], byte[]> consumer = consumer("isolation.level", isolation, "fetch.max.wait.ms", "50")) {
+            consumer.assign(found.keySet());
+            until(last, () -> {
+                consumer.poll(Duration.ofMillis(100)).forEach(record ->
+                        found.get(new TopicPartition(topic, record.partition())).add(new String(record.value(), UTF_8)));
+                return found.values().stream().allMatch(seen -> seen.contains(last));
+            });
+        }
+        found.forEach((partition, seen) -> same(seen, List.of(values), isolation + " " + partition));
+    }
+
+    private static void transactions() throws Exception {
+        String topic = name + "-txn";
+        try (KafkaProducer<byte[], byte[]> old = transactional(name + "-writer")) {
+            begin(old, topic, 3, "first");
+            old.commitTransaction();
+            begin(old, topic, 3, "aborted");
+            old.abortTransaction();
+            begin(old, topic, 3, "fenced");
+            try (KafkaProducer<byte[], byte[]> successor = transactional(name + "-writer")) {
+                try {
+                    old.commitTransaction();
+                    throw new AssertionError("a fenced producer committed");
+                } catch (ProducerFencedException | InvalidProducerEpochException expected) {
+                    begin(successor, topic, 3, "last");
+                    successor.commitTransaction();
+                }
+            }
+        }
+        shows(topic, 3, "read_committed", "first", "last");
+        shows(topic, 3, "read_uncommitted", "first", "aborted", "fenced", "last");
+    }
+
+    private static void transactionOffsets() throws Exception {
+        TopicPartition source = new TopicPartition(name + "-in", 0);
+        send(List.of("a", "b", "c").stream().map(value -> new ProducerRecord<byte[], byte[]>(source.topic(), bytes(value))).toList());
+        try (KafkaProducer<byte[], byte[]> producer = transactional(name + "-copier");
+                KafkaConsumer<byte[], byte[]> member = consumer("group.id", name + "-copier", "group.protocol", "classic")) {
+            member.subscribe(List.of(source.topic()));
+            List<ConsumerRecord<byte[], byte[]>> input = new ArrayList<>();
+            until("the input", () -> {
+                member.poll(Duration.ofMillis(100)).forEach(input::add);
+                return input.size() == 3;
+            });
+            for (ConsumerRecord<byte[], byte[]> record : input) {
+                begin(producer, name + "-out", 1, new String(record.value(), UTF_8).toUpperCase());
+                // The last transaction has no offsets, and must not commit those of the aborted one.
+                if (record.offset() < 2) {
+                    producer.sendOffsetsToTransaction(Map.of(source, new OffsetAndMetadata(record.offset() + 1)), member.groupMetadata());
+                }
+                if (record.offset() == 1) {
+                    producer.abortTransaction();
+                } else {
+                    producer.commitTransaction();
+                }
+            }
+            shows(name + "-out", 1, "read_committed", "A", "C");
+            same(member.committed(Set.of(source)).get(source), new OffsetAndMetadata(1), "committed");
+        }
+    }
+
+    private static void newGroup(Admin admin) throws Exception {
+        String id = name + "-new";
+        List<String> topics = List.of(id + "-a", id + "-b");
+        List<ProducerRecord<byte[], byte[]>> records = new ArrayList<>();
+        for (int n = 0; n < FIRST; n++) {
+            records.add(new ProducerRecord<>(topics.get(n % 2), n / 2 % 2, null, bytes("" + n)));
+        }
+        send(records);
+        String[] settings = {"group.id", id, "group.protocol", "consumer"};
+        try (KafkaConsumer<byte[], byte[]> a = consumer(settings); KafkaConsumer<byte[], byte[]> b = consumer(settings)) {
+            a.subscribe(topics);
+            b.subscribe(new SubscriptionPattern(id + "-.*"));
+            Set<String> found = new HashSet<>();
+            until("all records and both shares", () -> {
+                for (KafkaConsumer<byte[], byte[]> member : List.of(a, b)) {
+                    member.poll(Duration.ofMillis(100)).forEach(record -> found.add(text(record.value())));
+                }
+                return found.size() == FIRST && a.assignment().size() == 2 && b.assignment().size() == 2;
+            });
+            for (KafkaConsumer<byte[], byte[]> member : List.of(a, b)) {
+                Map<TopicPartition, OffsetAndMetadata> offsets = new HashMap<>();
+                member.assignment().forEach(p -> offsets.put(p, new OffsetAndMetadata(FIRST / 4)));
+                member.commitSync(offsets);
+            }
+            var committed = admin.listConsumerGroupOffsets(id).partitionsToOffsetAndMetadata().get().values();
+            same(committed.stream().map(OffsetAndMetadata::offset).toList(), List.of(10L, 10L, 10L, 10L), "committed");
+            ConsumerGroupDescription described = admin.describeConsumerGroups(List.of(id)).all().get().get(id);
+            same(described.type(), GroupType.CONSUMER, "type");
+            same(described.members().stream().map(one -> one.assignment().topicPartitions().size()).toList(), List.of(2, 2), "shares");
+            var listed = admin.listGroups().all().get().stream().filter(listing -> listing.groupId().equals(id));
+            same(listed.flatMap(listing -> listing.type().stream()).toList(), List.of(GroupType.CONSUMER), "listed");
+        }
     }
 }

@@ -6,6 +6,7 @@ CompressionCodecs[CompressionTypes.Snappy] = require('kafkajs-snappy');
 const [BROKERS, NAME] = process.argv.slice(2);
 const NODES = Number(process.env.SMOKE_NODES ?? 1);
 const [GROUP_TOPIC, MADE, GONE, GROUP] = ['group', 'made', 'gone', 'members'].map((end) => `${NAME}-${end}`);
+const [TXN_TOPIC, INPUT, OUTPUT, WRITER, COPIER] = ['txn', 'in', 'out', 'writer', 'copier'].map((end) => `${NAME}-${end}`);
 const [RECORDS, TIMESTAMPS, IDEMPOTENT, COUNT, FIRST, SECOND] = [5, 6, 7, 50, 40, 4];
 const BASE_MS = 1_700_000_000_000;
 
@@ -232,6 +233,67 @@ async function idempotent() {
   same((await read(IDEMPOTENT, null, COUNT)).map((message) => text(message.key)), range(COUNT).map(key), 'keys');
 }
 
+// Returns the values of each partition, up to the value `last`, as a member of `groupId` reads them.
+async function readThrough(topic, partitions, last, options) {
+  const consumer = kafka.consumer({ rebalanceTimeout: 5000, maxWaitTimeInMs: 100, ...options });
+  await consumer.connect();
+  try {
+    await consumer.subscribe({ topic, fromBeginning: true });
+    const found = range(partitions).map(() => []);
+    await consumer.run({ autoCommit: false, eachMessage: async ({ partition, message }) => void found[partition].push(text(message.value)) });
+    await until(() => found.every((values) => values.includes(last)), last, 60);
+    return found;
+  } finally {
+    await consumer.disconnect();
+  }
+}
+
+async function transactional(transactionalId) {
+  const producer = kafka.producer({ transactionalId, idempotent: true, maxInFlightRequests: 1, retry: { retries: 10, initialRetryTime: 50 } });
+  await producer.connect();
+  return producer;
+}
+
+async function begin(producer, topic, partitions, value) {
+  const transaction = await producer.transaction();
+  await transaction.send({ topic, messages: range(partitions).map((partition) => ({ partition, value })) });
+  return transaction;
+}
+
+async function transactions() {
+  const old = await transactional(WRITER);
+  await (await begin(old, TXN_TOPIC, 3, 'first')).commit();
+  await (await begin(old, TXN_TOPIC, 3, 'aborted')).abort();
+  const fenced = await begin(old, TXN_TOPIC, 3, 'fenced');
+  const successor = await transactional(WRITER);
+  const last = await begin(successor, TXN_TOPIC, 3, 'last');
+  same(await fenced.commit().catch((error) => error.type), 'INVALID_PRODUCER_EPOCH', 'the commit of a fenced producer');
+  await last.commit();
+  await Promise.all([old.disconnect(), successor.disconnect()]);
+  for (const [readUncommitted, values] of [[false, ['first', 'last']], [true, ['first', 'aborted', 'fenced', 'last']]]) {
+    const found = await readThrough(TXN_TOPIC, 3, 'last', { groupId: `${WRITER}-${readUncommitted}`, readUncommitted });
+    same(found, [values, values, values], `readUncommitted ${readUncommitted}`);
+  }
+}
+
+async function transactionOffsets() {
+  await send(['a', 'b', 'c'].map((value) => ({ value })), {}, INPUT);
+  const [input] = await readThrough(INPUT, 1, 'c', { groupId: COPIER });
+  const producer = await transactional(COPIER);
+  for (const [offset, end] of ['commit', 'abort', 'commit'].entries()) {
+    const transaction = await begin(producer, OUTPUT, 1, input[offset].toUpperCase());
+    // The last transaction has no offsets, and must not commit those of the aborted one.
+    if (offset < 2) {
+      await transaction.sendOffsets({ consumerGroupId: COPIER, topics: [{ topic: INPUT, partitions: [{ partition: 0, offset: String(offset + 1) }] }] });
+    }
+    await transaction[end]();
+  }
+  await producer.disconnect();
+  same(await readThrough(OUTPUT, 1, 'C', { groupId: OUTPUT }), [['A', 'C']], 'output');
+  const [committed] = await withAdmin((admin) => admin.fetchOffsets({ groupId: COPIER, topics: [INPUT] }));
+  same(committed.partitions[0].offset, '1', 'committed');
+}
+
 const lacks = (reason) => async () => {
   throw new NotAvailable(reason);
 };
@@ -254,5 +316,8 @@ const lacks = (reason) => async () => {
   await check('delete-records', deleteRecords);
   await check('log-dirs', lacks('not in the client'));
   await check('idempotent', idempotent);
+  await check('transactions', transactions);
+  await check('transaction-offsets', transactionOffsets);
+  await check('new-group', lacks('not in the client'));
   process.exit(0);
 })();

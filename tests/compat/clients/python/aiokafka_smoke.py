@@ -5,7 +5,7 @@ import asyncio
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
-from aiokafka.errors import TopicAlreadyExistsError, for_code
+from aiokafka.errors import ProducerFenced, TopicAlreadyExistsError, for_code
 from aiokafka.structs import OffsetAndMetadata
 
 from smoke import *
@@ -29,10 +29,10 @@ async def send(records, topic=NAME, **settings):
         await sender.stop()
 
 
-async def consumer(group=None, *topics_):
+async def consumer(group=None, *topics_, **settings):
     reader = AIOKafkaConsumer(
         *topics_, **COMMON, group_id=group, auto_offset_reset="earliest", enable_auto_commit=False,
-        heartbeat_interval_ms=500, metadata_max_age_ms=5000,
+        heartbeat_interval_ms=500, metadata_max_age_ms=5000, **settings,
     )
     await reader.start()
     return reader
@@ -248,6 +248,64 @@ async def idempotent():
     same([record.key for record in await read(IDEMPOTENT, None, COUNT)], [r[1] for r in records_], "keys")
 
 
+async def read_through(topic, partitions, last, isolation):
+    """Returns `(partition, value)` of all records up to the value `last` in each partition."""
+    reader = await consumer(isolation_level=isolation, fetch_max_wait_ms=50)
+    try:
+        reader.assign([TopicPartition(topic, n) for n in range(partitions)])
+        found = await gather([reader], lambda found: [r.value for r in found].count(last) >= partitions, last, 60)
+        return [(record.partition, record.value) for record in found]
+    finally:
+        await reader.stop()
+
+
+async def begin(writer, topic, partitions, value_):
+    await writer.begin_transaction()
+    for future in [await writer.send(topic, value_, partition=n) for n in range(partitions)]:
+        await future
+
+
+async def transactions():
+    async with AIOKafkaProducer(**COMMON, transactional_id=WRITER) as old:
+        await begin(old, TXN_TOPIC, 3, b"first")
+        await old.commit_transaction()
+        await begin(old, TXN_TOPIC, 3, b"aborted")
+        await old.abort_transaction()
+        await begin(old, TXN_TOPIC, 3, b"fenced")
+        async with AIOKafkaProducer(**COMMON, transactional_id=WRITER) as new:
+            try:
+                await old.commit_transaction()
+                raise AssertionError("a fenced producer committed")
+            except ProducerFenced:
+                pass
+            await begin(new, TXN_TOPIC, 3, b"last")
+            await new.commit_transaction()
+    for isolation in VISIBLE:
+        check_visible(await read_through(TXN_TOPIC, 3, b"last", isolation), isolation)
+
+
+async def transaction_offsets():
+    await send([(0, None, value_, None, None) for value_ in (b"a", b"b", b"c")], INPUT)
+    member, source = await consumer(COPIER, INPUT), TopicPartition(INPUT, 0)
+    try:
+        a, b, c = await gather([member], lambda found: len(found) == 3, "the input", 60)
+        async with AIOKafkaProducer(**COMMON, transactional_id=COPIER) as writer:
+            for record, end in [(a, writer.commit_transaction), (b, writer.abort_transaction), (c, writer.commit_transaction)]:
+                await begin(writer, OUTPUT, 1, record.value.upper())
+                # The last transaction has no offsets, and must not commit those of the aborted one.
+                if record is not c:
+                    await writer.send_offsets_to_transaction({source: record.offset + 1}, COPIER)
+                await end()
+        same(await read_through(OUTPUT, 1, b"C", "read_committed"), [(0, b"A"), (0, b"C")], "output")
+        same(await member.committed(source), 1, "committed")
+    finally:
+        await member.stop()
+
+
+async def new_group():
+    raise NotAvailable("not in the client")
+
+
 async def main():
     async def bounded(capability, run, *arguments):
         await REPORT.check_async(capability, lambda: asyncio.wait_for(run(*arguments), PATIENCE))
@@ -266,6 +324,9 @@ async def main():
     await bounded("delete-records", delete_records)
     await bounded("log-dirs", log_dirs)
     await bounded("idempotent", idempotent)
+    await bounded("transactions", transactions)
+    await bounded("transaction-offsets", transaction_offsets)
+    await bounded("new-group", new_group)
 
 
 asyncio.run(main())

@@ -1,5 +1,7 @@
 """confluent-kafka: librdkafka from a wheel."""
 
+import threading
+
 from confluent_kafka import (
     Consumer,
     ConsumerGroupTopicPartitions,
@@ -264,6 +266,123 @@ def idempotent():
     same([m.key() for m in read(IDEMPOTENT, OFFSET_BEGINNING, COUNT)], [r[1] for r in records], "keys")
 
 
+def gather(reader, done, what):
+    """Collects records until `done` accepts them."""
+    found = []
+
+    def poll():
+        message = reader.poll(0.1)
+        if message is not None:
+            if message.error():
+                raise KafkaException(message.error())
+            found.append(message)
+        return done(found)
+
+    until(poll, what, 60)
+    return found
+
+
+def read_through(topic, partitions, last, isolation):
+    """Returns `(partition, value)` of all records up to the value `last` in each partition."""
+    reader = consumer(**{"isolation.level": isolation, "fetch.wait.max.ms": 50})
+    try:
+        reader.assign([TopicPartition(topic, n, OFFSET_BEGINNING) for n in range(partitions)])
+        found = gather(reader, lambda found: [m.value() for m in found].count(last) >= partitions, last)
+        return [(message.partition(), message.value()) for message in found]
+    finally:
+        reader.close()
+
+
+def transactional(id_, topic):
+    writer = producer(**{"transactional.id": id_})
+    writer.list_topics(topic, 12)
+    writer.init_transactions(60)
+    return writer
+
+
+def begin(writer, topic, partitions, value_):
+    writer.begin_transaction()
+    for partition in range(partitions):
+        writer.produce(topic, value_, partition=partition)
+    same(writer.flush(14), 0, "records not delivered")
+
+
+def transactions():
+    old = transactional(WRITER, TXN_TOPIC)
+    begin(old, TXN_TOPIC, 3, b"first")
+    old.commit_transaction(30)
+    begin(old, TXN_TOPIC, 3, b"aborted")
+    old.abort_transaction(30)
+    begin(old, TXN_TOPIC, 3, b"fenced")
+    new = transactional(WRITER, TXN_TOPIC)
+    try:
+        old.commit_transaction(30)
+        raise AssertionError("a fenced producer committed")
+    except KafkaException as error:
+        same(error.args[0].name(), "_FENCED", "the commit of a fenced producer")
+    begin(new, TXN_TOPIC, 3, b"last")
+    new.commit_transaction(30)
+    for isolation in VISIBLE:
+        check_visible(read_through(TXN_TOPIC, 3, b"last", isolation), isolation)
+
+
+def transaction_offsets():
+    writer, member = transactional(COPIER, INPUT), consumer(COPIER)
+    try:
+        for value_ in (b"a", b"b", b"c"):
+            begin(writer, INPUT, 1, value_)
+            writer.commit_transaction(30)
+        member.subscribe([INPUT])
+        a, b, c = gather(member, lambda found: len(found) == 3, "the input")
+        for message, end in [(a, writer.commit_transaction), (b, writer.abort_transaction), (c, writer.commit_transaction)]:
+            begin(writer, OUTPUT, 1, message.value().upper())
+            # The last transaction has no offsets, and must not commit those of the aborted one.
+            if message is not c:
+                offsets = [TopicPartition(INPUT, 0, message.offset() + 1)]
+                writer.send_offsets_to_transaction(offsets, member.consumer_group_metadata(), 30)
+            end(30)
+        same(read_through(OUTPUT, 1, b"C", "read_committed"), [(0, b"A"), (0, b"C")], "output")
+        same(member.committed([TopicPartition(INPUT, 0)], 12)[0].offset, a.offset() + 1, "committed")
+    finally:
+        member.close()
+
+
+def new_group():
+    group_, topics_ = NAME + "-new", [NAME + "-new-a", NAME + "-new-b"]
+    sender = producer()
+    for n in range(FIRST):
+        sender.produce(topics_[n % 2], b"%d" % n, partition=n // 2 % 2)
+    same(sender.flush(14), 0, "records not delivered")
+    members = [consumer(group_, **{"group.protocol": "consumer"}) for _ in range(2)]
+    found = set()
+
+    def poll():
+        for member in members:
+            found.update(message.value() for message in member.consume(FIRST, 0.05) if not message.error())
+        return len(found) == FIRST and [len(member.assignment()) for member in members] == [2, 2]
+
+    try:
+        members[0].subscribe(topics_)
+        members[1].subscribe([f"^{NAME}-new-.*"])
+        until(poll, "all records and both shares", 120)
+        for member in members:
+            offsets = [TopicPartition(p.topic, p.partition, FIRST // 4) for p in member.assignment()]
+            member.commit(offsets=offsets, asynchronous=False)
+        everything = [TopicPartition(topic, n) for topic in topics_ for n in range(2)]
+        same([p.offset for p in members[0].committed(everything, 12)], [FIRST // 4] * 4, "committed")
+        described = results(ADMIN.describe_consumer_groups([group_], **WAIT))[group_]
+        shares = [len(member.assignment.topic_partitions) for member in described.members]
+        same((described.type.name, shares), ("CONSUMER", [2, 2]), "description")
+        listed = ADMIN.list_consumer_groups(**WAIT).result(15).valid
+        same([one.type.name for one in listed if one.group_id == group_], ["CONSUMER"], "listed")
+    finally:
+        for member in members:
+            member.close()
+
+
+# This check mostly waits for heartbeats, so it runs beside the others.
+BESIDE = threading.Thread(target=REPORT.check, args=("new-group", new_group))
+BESIDE.start()
 for name in CODECS:
     REPORT.check(name, codec, name)
 REPORT.check("records", records)
@@ -278,3 +397,6 @@ REPORT.check("append", append)
 REPORT.check("delete-records", delete_records)
 REPORT.check("log-dirs", log_dirs)
 REPORT.check("idempotent", idempotent)
+REPORT.check("transactions", transactions)
+REPORT.check("transaction-offsets", transaction_offsets)
+BESIDE.join()

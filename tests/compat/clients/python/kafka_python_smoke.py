@@ -4,7 +4,7 @@ import threading
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.admin import AlterConfigOp, ConfigFilterType, ConfigResource, ConfigResourceType
-from kafka.errors import TopicAlreadyExistsError
+from kafka.errors import InvalidProducerEpochError, ProducerFencedError, TopicAlreadyExistsError
 
 from smoke import *
 
@@ -30,6 +30,13 @@ def consumer(group=None, **settings):
         **COMMON, group_id=group, auto_offset_reset="earliest", enable_auto_commit=False,
         heartbeat_interval_ms=500, session_timeout_ms=10000, **settings,
     )
+
+
+def subscribe(member, topic):
+    # A leader without the topic's metadata joins a second time. If a poll times out during that join, the member
+    # sends no more heartbeats, also with Apache Kafka.
+    member.partitions_for_topic(topic)
+    member.subscribe([topic])
 
 
 def read(partition, offset, count):
@@ -105,7 +112,7 @@ def group():
 
     def read(index):
         # Each in a thread of its own: a member that waits for the other to join must not keep it from joining.
-        members[index].subscribe([GROUP_TOPIC])
+        subscribe(members[index], GROUP_TOPIC)
         while not ended.is_set():
             for records_ in members[index].poll(100).values():
                 found.update(record.value for record in records_)
@@ -142,7 +149,7 @@ def resume():
         return len(found) >= SECOND
 
     try:
-        member.subscribe([GROUP_TOPIC])
+        subscribe(member, GROUP_TOPIC)
         until(poll, "records after the committed offsets")
         same(found, [b"later"] * SECOND, "records after the committed offsets")
         committed = member.committed(TopicPartition(GROUP_TOPIC, 0), metadata=True)
@@ -250,6 +257,89 @@ def idempotent():
     same([record.key for record in read(IDEMPOTENT, None, COUNT)], [r[1] for r in records_], "keys")
 
 
+def gather(reader, done, what):
+    """Collects records until `done` accepts them."""
+    found = []
+
+    def poll():
+        for records_ in reader.poll(100).values():
+            found.extend(records_)
+        return done(found)
+
+    until(poll, what, 60)
+    return found
+
+
+def read_through(topic, partitions, last, isolation):
+    """Returns `(partition, value)` of all records up to the value `last` in each partition."""
+    reader = consumer(isolation_level=isolation, fetch_max_wait_ms=50)
+    try:
+        reader.assign([TopicPartition(topic, n) for n in range(partitions)])
+        found = gather(reader, lambda found: [r.value for r in found].count(last) >= partitions, last)
+        return [(record.partition, record.value) for record in found]
+    finally:
+        reader.close()
+
+
+def transactional(id_):
+    writer = KafkaProducer(**COMMON, transactional_id=id_)
+    writer.init_transactions()
+    return writer
+
+
+def begin(writer, topic, partitions, value_):
+    writer.begin_transaction()
+    for future in [writer.send(topic, value_, partition=n) for n in range(partitions)]:
+        future.get(15)
+
+
+def transactions():
+    old = transactional(WRITER)
+    begin(old, TXN_TOPIC, 3, b"first")
+    old.commit_transaction()
+    begin(old, TXN_TOPIC, 3, b"aborted")
+    old.abort_transaction()
+    begin(old, TXN_TOPIC, 3, b"fenced")
+    new = transactional(WRITER)
+    try:
+        old.commit_transaction()
+        raise AssertionError("a fenced producer committed")
+    except (InvalidProducerEpochError, ProducerFencedError):
+        old.close(1)
+    begin(new, TXN_TOPIC, 3, b"last")
+    new.commit_transaction()
+    new.close(5)
+    for isolation in VISIBLE:
+        check_visible(read_through(TXN_TOPIC, 3, b"last", isolation), isolation)
+
+
+def transaction_offsets():
+    writer, member = transactional(COPIER), consumer(COPIER, isolation_level="read_committed")
+    source = TopicPartition(INPUT, 0)
+    try:
+        for value_ in (b"a", b"b", b"c"):
+            begin(writer, INPUT, 1, value_)
+            writer.commit_transaction()
+        subscribe(member, INPUT)
+        a, b, c = gather(member, lambda found: len(found) == 3, "the input")
+        for record, end in [(a, writer.commit_transaction), (b, writer.abort_transaction), (c, writer.commit_transaction)]:
+            begin(writer, OUTPUT, 1, record.value.upper())
+            # The last transaction has no offsets, and must not commit those of the aborted one.
+            if record is not c:
+                offsets = {source: OffsetAndMetadata(record.offset + 1, "", -1)}
+                writer.send_offsets_to_transaction(offsets, member.group_metadata())
+            end()
+        same(read_through(OUTPUT, 1, b"C", "read_committed"), [(0, b"A"), (0, b"C")], "output")
+        same(member.committed(source), a.offset + 1, "committed")
+    finally:
+        member.close()
+        writer.close(5)
+
+
+def new_group():
+    raise NotAvailable("not in the client")
+
+
 for name in CODECS:
     REPORT.check(name, codec, name)
 REPORT.check("records", records)
@@ -264,3 +354,6 @@ REPORT.check("append", append)
 REPORT.check("delete-records", delete_records)
 REPORT.check("log-dirs", log_dirs)
 REPORT.check("idempotent", idempotent)
+REPORT.check("transactions", transactions)
+REPORT.check("transaction-offsets", transaction_offsets)
+REPORT.check("new-group", new_group)

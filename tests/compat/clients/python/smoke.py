@@ -1,7 +1,8 @@
 """Shared by the Python smoke tests: defines the test data and prints one line per check.
 
 Arguments: BROKERS NAME. The topic NAME exists with 8 partitions (one per codec, then records, timestamps,
-idempotent), the topic NAME-group with 4; the test creates NAME-made and NAME-gone itself.
+idempotent), NAME-group with 4, NAME-txn with 3, NAME-in and NAME-out with 1, NAME-new-a and NAME-new-b with 2.
+The test creates NAME-made and NAME-gone itself.
 The variable SMOKE_NODES holds the number of brokers and of replicas, 1 by default.
 """
 
@@ -13,6 +14,10 @@ BROKERS, NAME = sys.argv[1], sys.argv[2]
 NODES = int(os.environ.get("SMOKE_NODES", "1"))
 GROUP_TOPIC, MADE_TOPIC, GONE_TOPIC = NAME + "-group", NAME + "-made", NAME + "-gone"
 GROUP = NAME + "-members"
+TXN_TOPIC, INPUT, OUTPUT = NAME + "-txn", NAME + "-in", NAME + "-out"
+WRITER, COPIER = NAME + "-writer", NAME + "-copier"
+# The values in each partition of TXN_TOPIC after the check "transactions", by isolation level.
+VISIBLE = {"read_committed": [b"first", b"last"], "read_uncommitted": [b"first", b"aborted", b"fenced", b"last"]}
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS, TIMESTAMPS, IDEMPOTENT = 5, 6, 7
 COUNT = 50
@@ -46,6 +51,12 @@ def check_nodes(ids, controller):
     assert controller in ids, f"the controller {controller} is not among {ids}"
 
 
+def check_visible(found, isolation):
+    """Compares `(partition, value)` of the records of TXN_TOPIC with VISIBLE."""
+    for partition in range(3):
+        same([value_ for at, value_ in found if at == partition], VISIBLE[isolation], f"{isolation} {partition}")
+
+
 def until(condition, what, seconds=15):
     """Calls `condition` until it returns a truthy value."""
     deadline = time.monotonic() + seconds
@@ -70,7 +81,9 @@ class Report:
         self.line(status, capability, text)
 
     def line(self, status, capability, text):
-        print(status, self.client, capability, " ".join(str(text or "").split())[:400], flush=True)
+        text = " ".join(str(text or "").split())[:400]
+        # One write, because two threads report.
+        os.write(1, f"{status} {self.client} {capability} {text}\n".encode())
 
     def check(self, capability, run, *arguments):
         try:

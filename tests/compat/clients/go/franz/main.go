@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sort"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -519,6 +520,10 @@ func idempotent(ctx context.Context) error {
 
 func main() {
 	check := func(capability string, run func(context.Context) error) { Check("franz-go", capability, run) }
+	// This check mostly waits for heartbeats, so it runs beside the others.
+	var beside sync.WaitGroup
+	beside.Go(func() { check("new-group", withAdmin(newGroup)) })
+	defer beside.Wait()
 	check("none", codec(0, kgo.NoCompression()))
 	check("gzip", codec(1, kgo.GzipCompression()))
 	check("snappy", codec(2, kgo.SnappyCompression()))
@@ -536,4 +541,6 @@ func main() {
 	check("delete-records", withAdmin(deleteRecords))
 	check("log-dirs", withAdmin(logDirs))
 	check("idempotent", idempotent)
+	check("transactions", transactions)
+	check("transaction-offsets", withAdmin(transactionOffsets))
 }

@@ -562,4 +562,7 @@ func main() {
 	check("delete-records", deleteRecords)
 	check("log-dirs", withAdmin(logDirs))
 	check("idempotent", idempotent)
+	check("transactions", transactions)
+	check("transaction-offsets", transactionOffsets)
+	check("new-group", Lacks("not in the client"))
 }

@@ -32,6 +32,11 @@ var (
 	Made       = Topic + "-made"
 	Gone       = Topic + "-gone"
 	Group      = Topic + "-members"
+	TxnTopic   = Topic + "-txn"
+	Input      = Topic + "-in"
+	Output     = Topic + "-out"
+	Writer     = Topic + "-writer"
+	Copier     = Topic + "-copier"
 )
 
 // Nodes returns the number of brokers and of replicas.
