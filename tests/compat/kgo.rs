@@ -8,12 +8,22 @@ use test_support::{Process, Scratch};
 use crate::programs;
 use crate::target::Target;
 
-/// The tests of the suite that talk to a broker.
+/// All tests of the suite that talk to a broker. The rest test the client alone, some by dialling ports that no test
+/// owns.
 const PATTERN: &str = "^(TestIssue|TestConsume|TestPause|TestAddRemove|TestGroup|TestDirect|TestTxnEtl|TestPing\
-     |TestPooling|TestHookPollStart$)";
+     |TestPooling|TestHookPollStart$|Test848|TestClient_Produce|TestUnknownGroup|TestShareGroup)";
 
-/// This test's consumers hang without transactions, so it does not run against our broker.
-const TRANSACTIONS: &str = "^TestTxnEtl$";
+/// The tests that may skip themselves with our broker. The suite decides by `ApiVersions`: share groups need version 2
+/// of `ShareFetch` and `ShareAcknowledge`.
+const SKIPPED: [&str; 6] = [
+    "TestConsumeRegexShareSkipsInternal",
+    // This test needs a broker without `Produce` version 2, and skips itself with Apache Kafka too.
+    "TestIssueProduceBrokerTooOldFailsRecords",
+    "TestShareGroup",
+    "TestShareGroupAckOnClose",
+    "TestShareGroupETL",
+    "TestShareGroupOffsetsAdmin",
+];
 
 /// The suite takes 80 s on Apache Kafka.
 const PATIENCE: Duration = Duration::from_secs(280);
@@ -70,9 +80,6 @@ fn run(target: &Target) -> (BTreeMap<String, String>, String) {
         .args(["-test.v", "-test.timeout=270s", "-test.run", PATTERN])
         .env("KGO_SEEDS", target.address())
         .envs(SETTINGS.iter().copied());
-    if target.is_ours() {
-        command.args(["-test.skip", TRANSACTIONS]);
-    }
     let folder = Scratch::new("logferry-kgo-").unwrap();
     let mut process = Process::start("kgo", &command, &folder.path().join("log")).unwrap();
     let ended = test_support::wait_until(PATIENCE, || !process.is_running());
@@ -99,6 +106,9 @@ fn problems(outcomes: &BTreeMap<String, String>, allowed: &BTreeMap<&str, &str>)
         let whole = name.split('/').next().unwrap_or_default();
         if outcome == "FAIL" && !allowed.contains_key(whole) {
             problems.push(format!("{name} failed"));
+        }
+        if outcome == "SKIP" && !SKIPPED.contains(&name.as_str()) {
+            problems.push(format!("{name} skipped itself"));
         }
     }
     for (name, reason) in allowed {
@@ -154,8 +164,9 @@ fn long_kgo_apache_kafka() {
 }
 
 #[test]
-fn unexpected_failures_and_unexpected_passes_are_named() {
-    let printed = "--- FAIL: TestA (0.1s)\n    --- FAIL: TestA/part (0.1s)\n--- PASS: TestB (1s)\n--- FAIL: TestC (1s)\n";
+fn unexpected_failures_skips_and_passes_are_named() {
+    let printed = "--- FAIL: TestA (0.1s)\n    --- FAIL: TestA/part (0.1s)\n--- PASS: TestB (1s)\n--- FAIL: TestC (1s)\n\
+        --- SKIP: TestE (0s)\n--- SKIP: TestShareGroup (0s)\n";
     let allowed = BTreeMap::from([
         ("TestC", "known"),
         ("TestB", "mended"),
@@ -167,6 +178,7 @@ fn unexpected_failures_and_unexpected_passes_are_named() {
         [
             "TestA failed",
             "TestA/part failed",
+            "TestE skipped itself",
             "TestB is allowed to fail (mended), but: Some(\"PASS\"); take it out of kgo_allowed.txt",
             "TestD is allowed to fail (renamed), but: None; take it out of kgo_allowed.txt",
         ]
