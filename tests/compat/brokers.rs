@@ -57,7 +57,7 @@ impl Brokers {
 
     fn launch(&self, node: usize) -> Result<Process> {
         let id = node + 1;
-        let mut command = Command::new(env!("CARGO_BIN_EXE_logferry"));
+        let mut command = logferry();
         command.args(["broker", "--config"]);
         command.arg(self.folder.path().join(format!("{id}.toml")));
         let log = self.folder.path().join(format!("{id}.log"));
@@ -93,6 +93,12 @@ impl Brokers {
     fn process(&mut self, node: usize) -> Result<&mut Process> {
         self.processes.get_mut(node).context("no such node")
     }
+}
+
+/// The binary under test: this build's, unless `LOGFERRY_TEST_BINARY` names another.
+pub(crate) fn logferry() -> Command {
+    let named = std::env::var_os("LOGFERRY_TEST_BINARY");
+    Command::new(named.unwrap_or_else(|| env!("CARGO_BIN_EXE_logferry").into()))
 }
 
 /// Runs `question` with a new client of any Kafka-protocol cluster.

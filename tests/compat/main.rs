@@ -5,6 +5,8 @@
 //! | `smoke` | eight clients, each capability of each: the table of `docs/clients.md`, cell by cell |
 //! | `expected` | that table, in one place, with the gaps of the clients and of our broker |
 //! | `kgo` | franz-go's test suite, except for the failures that `kgo_allowed.txt` allows |
+//! | `streams` | Kafka Streams counts words exactly once while it and the broker are killed (`tests/long streams`) |
+//! | `churn` | 100 members of three clients come and go, with both group protocols (`tests/long churn`) |
 //! | `tools` | Kafka's command-line tools and load generators (`tests/long tools`) |
 //! | `verifiable` | Kafka's verifiable producer and consumer while the broker is killed (`tests/long verifiable`) |
 //!
@@ -21,10 +23,16 @@
 )]
 
 mod brokers;
+mod churn;
 mod expected;
+mod feed;
 mod kgo;
 mod programs;
+#[path = "../e2e/rng.rs"]
+#[expect(dead_code, reason = "these tests use a part of it")]
+mod rng;
 mod smoke;
+mod streams;
 mod target;
 mod tools;
 mod verifiable;

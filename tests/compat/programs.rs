@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use test_support::Python;
-use test_support::jars::KAFKA_CLIENTS;
+use test_support::jars::{Jars, KAFKA_CLIENTS, KAFKA_STREAMS};
 
 /// A client and its program in `clients/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,15 +81,8 @@ impl Client {
             Self::Franz => Command::new(go_programs().join("franz")),
             Self::Sarama => Command::new(go_programs().join("sarama")),
             Self::Java => {
-                let jars = KAFKA_CLIENTS.fetch().unwrap();
                 let source = include_str!("clients/java/JavaSmoke.java");
-                let sources = [("JavaSmoke.java", source)];
-                let classes = test_support::compile_java("smoke", &sources, &jars).unwrap();
-                let class_path = format!("{}:{}/*", classes.display(), jars.display());
-                // Unlike the helpers, this JVM needs the native codecs, which unpack themselves.
-                let mut command = test_support::java(256, &class_path);
-                command.arg("JavaSmoke");
-                command
+                java(KAFKA_CLIENTS, "JavaSmoke", source, &[])
             }
         }
     }
@@ -102,8 +95,42 @@ pub(crate) fn kgo() -> (PathBuf, PathBuf) {
     (program, sources)
 }
 
+/// The program that runs many members of a group with this client.
+pub(crate) fn members(client: Client) -> Command {
+    if client == Client::Franz {
+        Command::new(go_programs().join("members"))
+    } else if client == Client::ConfluentKafka {
+        python("members.py")
+    } else {
+        assert_eq!(client, Client::Java, "no such program");
+        let source = include_str!("clients/java/Members.java");
+        java(KAFKA_CLIENTS, "Members", source, &[])
+    }
+}
+
+/// The application of Kafka Streams. It unpacks a native library into `temporary`, and a kill leaves that there.
+pub(crate) fn word_count(temporary: &Path) -> Command {
+    let options = [
+        &format!("-Djava.io.tmpdir={}", temporary.display()),
+        "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+    ];
+    let source = include_str!("clients/java/WordCount.java");
+    java(KAFKA_STREAMS, "WordCount", source, &options)
+}
+
+fn java(jars: Jars, class: &str, source: &str, options: &[&str]) -> Command {
+    let jars = jars.fetch().unwrap();
+    let file = format!("{class}.java");
+    let classes = test_support::compile_java(class, &[(&file, source)], &jars).unwrap();
+    let class_path = format!("{}:{}/*", classes.display(), jars.display());
+    // Unlike the helpers, this JVM needs the native codecs, which unpack themselves.
+    let mut command = test_support::java(256, &class_path);
+    command.args(options).arg(class);
+    command
+}
+
 fn go_programs() -> PathBuf {
-    let programs = ["./franz", "./sarama"];
+    let programs = ["./franz", "./sarama", "./members"];
     test_support::go_build("go-clients", &folder().join("go"), &programs, &[KGO]).unwrap()
 }
 

@@ -1,12 +1,11 @@
 //! The brokers that scenarios run against.
 
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::Duration;
 
 use test_support::{Kafka, KafkaOptions, Process, Scratch};
 
-use crate::brokers::{Brokers, NODES, wait_for_brokers, wait_in_sync};
+use crate::brokers::{Brokers, NODES, logferry, wait_for_brokers, wait_in_sync};
 
 /// Long enough for a debug build on a busy machine.
 const START_PATIENCE: Duration = Duration::from_secs(30);
@@ -25,7 +24,12 @@ pub(crate) enum Target {
 
 impl Target {
     pub(crate) fn ours() -> Self {
-        Self::Ours(OurBroker::start())
+        Self::ours_with("")
+    }
+
+    /// A dedicated broker with this text as its configuration file.
+    pub(crate) fn ours_with(settings: &str) -> Self {
+        Self::Ours(OurBroker::start(settings))
     }
 
     pub(crate) fn our_cluster() -> Self {
@@ -108,8 +112,9 @@ pub(crate) struct OurBroker {
 }
 
 impl OurBroker {
-    fn start() -> Self {
+    fn start(settings: &str) -> Self {
         let folder = Scratch::new("logferry-broker-").unwrap();
+        std::fs::write(folder.path().join("broker.toml"), settings).unwrap();
         let port = test_support::free_ports(1).unwrap()[0];
         let address = format!("127.0.0.1:{port}");
         let process = Self::launch(&folder, &address);
@@ -124,6 +129,9 @@ impl OurBroker {
         let mut command = logferry();
         command.args(["broker", "--listen", address, "--data-dir"]);
         command.arg(folder.path().join("data"));
+        command
+            .arg("--config")
+            .arg(folder.path().join("broker.toml"));
         let process = Process::start("broker", &command, &folder.path().join("log")).unwrap();
         folder.used_by(&process).unwrap();
         let ready = process.wait_ready(START_PATIENCE, |_| Ok(TcpStream::connect(address).is_ok()));
@@ -135,9 +143,4 @@ impl OurBroker {
         self.process.kill().unwrap();
         self.process = Self::launch(&self.folder, &self.address);
     }
-}
-
-/// The binary under test.
-fn logferry() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_logferry"))
 }

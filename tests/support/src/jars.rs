@@ -48,6 +48,16 @@ pub const KAFKA_CLIENTS: Jars = Jars {
     ],
 };
 
+/// Kafka Streams with its stores, and a logger for warnings.
+pub const KAFKA_STREAMS: Jars = Jars {
+    name: "kafka-streams",
+    version: "4.4.0",
+    artifacts: &[
+        "org.apache.kafka:kafka-streams:$",
+        "org.slf4j:slf4j-simple:1.7.36",
+    ],
+};
+
 /// Apache ZooKeeper's server.
 pub const ZOOKEEPER: Jars = Jars {
     name: "zookeeper",
