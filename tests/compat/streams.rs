@@ -97,7 +97,10 @@ fn check(target: &mut Target, seed: u64, instances: usize, kills: &[Kill]) -> us
     let expected = run.conclude(count_words((0..lines).map(|number| line(seed, number))));
     let committed = run.read("read_committed");
     for printed in [&run.watcher.output().unwrap(), &committed] {
-        assert_eq!(counts(printed).as_ref(), Ok(&expected), "seed {seed}");
+        let found = counts(printed).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
+        for word in found.keys().chain(expected.keys()) {
+            assert_eq!(found.get(word), expected.get(word), "seed {seed}: {word}");
+        }
     }
     let words = updates(&committed).count();
     let aborted = updates(&run.read("read_uncommitted")).count() - words;

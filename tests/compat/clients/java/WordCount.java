@@ -25,6 +25,7 @@ public final class WordCount {
         // Every count reaches the output, and a transaction is open nearly all the time.
         settings.put("statestore.cache.max.bytes", 0);
         settings.put("commit.interval.ms", 300);
+        settings.put("linger.ms", 0);
         // The group drops a killed instance before its transaction times out, after 10 s.
         settings.put("session.timeout.ms", 6000);
         settings.put("heartbeat.interval.ms", 500);
