@@ -1,5 +1,6 @@
 //! The processes of `logferry broker`, each with its own settings, log file and data directory.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,7 +15,7 @@ use crate::{BROKERS, PATIENCE};
 /// The settings that all brokers of a cluster share.
 #[derive(Debug)]
 pub(crate) struct Settings {
-    /// The ensemble's address, without a chroot.
+    /// The ensemble's address, without a chroot; empty for a broker that runs alone.
     pub(crate) zookeeper: String,
     /// Further lines of `[broker]`.
     pub(crate) broker: String,
@@ -76,14 +77,16 @@ impl Broker {
             folder: Scratch::new("logferry-cluster-")?,
         };
         let (address, data) = (&broker.host.address, broker.data());
-        let text = format!(
+        let mut text = format!(
             "[broker]\nnode_id = {id}\nlisten = '{address}'\nadvertised = '{address}'\ndata_dir = '{}'\n\
-             auto_create_topics = false\n{}\n[broker.cluster]\nzookeeper = '{}'\n{}\n",
+             auto_create_topics = false\n{}\n",
             data.display(),
             settings.broker,
-            broker.zookeeper,
-            settings.cluster,
         );
+        if !settings.zookeeper.is_empty() {
+            let (zookeeper, more) = (&broker.zookeeper, &settings.cluster);
+            text += &format!("[broker.cluster]\nzookeeper = '{zookeeper}'\n{more}\n");
+        }
         fs::write(broker.folder().join("broker.toml"), text)?;
         Ok(broker)
     }
@@ -108,10 +111,7 @@ impl Broker {
         let mut command = Command::new("env");
         command
             .args(&self.host.enter)
-            .arg(
-                std::env::var_os("LOGFERRY_TEST_BINARY")
-                    .unwrap_or_else(|| env!("CARGO_BIN_EXE_logferry").into()),
-            )
+            .arg(binary())
             .args(["broker", "--config"])
             .arg(self.folder().join("broker.toml"));
         let name = format!("broker{}", self.id);
@@ -163,6 +163,12 @@ impl Broker {
     fn log(&self) -> String {
         fs::read_to_string(self.folder().join("log")).unwrap_or_default()
     }
+}
+
+/// Returns the binary under test.
+pub(crate) fn binary() -> OsString {
+    std::env::var_os("LOGFERRY_TEST_BINARY")
+        .unwrap_or_else(|| env!("CARGO_BIN_EXE_logferry").into())
 }
 
 /// Returns each broker's address.

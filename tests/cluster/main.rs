@@ -5,6 +5,7 @@
 //! | `campaign` | seeded faults under load lose, double and disorder nothing, and the cluster heals by itself |
 //! | `failover` | the write gap after `kill -9` of a leader; a rolling restart without a failed delivery |
 //! | `partitions` | the time to move a third of 10,000 leaderships, and the load on ZooKeeper |
+//! | `transactions` | kills of brokers and producers leave each transaction whole or unseen, also on one broker |
 //!
 //! The checks name the invariants of replication:
 //!
@@ -34,6 +35,7 @@ mod reader;
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod rng;
 mod tasks;
+mod transactions;
 mod view;
 mod watch;
 mod writers;

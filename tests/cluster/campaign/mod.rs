@@ -134,7 +134,7 @@ fn in_world<T: Send>(nodes: usize, work: impl FnOnce(Run<'_>) -> Result<T> + Sen
 }
 
 /// The seeds given to `tests/long NAME --seeds A..B`, or else `usual`.
-fn seeds(usual: Range<u64>) -> Result<Range<u64>> {
+pub(crate) fn seeds(usual: Range<u64>) -> Result<Range<u64>> {
     let Ok(named) = std::env::var("LOGFERRY_TEST_SEEDS") else {
         return Ok(usual);
     };
