@@ -1,8 +1,20 @@
 //! Runs Kafka's command-line tools and load generators by their Java classes, and checks their output.
+//!
+//! | module | what it shows |
+//! |---|---|
+//! | `access` | the tools for ACLs, SCRAM users and quotas, and throttle times in Java's clients |
+//! | `acls` | generated ACLs give the same verdicts as in Apache Kafka (`tests/long acls`) |
+//! | `transactions` | the tool that finds and ends open transactions |
+
+mod access;
+mod acls;
+mod secured;
+mod transactions;
 
 use std::time::Duration;
 
 use broker_client::Replicas;
+use test_support::process::tail;
 use test_support::{kafka, wait_until};
 
 use crate::brokers::{ask, wait_in_sync};
@@ -65,6 +77,7 @@ fn run_all(target: &Target) -> Vec<String> {
     consumer_groups(&mut tools);
     offsets_and_records(&mut tools);
     tools.on_topic(TOPICS, &["--delete"], &[]);
+    transactions::run(&mut tools, target.nodes());
     tools.problems
 }
 
@@ -314,9 +327,13 @@ impl Tools<'_> {
 
     fn fails_on_topic(&mut self, class: &str, arguments: &[&str], texts: &[&str]) {
         let connection = ["--bootstrap-server", self.address, "--topic", self.topic];
-        let arguments = [&connection, arguments].concat();
-        let (ended_well, printed) = output(class, &arguments);
-        self.judge(class, &arguments, !ended_well, texts, &printed);
+        self.fails(class, &[&connection, arguments].concat(), texts);
+    }
+
+    /// Runs a tool that must fail and print these texts.
+    fn fails(&mut self, class: &str, arguments: &[&str], texts: &[&str]) {
+        let (ended_well, printed) = output(class, arguments);
+        self.judge(class, arguments, !ended_well, texts, &printed);
     }
 
     /// Waits until the replicas of partition 0 meet a condition.
@@ -355,7 +372,7 @@ impl Tools<'_> {
 
     fn expect(&mut self, fine: bool, what: &str, trouble: &str, printed: &str) {
         if !fine {
-            let end = test_support::process::tail(printed, 12);
+            let end = tail(printed, 12);
             self.problems
                 .push(format!("{what}: {trouble}; it printed:\n{end}"));
         }
@@ -375,4 +392,32 @@ fn output(class: &str, arguments: &[&str]) -> (bool, String) {
         output.status.success(),
         String::from_utf8_lossy(&printed).into_owned(),
     )
+}
+
+/// Runs one of the Java programs in `tools/`. Returns its output, or a message if it fails.
+fn program(class: &str, arguments: &[&str]) -> Result<String, String> {
+    let sources = [
+        ("AclCases.java", include_str!("tools/AclCases.java")),
+        (
+            "OpenTransaction.java",
+            include_str!("tools/OpenTransaction.java"),
+        ),
+        ("Throttled.java", include_str!("tools/Throttled.java")),
+        ("Wire.java", include_str!("tools/Wire.java")),
+    ];
+    let jars = test_support::jars::KAFKA.fetch().unwrap();
+    let classes = test_support::compile_java("tools", &sources, &jars).unwrap();
+    let class_path = format!("{}:{}/*", classes.display(), jars.display());
+    let mut command = test_support::java(256, &class_path);
+    let output = command.arg(class).args(arguments).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    if output.status.success() {
+        return Ok(printed);
+    }
+    let said = String::from_utf8_lossy(&output.stderr);
+    let (printed, said) = (tail(&printed, 3), tail(&said, 30));
+    Err(format!(
+        "{class}: {}; it printed:\n{printed}\n{said}",
+        output.status
+    ))
 }
