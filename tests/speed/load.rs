@@ -11,7 +11,7 @@ use broker_client::protocol::frame::{decode_response, encode_request};
 use broker_client::protocol::messages::fetch::{FetchPartition, FetchTopic};
 use broker_client::protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use broker_client::protocol::messages::{
-    FetchRequest, FetchResponse, Message, Payload, ProduceRequest, ProduceResponse,
+    FetchRequest, FetchResponse, Message, Payload, ProduceRequest, ProduceResponse, Request,
 };
 use broker_client::protocol::record::{BatchBuilder, Compression, batches};
 use broker_client::protocol::{ByteString, ErrorCode};
@@ -90,7 +90,7 @@ impl Load {
         Ok(frame.freeze())
     }
 
-    fn batch(&self) -> Result<Bytes> {
+    pub(crate) fn batch(&self) -> Result<Bytes> {
         #[expect(
             clippy::disallowed_methods,
             reason = "records need current timestamps, or retention deletes them"
@@ -176,7 +176,7 @@ pub(crate) fn latencies(address: &str, load: &Load, acks: i16) -> Result<Vec<Dur
     let mut took = Vec::new();
     for _ in 0..load.records {
         consumer.ask(load.topic, &positions, 1 << 20)?;
-        pause(); // until the broker waits
+        pause(Duration::from_micros(500)); // until the broker waits
         let began = Instant::now();
         producer.stream.write_all(&request)?;
         consumer.advance(&mut positions)?;
@@ -187,28 +187,47 @@ pub(crate) fn latencies(address: &str, load: &Load, acks: i16) -> Result<Vec<Dur
 }
 
 #[expect(clippy::disallowed_methods, reason = "no runtime runs here")]
-fn pause() {
-    thread::sleep(Duration::from_micros(500));
+pub(crate) fn pause(time: Duration) {
+    thread::sleep(time);
 }
 
-struct Connection {
+pub(crate) struct Connection {
     stream: TcpStream,
 }
 
 impl Connection {
-    fn open(address: &str) -> Result<Self> {
+    pub(crate) fn open(address: &str) -> Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
         Ok(Self { stream })
     }
 
+    /// Sends a request and waits for its response.
+    pub(crate) fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
+        let mut frame = BytesMut::new();
+        encode_request(&mut frame, request, version, 0, None)?;
+        self.stream.write_all(&frame)?;
+        self.answer(version)
+    }
+
+    /// Sends an encoded request and returns its response, both without the length.
+    pub(crate) fn exchange(&mut self, request: &[u8]) -> Result<Bytes> {
+        let length = u32::try_from(request.len())?.to_be_bytes();
+        self.stream.write_all(&[&length, request].concat())?;
+        self.frame()
+    }
+
     fn answer<M: Message>(&mut self, version: i16) -> Result<M> {
+        Ok(decode_response(self.frame()?, version)?.1)
+    }
+
+    fn frame(&mut self) -> Result<Bytes> {
         let mut prefix = [0; 4];
         self.stream.read_exact(&mut prefix)?;
         let mut frame = BytesMut::zeroed(usize::try_from(i32::from_be_bytes(prefix))?);
         self.stream.read_exact(&mut frame)?;
-        Ok(decode_response(frame.freeze(), version)?.1)
+        Ok(frame.freeze())
     }
 
     /// Waits for a produce response, and returns the offset of its last batch.
@@ -275,7 +294,7 @@ impl Connection {
     }
 }
 
-fn succeeded(code: i16) -> Result<()> {
+pub(crate) fn succeeded(code: i16) -> Result<()> {
     let error = ErrorCode::from_i16(code);
     ensure!(code == 0, "the broker returned {error:?}");
     Ok(())

@@ -1,7 +1,8 @@
 //! Benchmarks the broker against Apache Kafka and the floor, taking turns within one run.
 //!
 //! ```text
-//! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | audited | audit | cluster] [--rounds N]
+//! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
+//!                               | audited | audit | cluster] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -19,6 +20,7 @@ mod floor;
 mod load;
 mod peers;
 mod rounds;
+mod transactions;
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -59,6 +61,8 @@ enum Part {
     Memory,
     /// The loads of the Kafka paper of 2011 and of the article on two million writes a second, once each.
     Documents,
+    /// Transactions of 100 and of 10,000 records. Runs only by name.
+    Transactions,
     /// The CPU time that `--audit` adds to `logferry produce`. Runs only by name.
     Audited,
     /// The time and memory of an audit of 10,000 topics and 48 hours. Runs only by name.
@@ -115,6 +119,7 @@ fn main() -> Result<()> {
         Part::Latency => latency(rounds),
         Part::Memory => memory(),
         Part::Documents => documents(),
+        Part::Transactions => transactions::run(rounds),
         Part::Audited => audit::producer(rounds),
         Part::Audit => audit::report(rounds),
         Part::Cluster(options) => cluster::run(&options, rounds),

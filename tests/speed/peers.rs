@@ -143,7 +143,8 @@ fn rate(records: u64, time: Duration) -> f64 {
     records as f64 / time.as_secs_f64().max(0.01)
 }
 
-/// The binary that `cargo bench` has built.
+/// The binary that `LOGFERRY_TEST_BINARY` names, or else the one that `cargo bench` has built.
 pub(crate) fn logferry() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_logferry"))
+    let named = std::env::var_os("LOGFERRY_TEST_BINARY");
+    Command::new(named.unwrap_or_else(|| env!("CARGO_BIN_EXE_logferry").into()))
 }
