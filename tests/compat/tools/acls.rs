@@ -34,30 +34,32 @@ fn each_request_gets_the_verdict_of_apache_kafka() {
 #[test]
 #[ignore = "some minutes: tests/long acls"]
 fn long_acls() {
-    matrix(false, 0..2000);
+    let named = named_seeds();
+    let verdicts = compare(false, named.as_ref().unwrap_or(&(0..2000)));
+    let mut answers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for verdict in &verdicts {
+        let answers = answers.entry(&verdict.request).or_default();
+        answers.insert(&verdict.answer);
+    }
+    answers.retain(|_, answers| answers.len() < 2);
+    // A few seeds cannot give each request two answers.
+    assert!(
+        answers.is_empty() || named.is_some(),
+        "the ACLs never matter to {answers:?}"
+    );
 }
 
 #[test]
 #[ignore = "some minutes: tests/long acls"]
 fn long_acls_that_allow_everyone() {
-    matrix(true, 2000..4000);
+    compare(true, &named_seeds().unwrap_or(2000..4000));
 }
 
-/// Compares the seeds given to `tests/long acls --seeds A..B`, or else `usual`.
-fn matrix(everyone: bool, usual: Range<u64>) {
-    if let Ok(named) = std::env::var("LOGFERRY_TEST_SEEDS") {
-        let (from, to) = named.split_once("..").unwrap();
-        compare(everyone, &(from.parse().unwrap()..to.parse().unwrap()));
-    } else {
-        let verdicts = compare(everyone, &usual);
-        let mut answers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        for verdict in &verdicts {
-            let answers = answers.entry(&verdict.request).or_default();
-            answers.insert(&verdict.answer);
-        }
-        answers.retain(|_, answers| answers.len() < 2);
-        assert!(answers.is_empty(), "the ACLs never matter to {answers:?}");
-    }
+/// Returns the seeds given to `tests/long acls --seeds A..B`.
+fn named_seeds() -> Option<Range<u64>> {
+    let named = std::env::var("LOGFERRY_TEST_SEEDS").ok()?;
+    let (from, to) = named.split_once("..").unwrap();
+    Some(from.parse().unwrap()..to.parse().unwrap())
 }
 
 /// Asserts that both brokers give the same verdicts, and returns them.
