@@ -20,8 +20,8 @@ use crate::rounds::Rounds;
 /// From this version on, a produce request adds its partitions to the transaction.
 const PRODUCE_VERSION: i16 = 12;
 
-/// The time in which Apache Kafka compiles its transaction code.
-const WARM_UP: Duration = Duration::from_secs(40);
+/// The rounds in which the JVM compiles Apache Kafka's transaction code. Its figure is steady afterwards.
+const WARM_UP: usize = 10;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -53,8 +53,8 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
         peer.create_topic(SMALL.topic, SMALL.partitions)?;
         peer.create_topic(LARGE.topic, LARGE.partitions)?;
     }
-    let ([_, kafka], began) = (&peers, Instant::now());
-    while began.elapsed() < WARM_UP {
+    let [_, kafka] = &peers;
+    for _ in 0..WARM_UP {
         round(kafka, &SMALL, 100)?;
     }
     for (load, records) in [(SMALL, 100), (LARGE, 10_000)] {
