@@ -117,7 +117,7 @@ impl Servers {
         match self {
             Self::Ours(brokers) => brokers
                 .iter()
-                .try_for_each(|it| it.check_log().and(it.check())),
+                .try_for_each(|it| it.check_log().and_then(|()| it.check())),
             Self::ApacheKafka(_) => Ok(()),
         }
     }
