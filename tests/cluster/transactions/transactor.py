@@ -3,17 +3,24 @@
 Arguments: BROKERS TOPIC PARTITIONS NAME LEDGER FIRST_NUMBER TIMEOUT_MS SEED
 """
 
-import itertools
+import faulthandler
+import os
 import random
 import sys
+import threading
 import time
 import traceback
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-brokers, topic, partitions, name, path, first_number, timeout_ms, seed = sys.argv[1:]
-partitions = int(partitions)
-random.seed(seed)
+# Seconds without a note after which the client counts as stuck. After a broker's death, also Apache Kafka's,
+# librdkafka sometimes stays in one call for minutes.
+PATIENCE = 15
+
+brokers, topic, partitions, name, path, next_number, timeout_ms, seed = sys.argv[1:]
+partitions, next_number = int(partitions), int(next_number)
+random.seed(f"{seed} {next_number}")
+noting, noted = threading.RLock(), threading.Event()
 ledger = open(path, "ab", buffering=0)
 connection = {
     "bootstrap.servers": brokers,
@@ -26,7 +33,23 @@ consumer = Consumer({**connection, "group.id": name, "enable.auto.commit": False
 
 
 def note(line):
-    ledger.write(f"{line}\n".encode())
+    with noting:
+        ledger.write(f"{line}\n".encode())
+    noted.set()
+
+
+def start_over(error):
+    """Replaces the program, and with it the clients, under the same pid."""
+    with noting:
+        note(f"error {error}")
+        os.execv(sys.executable, [*sys.orig_argv[:-3], str(next_number), timeout_ms, seed])
+
+
+def watch():
+    while noted.wait(PATIENCE):
+        noted.clear()
+    faulthandler.dump_traceback()
+    start_over("STUCK")
 
 
 def retried(call, *arguments):
@@ -40,15 +63,18 @@ def retried(call, *arguments):
 
 
 def note_offset():
-    (found,) = consumer.committed([TopicPartition(topic, 0)], timeout=60)
+    (found,) = consumer.committed([TopicPartition(topic, 0)])
     if found.error:
         raise KafkaException(found.error)
     note(f"offset {max(found.offset, -1)}")
 
 
-def transact(producer, number):
+def transact(producer):
+    global next_number
     records = random.randrange(2, 20)
-    note(f"begin {number} {records}")
+    with noting:
+        number, next_number = next_number, next_number + 1
+        note(f"begin {number} {records}")
     producer.begin_transaction()
     first, width = random.randrange(partitions), random.randint(2, partitions)
     for index in range(records):
@@ -71,17 +97,15 @@ def transact(producer, number):
         note(f"committed {number}")
 
 
-numbers = itertools.count(int(first_number))
-while True:
-    producer = Producer({**connection, "transactional.id": name, "transaction.timeout.ms": int(timeout_ms)})
-    try:
-        retried(producer.init_transactions)
-        # Without this request, librdkafka looks a topic up at its next scan, a second later.
-        producer.list_topics(topic, timeout=60)
-        note_offset()
-        for number in numbers:
-            transact(producer, number)
-    except KafkaException as error:
-        traceback.print_exc()
-        note(f"error {error.args[0].name()}")
-        producer.purge()
+threading.Thread(target=watch, daemon=True).start()
+producer = Producer({**connection, "transactional.id": name, "transaction.timeout.ms": int(timeout_ms)})
+try:
+    retried(producer.init_transactions)
+    # Without this request, librdkafka looks a topic up at its next scan, a second later.
+    producer.list_topics(topic)
+    note_offset()
+    while True:
+        transact(producer)
+except KafkaException as error:
+    traceback.print_exc()
+    start_over(error.args[0].name())
