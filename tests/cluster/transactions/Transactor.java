@@ -1,6 +1,5 @@
 import java.io.FileOutputStream;
 import java.io.IOException;
-import java.time.Duration;
 import java.util.Map;
 import java.util.Set;
 import java.util.SplittableRandom;
@@ -14,7 +13,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Writes numbered transactions until it is killed. ledger.rs describes its notes.
+ * Writes numbered transactions until it is killed or fails. ledger.rs describes its notes.
  *
  * <p>Arguments: BROKERS TOPIC PARTITIONS NAME LEDGER FIRST_NUMBER TIMEOUT_MS SEED
  */
@@ -51,9 +50,12 @@ public final class Transactor {
     }
 
     public static void main(String[] arguments) throws Exception {
-        Transactor transactor = new Transactor(arguments);
-        while (true) {
-            transactor.runUntilError();
+        try {
+            new Transactor(arguments).runUntilError();
+        } catch (Exception error) {
+            error.printStackTrace();
+        } finally {
+            Runtime.getRuntime().halt(1);
         }
     }
 
@@ -79,8 +81,6 @@ public final class Transactor {
                 cause = cause.getCause();
             }
             note("error " + cause.getClass().getSimpleName());
-        } finally {
-            producer.close(Duration.ZERO);
         }
     }
 

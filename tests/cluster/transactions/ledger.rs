@@ -8,7 +8,7 @@
 //! | `committing NUMBER` | before the call that commits |
 //! | `committed NUMBER`, `aborted NUMBER` | after the call has succeeded |
 //! | `offset OFFSET` | between transactions, with the group's stable offset or -1 |
-//! | `error NAME` | before the producer replaces a client that has failed |
+//! | `error NAME` | before a process ends because its client has failed |
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,7 @@ pub(super) struct Ledger {
     pub(super) transactions: Vec<(Outcome, usize)>,
     /// Each offset that the group had, with the number of transactions before it.
     pub(super) offsets: Vec<(usize, i64)>,
-    errors: Vec<String>,
+    pub(super) errors: Vec<String>,
 }
 
 impl Ledger {

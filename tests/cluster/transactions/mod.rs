@@ -173,7 +173,6 @@ impl World<'_> {
             pause(self.rng.below(150));
             if is_producer {
                 let producer = &mut self.producers[victim];
-                producer.check()?;
                 producer.process.kill()?;
                 *producer = Producer::start(self.site, producer.name, self.rng.next())?;
             } else {
@@ -189,7 +188,7 @@ impl World<'_> {
     }
 
     /// Waits until `count` producers have each begun and committed another transaction.
-    fn wait_for_commits(&self, count: usize) -> Result<()> {
+    fn wait_for_commits(&mut self, count: usize) -> Result<()> {
         let next = |it: &Producer| Ok(it.ledger()?.transactions.len());
         let next: Vec<usize> = self.producers.iter().map(next).collect::<Result<_>>()?;
         self.wait("commits", |all| {
@@ -201,11 +200,23 @@ impl World<'_> {
         })
     }
 
-    fn wait(&self, verb: &str, condition: impl Fn(&[Producer]) -> Result<bool>) -> Result<()> {
+    fn replace_failed(&mut self) -> Result<()> {
+        for producer in &mut self.producers {
+            if producer.has_failed()? {
+                // The seed's later kills must not depend on the failures.
+                *producer =
+                    Producer::start(self.site, producer.name, producer.process.pid().into())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn wait(&mut self, verb: &str, condition: impl Fn(&[Producer]) -> Result<bool>) -> Result<()> {
         let mut met = Ok(false);
         let waited = wait_until(2 * PATIENCE, || {
-            let running = self.producers.iter().try_for_each(Producer::check);
-            met = running.and_then(|()| condition(&self.producers));
+            met = self
+                .replace_failed()
+                .and_then(|()| condition(&self.producers));
             !matches!(met, Ok(false))
         });
         met?;

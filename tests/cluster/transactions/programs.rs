@@ -42,6 +42,8 @@ pub(super) struct Producer {
     pub(super) process: Process,
     /// The number of this process's first transaction.
     pub(super) first: usize,
+    /// The number of errors that earlier processes have noted.
+    errors: usize,
     ledger: PathBuf,
 }
 
@@ -69,6 +71,7 @@ impl Producer {
             name,
             process: Process::start(name, &command, &log)?,
             first,
+            errors: notes.errors.len(),
             ledger,
         })
     }
@@ -77,13 +80,14 @@ impl Producer {
         Ledger::parse(&fs::read_to_string(&self.ledger)?)
     }
 
-    /// Fails if the process has ended.
-    pub(super) fn check(&self) -> Result<()> {
-        if !self.process.is_running() {
+    /// Returns true if the process has ended after an error of its client. Fails if it has ended without one.
+    pub(super) fn has_failed(&self) -> Result<bool> {
+        let ended = !self.process.is_running();
+        if ended && self.ledger()?.errors.len() == self.errors {
             let printed = tail(&self.process.output()?, 12);
             bail!("{} has ended by itself:\n{printed}", self.name);
         }
-        Ok(())
+        Ok(ended)
     }
 }
 

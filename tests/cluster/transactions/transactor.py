@@ -1,9 +1,10 @@
-"""Writes numbered transactions with librdkafka until it is killed. ledger.rs describes its notes.
+"""Writes numbered transactions with librdkafka until it is killed or fails. ledger.rs describes its notes.
 
 Arguments: BROKERS TOPIC PARTITIONS NAME LEDGER FIRST_NUMBER TIMEOUT_MS SEED
 """
 
 import faulthandler
+import itertools
 import os
 import random
 import sys
@@ -13,17 +14,14 @@ import traceback
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-# Seconds without a note after which the client counts as stuck. After a broker's death, also Apache Kafka's,
-# librdkafka sometimes stays in one call for minutes.
-PATIENCE = 15
-
-brokers, topic, partitions, name, path, next_number, timeout_ms, seed = sys.argv[1:]
-partitions, next_number = int(partitions), int(next_number)
-random.seed(f"{seed} {next_number}")
-noting, noted = threading.RLock(), threading.Event()
+brokers, topic, partitions, name, path, first_number, timeout_ms, seed = sys.argv[1:]
+partitions, timeout_ms = int(partitions), int(timeout_ms)
+random.seed(seed)
+noted = threading.Event()
 ledger = open(path, "ab", buffering=0)
 connection = {
     "bootstrap.servers": brokers,
+    "metadata.recovery.strategy": "none",
     "reconnect.backoff.ms": 50,
     "reconnect.backoff.max.ms": 200,
     "retry.backoff.ms": 20,
@@ -33,23 +31,21 @@ consumer = Consumer({**connection, "group.id": name, "enable.auto.commit": False
 
 
 def note(line):
-    with noting:
-        ledger.write(f"{line}\n".encode())
+    ledger.write(f"{line}\n".encode())
     noted.set()
 
 
-def start_over(error):
-    """Replaces the program, and with it the clients, under the same pid."""
-    with noting:
-        note(f"error {error}")
-        os.execv(sys.executable, [*sys.orig_argv[:-3], str(next_number), timeout_ms, seed])
+def fail(error):
+    note(f"error {error}")
+    os._exit(1)
 
 
 def watch():
-    while noted.wait(PATIENCE):
+    """Ends a producer that is stuck. After a broker's death, librdkafka may stay in one call for minutes."""
+    while noted.wait(timeout_ms / 1000 + 2):
         noted.clear()
     faulthandler.dump_traceback()
-    start_over("STUCK")
+    fail("STUCK")
 
 
 def retried(call, *arguments):
@@ -69,12 +65,9 @@ def note_offset():
     note(f"offset {max(found.offset, -1)}")
 
 
-def transact(producer):
-    global next_number
+def transact(producer, number):
     records = random.randrange(2, 20)
-    with noting:
-        number, next_number = next_number, next_number + 1
-        note(f"begin {number} {records}")
+    note(f"begin {number} {records}")
     producer.begin_transaction()
     first, width = random.randrange(partitions), random.randint(2, partitions)
     for index in range(records):
@@ -98,14 +91,14 @@ def transact(producer):
 
 
 threading.Thread(target=watch, daemon=True).start()
-producer = Producer({**connection, "transactional.id": name, "transaction.timeout.ms": int(timeout_ms)})
+producer = Producer({**connection, "transactional.id": name, "transaction.timeout.ms": timeout_ms})
 try:
     retried(producer.init_transactions)
     # Without this request, librdkafka looks a topic up at its next scan, a second later.
     producer.list_topics(topic)
     note_offset()
-    while True:
-        transact(producer)
+    for number in itertools.count(int(first_number)):
+        transact(producer, number)
 except KafkaException as error:
     traceback.print_exc()
-    start_over(error.args[0].name())
+    fail(error.args[0].name())
