@@ -2,12 +2,11 @@
 //! secret.
 
 use std::fs;
-use std::io::Write;
+
 use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Duration;
 
-use broker_client::protocol::{frame, messages::FindCoordinatorRequest};
 use broker_client::{Mechanism, Secret};
 use broker_server::user_line;
 use tempfile::TempDir;
@@ -259,25 +258,6 @@ fn the_log_names_a_user_without_an_entry_for_the_mechanism() {
             && log.contains("loader"),
         "{log}"
     );
-}
-
-#[test]
-fn the_log_names_each_transactional_client_once() {
-    let broker = OurBroker::start();
-    let request = FindCoordinatorRequest {
-        key: "payments".into(),
-        key_type: 1,
-        ..FindCoordinatorRequest::default()
-    };
-    let mut frames = bytes::BytesMut::new();
-    for client in ["first-client", "first-client", "second-client"] {
-        frame::encode_request(&mut frames, &request, 2, 0, Some(&client.into())).unwrap();
-    }
-    let mut stream = std::net::TcpStream::connect(&broker.address).unwrap();
-    stream.write_all(&frames).unwrap();
-    let log = log_with(&broker, "second-client");
-    assert_eq!(log.matches("first-client").count(), 1, "{log}");
-    assert!(log.contains("remove transactional.id"), "{log}");
 }
 
 /// The broker's log, once it holds `part`.

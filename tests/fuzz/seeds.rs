@@ -132,6 +132,8 @@ fn main() -> io::Result<()> {
         DescribeLogDirsRequest SaslAuthenticateRequest CreatePartitionsRequest DeleteGroupsRequest
         ElectLeadersRequest IncrementalAlterConfigsRequest AlterPartitionReassignmentsRequest
         ListPartitionReassignmentsRequest OffsetDeleteRequest DescribeClusterRequest DescribeProducersRequest
+        WriteTxnMarkersRequest DescribeTransactionsRequest ListTransactionsRequest ConsumerGroupHeartbeatRequest
+        ConsumerGroupDescribeRequest
         DescribeTopicPartitionsRequest MirrorBeginRequest MirrorAppendRequest MirrorMoveStartRequest
     };
     for (name, bytes) in &all {

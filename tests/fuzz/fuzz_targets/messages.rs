@@ -92,6 +92,11 @@ fuzz_target!(|input: &[u8]| {
         AlterUserScramCredentials = AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse;
         DescribeCluster = DescribeClusterRequest, DescribeClusterResponse;
         DescribeProducers = DescribeProducersRequest, DescribeProducersResponse;
+        WriteTxnMarkers = WriteTxnMarkersRequest, WriteTxnMarkersResponse;
+        DescribeTransactions = DescribeTransactionsRequest, DescribeTransactionsResponse;
+        ListTransactions = ListTransactionsRequest, ListTransactionsResponse;
+        ConsumerGroupHeartbeat = ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
+        ConsumerGroupDescribe = ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
         DescribeTopicPartitions = DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
         MirrorBegin = MirrorBeginRequest, MirrorBeginResponse;
         MirrorAppend = MirrorAppendRequest, MirrorAppendResponse;

@@ -1,14 +1,19 @@
-//! A data directory that an earlier build wrote; `tests/data/c8fb79b/README.md` lists its content.
+//! Data directories that earlier builds wrote; a README beside each in `tests/data` lists its content.
 
 use std::{collections::BTreeSet, fs, path::Path, sync::Arc, time::Duration};
 
+use broker_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
+};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
 use crate::{
     configs::{alter, changes},
     groups::{commit, commit_request, fetch},
+    security::acls::{as_user, guarded},
     support::{PATIENCE, TestBroker, Wire, batches_of, loaded_groups, read_all},
+    transactions::{ID, Producer, committed, describe, loaded, only},
 };
 
 /// Each group with the partition of five that Kafka gives it.
@@ -34,9 +39,15 @@ fn copy(from: &Path, to: &Path) {
 }
 
 fn old_directory() -> Arc<TempDir> {
+    sample("c8fb79b")
+}
+
+fn sample(name: &str) -> Arc<TempDir> {
     let folder = tempfile::tempdir().unwrap();
     copy(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/c8fb79b"),
+        &Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("tests/data")
+            .join(name),
         folder.path(),
     );
     Arc::new(folder)
@@ -152,4 +163,49 @@ async fn a_move_that_a_crash_cut_short_is_finished_and_newer_commits_count() {
         &folder.path().join(partition),
     );
     check_and_advance(&TestBroker::start_on(folder, |_| {}).await, 110).await;
+}
+
+#[tokio::test]
+async fn transactions_groups_and_access_rules_of_their_first_version_open() {
+    let broker = TestBroker::start_on(sample("0.7.0"), guarded).await;
+    let mut wire = loaded(&broker).await;
+    assert_eq!(describe(&mut wire, ID).await.transaction_state, "Ongoing");
+    let request = ConsumerGroupDescribeRequest {
+        group_ids: vec!["readers".into()],
+        include_authorized_operations: false,
+    };
+    let group = wire.call(&request, 1).await.groups.remove(0);
+    assert_eq!(
+        (
+            &*group.group_state,
+            &*group.members[0].assignment.topic_partitions[0].topic_name
+        ),
+        ("Stable", "orders")
+    );
+    assert_eq!(
+        wire.call(&DescribeUserScramCredentialsRequest::default(), 0)
+            .await
+            .results[0]
+            .credential_infos
+            .len(),
+        1
+    );
+    assert_eq!(
+        wire.call(&DescribeClientQuotasRequest::default(), 1)
+            .await
+            .entries
+            .unwrap()[0]
+            .values[0]
+            .key,
+        "consumer_byte_rate"
+    );
+    Producer::begin(&mut wire, true).await;
+    assert_eq!(
+        fetch(&mut wire, "readers", &[0]).await[0].committed_offset,
+        1
+    );
+    assert_eq!(
+        committed(&mut as_user(&broker).await, "orders", 0).await,
+        only("committed")
+    );
 }

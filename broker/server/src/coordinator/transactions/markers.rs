@@ -229,8 +229,8 @@ pub(crate) async fn write_marker(
         .topics
         .get(topic)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    topic.check_own().map_err(|_| ErrorCode::PolicyViolation)?;
     let partition = topic.led(index)?;
+    topic.check_own().map_err(|_| ErrorCode::PolicyViolation)?;
     if !partition.has_quorum() {
         return Err(ErrorCode::NotEnoughReplicas);
     }

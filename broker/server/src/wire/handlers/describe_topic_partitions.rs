@@ -51,7 +51,14 @@ pub(super) fn handle(
         let topic = match find(context, &name) {
             Ok(topic) => topic,
             Err(code) => {
-                answer.topics.push(unknown(name, code));
+                let topic_authorized_operations = context.operations(
+                    code != ErrorCode::TopicAuthorizationFailed,
+                    Resource::Topic(&name),
+                );
+                answer.topics.push(DescribeTopicPartitionsResponseTopic {
+                    topic_authorized_operations,
+                    ..unknown(name, code)
+                });
                 continue;
             }
         };

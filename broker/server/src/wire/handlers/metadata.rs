@@ -68,7 +68,20 @@ pub(super) async fn handle(
             for wanted in named {
                 answers.push(match find(context, version, &wanted, may_create).await {
                     Ok(topic) => describe(&topic),
-                    Err(code) => unknown(version, wanted, code),
+                    Err(code) => {
+                        // As in Kafka, a client that may describe an absent topic learns its rights on it.
+                        let name = wanted.name.as_deref().filter(|name| {
+                            operations
+                                && wanted.topic_id.is_nil()
+                                && context.may(Operation::Describe, Resource::Topic(name))
+                        });
+                        let topic_authorized_operations = context
+                            .operations(name.is_some(), Resource::Topic(name.unwrap_or_default()));
+                        MetadataResponseTopic {
+                            topic_authorized_operations,
+                            ..unknown(version, wanted, code)
+                        }
+                    }
                 });
             }
             answers

@@ -28,7 +28,7 @@ const ALLOW: i8 = 3;
 const DENIED: &str = "TOPIC_AUTHORIZATION_FAILED";
 
 /// Makes clients without a login the administrators, and adds a listener for [`USER`].
-pub(super) fn guarded(config: &mut Config) {
+pub(crate) fn guarded(config: &mut Config) {
     (config.listeners, config.sasl) = (
         vec![listener(SecurityProtocol::SaslPlaintext)],
         Some(sasl()),
@@ -36,7 +36,7 @@ pub(super) fn guarded(config: &mut Config) {
     (config.acls.enabled, config.acls.super_users) = (true, vec!["User:ANONYMOUS".to_owned()]);
 }
 
-pub(super) async fn as_user(broker: &TestBroker) -> Wire {
+pub(crate) async fn as_user(broker: &TestBroker) -> Wire {
     let mut wire = connect(broker).await;
     handshake(&mut wire, "PLAIN", 1).await;
     assert_eq!(
