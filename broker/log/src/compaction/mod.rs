@@ -47,6 +47,7 @@ use crate::error::Result;
 use crate::file_pool::remove_if_there;
 use crate::partition_log::PartitionLog;
 use crate::segment::{Segment, SegmentState, file_name};
+use crate::transactions::TXN_INDEX_SUFFIX;
 
 /// The limits of one compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -282,6 +283,10 @@ impl PartitionLog {
         self.sync_names()?;
         let base_offset = compacted.output.base_offset();
         put_in_place(self.pool.disk(), &self.dir, base_offset)?;
+        if compacted.output.aborted() == 0 {
+            let emptied = self.dir.join(file_name(base_offset, TXN_INDEX_SUFFIX));
+            remove_if_there(self.pool.disk(), &emptied)?;
+        }
         let segment = Segment::new(&self.id, &self.pool, &self.dir, base_offset);
         let (state, offsets, times) = compacted.output.state();
         segment.set_state(state);

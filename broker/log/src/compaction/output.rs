@@ -1,5 +1,6 @@
 //! A segment being written beside the log: `….log.cleaned` and its indexes.
 
+use std::collections::HashSet;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,8 +36,10 @@ pub(super) struct Output {
     written: u64,
     state: SegmentState,
     entries: NewEntries,
-    /// The aborted transactions whose markers are in the sources. All markers are kept.
+    /// The aborted transactions whose markers are in the sources.
     aborted: Vec<AbortedTransaction>,
+    /// True if a source has a transaction index, which even an empty one must replace.
+    had_aborted: bool,
     /// The last batch, if it has been left out.
     left_out: Option<BatchHeader>,
     is_kept: bool,
@@ -65,6 +68,7 @@ impl Output {
             state: SegmentState::empty(base_offset),
             entries: NewEntries::default(),
             aborted: Vec::new(),
+            had_aborted: false,
             left_out: None,
             is_kept: false,
         })
@@ -93,9 +97,15 @@ impl Output {
         Ok(())
     }
 
-    /// Adds the aborted transactions of the next source.
-    pub(super) fn add_aborted(&mut self, aborted: Vec<AbortedTransaction>) {
-        self.aborted.extend(aborted);
+    /// Takes over a source's aborted transactions, except those whose markers were removed. A reader would take such an
+    /// entry for the producer's later transactions too.
+    pub(super) fn add_aborted(&mut self, aborted: Vec<AbortedTransaction>, removed: &HashSet<i64>) {
+        self.had_aborted |= !aborted.is_empty();
+        self.aborted.extend(
+            aborted
+                .into_iter()
+                .filter(|transaction| !removed.contains(&transaction.last_offset)),
+        );
     }
 
     /// Returns the number of entries in the transaction index.
@@ -180,7 +190,7 @@ impl Output {
         let offsets = write_index(self, OFFSET_INDEX_SUFFIX, &self.entries.offsets)?;
         let times = write_index(self, TIME_INDEX_SUFFIX, &self.entries.times)?;
         self.entries = NewEntries { offsets, times };
-        if !self.aborted.is_empty() {
+        if self.had_aborted {
             write_synced(self, TXN_INDEX_SUFFIX, &transactions::encode(&self.aborted))?;
         }
         let time = modified_ms

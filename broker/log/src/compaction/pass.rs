@@ -182,14 +182,11 @@ impl Compaction {
                     break;
                 };
                 kept_whole &= self.rewrite(&segment, &mut output)?;
-                let mut aborted = segment.transactions().all()?;
-                if let Some(markers) = &mut self.markers {
-                    // A reader would take an entry without its marker for the producer's later transactions too.
-                    aborted
-                        .retain(|transaction| !markers.removed.contains(&transaction.last_offset));
-                    markers.removed.clear();
-                }
-                output.add_aborted(aborted);
+                let removed = self
+                    .markers
+                    .as_mut()
+                    .map(|markers| std::mem::take(&mut markers.removed));
+                output.add_aborted(segment.transactions().all()?, &removed.unwrap_or_default());
                 self.report.bytes_before += state.size;
                 self.next += 1;
                 if !self.fits(&output) {

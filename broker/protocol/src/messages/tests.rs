@@ -283,7 +283,7 @@ struct CompareDefaults;
 
 impl Visitor for CompareDefaults {
     fn visit<O: Ours, T: Theirs>(&mut self) {
-        for version in versions::<O>() {
+        for version in compared_versions::<O>() {
             let mut expected = BytesMut::new();
             T::default().encode(&mut expected, version).unwrap();
             assert_eq!(
@@ -321,10 +321,10 @@ struct CompareAcrossVersions {
 
 impl Visitor for CompareAcrossVersions {
     fn visit<O: Ours, T: Theirs>(&mut self) {
-        for from in versions::<O>() {
+        for from in compared_versions::<O>() {
             let ours: O = sample(Shape::Filled, 1, from);
             let theirs = T::decode(&mut encode(&ours, from), from).unwrap();
-            for to in versions::<O>() {
+            for to in compared_versions::<O>() {
                 let mut bytes = BytesMut::new();
                 let result = ours.encode(&mut bytes, to);
                 let mut their_bytes = BytesMut::new();

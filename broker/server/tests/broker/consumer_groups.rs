@@ -249,7 +249,13 @@ async fn malformed_heartbeats_and_share_groups_are_refused_with_a_reason() {
             "INVALID_REQUEST",
         ),
         (
-            |request| request.rack_id = Some("x".repeat(2_000_000).into()),
+            |request| {
+                request.subscribed_topic_names = Some(
+                    (0..10_000)
+                        .map(|number| format!("{number:0200}").into())
+                        .collect(),
+                )
+            },
             "INVALID_REQUEST",
         ),
         (

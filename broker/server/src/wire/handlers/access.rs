@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_protocol::{ByteString, ErrorCode};
 use uuid::Uuid;
 
-use super::{Context, MAX_ID_BYTES, Operation, alter_configs::Refusal};
+use super::{Context, Operation, alter_configs::Refusal};
 use crate::{
     access::acl::{CLUSTER, Kind, Subject},
     cluster::topics::Topic,
@@ -164,11 +164,10 @@ impl Context<'_> {
         })
     }
 
-    /// Checks that the client may take part in a group, and that the group can have this id.
+    /// Checks that the client may take part in a group, and that it names one.
     pub(super) fn check_member_of(&self, group: &str) -> Result<(), ErrorCode> {
         self.check(Operation::Read, Resource::Group(group))?;
-        (1..=MAX_ID_BYTES)
-            .contains(&group.len())
+        (!group.is_empty())
             .then_some(())
             .ok_or(ErrorCode::InvalidGroupId)
     }

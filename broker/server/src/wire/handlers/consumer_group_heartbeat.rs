@@ -17,7 +17,7 @@ use broker_protocol::{
 use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
-use super::{Context, MAX_ID_BYTES, Operation, Resource};
+use super::{Context, Operation, Resource};
 use crate::coordinator::{ASSIGNORS, Beat, Refusal, Requester, Sight, own, whole_match};
 
 /// First version in which the client chooses its member id (KIP-1082).
@@ -65,21 +65,18 @@ fn check(
         require(Operation::Describe, Resource::Topic(topic))?;
     }
     let (joins, is_id) = (request.member_epoch == 0, |id: &ByteString| {
-        !id.trim().is_empty() && id.len() <= MAX_ID_BYTES
+        !id.trim().is_empty()
     });
     let checks = [
-        (
-            is_id(&request.group_id),
-            "the group id is empty or too long",
-        ),
+        (is_id(&request.group_id), "the group id is empty"),
         (
             is_id(&request.member_id)
                 || (joins && version < BRINGS_ID && request.member_id.is_empty()),
-            "the member id is empty or too long",
+            "the member id is empty",
         ),
         (
             request.instance_id.iter().all(is_id),
-            "the instance id is empty or too long",
+            "the instance id is empty",
         ),
         (request.member_epoch >= -2, "the member epoch is below -2"),
         (

@@ -8,7 +8,7 @@ use broker_protocol::{
     messages::{InitProducerIdRequest, InitProducerIdResponse},
 };
 
-use super::{Context, MAX_ID_BYTES, Operation, Resource, code_of, end_txn::fenced_as};
+use super::{Context, Operation, Resource, code_of, end_txn::fenced_as};
 use crate::{coordinator::transactions, replica::partition::Producer};
 
 /// First version that knows `PRODUCER_FENCED`.
@@ -46,7 +46,7 @@ async fn init(
         id: request.producer_id,
         epoch: request.producer_epoch,
     };
-    if !(1..=MAX_ID_BYTES).contains(&id.len()) || (has.id < 0) != (has.epoch < 0) {
+    if id.is_empty() || (has.id < 0) != (has.epoch < 0) {
         return Err(ErrorCode::InvalidRequest);
     }
     transactions::init(

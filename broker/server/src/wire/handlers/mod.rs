@@ -235,9 +235,6 @@ impl Context<'_> {
     }
 }
 
-/// The longest group id, member id or transactional id: a record's key has two bytes for its length.
-const MAX_ID_BYTES: usize = i16::MAX as usize;
-
 /// Returns the code of an outcome, 0 for success.
 fn code_of<T>(outcome: &Result<T, ErrorCode>) -> i16 {
     outcome.as_ref().err().map_or(0, |code| code.code())

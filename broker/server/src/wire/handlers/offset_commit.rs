@@ -15,7 +15,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, MAX_ID_BYTES, Operation, Resource, code_of};
+use super::{Context, Operation, Resource, code_of};
 use crate::{
     cluster::topics::Topic,
     coordinator::{Caller, Committed, own},
@@ -76,11 +76,6 @@ impl Sorted {
         topics: impl Iterator<Item = OffsetCommitRequestTopic>,
     ) -> (Self, Offsets) {
         let allowed = allowed.and_then(|()| context.check(Operation::Read, Resource::Group(group)));
-        let allowed = allowed.and_then(|()| {
-            (group.len() <= MAX_ID_BYTES)
-                .then_some(())
-                .ok_or(ErrorCode::InvalidGroupId)
-        });
         let (now_ms, mut offsets) = (context.broker.clock.now_ms(), Vec::new());
         let topics = topics.map(|topic| {
             let (name, found) = (

@@ -424,8 +424,18 @@ async fn acls_that_could_never_match_or_be_stored_are_refused() {
             "{bad:?}"
         );
     }
+    let many = (0..20_000).map(|number| topic_acl(&format!("orders-{number}"), READ, ALLOW));
     assert_eq!(
-        try_create(&mut admin, topic_acl(&"x".repeat(1_000_000), READ, ALLOW)).await,
+        error_in(
+            &admin
+                .call(
+                    &CreateAclsRequest {
+                        creations: many.collect()
+                    },
+                    3
+                )
+                .await
+        ),
         "POLICY_VIOLATION"
     );
     create(&mut admin, good()).await;

@@ -210,36 +210,42 @@ pub(crate) async fn describe(wire: &mut Wire, id: &str) -> TransactionState {
 
 /// Returns the values that a `read_committed` consumer gets, and true if an open transaction holds others back.
 pub(crate) async fn committed(wire: &mut Wire, topic: &str, partition: i32) -> (String, bool) {
-    let request = FetchRequest {
-        isolation_level: 1,
-        ..fetch_request(topic, partition, 0)
-    };
-    let data = only_partition(wire.call(&request, 12).await);
-    let listed = data.aborted_transactions.clone().unwrap_or_default();
-    let (mut aborting, mut values) = (HashSet::new(), Vec::new());
-    for batch in batches_of(&data) {
-        let header = batch.header();
-        aborting.extend(
-            listed
-                .iter()
-                .filter(|aborted| aborted.first_offset == header.base_offset)
-                .map(|aborted| aborted.producer_id),
+    let (mut offset, mut aborting, mut values) = (0, HashSet::new(), Vec::new());
+    loop {
+        let request = FetchRequest {
+            isolation_level: 1,
+            ..fetch_request(topic, partition, offset)
+        };
+        let data = only_partition(wire.call(&request, 12).await);
+        let (listed, batches) = (
+            data.aborted_transactions.clone().unwrap_or_default(),
+            batches_of(&data),
         );
-        if header.is_control() {
-            aborting.remove(&header.producer_id);
-        } else if !aborting.contains(&header.producer_id) {
-            let records = batch.records(1 << 20).unwrap();
-            values.extend(
-                records.iter().map(|record| {
-                    String::from_utf8(record.unwrap().value.unwrap().to_vec()).unwrap()
-                }),
+        if batches.is_empty() {
+            return (
+                values.join(" "),
+                data.last_stable_offset < data.high_watermark,
             );
         }
+        for batch in batches {
+            let header = batch.header();
+            offset = header.next_offset();
+            aborting.extend(
+                listed
+                    .iter()
+                    .filter(|aborted| aborted.first_offset == header.base_offset)
+                    .map(|aborted| aborted.producer_id),
+            );
+            if header.is_control() {
+                aborting.remove(&header.producer_id);
+            } else if !aborting.contains(&header.producer_id) {
+                let records = batch.records(1 << 20).unwrap();
+                values.extend(records.iter().map(|record| {
+                    String::from_utf8(record.unwrap().value.unwrap().to_vec()).unwrap()
+                }));
+            }
+        }
     }
-    (
-        values.join(" "),
-        data.last_stable_offset < data.high_watermark,
-    )
 }
 
 /// Returns the result of [`committed`] for a partition without an open transaction.
