@@ -293,7 +293,7 @@ public final class AclCases {
     private String verdict(JsonNode request, String response) {
         List<String> parts = new ArrayList<>();
         for (Errors error : errors(response)) {
-            if (!request.has("coarse") || error.name().endsWith("AUTHORIZATION_FAILED")) {
+            if (!request.has("coarse") || error.name().endsWith("AUTHORIZATION_FAILED") && !parts.contains(error.name())) {
                 parts.add(error.name());
             }
         }

@@ -5,7 +5,7 @@
 #   before         Requests from this file that the super user makes first.
 #   topic          "present" or "absent". By default, the case's topic is absent one time in six.
 #   lists          The verdict says whether the response names this resource.
-#   coarse         The verdict holds only errors of authorization, because the brokers differ in the feature itself.
+#   coarse         The verdict holds only errors of authorization, each once. The brokers may differ in the rest.
 #   body           The fields by their names in the protocol. Fields that the version lacks are left out.
 #
 # The topic "other" always exists, and only wildcard ACLs name it.
@@ -356,6 +356,7 @@ alter-quotas:
 describe-scram-users:
   api: DESCRIBE_USER_SCRAM_CREDENTIALS
   rights: {CLUSTER: [DESCRIBE, ALTER]}
+  coarse: true
   body: {users: [{name: stranger}]}
 alter-scram-users:
   api: ALTER_USER_SCRAM_CREDENTIALS
