@@ -182,20 +182,21 @@ impl Produce {
             false => CancellationToken::new(),
         };
         let sent = stop.run_until_cancelled(sent).await;
-        let is_whole = sent.is_some();
+
         let stopped = sent
             .and_then(Result::err)
             .map(|failure| (input.line_number(), failure));
         let produced = match &transaction {
-            Some(transaction) => deliveries.finish_in(transaction, is_whole, stopped).await,
-            None => deliveries.finish(stopped).await,
+            Some(transaction) => deliveries.finish_in(transaction, &stop, stopped).await,
+            None => deliveries
+                .finish(stopped)
+                .await
+                .map(|count| (count, stop.is_cancelled())),
         };
         notes.print_totals();
-        out::line(&format!(
-            "{} produced to {topic}",
-            counted(produced?, "record")
-        ))?;
-        Ok((!is_whole || (stop.is_cancelled() && transaction.is_none())).then_some(Exit::Stopped))
+        let (count, is_stopped) = produced?;
+        out::line(&format!("{} produced to {topic}", counted(count, "record")))?;
+        Ok(is_stopped.then_some(Exit::Stopped))
     }
 
     async fn producer(

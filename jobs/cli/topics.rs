@@ -1,5 +1,6 @@
 //! `logferry topics`
 
+use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, IsolationLevel, TopicMetadata};
 use clap::{Args, Subcommand};
@@ -197,6 +198,21 @@ pub(super) fn topic_name(text: &str) -> Result<TopicName, Failure> {
 /// The topic's metadata.
 pub(super) async fn existing(client: &Client, topic: &TopicName) -> Result<TopicMetadata, Failure> {
     let found = client.topics(Some(std::slice::from_ref(topic))).await?;
+    if let Some(code) = found
+        .iter()
+        .find_map(|found| found.error)
+        .filter(|code| *code == ErrorCode::TopicAuthorizationFailed)
+    {
+        let (operation, topic) = ("Metadata", Some(topic.clone()));
+        return Err(broker_client::Error::Kafka {
+            operation,
+            code,
+            topic,
+            partition: None,
+            message: None,
+        }
+        .into());
+    }
     let found = found
         .into_iter()
         .find(|t| t.name == *topic && t.error.is_none());

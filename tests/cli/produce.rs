@@ -1,5 +1,9 @@
 //! `logferry produce` with input as people save it, and with lines that fail.
 
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use crate::{Broker, ends};
@@ -198,4 +202,47 @@ fn a_transaction_produces_the_whole_input_or_nothing() {
         !refused.status.success()
             && String::from_utf8_lossy(&refused.stderr).contains("transactions.max_timeout")
     );
+}
+
+#[test]
+fn a_signal_that_comes_with_the_end_of_the_input_aborts_the_transaction() {
+    let broker = Broker::with_topic(&[]);
+    let mut produce = crate::logferry();
+    produce.args([
+        "produce",
+        "t",
+        "--transactional",
+        "--brokers",
+        &broker.address,
+    ]);
+    let mut child = produce
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut input = child.stdin.take().unwrap();
+    input.write_all(b"cut off\n").unwrap();
+    let has_arrived = || broker.ok(&["topics", "describe", "t"]).contains("0 to 1");
+    test_support::wait_until(Duration::from_secs(20), has_arrived).unwrap();
+    // The process finds the signal and the end of its input together when it goes on.
+    let signal = |name: &str| {
+        assert!(
+            Command::new("kill")
+                .args([name, &child.id().to_string()])
+                .status()
+                .unwrap()
+                .success()
+        )
+    };
+    signal("-STOP");
+    drop(input);
+    signal("-INT");
+    signal("-CONT");
+    ends(
+        &child.wait_with_output().unwrap(),
+        143,
+        &["the transaction was aborted"],
+    );
+    assert_eq!(broker.ok(&["cat", "t"]), "");
 }

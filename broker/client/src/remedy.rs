@@ -8,10 +8,15 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
         &[
             ErrorCode::TopicAuthorizationFailed,
             ErrorCode::GroupAuthorizationFailed,
-            ErrorCode::ClusterAuthorizationFailed,
             ErrorCode::TransactionalIdAuthorizationFailed,
         ],
-        "grant this client's user the required permission: use `kafka-acls` to list and change ACLs",
+        "grant this client's user the required permission: use `kafka-acls` to list and change ACLs; \
+         `logferry docs access-control` lists each command's rights, which may be more than the broker names",
+    ),
+    (
+        &[ErrorCode::ClusterAuthorizationFailed],
+        "grant this client's user the permission that the broker's message names, or else use `kafka-acls`: a producer \
+         gets this error if it may write to no topic; `logferry docs access-control` lists each command's rights",
     ),
     (
         &[ErrorCode::InvalidConfig],

@@ -44,6 +44,7 @@ mod error;
 pub mod fuzzing;
 mod metrics;
 mod mirrored;
+mod pattern;
 mod pool;
 mod quantity;
 mod replica;

@@ -52,7 +52,7 @@ pub(crate) struct Shared {
     pub(crate) transactions: Transactions,
     /// The pool for blocking work.
     pub(crate) pool: Pool,
-    /// A small pool for decompressing batches, each up to 128 MiB.
+    /// A small pool for decompressing batches, each up to 128 MiB, and for clients' patterns.
     pub(crate) unpacking: Pool,
     /// Memory for requests being read.
     pub(crate) request_memory: RequestMemory,

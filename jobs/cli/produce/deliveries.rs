@@ -1,17 +1,24 @@
 //! Tracks the lines that reached the log, so that a failed `produce` can name the line to continue from.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::{Delivery, DeliveryHandle, Error, Producer, ProducerRecord, Transaction};
 use futures::FutureExt as _;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::transaction::{abort, commit, explained};
+use crate::cli::warn;
 use crate::failure::Failure;
 use crate::words::counted;
 
 /// The maximum number of unconfirmed records.
 const MAX_WAITING: usize = 10_000;
+
+/// The time that a signal gets to arrive before a commit.
+const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 
 /// A producer and the lines that it was given.
 pub(super) struct Deliveries {
@@ -96,25 +103,31 @@ impl Deliveries {
         }
     }
 
-    /// Like [`Self::finish`], but commits only an input that `is_whole` and was all delivered.
+    /// Like [`Self::finish`], but commits only if the whole input was delivered and `stop` is not cancelled. Also
+    /// returns true if `stop` has aborted the transaction.
     pub(super) async fn finish_in(
         mut self,
         transaction: &Transaction,
-        is_whole: bool,
+        stop: &CancellationToken,
         unsent: Option<(u64, Failure)>,
-    ) -> Result<u64, Failure> {
-        if is_whole && unsent.is_none() {
-            self.flush().await;
+    ) -> Result<(u64, bool), Failure> {
+        if unsent.is_none() {
+            stop.run_until_cancelled(self.flush()).await;
+            // Ctrl-C also ends the command that writes the input, and that end may be noticed before the signal.
+            drop(timeout(SIGNAL_DELAY, stop.cancelled()).await);
         }
         let failed = self
             .failed
             .map(|(line, error)| (line, explained(error)))
             .or(unsent);
-        if is_whole && failed.is_none() {
-            return commit(transaction).await.map(|()| self.produced);
+        if failed.is_none() && !stop.is_cancelled() {
+            return commit(transaction).await.map(|()| (self.produced, false));
         }
         abort(transaction).await;
-        failed.map_or(Ok(0), |(line, failure)| {
+        if failed.is_none() {
+            warn("stopped by a signal: the transaction was aborted");
+        }
+        failed.map_or(Ok((0, true)), |(line, failure)| {
             Err(failure.concerning(format!(
                 "stopped at line {line}: the transaction was aborted, so nothing was produced"
             )))

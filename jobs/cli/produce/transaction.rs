@@ -47,7 +47,7 @@ impl Transactional {
         begun.map(Some).map_err(|error| {
             let is_timeout = error.code() == Some(ErrorCode::InvalidTransactionTimeout);
             let failure = Failure::from(error).concerning(format!("cannot begin the transaction {id}"));
-            if is_timeout { failure.and_then_try("choose a --transaction-timeout above 0 and within the broker's transactions.max_timeout") } else { failure }
+            if is_timeout { failure.try_this("choose a --transaction-timeout above 0 and within the broker's transactions.max_timeout, by default 15m") } else { failure }
         })
     }
 }
@@ -89,7 +89,7 @@ pub(super) fn explained(error: broker_client::Error) -> Failure {
     );
     let failure = Failure::from(error);
     if is_fenced {
-        failure.and_then_try("raise --transaction-timeout, and give no other running producer the same --transactional-id")
+        failure.try_this("raise --transaction-timeout if the run took longer; otherwise another run has taken its --transactional-id")
     } else {
         failure
     }

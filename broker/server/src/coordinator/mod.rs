@@ -47,7 +47,7 @@ pub(crate) mod transactions;
 
 pub use config::Config;
 
-pub(crate) use consumers::{ASSIGNORS, Beat, Refusal, Requester, Sight, whole_match};
+pub(crate) use consumers::{ASSIGNORS, Beat, Refusal, Requester, Sight};
 pub(crate) use groups::Coordinator;
 pub(crate) use member::{Profile, own};
 pub(crate) use records::Committed;

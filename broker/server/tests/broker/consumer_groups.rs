@@ -237,6 +237,18 @@ async fn a_classic_member_keeps_its_partitions_when_the_group_is_converted() {
 }
 
 #[tokio::test]
+async fn a_classic_members_subscription_is_stored_once_for_all_its_protocols() {
+    let (_broker, mut wire) = with_orders(|_| {}).await;
+    Member::new("new").beat(&mut wire).await.unwrap();
+    let mut request = crate::groups::join_request("");
+    request.protocols[0].metadata = [&[0, 0, 0, 0, 0, 1, 0x10, 0][..], &[b'x'; 0x1000], &[0; 4]]
+        .concat()
+        .into();
+    request.protocols.resize(1000, Default::default());
+    assert_eq!(error_in(&wire.call(&request, 3).await), "NONE");
+}
+
+#[tokio::test]
 async fn malformed_heartbeats_and_share_groups_are_refused_with_a_reason() {
     type Edit = fn(&mut ConsumerGroupHeartbeatRequest);
     let (_broker, mut wire) = with_orders(|groups| groups.max_members = 1).await;

@@ -256,11 +256,16 @@ impl Details {
         // A struct that is not null.
         field.put_u8(1);
         put_millis(&mut field, classic.session_timeout);
-        put_array(&mut field, classic.protocols.iter(), |out, name| {
-            put_text(out, Some(name));
-            put_bytes(out, &metadata);
-            put_tags(out, &[]);
-        });
+        // Only the first protocol gets the subscription, because a member may name very many.
+        put_array(
+            &mut field,
+            classic.protocols.iter().enumerate(),
+            |out, (at, name)| {
+                put_text(out, Some(name));
+                put_bytes(out, if at == 0 { &metadata } else { &[] });
+                put_tags(out, &[]);
+            },
+        );
         put_tags(&mut field, &[]);
         put_tags(out, &[(0, &field)]);
     }

@@ -3,16 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_protocol::ByteString;
-use regex_lite::{Regex, RegexBuilder};
 
 use super::{
     Catalog, Consumers, Part, Shape,
     assignors::{self, Candidate, DEFAULT},
     member::Consumer,
 };
-
-/// The memory that one compiled pattern may take.
-const MAX_PATTERN_BYTES: usize = 256 * 1024;
+use crate::seldom::warn_seldom;
 
 /// The topics that a member's pattern may match.
 pub(crate) trait Sight {
@@ -23,27 +20,20 @@ pub(crate) trait Sight {
     fn topics(&self) -> Vec<ByteString>;
 }
 
-/// Compiles a pattern that must match a whole name.
-///
-/// # Errors
-/// The pattern is malformed or too large.
-pub(crate) fn whole_match(pattern: &str) -> Result<Regex, regex_lite::Error> {
-    let compile = |pattern: &str| {
-        RegexBuilder::new(pattern)
-            .size_limit(MAX_PATTERN_BYTES)
-            .build()
-    };
-    // Within the parentheses, `a)|(b` would be valid.
-    compile(pattern)?;
-    compile(&format!("^(?:{pattern})$"))
-}
-
-fn matching(pattern: &str, names: impl IntoIterator<Item = ByteString>) -> BTreeSet<ByteString> {
-    let regex = whole_match(pattern).ok();
-    let names = names.into_iter();
-    names
-        .filter(|name| regex.as_ref().is_some_and(|regex| regex.is_match(name)))
-        .collect()
+/// Matches a pattern that was valid and quick when its member stated it. Returns `None` if it is no longer.
+fn matching(
+    pattern: &str,
+    names: impl IntoIterator<Item = ByteString>,
+) -> Option<BTreeSet<ByteString>> {
+    let found = crate::pattern::matching(pattern, names, |name| name);
+    let found = found.inspect_err(|problem| {
+        warn_seldom!(
+            pattern,
+            problem,
+            "a subscription keeps the topics that it had"
+        )
+    });
+    Some(found.ok()?.into_iter().collect())
 }
 
 fn key_of(member: &Consumer) -> Option<(ByteString, Option<u64>)> {
@@ -88,14 +78,11 @@ impl Consumers {
             .is_none_or(|(known, _)| *known != stamp)
         {
             let names = matching(&key.0, sight.topics());
-            if self
-                .matches
-                .get(&key)
-                .is_none_or(|(_, known)| *known != names)
-            {
-                self.topics = None;
+            let (stamped, known) = self.matches.entry(key).or_default();
+            *stamped = stamp;
+            if let Some(names) = names.filter(|names| names != known) {
+                (*known, self.topics) = (names, None);
             }
-            self.matches.insert(key, (stamp, names));
         }
     }
 
@@ -160,7 +147,8 @@ impl Consumers {
                     matching(
                         pattern,
                         ids.into_iter().filter_map(|id| catalog.name_of(id)),
-                    ),
+                    )
+                    .unwrap_or_default(),
                 )
             });
         }

@@ -24,6 +24,7 @@ use std::{
 
 use broker_log::Visibility;
 use broker_protocol::{ByteString, ErrorCode};
+use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -126,7 +127,19 @@ impl Cell {
             .flat_map(|next| next.partitions.keys())
             .any(is_flushed);
         let (topic, value) = (&broker.transactions.topic, next.as_ref().map(record::value));
-        let records = std::iter::once((record::key(&self.id), value.as_deref()));
+        let (key, is_ongoing) = (
+            record::key(&self.id),
+            next.as_ref()
+                .is_some_and(|next| next.phase == Phase::Ongoing),
+        );
+        if is_ongoing
+            && key.len() + value.as_ref().map_or(0, Bytes::len) + record::MAX_TAG_BYTES
+                > topic.max_record_bytes()
+        {
+            warn_seldom!(transactional_id = ?self.id, "partitions refused: the transaction would not fit in a record of {TRANSACTION_STATE}; raise that topic's max.message.bytes");
+            return Err(ErrorCode::PolicyViolation);
+        }
+        let records = std::iter::once((key, value.as_deref()));
         let appended = topic.append(
             topic.home_of(&self.id),
             records,

@@ -20,6 +20,9 @@ use super::{Now, Partition, Placed, Precondition, Unavailable};
 /// The size of a marker in the log.
 const MARKER_BYTES: u64 = 78;
 
+/// The number of producers whose deferred sequences a partition remembers.
+const MAX_DEFERRED: usize = 1024;
+
 /// A producer id and an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Producer {
@@ -53,6 +56,8 @@ pub(super) struct Notes(Mutex<Noted>);
 struct Noted {
     /// The flag that all passes of a producer id share.
     passes: HashMap<i64, Weak<AtomicBool>>,
+    /// The lowest sequence that each producer must send again, because its coordinator could not be asked.
+    deferred: HashMap<i64, (i16, i32)>,
     /// The first offset of the oldest open transaction, and the monotonic time since which it has been the oldest.
     oldest: Option<(i64, Duration)>,
 }
@@ -77,7 +82,10 @@ impl Notes {
     }
 
     fn revoke(&self, producer_id: i64) {
-        let flag = self.lock().passes.remove(&producer_id);
+        let mut noted = self.lock();
+        noted.deferred.remove(&producer_id);
+        let flag = noted.passes.remove(&producer_id);
+        drop(noted);
         if let Some(flag) = flag.as_ref().and_then(Weak::upgrade) {
             flag.store(true, Ordering::Release);
         }
@@ -99,6 +107,26 @@ impl Partition {
                 revoked: self.transactions.flag_of(producer.id),
             })
         })
+    }
+
+    /// Notes that a producer was told to send a transactional batch again.
+    pub(crate) fn defer(&self, producer: Producer, sequence: i32) {
+        let lowest = self
+            .deferred(producer)
+            .map_or(sequence, |known| known.min(sequence));
+        let deferred = &mut self.transactions.lock().deferred;
+        if deferred.len() >= MAX_DEFERRED {
+            deferred.clear();
+        }
+        deferred.insert(producer.id, (producer.epoch, lowest));
+    }
+
+    /// Returns the lowest sequence that [`Self::defer`] has noted since the producer's last marker.
+    pub(crate) fn deferred(&self, producer: Producer) -> Option<i32> {
+        let known = self.transactions.lock().deferred.get(&producer.id).copied();
+        known
+            .filter(|(epoch, _)| *epoch == producer.epoch)
+            .map(|(_, sequence)| sequence)
     }
 
     /// Appends a marker and revokes its producer's passes. Blocks on the page cache only.

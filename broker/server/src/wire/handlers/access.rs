@@ -12,6 +12,7 @@ use crate::{
     mirrored::MirrorError,
     replica::partition::Partition,
     seldom::warn_seldom,
+    wire::security::printable,
 };
 
 /// The object of an operation.
@@ -148,7 +149,7 @@ impl Context<'_> {
             return Ok(());
         }
         let (kind, name, code) = resource.parts();
-        warn_seldom!(principal = ?self.principal.to_string(), peer = %self.peer, ?operation, ?kind, resource = ?name, "request denied by the ACLs");
+        warn_seldom!(user = printable(self.principal.name()), peer = %self.peer, ?operation, ?kind, resource = printable(name), "request denied by the ACLs");
         Err(code)
     }
 
@@ -160,7 +161,12 @@ impl Context<'_> {
     ) -> Result<(), Refusal> {
         self.check(operation, resource).map_err(|code| {
             let (kind, name, _) = resource.parts();
-            (code, format!("{} lacks the right {operation:?} on {kind:?} {name}; an administrator can add an ACL", self.principal))
+            // A response may repeat the message for each partition, so the names are cut short.
+            let (user, name) = (printable(self.principal.name()), printable(name));
+            (
+                code,
+                format!("User:{user} lacks the right {operation:?} on {kind:?} {name}"),
+            )
         })
     }
 

@@ -18,7 +18,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
 use super::{Context, Operation, Resource};
-use crate::coordinator::{ASSIGNORS, Beat, Refusal, Requester, Sight, own, whole_match};
+use crate::{
+    coordinator::{ASSIGNORS, Beat, Refusal, Requester, Sight, own},
+    pattern::matching,
+};
 
 /// First version in which the client chooses its member id (KIP-1082).
 const BRINGS_ID: i16 = 1;
@@ -29,7 +32,7 @@ pub(super) async fn handle(
     client_id: Option<&ByteString>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    let beaten = match check(context, version, &request) {
+    let beaten = match check(context, version, &request).await {
         Ok(()) => {
             context
                 .broker
@@ -50,7 +53,7 @@ pub(super) async fn handle(
     })
 }
 
-fn check(
+async fn check(
     context: &Context<'_>,
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
@@ -111,13 +114,24 @@ fn check(
             format!("the assignors are {}", ASSIGNORS.join(" and ")),
         ));
     }
-    match request.subscribed_topic_regex.as_deref().map(whole_match) {
-        Some(Err(error)) => Err(Refusal::new(
-            ErrorCode::InvalidRegularExpression,
-            format!("the pattern is invalid: {error}"),
-        )),
-        _ => Ok(()),
-    }
+    let Some(pattern) = request
+        .subscribed_topic_regex
+        .clone()
+        .filter(|pattern| !pattern.is_empty())
+    else {
+        return Ok(());
+    };
+    // The group will match the pattern under its lock, so a slow one is found out here, off the runtime's threads.
+    let topics = context.topics();
+    let tried = context
+        .broker
+        .unpacking
+        .run(move || matching(&pattern, topics, |name| name))
+        .await;
+    let tried = tried.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+    tried
+        .map(drop)
+        .map_err(|message| Refusal::new(ErrorCode::InvalidRegularExpression, message))
 }
 
 fn beat(

@@ -10,16 +10,16 @@ use broker_protocol::{
 };
 
 use super::{Context, Operation, Resource, code_of, once_each};
-use crate::coordinator::{transactions::Phase, whole_match};
+use crate::{coordinator::transactions::Phase, pattern::matching};
 
 /// Kafka's states that no id has here.
 const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-pub(super) fn handle(
+pub(super) async fn handle(
     context: &Context<'_>,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let listed = list(context, &request);
+    let listed = list(context, &request).await;
     let mut unknown = once_each(request.state_filters, ByteString::clone);
     unknown.retain(|state| {
         !Phase::NAMED
@@ -36,18 +36,10 @@ pub(super) fn handle(
     }
 }
 
-fn list(
+async fn list(
     context: &Context<'_>,
     request: &ListTransactionsRequest,
 ) -> Result<Vec<TransactionState>, ErrorCode> {
-    let pattern = request
-        .transactional_id_pattern
-        .as_deref()
-        .filter(|pattern| !pattern.is_empty());
-    let pattern = pattern
-        .map(whole_match)
-        .transpose()
-        .map_err(|_| ErrorCode::InvalidRegularExpression)?;
     let states: HashSet<&str> = request.state_filters.iter().map(|state| &**state).collect();
     let producers: HashSet<i64> = request.producer_id_filters.iter().copied().collect();
     let now_ms = context.broker.clock.now_ms();
@@ -63,14 +55,25 @@ fn list(
             transaction_state: ByteString::from_static(state),
         })
     })?;
-    listed.retain(
-        |TransactionState {
-             transactional_id: id,
-             ..
-         }| {
-            pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
-                && context.may(Operation::Describe, Resource::TransactionalId(id))
-        },
-    );
-    Ok(listed)
+    listed.retain(|state| {
+        context.may(
+            Operation::Describe,
+            Resource::TransactionalId(&state.transactional_id),
+        )
+    });
+    let Some(pattern) = request
+        .transactional_id_pattern
+        .clone()
+        .filter(|pattern| !pattern.is_empty())
+    else {
+        return Ok(listed);
+    };
+    let found = context
+        .broker
+        .unpacking
+        .run(move || matching(&pattern, listed, |state| &state.transactional_id))
+        .await;
+    found
+        .map_err(|_| ErrorCode::CoordinatorNotAvailable)?
+        .map_err(|_| ErrorCode::InvalidRegularExpression)
 }

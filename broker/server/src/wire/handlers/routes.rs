@@ -102,7 +102,7 @@ impl Call<'_> {
             OffsetDelete => offset_delete::handle().await,
             DescribeProducers => describe_producers::handle(),
             DescribeTransactions => describe_transactions::handle(),
-            ListTransactions => list_transactions::handle(),
+            ListTransactions => list_transactions::handle().await,
             DescribeCluster => describe_cluster::handle(),
             DescribeLogDirs => describe_log_dirs::handle().await,
             ElectLeaders => elect_leaders::handle(version).await,

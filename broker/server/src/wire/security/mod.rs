@@ -38,7 +38,7 @@ use self::{
 };
 use crate::{config::Config, error::Error};
 
-pub(crate) use failures::Refusal;
+pub(crate) use failures::{Refusal, printable};
 pub(crate) use session::Session;
 pub(crate) use tls::subject;
 

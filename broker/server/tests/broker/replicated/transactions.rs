@@ -186,3 +186,43 @@ async fn the_next_coordinator_writes_the_marker_that_the_last_one_could_not() {
     .await;
     shows(&cluster, 4, "decided").await;
 }
+
+#[tokio::test]
+async fn a_second_batch_waits_for_a_first_that_the_coordinator_could_not_confirm() {
+    let mut cluster = Cluster::with_orders(settings(LONG)).await;
+    let coordinator = coordinator(&cluster, -1).await;
+    cluster.start(&[4]).await;
+    with_own_topics(&cluster, [4, coordinator]).await;
+    let mut first = Producer::begin(&mut cluster.wire(coordinator).await, false).await;
+    eventually("the partition is added", async || {
+        (first
+            .add(&mut cluster.wire(coordinator).await, "of-4", 0)
+            .await
+            == "NONE")
+            .then_some(())
+    })
+    .await;
+    let mut second = first.clone();
+    second.sent.push(("of-4".to_owned(), 0));
+    cluster.kill(coordinator).await;
+    let mut wire = cluster.wire(4).await;
+    assert_eq!(
+        first.produce(&mut wire, "of-4", 0, "one").await,
+        "NOT_ENOUGH_REPLICAS"
+    );
+    cluster.start(&[coordinator]).await;
+    let answer = async || {
+        Some(second.produce(&mut wire, "of-4", 0, "two").await)
+            .filter(|error| *error != "NOT_ENOUGH_REPLICAS")
+    };
+    assert_eq!(
+        eventually("an answer", answer).await,
+        "OUT_OF_ORDER_SEQUENCE_NUMBER"
+    );
+    for producer in [&mut first, &mut second] {
+        eventually("the record", async || {
+            (producer.produce(&mut wire, "of-4", 0, "next").await == "NONE").then_some(())
+        })
+        .await;
+    }
+}

@@ -337,6 +337,23 @@ async fn a_user_without_any_right_gets_nothing_from_any_api() {
 }
 
 #[tokio::test]
+async fn a_refusal_does_not_repeat_a_long_name() {
+    let (_broker, _, mut user) = with_orders(|_| {}).await;
+    let request = api::ProduceRequest {
+        transactional_id: Some("x".repeat(32_000).into()),
+        ..crate::support::produce_request("orders", 0, batch(&["x"]))
+    };
+    let refused = user
+        .call(&request, 9)
+        .await
+        .responses
+        .remove(0)
+        .partition_responses
+        .remove(0);
+    assert!(refused.error_message.unwrap().len() < 200);
+}
+
+#[tokio::test]
 async fn an_idempotent_producer_needs_some_topic_that_it_may_write() {
     let (_broker, mut admin, mut user) = with_orders(|_| {}).await;
     let denial = AclCreation {

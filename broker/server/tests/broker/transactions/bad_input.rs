@@ -112,6 +112,38 @@ async fn an_end_whose_response_was_lost_can_be_repeated_also_after_a_kill() {
     }
 }
 
+#[tokio::test]
+async fn a_second_batch_waits_for_the_first_in_version_2() {
+    let (_broker, mut wire) = with_orders().await;
+    let mut first = Producer::begin(&mut wire, true).await;
+    let mut second = Producer {
+        sent: vec![(ORDERS.to_owned(), 0)],
+        ..first.clone()
+    };
+    assert_eq!(
+        second.produce(&mut wire, ORDERS, 0, "two").await,
+        "OUT_OF_ORDER_SEQUENCE_NUMBER"
+    );
+    first.send(&mut wire, ORDERS, 0, "one").await;
+    second.send(&mut wire, ORDERS, 0, "two").await;
+}
+
+#[tokio::test]
+async fn a_transaction_stops_growing_while_its_decision_still_fits() {
+    let broker = TestBroker::start_with(|config| config.max_message_bytes = ByteSize::b(400)).await;
+    let mut wire = loaded(&broker).await;
+    wire.create_topic(ORDERS, 100).await;
+    let (mut producer, mut added) = (Producer::begin(&mut wire, true).await, 0);
+    while producer.add(&mut wire, ORDERS, added).await == "NONE" {
+        added += 1;
+    }
+    assert_eq!(
+        producer.add(&mut wire, ORDERS, added).await,
+        "POLICY_VIOLATION"
+    );
+    assert_eq!(producer.end(&mut wire, true).await, "NONE");
+}
+
 async fn abort_marker(
     wire: &mut Wire,
     topic: &str,

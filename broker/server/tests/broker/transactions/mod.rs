@@ -36,7 +36,7 @@ pub(crate) struct Producer {
     /// True for version 2 of the protocol.
     pub(crate) is_new: bool,
     /// The topic and the partition of each record in this epoch.
-    sent: Vec<(String, i32)>,
+    pub(crate) sent: Vec<(String, i32)>,
 }
 
 pub(crate) fn init_request(id: &str, transaction_timeout_ms: i32) -> InitProducerIdRequest {

@@ -106,10 +106,12 @@ async fn operators_list_and_describe_transactions() {
         ids.sort_unstable();
         assert_eq!(ids.join(" "), expected);
     }
-    assert_eq!(
-        error_in(&wire.call(&pattern("a)|(b"), 2).await),
-        "INVALID_REGULAR_EXPRESSION"
-    );
+    for bad in ["a)|(b", &"()".repeat(101), "a{1000}{1000}"] {
+        assert_eq!(
+            error_in(&wire.call(&pattern(bad), 2).await),
+            "INVALID_REGULAR_EXPRESSION"
+        );
+    }
     let unknown = ListTransactionsRequest {
         state_filters: vec!["Dead".into(), "Odd".into()],
         ..any()

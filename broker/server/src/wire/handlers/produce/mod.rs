@@ -215,10 +215,9 @@ fn find(
             "clients may not write to internal topics",
         ),
         Ok(topic) => Ok(topic),
-        Err(code @ ErrorCode::TopicAuthorizationFailed) => refuse(
-            code,
-            format!("{} lacks the right Write on the topic", context.principal),
-        ),
+        Err(code @ ErrorCode::TopicAuthorizationFailed) => {
+            refuse(code, "the user lacks the right Write on the topic")
+        }
         Err(code) if by_id => refuse(code, "unknown topic id"),
         Err(_) if TopicName::try_from(name.clone()).is_err() => {
             refuse(ErrorCode::InvalidTopicException, "invalid topic name")

@@ -1,7 +1,10 @@
 //! Transactional batches. Each is appended only if its coordinator knows that the transaction includes its partition.
 //! From version 12 on, the broker adds the partition (KIP-890).
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use broker_protocol::{ByteString, ErrorCode};
 
@@ -64,16 +67,45 @@ pub(super) async fn enlist_all(
     for ((claim, version), pieces) in claims {
         let partitions: Vec<&Partition> =
             pieces.iter().map(|(piece, _)| &*piece.partition).collect();
-        match enlist(context.broker, &claim, &partitions).await {
-            Ok(passes) => pieces
-                .into_iter()
-                .zip(passes)
-                .for_each(|((piece, _), pass)| piece.pass = Some(pass)),
-            Err(code) => pieces
-                .into_iter()
-                .for_each(|(_, result)| *result = refusal(code, version).err().map(Err)),
+        let passes = match enlist(context.broker, &claim, &partitions).await {
+            Ok(passes) => passes,
+            Err(code) => {
+                for (piece, result) in pieces {
+                    if code == ErrorCode::CoordinatorNotAvailable {
+                        piece
+                            .partition
+                            .defer(claim.producer, piece.batch.header().base_sequence);
+                    }
+                    *result = refusal(code, version).err().map(Err);
+                }
+                continue;
+            }
+        };
+        let mut opened = HashSet::new();
+        for ((piece, result), pass) in pieces.into_iter().zip(passes) {
+            let place = Arc::as_ptr(&piece.partition).addr();
+            if pass.is_open || opened.contains(&place) || may_open(piece, &claim) {
+                opened.insert(place);
+                piece.pass = Some(pass);
+            } else {
+                *result = Some(refuse(
+                    ErrorCode::OutOfOrderSequenceNumber,
+                    "an earlier batch of the transaction is missing",
+                ));
+            }
         }
     }
+}
+
+/// Returns true if a batch can be its transaction's first in the partition. The log takes any sequence from a producer
+/// that it does not know, and would then refuse the batch before for good.
+fn may_open(piece: &Piece, claim: &Claim) -> bool {
+    let first = if claim.adds {
+        Some(0)
+    } else {
+        piece.partition.deferred(claim.producer)
+    };
+    first.is_none_or(|first| piece.batch.header().base_sequence <= first)
 }
 
 fn refusal(code: ErrorCode, version: i16) -> Result<(), Refusal> {
