@@ -82,7 +82,8 @@ fn long_transactions_three() -> Result<()> {
     run(plan, seeds(0..5)?)
 }
 
-/// Shows that the checks demand no more than Apache Kafka gives.
+/// Runs the same checks on Apache Kafka. Version 4.3.1 sometimes fails them: after a kill, a transaction that its
+/// coordinator has ended can stay open in `__consumer_offsets`.
 #[test]
 #[ignore = "takes some minutes: tests/long transactions_apache_kafka"]
 fn long_transactions_apache_kafka() -> Result<()> {
