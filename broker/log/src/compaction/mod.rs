@@ -24,9 +24,9 @@
 //! - Tombstones are kept for `delete.retention.ms` after their first compaction (KIP-534 stores the time in
 //!   the batch). The next compaction after that removes them.
 //!
-//! Differences from Apache Kafka: markers stay while a replica may lack them; a batch that exceeds the decompression limit is kept unchanged
-//! instead of stopping compaction; the last batch of every segment is kept, not just of each pass; and
-//! segments are grouped by their compacted size.
+//! Differences from Apache Kafka: markers stay while a replica may lack them; a batch that exceeds the decompression
+//! limit is kept unchanged instead of stopping compaction; the last batch of every segment is kept, not just of each
+//! pass; and segments are grouped by their compacted size.
 
 mod offset_map;
 mod output;

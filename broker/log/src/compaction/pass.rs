@@ -287,7 +287,8 @@ impl Compaction {
         {
             if records.is_empty() || horizon.is_some_and(|horizon| horizon <= self.now_ms) {
                 markers.removed.insert(header.base_offset);
-                output.leave_out(header);
+                // A segment's last batch stays, emptied, and some clients fail on an empty control batch.
+                output.leave_out(&header.without_producer());
                 return Ok(records.is_empty());
             }
             if horizon.is_none() {

@@ -558,7 +558,12 @@ fn left_of(log: &PartitionLog, source: &Source) -> Vec<(What, i32)> {
         let batch = RecordBatch::parse(bytes).unwrap();
         let its = |written: &&Written| written.base_offset == base_offset;
         let written = source.written.iter().find(its).unwrap();
-        left.push((written.what, batch.header().records_count));
+        let header = batch.header();
+        assert!(
+            header.records_count > 0 || !header.is_control(),
+            "{header:?}"
+        );
+        left.push((written.what, header.records_count));
     }
     left
 }

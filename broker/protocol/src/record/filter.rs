@@ -72,6 +72,20 @@ pub fn without_records(header: &BatchHeader) -> Result<Bytes> {
     assemble(&header, Compression::None, &[])
 }
 
+impl BatchHeader {
+    /// Returns the header of a plain batch with the same offsets and times, which belongs to no producer.
+    #[must_use]
+    pub fn without_producer(&self) -> Self {
+        Self {
+            attributes: self.attributes & !super::header::CONTROL & !super::header::TRANSACTIONAL,
+            producer_id: -1,
+            producer_epoch: -1,
+            base_sequence: -1,
+            ..self.clone()
+        }
+    }
+}
+
 pub(super) fn put_record(
     out: &mut BytesMut,
     body: &mut BytesMut,
