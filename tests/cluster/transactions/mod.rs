@@ -82,21 +82,6 @@ fn long_transactions_three() -> Result<()> {
     run(plan, seeds(0..5)?)
 }
 
-/// Runs the same checks on Apache Kafka. Version 4.3.1 sometimes fails them: after a kill, a transaction that its
-/// coordinator has ended can stay open in `__consumer_offsets`.
-#[test]
-#[ignore = "takes some minutes: tests/long transactions_apache_kafka"]
-fn long_transactions_apache_kafka() -> Result<()> {
-    let plan = Plan {
-        name: "transactions-apache-kafka",
-        servers: Servers::apache_kafka,
-        steps: 6,
-        loads: 2,
-        ..ONE
-    };
-    run(plan, seeds(0..1)?)
-}
-
 fn run(plan: Plan, seeds: Range<u64>) -> Result<()> {
     let (started, mut counts) = (Instant::now(), Counts::new());
     for seed in seeds {
@@ -112,7 +97,7 @@ fn run(plan: Plan, seeds: Range<u64>) -> Result<()> {
             // A failure to keep the files must not hide the error.
             keep(site.folder, &name).ok();
             let error = error.context(format!("seed {seed} has failed"));
-            return Err(servers.explain(error, &name));
+            return Err(servers.explain(&error, &name));
         }
         let took = started.elapsed();
         eprintln!("{}: up to seed {seed}, {took:.0?}: {counts:?}", plan.name);
