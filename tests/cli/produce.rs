@@ -233,7 +233,7 @@ fn a_signal_that_comes_with_the_end_of_the_input_aborts_the_transaction() {
                 .status()
                 .unwrap()
                 .success()
-        )
+        );
     };
     signal("-STOP");
     drop(input);

@@ -10,6 +10,7 @@
 //!    ├─ mirror_append ─► a mirror's batches at their own offsets, many partitions at once, into a logferry broker
 //!    ├─ producer ─► Producer: a task per partition that batches, sends and retries
 //!    ├─ audited_producer ─► the same, and marks and counts for the audit
+//!    ├─ transaction ─► a Producer whose records are committed or aborted together
 //!    └─ transactional_writer ─► whole batches and a group's offset, atomically
 //! ```
 //!
@@ -22,7 +23,7 @@
 //! Connections use TLS ([`TlsConfig`]) and SASL ([`SaslConfig`]) if configured. Their failures have distinct
 //! errors, and permanent ones are not retried.
 //!
-//! Not supported: multi-partition transactions, groups with a coordinator on the broker, fetch sessions,
+//! Not supported: groups with a coordinator on the broker, fetch sessions,
 //! fetching from followers.
 
 mod aborted;

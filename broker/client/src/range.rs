@@ -257,6 +257,10 @@ impl Fetcher {
         } else {
             drop(chunk);
             self.grown = outcome?.or(self.grown);
+            // A broker sends a throttled client no records, for as long as the quota takes.
+            if !throttle.is_zero() {
+                self.stalled_since = None;
+            }
             self.without_progress(visible_end, started).await?;
         }
         if !throttle.is_zero() {

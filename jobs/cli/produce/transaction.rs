@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use broker_client::protocol::error_code::ErrorCode;
-use broker_client::{Client, ProducerConfig, Transaction};
+use broker_client::{Client, Error, ProducerConfig, Transaction};
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use loader_pipeline::quantity::Period;
 use uuid::Uuid;
 
@@ -12,6 +13,10 @@ use crate::cli::warn;
 use crate::failure::Failure;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
+const TIMEOUT_REMEDY: &str = "choose a --transaction-timeout above 0 and within the broker's \
+    transactions.max_timeout, by default 15m";
+const FENCED_REMEDY: &str = "raise --transaction-timeout if the run took longer; otherwise another run has \
+    taken its --transactional-id";
 
 /// The flags of a transaction.
 #[derive(Debug, Args)]
@@ -20,7 +25,7 @@ pub(super) struct Transactional {
     #[arg(long, conflicts_with = "audit")]
     transactional: bool,
     /// The transaction's id. A new run with the same id aborts an unfinished one at once [default: a new id].
-    #[arg(long, value_name = "ID", requires = "transactional", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "ID", requires = "transactional", value_parser = NonEmptyStringValueParser::new())]
     transactional_id: Option<String>,
     /// The time after which the broker aborts the transaction [default: 5m].
     #[arg(long, value_name = "PERIOD", requires = "transactional")]
@@ -46,8 +51,13 @@ impl Transactional {
         let begun = client.transaction(&id, timeout, config).await;
         begun.map(Some).map_err(|error| {
             let is_timeout = error.code() == Some(ErrorCode::InvalidTransactionTimeout);
-            let failure = Failure::from(error).concerning(format!("cannot begin the transaction {id}"));
-            if is_timeout { failure.try_this("choose a --transaction-timeout above 0 and within the broker's transactions.max_timeout, by default 15m") } else { failure }
+            let failure =
+                Failure::from(error).concerning(format!("cannot begin the transaction {id}"));
+            if is_timeout {
+                failure.try_this(TIMEOUT_REMEDY)
+            } else {
+                failure
+            }
         })
     }
 }
@@ -57,10 +67,9 @@ pub(super) async fn commit(transaction: &Transaction) -> Result<(), Failure> {
     let Err(error) = transaction.commit().await else {
         return Ok(());
     };
-    if error
-        .code()
-        .is_some_and(|code| !code.retriable() && code != ErrorCode::UnknownServerError)
+    if matches!(error, Error::Kafka { code, .. } if !code.retriable() && code != ErrorCode::UnknownServerError)
     {
+        abort(transaction).await;
         return Err(
             explained(error).concerning("the transaction was aborted: nothing was produced")
         );
@@ -82,14 +91,14 @@ pub(super) async fn abort(transaction: &Transaction) {
 }
 
 /// Adds the remedy to a fenced producer's error.
-pub(super) fn explained(error: broker_client::Error) -> Failure {
+pub(super) fn explained(error: Error) -> Failure {
     let is_fenced = matches!(
         error.code(),
         Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch)
     );
     let failure = Failure::from(error);
     if is_fenced {
-        failure.try_this("raise --transaction-timeout if the run took longer; otherwise another run has taken its --transactional-id")
+        failure.try_this(FENCED_REMEDY)
     } else {
         failure
     }

@@ -88,12 +88,20 @@ impl Holder {
         added.await.map(drop)
     }
 
-    pub(super) async fn end(&self, committed: bool) -> Result<()> {
-        let end = |_| EndTxnRequest {
-            transactional_id: self.id.clone(),
-            producer_id: self.identity.producer_id,
-            producer_epoch: self.identity.producer_epoch,
-            committed,
+    /// Commits or aborts. Calls `on_request` before each attempt.
+    pub(super) async fn end(
+        &self,
+        committed: bool,
+        on_request: impl Fn() + Send + Sync,
+    ) -> Result<()> {
+        let end = |_| {
+            on_request();
+            EndTxnRequest {
+                transactional_id: self.id.clone(),
+                producer_id: self.identity.producer_id,
+                producer_epoch: self.identity.producer_epoch,
+                committed,
+            }
         };
         let ended = self.ask(Coordinated::Transaction(&self.id), None, end, |response| {
             response.error_code

@@ -389,7 +389,10 @@ impl Sender {
         if settlement.renew {
             match self.identities.fresh().await {
                 Ok(identity) => {
-                    warn!(topic = %self.topic, partition = self.partition, "broker lost track of the producer, starting a new sequence");
+                    warn!(
+                        topic = %self.topic, partition = self.partition,
+                        "broker lost track of the producer, starting a new sequence"
+                    );
                     self.window.renew(identity);
                 }
                 Err(error) => {

@@ -1,8 +1,8 @@
 //! A producer whose records all belong to one transaction.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::Producer;
 use super::holder::Holder;
@@ -92,6 +92,23 @@ impl Transaction {
         if !self.progress.has_begun.load(Ordering::Acquire) {
             return Ok(());
         }
-        self.progress.holder.end(commits).await
+        let (begun, attempts) = (Instant::now(), AtomicUsize::new(0));
+        let count = || {
+            attempts.fetch_add(1, Ordering::Relaxed);
+        };
+        match self.progress.holder.end(commits, count).await {
+            // The refusal of a retry says nothing about an earlier attempt, whose response may have been lost.
+            Err(error @ Error::Kafka { .. }) if commits && attempts.load(Ordering::Relaxed) > 1 => {
+                Err(Error::Timeout {
+                    operation: "EndTxn",
+                    topic: None,
+                    partition: None,
+                    offset: None,
+                    after: begun.elapsed(),
+                    source: Some(Box::new(error)),
+                })
+            }
+            ended => ended,
+        }
     }
 }

@@ -63,7 +63,8 @@ impl Client {
     /// Cancel safe, but the takeover may or may not have happened.
     ///
     /// # Errors
-    /// [`Error::Kafka`], such as `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`; [`Error::UnsupportedApi`]; [`Error::Timeout`].
+    /// [`Error::Kafka`], such as `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`; [`Error::UnsupportedApi`];
+    /// [`Error::Timeout`].
     pub async fn transactional_writer(
         &self,
         transactional_id: &str,
@@ -115,7 +116,7 @@ impl TransactionalWriter {
             places = produced?;
         }
         self.add_offset(group, &committed(&places)).await?;
-        self.holder.end(true).await
+        self.holder.end(true, || ()).await
     }
 
     /// Sends one batch per request, as brokers require, in order and with several in flight.
