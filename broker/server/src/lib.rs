@@ -16,12 +16,13 @@
 //! - `mirrored`: mirrored topics, and the interface that mirrors write through.
 //! - `shared`: the open broker's parts, as connections and housekeeping see them.
 //! - `admin`, `metrics`: health, metrics and the audit page over HTTP.
+//! - `pattern`: clients' regular expressions, with bounds.
 //! - `seldom`: rate limiting for log lines that clients can trigger.
 //! - `descriptors`: the file descriptor budget.
 //!
-//! Lock order: a group or a transactional id, the topic change lock, a partition's flush lock, its log, its role, its waiter list, the
-//! topic index. Only the flush lock is held across an `.await`. With one replica, a partition is a log, a leader
-//! epoch, and a high watermark at either the log end or the flushed offset.
+//! Lock order: a group or a transactional id, the topic change lock, a partition's flush lock, its log, its role, its
+//! waiter list, the topic index. Only the flush lock is held across an `.await`. With one replica, a partition is a
+//! log, a leader epoch, and a high watermark at either the log end or the flushed offset.
 //!
 //! A single broker's leader epoch starts at 0 and rises at each startup, to the number of seconds since 2026 or at
 //! least by one. Through `OffsetForLeaderEpoch`, a reader then detects records lost in a crash or missing from a

@@ -166,7 +166,10 @@ impl Access {
         self.apply(Arc::clone(&document), security);
         let path = self.path.lock().unwrap_or_else(PoisonError::into_inner);
         if let Err(failed) = replace_private_file(&path, &document.encode()) {
-            warn!(error = %failed.source, "cannot write {FILE_NAME}; a rebuild of ZooKeeper from this directory would restore older rules");
+            warn!(
+                error = %failed.source,
+                "cannot write {FILE_NAME}; a rebuild of ZooKeeper from this directory would restore older rules"
+            );
         }
     }
 }

@@ -1,13 +1,16 @@
 //! Quotas by user and client id. Each broker applies them to its own traffic.
 //!
-//! Each amount adds the time that it takes at the quota's rate to a client's debt, and the debt passes with the time. A
+//! Each request adds its duration at the quota's rate to the client's debt, which shrinks as time passes. A
 //! client pauses for the debt beyond [`BURST`]. The response tells it so, and the broker reads nothing from the
 //! connection meanwhile (KIP-219).
 
 use std::{
     collections::{BTreeMap, HashMap},
     hash::{BuildHasher as _, RandomState},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -83,6 +86,8 @@ impl From<Quotas> for Rows {
 #[derive(Debug, Default)]
 pub(super) struct Debts {
     until: Mutex<HashMap<u64, Duration>>,
+    /// The second in which a full table was last swept.
+    swept: AtomicU64,
     hasher: RandomState,
 }
 
@@ -98,7 +103,9 @@ impl Debts {
     fn add(&self, mut key: u64, cost: Duration, now: Duration) -> Duration {
         let mut debts = self.until.lock().unwrap_or_else(PoisonError::into_inner);
         if !debts.contains_key(&key) {
-            if debts.len() == debts.capacity() {
+            let is_due = debts.len() >= MAX_DEBTS
+                && self.swept.swap(now.as_secs(), Ordering::Relaxed) != now.as_secs();
+            if is_due || debts.len() == debts.capacity() {
                 debts.retain(|_, until| *until > now);
             }
             if debts.len() >= MAX_DEBTS {
@@ -190,5 +197,20 @@ impl Meter<'_> {
                 now,
             )
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_have_their_own_debts_again_after_a_flood() {
+        let (debts, seconds) = (Debts::default(), Duration::from_secs);
+        for key in 1..=MAX_DEBTS as u64 + 1 {
+            debts.add(key, seconds(1), seconds(1));
+        }
+        let pauses = [u64::MAX, u64::MAX - 1].map(|key| debts.add(key, seconds(3), seconds(10)));
+        assert_eq!(pauses, [seconds(2); 2]);
     }
 }

@@ -17,8 +17,8 @@ use super::{
     records::{Entry, Key, decode},
     state::Journal,
     state_topic::{
-        Definition, MAX_DECOMPRESSED, Manner, Owed, StateTopic, Unreadable, Unwritten, index_of,
-        java_hash, modulo, read_batches, state_topic_settings,
+        AppendOptions, Definition, MAX_DECOMPRESSED, Owed, StateTopic, Unreadable, Unwritten,
+        index_of, java_hash, modulo, read_batches, state_topic_settings,
     },
 };
 use crate::{
@@ -128,7 +128,7 @@ impl OffsetsTopic {
             .append(
                 index,
                 records,
-                Manner {
+                AppendOptions {
                     pass,
                     flushed: false,
                 },

@@ -10,11 +10,12 @@
 //!     │  └── one timer per non-empty group   └─► journal: __consumer_offsets ◄┘
 //!     └── at the start: reads the journal; until then COORDINATOR_LOAD_IN_PROGRESS
 //! ```
-//! - `groups`: finds groups, runs their timers, loads and expires them. The only part that waits.
+//! - `groups`: finds groups, runs their timers, loads and expires them. The only part of a group that waits.
 //! - `state`, `requests`, `member`: one group, without I/O except for the journal, with time as an argument.
 //! - `consumers`: the same for a group whose coordinator assigns (KIP-848). `subscription`: classic members' bytes.
 //! - `offsets`, `pending`: committed offsets, and those of open transactions.
 //! - `journal`, `records`, `flexible`, `restore`: persistence in Apache Kafka's format.
+//! - `transactions`: the transaction coordinator, on its own state topic.
 //! - `state_topic`: an internal topic and the hold on its partitions; it knows nothing of groups.
 //!
 //! Lock order: a group or a transactional id, then a change of topics (to create the topic), then a partition's log.
@@ -47,7 +48,7 @@ pub(crate) mod transactions;
 
 pub use config::Config;
 
-pub(crate) use consumers::{ASSIGNORS, Beat, Refusal, Requester, Sight};
+pub(crate) use consumers::{ASSIGNORS, Beat, Refusal, Requester, VisibleTopics};
 pub(crate) use groups::Coordinator;
 pub(crate) use member::{Profile, own};
 pub(crate) use records::Committed;

@@ -6,9 +6,9 @@
 //!                           metadata, commit time, expiry (1)       members: id, instance id (3), client, host,
 //!                                                                   timeouts, metadata, assignment
 //! ```
-//! `consumers/records` describes key versions 3 to 8. The broker writes key versions 1 and 2 with value version 3, and reads every version listed above. A null
-//! value is a tombstone. See `OffsetCommitKey`, `OffsetCommitValue`, `GroupMetadataKey` and
-//! `GroupMetadataValue` in Kafka's message definitions.
+//! `consumers/records` describes key versions 3 to 8. The broker writes key versions 1 and 2 with value version 3, and
+//! reads every version listed above. A null value is a tombstone. See `OffsetCommitKey`, `OffsetCommitValue`,
+//! `GroupMetadataKey` and `GroupMetadataValue` in Kafka's message definitions.
 
 use broker_protocol::{
     ByteString, DecodeError,

@@ -425,8 +425,8 @@ impl Group {
         }
     }
 
-    /// Checks that the caller may commit these offsets, under either protocol. A producer that names no member may commit
-    /// `in_transaction` whatever the group's state (KIP-447).
+    /// Checks that the caller may commit these offsets, under either protocol. A producer that names no member may
+    /// commit `in_transaction` whatever the group's state (KIP-447).
     ///
     /// # Errors
     /// See [`Self::check_commit`].

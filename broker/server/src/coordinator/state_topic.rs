@@ -64,7 +64,7 @@ pub(super) struct Definition {
 
 /// The way in which records are appended.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Manner<'a> {
+pub(super) struct AppendOptions<'a> {
     /// The pass of the transaction that the records belong to.
     pub(super) pass: Option<&'a Pass>,
     /// True if a flush is owed whatever the topic's settings.
@@ -136,7 +136,10 @@ impl Owed {
             if matches!(error, Unavailable::NotLeader) {
                 return ErrorCode::NotCoordinator;
             }
-            warn_seldom!(partition = %self.partition.id(), error = error.message(), "cannot store a coordinator's state");
+            warn_seldom!(
+                partition = %self.partition.id(), error = error.message(),
+                "cannot store a coordinator's state"
+            );
             ErrorCode::CoordinatorNotAvailable
         })
     }
@@ -301,7 +304,10 @@ impl StateTopic {
                     loaded.push(state);
                 }
                 Err(error) => {
-                    warn_seldom!(partition = %partition.id(), %error, "cannot read a coordinator's state; it is not served");
+                    warn_seldom!(
+                        partition = %partition.id(), %error,
+                        "cannot read a coordinator's state; it is not served"
+                    );
                     pause = pause.or(Some(RETRY_FAILED));
                 }
             }
@@ -382,14 +388,14 @@ impl StateTopic {
         &self,
         index: i32,
         records: impl Iterator<Item = (impl AsRef<[u8]>, Option<&'v [u8]>)>,
-        manner: Manner<'_>,
+        options: AppendOptions<'_>,
     ) -> Result<Option<Owed>, Unwritten> {
         let now = Now {
             wall_ms: self.clock.now_ms(),
             monotonic: self.clock.monotonic(),
         };
         let mut builder = BatchBuilder::new(Compression::None);
-        if let Some(Pass { producer, .. }) = manner.pass {
+        if let Some(Pass { producer, .. }) = options.pass {
             builder = builder
                 .with_producer(producer.id, producer.epoch, -1)
                 .transactional(true);
@@ -406,14 +412,14 @@ impl StateTopic {
             .map_err(Unwritten::Refused)?;
         let precondition = Precondition {
             leader_epoch,
-            passes: manner.pass.as_slice(),
+            passes: options.pass.as_slice(),
         };
-        let placed = match manner.pass {
+        let placed = match options.pass {
             Some(_) => partition.append_unsequenced(&batch, precondition, now),
             None => partition.append_one(batch, precondition, now),
         };
         let placed = placed.map_err(|error| unwritten(&partition, &error))?;
-        Ok(Owed::of(&partition, &placed, manner.flushed))
+        Ok(Owed::of(&partition, &placed, options.flushed))
     }
 
     fn writable(&self, index: i32, held: Option<i32>) -> Result<Arc<Partition>, ErrorCode> {

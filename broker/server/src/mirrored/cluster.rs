@@ -197,8 +197,8 @@ impl Beginning<'_> {
     }
 }
 
-/// Returns a leader epoch above `highest`, above the epochs of deleted topics, and above the seconds since 2026, from which
-/// a single broker takes its epochs.
+/// Returns a leader epoch above `highest`, above the epochs of deleted topics, and above the seconds since 2026, from
+/// which a single broker takes its epochs.
 async fn fresh_epoch(shared: &Shared, member: &Member, highest: i32) -> Result<i32, ChangeError> {
     let highest = highest.max(first_epoch(shared.clock.now_ms()));
     let mut attempts = Attempts::new(member);

@@ -266,7 +266,7 @@ async fn malformed_heartbeats_and_share_groups_are_refused_with_a_reason() {
                     (0..10_000)
                         .map(|number| format!("{number:0200}").into())
                         .collect(),
-                )
+                );
             },
             "INVALID_REQUEST",
         ),

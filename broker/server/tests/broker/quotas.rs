@@ -148,6 +148,26 @@ async fn a_throttled_connection_is_not_served_before_its_pause_ends() {
 }
 
 #[tokio::test]
+async fn a_new_connection_gets_no_records_past_a_fetch_quota() {
+    let broker = broker().await;
+    produce(&broker).await;
+    let mut admin = broker.connect().await;
+    assert_eq!(
+        set(&mut admin, "user", "consumer_byte_rate", Some(25_000.0)).await,
+        "NONE"
+    );
+    for records in [1, 0] {
+        let response = broker
+            .connect()
+            .await
+            .call(&fetch_request("orders", 0, 0), 12)
+            .await;
+        assert_eq!(response.throttle_time_ms / 1000, 3);
+        assert_eq!(values_of(&only_partition(response)).len(), records);
+    }
+}
+
+#[tokio::test]
 async fn a_fetch_is_cut_to_its_quota_and_requests_count_their_time() {
     let broker = broker().await;
     for _ in 0..3 {

@@ -1,7 +1,7 @@
 //! Requests to other brokers that a client's request waits for.
 //!
-//! A broker answers the requests of a connection in order, so each call has a connection to itself. Each API has its own
-//! connections: adding a partition waits for markers, and must not take all of theirs.
+//! A broker answers the requests of a connection in order, so each call has a connection to itself. Each API has its
+//! own connections: adding a partition waits for markers, and must not take all of theirs.
 
 use std::{
     collections::HashMap,
@@ -98,7 +98,10 @@ impl Member {
         response.ok().inspect(|response| {
             response.error_codes(&mut |code| {
                 if code == ErrorCode::ClusterAuthorizationFailed.code() {
-                    warn_seldom!(broker, "another broker refuses this one; add the user of [broker.cluster] to acls.super_users");
+                    warn_seldom!(
+                        broker,
+                        "another broker refuses this one; add the user of [broker.cluster] to acls.super_users"
+                    );
                 }
             });
         })

@@ -48,7 +48,10 @@ impl Group {
             .iter()
             .filter(|(_, member)| member.deadline() <= at.now);
         for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            info!(group = %self.id, member = %id, "member removed: it missed its session timeout or its rebalance timeout");
+            info!(
+                group = %self.id, member = %id,
+                "member removed: it missed its session timeout or its rebalance timeout"
+            );
             consumers.remove(&id);
         }
         if let Err(code) = self.conclude(at) {
@@ -88,7 +91,7 @@ impl Group {
             ));
         }
         let Some(consumers) = self.converted(at) else {
-            let message = "the group's classic members are no plain consumers, or their assignor passes data of its \
+            let message = "the group's classic members are not plain consumers, or their assignor passes data of its \
                            own; stop them before the first member with group.protocol=consumer joins";
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         };

@@ -13,7 +13,7 @@ use broker_protocol::{
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
-    Consumers, Part, Refusal, Sight, Slot, by_topic,
+    Consumers, Part, Refusal, Slot, VisibleTopics, by_topic,
     member::{AWAY, Consumer, Details, Progress},
 };
 use crate::coordinator::{
@@ -44,7 +44,7 @@ pub(crate) struct Beat {
 }
 
 /// The client that sends a heartbeat.
-pub(crate) trait Requester: Sight {
+pub(crate) trait Requester: VisibleTopics {
     /// Reserves memory for the member.
     fn hold(&self, bytes: usize) -> Result<Arc<OwnedSemaphorePermit>, ErrorCode>;
 }
@@ -76,6 +76,13 @@ impl Beat {
     }
 }
 
+fn full() -> Refusal {
+    Refusal::new(
+        ErrorCode::GroupMaxSizeReached,
+        "the group has reached groups.max_members; raise it, or use fewer consumers",
+    )
+}
+
 impl Group {
     /// Handles a heartbeat. The first one of a classic group converts it.
     ///
@@ -91,10 +98,17 @@ impl Group {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
         if self.consumers.is_none() && beat.epoch == 0 {
+            // A joiner that would be refused must not make the classic group rebalance.
+            if let Some(details) = beat.amend(&Details::default()) {
+                details.check_size(&beat.member_id, at)?;
+                if details.instance_id.is_none() && self.members.len() >= at.config.max_members {
+                    return Err(full());
+                }
+            }
             self.upgrade(at)?;
         }
-        let beaten = self.with_consumers(at, |consumers| Ok(consumers.beat(beat, requester, at)));
-        beaten.unwrap_or(Err(ErrorCode::UnknownMemberId))?
+        let response = self.with_consumers(at, |consumers| Ok(consumers.beat(beat, requester, at)));
+        response.unwrap_or(Err(ErrorCode::UnknownMemberId))?
     }
 
     /// Checks the member that an `OffsetFetch` names.
@@ -223,10 +237,7 @@ impl Consumers {
             return Ok(());
         }
         if self.members.len() >= at.config.max_members {
-            return Err(Refusal::new(
-                ErrorCode::GroupMaxSizeReached,
-                "the group has groups.max_members members",
-            ));
+            return Err(full());
         }
         self.insert(id.clone(), Consumer::new(Details::default(), at.now));
         self.advance();

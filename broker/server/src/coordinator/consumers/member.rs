@@ -124,7 +124,8 @@ impl Consumer {
         self
     }
 
-    /// Takes the next step. Without a report of the `owned` partitions, the member may be reading all that it was given.
+    /// Takes the next step. Without a report of the `owned` partitions, the member may be reading all that it was
+    /// given.
     pub(super) fn step(
         &mut self,
         target_epoch: i32,

@@ -22,7 +22,7 @@ pub(crate) use self::{
     assignors::ASSIGNORS,
     heartbeat::{Beat, Requester},
     records::Part,
-    target::Sight,
+    target::VisibleTopics,
 };
 
 mod assignors;

@@ -12,7 +12,7 @@ use super::{
 use crate::seldom::warn_seldom;
 
 /// The topics that a member's pattern may match.
-pub(crate) trait Sight {
+pub(crate) trait VisibleTopics {
     /// Returns a number that clients share only if they have the same rights.
     fn viewer(&self) -> u64;
     /// Returns a number that changes with [`Self::topics`], and costs less.
@@ -31,7 +31,7 @@ fn matching(
             pattern,
             problem,
             "a subscription keeps the topics that it had"
-        )
+        );
     });
     Some(found.ok()?.into_iter().collect())
 }
@@ -60,7 +60,7 @@ impl Consumers {
     }
 
     /// Matches a member's pattern again if the topics or its rights have changed.
-    pub(super) fn match_pattern(&mut self, id: &str, sight: &dyn Sight) {
+    pub(super) fn match_pattern(&mut self, id: &str, sight: &dyn VisibleTopics) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
@@ -133,8 +133,8 @@ impl Consumers {
         self.topics = Some(topics);
     }
 
-    /// Drops unused matches. The rights of a member that was loaded are unknown until its next heartbeat, so its pattern
-    /// sees only the topics that the group has already.
+    /// Drops unused matches. The rights of a member that was loaded are unknown until its next heartbeat, so its
+    /// pattern sees only the topics that the group has already.
     fn match_unheard(&mut self, catalog: &dyn Catalog) {
         let used: BTreeSet<_> = self.members.values().filter_map(key_of).collect();
         self.matches.retain(|key, _| used.contains(key));

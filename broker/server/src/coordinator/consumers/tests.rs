@@ -16,7 +16,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    ASSIGNORS, Beat, FixedTopics, Requester, Shape, Sight, Slot,
+    ASSIGNORS, Beat, FixedTopics, Requester, Shape, Slot, VisibleTopics,
     assignors::{Candidate, assign},
 };
 use crate::coordinator::{
@@ -164,7 +164,7 @@ impl Journal for Compacted {
 
 struct Anyone;
 
-impl Sight for Anyone {
+impl VisibleTopics for Anyone {
     fn viewer(&self) -> u64 {
         0
     }

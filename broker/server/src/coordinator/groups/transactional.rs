@@ -1,4 +1,5 @@
-//! Offsets within transactions. They lie in `__consumer_offsets` as transactional batches, and count from the marker on.
+//! Offsets within transactions. They lie in `__consumer_offsets` as transactional batches, and count from the marker
+//! on.
 
 use std::{
     collections::{BTreeSet, HashMap},

@@ -68,11 +68,18 @@ pub(crate) async fn enlist(
         match asked {
             Ok(()) if !passes.iter().any(Pass::is_revoked) => return Ok(passes),
             Err(ErrorCode::ProducerFenced) => return Err(ErrorCode::InvalidProducerEpoch),
-            Err(code @ (ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerIdMapping)) => {
+            Err(
+                code @ (ErrorCode::InvalidTxnState
+                | ErrorCode::InvalidProducerIdMapping
+                | ErrorCode::PolicyViolation),
+            ) => {
                 return Err(code);
             }
             _ if Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + PATIENCE) => {
-                warn_seldom!(transactional_id = ?claim.transactional_id, ?asked, "the transaction's coordinator does not confirm a partition; the producer retries");
+                warn_seldom!(
+                    transactional_id = ?claim.transactional_id, ?asked,
+                    "the transaction's coordinator does not confirm a partition; the producer retries"
+                );
                 return Err(ErrorCode::CoordinatorNotAvailable);
             }
             // The coordinator has waited for the marker of the transaction before.

@@ -77,7 +77,10 @@ async fn complete(broker: Arc<Shared>, cell: Arc<Cell>, marker: Marker, mut left
             break;
         }
         if pause == longest {
-            warn_seldom!(transactional_id = ?cell.id, %code, partitions = ?left, "cannot complete a transaction yet, retrying");
+            warn_seldom!(
+                transactional_id = ?cell.id, %code, partitions = ?left,
+                "cannot complete a transaction yet, retrying"
+            );
         }
         sleep(pause).await;
         pause = longest.min(pause * 2);

@@ -38,7 +38,7 @@ pub(crate) use self::{
 };
 use super::{
     own,
-    state_topic::{Definition, Manner, Owed, StateTopic, Unwritten, state_topic_settings},
+    state_topic::{AppendOptions, Definition, Owed, StateTopic, Unwritten, state_topic_settings},
 };
 use crate::{
     clock::Clock,
@@ -136,14 +136,17 @@ impl Cell {
             && key.len() + value.as_ref().map_or(0, Bytes::len) + record::MAX_TAG_BYTES
                 > topic.max_record_bytes()
         {
-            warn_seldom!(transactional_id = ?self.id, "partitions refused: the transaction would not fit in a record of {TRANSACTION_STATE}; raise that topic's max.message.bytes");
+            warn_seldom!(
+                transactional_id = ?self.id,
+                "partitions refused: the transaction would not fit in a record of {TRANSACTION_STATE}; raise that topic's max.message.bytes"
+            );
             return Err(ErrorCode::PolicyViolation);
         }
         let records = std::iter::once((key, value.as_deref()));
         let appended = topic.append(
             topic.home_of(&self.id),
             records,
-            Manner {
+            AppendOptions {
                 pass: None,
                 flushed,
             },

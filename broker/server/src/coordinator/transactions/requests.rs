@@ -1,4 +1,5 @@
-//! The coordinator's requests. Each is cancel safe: a transition that has happened stays, and a decision is carried out.
+//! The coordinator's requests. Each is cancel safe: a transition that has happened stays, and a decision is carried
+//! out.
 
 use std::{sync::Arc, time::Duration};
 

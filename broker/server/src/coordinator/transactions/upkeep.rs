@@ -28,7 +28,7 @@ use crate::{
 
 /// The time beyond `transactions.max_timeout` after which an open transaction counts as hanging, as in Kafka.
 const GRACE: Duration = Duration::from_secs(300);
-/// The number of timeouts that are stored at once.
+/// The number of transactions that the coordinator aborts at once.
 const ABORTS: usize = 64;
 
 /// Loads a single broker's ids, and ends the transactions that were decided or that it does not know.
@@ -150,12 +150,14 @@ async fn abort_unknown(broker: &Shared) {
                     coordinator_epoch: producer.coordinator_epoch.max(0),
                     raises_epoch: false,
                 };
-                let failure = markers::write_marker(broker, name, index, &marker)
-                    .await
-                    .err();
+                let written = markers::write_marker(broker, name, index, &marker).await;
+                let outcome = match written {
+                    Ok(()) => "it was aborted",
+                    Err(_) => "end it with kafka-transactions.sh abort",
+                };
                 warn!(
-                    partition = %partition.id(), producer.producer_id, offset = producer.transaction_start, ?failure,
-                    "aborting an open transaction that {TRANSACTION_STATE} has no record of"
+                    partition = %partition.id(), producer.producer_id, offset = producer.transaction_start, ?written,
+                    "{TRANSACTION_STATE} has no record of an open transaction; {outcome}"
                 );
             }
         }

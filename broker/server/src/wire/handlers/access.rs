@@ -149,7 +149,10 @@ impl Context<'_> {
             return Ok(());
         }
         let (kind, name, code) = resource.parts();
-        warn_seldom!(user = printable(self.principal.name()), peer = %self.peer, ?operation, ?kind, resource = printable(name), "request denied by the ACLs");
+        warn_seldom!(
+            user = printable(self.principal.name()), peer = %self.peer, ?operation, ?kind, resource = printable(name),
+            "request denied by the ACLs"
+        );
         Err(code)
     }
 

@@ -37,7 +37,7 @@ fn allow(context: &Context<'_>, operation: Operation) -> Result<(), Refusal> {
     if !context.broker.config.acls.enabled {
         return Err((
             ErrorCode::SecurityDisabled,
-            "this broker has no ACLs; set enabled = true in [broker.acls]".to_owned(),
+            "ACLs are turned off; set enabled = true in [broker.acls]".to_owned(),
         ));
     }
     context.require(operation, Resource::Cluster)

@@ -1,8 +1,8 @@
 //! `ApiVersions` 0–4: the table of [`super::SERVED`].
 //!
 //! A version that is too new gets a version 0 response with error 35 and the supported range, so the client
-//! can retry. The features `group.version` and `transaction.version` tell clients which protocols to use; they
-//! come from the configuration, and no request changes them.
+//! can retry. The features `group.version` and `transaction.version` tell clients which protocols to use. The
+//! configuration sets the second, and no request changes either.
 //!
 //! logferry's own APIs are advertised only to clients that identify as `logferry`, so other clients never see
 //! unknown API keys.

@@ -209,7 +209,7 @@ fn limits(ops: &[OpData]) -> Result<Vec<Limit>, Refusal> {
             .find(|measure| op.key == measure.key())
         else {
             return invalid(format!(
-                "{} is no quota of this broker; it has {}",
+                "{} is not a quota of this broker; it has {}",
                 op.key,
                 Measure::ALL.map(Measure::key).join(", ")
             ));

@@ -1,4 +1,5 @@
-//! `ConsumerGroupDescribe` 0–1: groups whose coordinator assigns. For a classic group, clients turn to `DescribeGroups`.
+//! `ConsumerGroupDescribe` 0–1: groups whose coordinator assigns. For a classic group, clients turn to
+//! `DescribeGroups`.
 
 use broker_protocol::{
     ByteString, ErrorCode,

@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::{Context, Operation, Resource};
 use crate::{
-    coordinator::{ASSIGNORS, Beat, Refusal, Requester, Sight, own},
+    coordinator::{ASSIGNORS, Beat, Refusal, Requester, VisibleTopics, own},
     pattern::matching,
 };
 
@@ -111,7 +111,10 @@ async fn check(
     {
         return Err(Refusal::new(
             ErrorCode::UnsupportedAssignor,
-            format!("the assignors are {}", ASSIGNORS.join(" and ")),
+            format!(
+                "the assignor is unknown; set group.remote.assignor to {}",
+                ASSIGNORS.join(" or ")
+            ),
         ));
     }
     let Some(pattern) = request
@@ -178,7 +181,7 @@ fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
-impl Sight for Context<'_> {
+impl VisibleTopics for Context<'_> {
     fn viewer(&self) -> u64 {
         hash(
             self.subject()

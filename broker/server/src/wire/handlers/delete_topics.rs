@@ -128,20 +128,26 @@ async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal>
         let message = "an internal topic can be deleted only if it is damaged".to_owned();
         return Err((ErrorCode::InvalidRequest, message));
     }
-    let name = topic.name.clone();
-    let deleted = changes::on_disk(broker, move |broker| {
-        let delete = || broker.topics.delete(name.as_str());
-        if has_groups {
-            broker.groups.reset_all(delete)
-        } else {
-            delete()
+    let (name, this) = (topic.name.clone(), Arc::clone(broker));
+    // A task of its own, so that the reset follows even if the client leaves.
+    let deleted = broker.work.spawn(async move {
+        let deleted = changes::on_disk(&this, move |broker| {
+            let delete = || broker.topics.delete(name.as_str());
+            if has_groups {
+                broker.groups.reset_all(delete)
+            } else {
+                delete()
+            }
+        });
+        deleted.await.map_err(|error| refusal(&error))?;
+        if !has_groups {
+            transactions::reset(&this).await;
         }
+        Ok(())
     });
-    deleted.await.map_err(|error| refusal(&error))?;
-    if !has_groups {
-        transactions::reset(broker).await;
-    }
-    Ok(())
+    deleted
+        .await
+        .map_err(|error| (ErrorCode::UnknownServerError, error.to_string()))?
 }
 
 fn refusal(error: &ChangeError) -> Refusal {

@@ -1,5 +1,5 @@
-//! Request dispatch: reads the header, checks the version, decodes the message, calls the handler, encodes
-//! the response and updates the metrics.
+//! Request dispatch: reads the header, checks the version and updates the metrics. It handles Produce and SASL
+//! itself, and passes the rest to `routes`.
 
 use std::time::{Duration, Instant};
 
@@ -117,11 +117,12 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Answers 
     let mut frame = BytesMut::new();
     let (mut refused, mut pause) = (None, Duration::ZERO);
     for ((throttle, header, counted, bytes), response) in headers.into_iter().zip(responses) {
-        pause = throttle.pause(Some((Measure::BytesIn, bytes)));
+        let own = throttle.pause(Some((Measure::BytesIn, bytes)));
+        pause = pause.max(own);
         let before = frame.len();
         let encoded = response.and_then(|response| match response {
             Some(mut response) => {
-                announce(&mut response, pause);
+                announce(&mut response, own);
                 Ok(encode(&mut frame, &response, header.api_version, &header)?)
             }
             None => Ok(Vec::new()),

@@ -166,6 +166,7 @@ pub(super) async fn handle(
     context: &Context<'_>,
     version: i16,
     mut request: FetchRequest,
+    is_throttled: bool,
 ) -> Fetched {
     let sessions = &context.broker.fetch_sessions;
     let begun = sessions.begin(&mut request, version >= BY_ID, Instant::now());
@@ -203,6 +204,7 @@ pub(super) async fn handle(
         min_bytes,
         max_bytes,
         reach,
+        is_throttled,
     };
     let round = wait_for_enough(context, &wanted, enough).await;
     let Read {
@@ -326,6 +328,8 @@ struct Enough {
     min_bytes: i32,
     max_bytes: usize,
     reach: Reach,
+    /// True if the client is over its quota, and gets a response without records at once.
+    is_throttled: bool,
 }
 
 /// Waits for `min_bytes`, an urgent result, the timeout or shutdown. Every append to one of the partitions
@@ -336,6 +340,7 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
         min_bytes,
         max_bytes,
         reach,
+        ..
     } = enough;
     // Use the same clock as the sleep.
     let began = tokio::time::Instant::now();
@@ -344,7 +349,7 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
     let mut watch: Option<Watch> = None;
     loop {
         let appended = watch.as_ref().map(Watch::appended_bytes);
-        let round = look(context, wanted, max_bytes, reach);
+        let round = look(context, wanted, enough);
         let enough = round.urgent || round.bytes >= min_bytes || wanted.is_empty();
         if enough || began.elapsed() >= max_wait || context.stop.is_cancelled() {
             return round;
@@ -387,7 +392,8 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
 
 /// Locates each partition's records within the limits, without reading them. The first non-empty partition
 /// returns at least one whole batch, however large (KIP-74).
-fn look(context: &Context<'_>, wanted: &[Wanted], max_bytes: usize, reach: Reach) -> Round {
+fn look(context: &Context<'_>, wanted: &[Wanted], enough: Enough) -> Round {
+    let (max_bytes, reach) = (enough.max_bytes, enough.reach);
     let files = u32::try_from(wanted.len().min(FILES)).unwrap_or(1);
     let files = Arc::clone(&context.broker.fetch_files).try_acquire_many_owned(files);
     let files = files.ok();
@@ -412,7 +418,7 @@ fn look(context: &Context<'_>, wanted: &[Wanted], max_bytes: usize, reach: Reach
                 let left = max_bytes.saturating_sub(round.bytes);
                 let mut max_bytes = at_most(request.partition_max_bytes, left as u64);
                 let mut min_one_batch = round.bytes == 0;
-                if files_left == 0 {
+                if files_left == 0 || enough.is_throttled {
                     // The partition may have records, so the client should fetch again soon.
                     round.urgent = true;
                     (max_bytes, min_one_batch) = (0, false);

@@ -130,7 +130,8 @@ impl Call<'_> {
     async fn fetch(&self, mut request: FetchRequest) -> Result<Reply, Refused> {
         let version = self.header.api_version;
         request.max_bytes = self.throttle.limit_bytes_out(request.max_bytes);
-        let mut fetched = fetch::handle(self.context, version, request).await;
+        let is_throttled = self.throttle.holds_records_back();
+        let mut fetched = fetch::handle(self.context, version, request, is_throttled).await;
         let pause = self
             .throttle
             .pause(Some((Measure::BytesOut, fetched.record_bytes)));

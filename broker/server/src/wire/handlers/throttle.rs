@@ -50,6 +50,15 @@ impl<'a> Throttle<'a> {
             .map_or(max_bytes, |meter| meter.max_bytes_out().min(max_bytes))
     }
 
+    /// Returns true if the client must pause before it gets further records, also on another connection.
+    pub(super) fn holds_records_back(&self) -> bool {
+        self.meter.as_ref().is_some_and(|meter| {
+            !meter
+                .count_bytes(Measure::BytesOut, 0, self.clock.monotonic())
+                .is_zero()
+        })
+    }
+
     /// Runs `work`, and counts the time in which it does not wait.
     pub(super) async fn timed<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);

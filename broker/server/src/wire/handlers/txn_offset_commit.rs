@@ -101,11 +101,7 @@ async fn stage(
         .map(|mut passes| passes.pop())
     {
         Ok(Some(pass)) => pass,
-        Err(
-            code @ (ErrorCode::InvalidProducerEpoch
-            | ErrorCode::InvalidProducerIdMapping
-            | ErrorCode::InvalidTxnState),
-        ) => return Err(code),
+        Err(code) if code != ErrorCode::CoordinatorNotAvailable => return Err(code),
         // The client retries this code without looking for the group's coordinator again.
         _ => return Err(ErrorCode::CoordinatorLoadInProgress),
     };

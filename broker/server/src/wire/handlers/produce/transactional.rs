@@ -122,6 +122,10 @@ fn refusal(code: ErrorCode, version: i16) -> Result<(), Refusal> {
             ErrorCode::InvalidProducerIdMapping,
             "the transactional id has expired, or has another producer id",
         ),
+        (
+            ErrorCode::PolicyViolation,
+            "the transaction has too many partitions for one record of __transaction_state",
+        ),
     ];
     match reasons.into_iter().find(|(known, _)| *known == code) {
         Some((ErrorCode::InvalidTxnState, reason)) if version >= KNOWS_ABORTABLE => {
