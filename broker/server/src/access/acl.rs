@@ -210,6 +210,7 @@ impl Index {
     ) -> Option<bool> {
         let mut acls = self.0.get(&kind)?.of(name).peekable();
         acls.peek()?;
+        // `Deny` sorts before `Allow`, so a denial wins.
         Some(acls.filter_map(|acl| acl.effect(subject, operation)).min() == Some(Permission::Allow))
     }
 

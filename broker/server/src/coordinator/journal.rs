@@ -12,7 +12,7 @@ use tracing::{error, warn};
 use uuid::Uuid;
 
 use super::{
-    consumers::{Catalog, Shape},
+    consumers::{Catalog, TopicSize},
     pending::Pending,
     records::{Entry, Key, decode},
     state::Journal,
@@ -196,8 +196,8 @@ impl OffsetsTopic {
 }
 
 impl Catalog for OffsetsTopic {
-    fn shape_of(&self, name: &str) -> Option<Shape> {
-        self.topics.get(name).map(|topic| Shape {
+    fn size_of(&self, name: &str) -> Option<TopicSize> {
+        self.topics.get(name).map(|topic| TopicSize {
             id: topic.public_id(),
             partitions: topic.indexes().end,
         })

@@ -10,7 +10,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{Shape, Slot};
+use super::{Slot, TopicSize};
 
 pub(super) const DEFAULT: &str = "uniform";
 const RANGE: &str = "range";
@@ -31,7 +31,7 @@ pub(super) struct Candidate<'a> {
 pub(super) fn assign(
     assignor: &str,
     members: &[Candidate<'_>],
-    topics: &[Shape],
+    topics: &[TopicSize],
 ) -> Vec<BTreeSet<Slot>> {
     let mut hands = vec![Hand::default(); members.len()];
     if assignor == RANGE {
@@ -77,7 +77,7 @@ impl Hand {
     }
 }
 
-fn deal_ranges(members: &[Candidate<'_>], topics: &[Shape], hands: &mut [Hand]) {
+fn deal_ranges(members: &[Candidate<'_>], topics: &[TopicSize], hands: &mut [Hand]) {
     let mut seats: Vec<_> = members.iter().zip(hands).collect();
     seats.sort_by_key(|(member, _)| member.name);
     for topic in topics {
@@ -97,7 +97,7 @@ fn deal_ranges(members: &[Candidate<'_>], topics: &[Shape], hands: &mut [Hand]) 
 }
 
 /// Leaves each member the partitions that it may still have, and returns them all.
-fn keep(members: &[Candidate<'_>], topics: &[Shape], hands: &mut [Hand]) -> HashSet<Slot> {
+fn keep(members: &[Candidate<'_>], topics: &[TopicSize], hands: &mut [Hand]) -> HashSet<Slot> {
     let counts: HashMap<Uuid, i32> = topics
         .iter()
         .map(|topic| (topic.id, topic.partitions))
@@ -119,7 +119,7 @@ fn keep(members: &[Candidate<'_>], topics: &[Shape], hands: &mut [Hand]) -> Hash
 /// Gives each other partition to the reader that has fewest.
 fn deal_rest(
     members: &[Candidate<'_>],
-    topics: &[Shape],
+    topics: &[TopicSize],
     kept: &HashSet<Slot>,
     hands: &mut [Hand],
 ) {

@@ -26,7 +26,7 @@ use crate::coordinator::{
 pub(super) fn slots(partitions: &ByName, catalog: &dyn Catalog) -> BTreeSet<Slot> {
     let topics = partitions
         .iter()
-        .filter_map(|(name, indexes)| Some((catalog.shape_of(name)?.id, indexes)));
+        .filter_map(|(name, indexes)| Some((catalog.size_of(name)?.id, indexes)));
     topics
         .flat_map(|(id, indexes)| indexes.iter().map(move |index| (id, *index)))
         .collect()

@@ -308,7 +308,7 @@ impl Consumers {
         let member = self.member(&caller.member_id, caller.instance_id.as_ref())?;
         let current = &member.current;
         let has_kept = |(topic, index, _): &(ByteString, i32, Committed)| {
-            let slot = at.topics.shape_of(topic).map(|shape| (shape.id, *index));
+            let slot = at.topics.size_of(topic).map(|shape| (shape.id, *index));
             let since = slot.and_then(|slot| {
                 current
                     .assigned

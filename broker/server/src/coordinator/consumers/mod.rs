@@ -41,14 +41,14 @@ type Slot = (Uuid, i32);
 
 /// A topic's id and partition count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Shape {
+pub(crate) struct TopicSize {
     pub(super) id: Uuid,
     pub(super) partitions: i32,
 }
 
 /// The broker's topics.
 pub(crate) trait Catalog {
-    fn shape_of(&self, name: &str) -> Option<Shape>;
+    fn size_of(&self, name: &str) -> Option<TopicSize>;
     fn name_of(&self, id: Uuid) -> Option<ByteString>;
 }
 
@@ -58,9 +58,9 @@ pub(super) struct FixedTopics<'a>(pub(super) &'a [(&'a str, i32)]);
 
 #[cfg(any(test, fuzzing))]
 impl Catalog for FixedTopics<'_> {
-    fn shape_of(&self, name: &str) -> Option<Shape> {
+    fn size_of(&self, name: &str) -> Option<TopicSize> {
         let (id, (_, partitions)) = (1..).zip(self.0).find(|(_, (known, _))| *known == name)?;
-        Some(Shape {
+        Some(TopicSize {
             id: Uuid::from_u128(id),
             partitions: *partitions,
         })
@@ -100,7 +100,7 @@ pub(crate) struct Consumers {
     /// The number of members that may still read each partition. It exceeds 1 only if a classic assignor wanted that.
     owners: HashMap<Slot, usize>,
     /// The subscribed topics that existed at the last assignment; `None` before this coordinator's first.
-    topics: Option<BTreeMap<ByteString, Shape>>,
+    topics: Option<BTreeMap<ByteString, TopicSize>>,
     /// The topics that each pattern matches for each viewer, and the stamp of that result.
     matches: HashMap<(ByteString, Option<u64>), (u64, BTreeSet<ByteString>)>,
     /// The parts that have changed since the group last collected them.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_protocol::ByteString;
 
 use super::{
-    Catalog, Consumers, Part, Shape,
+    Catalog, Consumers, Part, TopicSize,
     assignors::{self, Candidate, DEFAULT},
     member::Consumer,
 };
@@ -94,7 +94,7 @@ impl Consumers {
                 .zip(self.members.get(id))
                 .is_some_and(|(known, member)| {
                     self.topics_of(member)
-                        .all(|name| known.get(name).copied() == catalog.shape_of(name))
+                        .all(|name| known.get(name).copied() == catalog.size_of(name))
                 });
         if !is_current || self.target_epoch != self.epoch {
             self.assign(catalog);
@@ -104,8 +104,8 @@ impl Consumers {
     fn assign(&mut self, catalog: &dyn Catalog) {
         self.match_unheard(catalog);
         let names = self.subscribed().into_iter();
-        let topics: BTreeMap<ByteString, Shape> = names
-            .filter_map(|name| Some((name.clone(), catalog.shape_of(&name)?)))
+        let topics: BTreeMap<ByteString, TopicSize> = names
+            .filter_map(|name| Some((name.clone(), catalog.size_of(&name)?)))
             .collect();
         let candidates = self.members.iter().map(|(id, member)| Candidate {
             name: member.details.instance_id.as_ref().unwrap_or(id),
@@ -115,8 +115,8 @@ impl Consumers {
                 .collect(),
             target: &member.target,
         });
-        let shapes: Vec<Shape> = topics.values().copied().collect();
-        let targets = assignors::assign(&self.assignor(), &candidates.collect::<Vec<_>>(), &shapes);
+        let sizes: Vec<TopicSize> = topics.values().copied().collect();
+        let targets = assignors::assign(&self.assignor(), &candidates.collect::<Vec<_>>(), &sizes);
         let mut moved = false;
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if member.target != target {

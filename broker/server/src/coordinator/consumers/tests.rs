@@ -16,7 +16,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    ASSIGNORS, Beat, FixedTopics, Requester, Shape, Slot, VisibleTopics,
+    ASSIGNORS, Beat, FixedTopics, Requester, Slot, TopicSize, VisibleTopics,
     assignors::{Candidate, assign},
 };
 use crate::coordinator::{
@@ -41,7 +41,7 @@ fn dice(mut seed: u64) -> impl FnMut(usize) -> usize {
 fn assigned(
     assignor: &str,
     members: &[(BTreeSet<Uuid>, BTreeSet<Slot>)],
-    topics: &[Shape],
+    topics: &[TopicSize],
 ) -> Vec<BTreeSet<Slot>> {
     let members = members.iter().map(|(topics, target)| Candidate {
         name: "",
@@ -55,8 +55,8 @@ fn assigned(
 fn each_partition_goes_to_one_subscriber_and_the_result_is_stable() {
     for (seed, assignor) in (0..400).zip(ASSIGNORS.iter().cycle()) {
         let mut roll = dice(seed);
-        let topics: Vec<Shape> = (0..4)
-            .map(|id| Shape {
+        let topics: Vec<TopicSize> = (0..4)
+            .map(|id| TopicSize {
                 id: Uuid::from_u128(id),
                 partitions: i32::try_from(1 + roll(20)).unwrap(),
             })
@@ -113,7 +113,7 @@ fn each_partition_goes_to_one_subscriber_and_the_result_is_stable() {
 
 #[test]
 fn a_new_member_takes_its_share_and_nothing_else_moves() {
-    let topics = [1, 2].map(|id| Shape {
+    let topics = [1, 2].map(|id| TopicSize {
         id: Uuid::from_u128(id),
         partitions: 100,
     });

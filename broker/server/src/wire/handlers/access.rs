@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_protocol::{ByteString, ErrorCode};
 use uuid::Uuid;
 
-use super::{Context, Operation, alter_configs::Refusal};
+use super::{Context, Operation, refusal::Refusal};
 use crate::{
     access::acl::{CLUSTER, Kind, Subject},
     cluster::topics::Topic,

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 use super::{
     Context, Operation, Resource,
-    alter_configs::{Refusal, outcome},
+    refusal::{Refusal, invalid, outcome},
 };
 use crate::access::{
     self, Document,
@@ -41,10 +41,6 @@ fn allow(context: &Context<'_>, operation: Operation) -> Result<(), Refusal> {
         ));
     }
     context.require(operation, Resource::Cluster)
-}
-
-fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
-    Err((ErrorCode::InvalidRequest, message.into()))
 }
 
 /// Stores a change of the rules.

@@ -21,14 +21,12 @@ use broker_protocol::{
 use super::{
     Context, Operation,
     describe_configs::{BROKER, TOPIC, resource_of},
+    refusal::{Refusal, outcome},
 };
 use crate::{
     cluster::{changes, topic_config::Overrides, topics::ChangeError},
     config::Config,
 };
-
-/// An error code and its message.
-pub(super) type Refusal = (ErrorCode, String);
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -165,14 +163,6 @@ pub(super) async fn change(
     };
     let changed = changes::configure(context.broker, name, target.validate_only, edit).await;
     changed.map_err(|error| (error.error_code(), in_full(&error)))
-}
-
-/// Converts a result to the code and message of either response.
-pub(super) fn outcome(changed: Result<(), Refusal>) -> (i16, Option<ByteString>) {
-    match changed {
-        Ok(()) => (ErrorCode::None.code(), None),
-        Err((code, message)) => (code.code(), Some(message.into())),
-    }
 }
 
 fn replace(configs: &[AlterableConfig]) -> Result<Overrides, Refusal> {

@@ -16,7 +16,7 @@ use futures::future::join_all;
 
 use super::{
     Context, Operation, Resource,
-    alter_configs::{Refusal, outcome},
+    refusal::{Refusal, outcome},
 };
 use crate::cluster::{controller::requests, zookeeper::PIPELINE};
 

@@ -3,7 +3,7 @@
 //! Deviation from Apache Kafka: there are no quotas by IP address, and no `controller_mutation_rate`.
 
 use broker_protocol::{
-    ByteString, ErrorCode,
+    ByteString,
     messages::{
         AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest,
         DescribeClientQuotasResponse,
@@ -16,7 +16,7 @@ use tracing::info;
 use super::{
     Context, Operation, Resource,
     acls::change,
-    alter_configs::{Refusal, outcome},
+    refusal::{Refusal, invalid, outcome},
 };
 use crate::access::{
     Document,
@@ -34,10 +34,6 @@ const SPECIFIED: i8 = 2;
 
 /// A limit to set, or to remove.
 type Limit = (Measure, Option<f64>);
-
-fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
-    Err((ErrorCode::InvalidRequest, message.into()))
-}
 
 fn parts((users, clients): &Entity) -> [(&'static str, &Scope); 2] {
     [(USER, users), (CLIENT_ID, clients)]

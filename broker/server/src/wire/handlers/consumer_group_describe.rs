@@ -9,7 +9,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, Operation, Resource, alter_configs::Refusal, once_each};
+use super::{Context, Operation, Resource, once_each, refusal::Refusal};
 
 pub(super) fn handle(
     context: &Context<'_>,

@@ -15,7 +15,7 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, Operation, Resource, describe_configs};
+use super::{Context, Operation, Resource, describe_configs, refusal::Refusal};
 use crate::{
     cluster::{
         changes::{self, Shape, Wish},
@@ -23,9 +23,6 @@ use crate::{
     },
     shared::Shared,
 };
-
-/// An error code and its message.
-type Refusal = (ErrorCode, String);
 
 pub(super) async fn handle(
     context: &Context<'_>,

@@ -12,7 +12,7 @@ use broker_protocol::{
 };
 use uuid::Uuid;
 
-use super::{Context, Operation, Resource, alter_configs::Refusal};
+use super::{Context, Operation, Resource, refusal::Refusal};
 use crate::{
     cluster::{
         changes,

@@ -14,7 +14,7 @@ use broker_protocol::{
 
 use super::{
     Context, Operation, Resource,
-    alter_configs::{Refusal, outcome},
+    refusal::{Refusal, outcome},
 };
 use crate::cluster::controller::requests;
 

@@ -8,7 +8,7 @@ use broker_protocol::{
     messages::{FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator::Coordinator},
 };
 
-use super::{Context, Operation, Resource, alter_configs::Refusal};
+use super::{Context, Operation, Resource, refusal::Refusal};
 use crate::cluster::{
     layout::{Layout, Node},
     topic_config::{CONSUMER_OFFSETS, TRANSACTION_STATE},

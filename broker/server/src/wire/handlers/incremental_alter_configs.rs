@@ -14,8 +14,9 @@ use broker_protocol::{
 
 use super::{
     Context, Operation,
-    alter_configs::{Refusal, Setting, Target, change, check, doubled, outcome},
+    alter_configs::{Setting, Target, change, check, doubled},
     describe_configs::{BROKER, TOPIC},
+    refusal::{Refusal, outcome},
 };
 use crate::{
     cluster::topic_config::{self, Kind, MIRROR, Overrides},

@@ -7,7 +7,7 @@ use broker_protocol::messages::{
     list_partition_reassignments::{OngoingPartitionReassignment, OngoingTopicReassignment},
 };
 
-use super::{Context, Operation, Resource, alter_configs::outcome};
+use super::{Context, Operation, Resource, refusal::outcome};
 
 pub(super) fn handle(
     context: &Context<'_>,

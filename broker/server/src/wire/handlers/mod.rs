@@ -1,4 +1,4 @@
-//! Request handlers, one file per API. This module lists the supported versions, `dispatch` and `routes` take frames
+//! Request handlers, one file per API or family of APIs. This module lists the supported versions, `dispatch` and `routes` take frames
 //! to handlers, `access` and `throttle` apply ACLs and quotas, and `reply` encodes responses.
 //!
 //! A handler turns a decoded request into a response, including per-topic and per-partition error codes. A
@@ -65,6 +65,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
+mod refusal;
 mod reply;
 mod routes;
 mod sasl_authenticate;

@@ -30,7 +30,7 @@ pub(super) async fn handle(
         instance_id: request.group_instance_id,
         generation: request.generation_id_or_member_epoch,
     };
-    let (sorted, offsets) = Sorted::of(
+    let (verdicts, offsets) = Verdicts::of(
         context,
         Ok(()),
         &request.group_id,
@@ -49,7 +49,7 @@ pub(super) async fn handle(
         partition_index,
         error_code,
     };
-    let topics = sorted
+    let topics = verdicts
         .codes(stored, partition)
         .map(|(name, partitions)| OffsetCommitResponseTopic { name, partitions });
     OffsetCommitResponse {
@@ -65,9 +65,9 @@ pub(super) type Offsets = Vec<(ByteString, i32, Committed)>;
 type Checked = (i32, Result<(), ErrorCode>);
 
 /// The partitions of a commit in the order of the request.
-pub(super) struct Sorted(Vec<(ByteString, Vec<Checked>)>);
+pub(super) struct Verdicts(Vec<(ByteString, Vec<Checked>)>);
 
-impl Sorted {
+impl Verdicts {
     /// Checks each partition of a commit that is `allowed` so far, and returns the valid offsets.
     pub(super) fn of(
         context: &Context<'_>,

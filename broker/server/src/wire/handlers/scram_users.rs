@@ -20,7 +20,7 @@ use tracing::info;
 use super::{
     Context, Operation, Resource,
     acls::change,
-    alter_configs::{Refusal, outcome},
+    refusal::{Refusal, outcome, refuse},
 };
 use crate::{
     access::{Document, document::StoredUser},
@@ -34,10 +34,6 @@ const MAX_ITERATIONS: u32 = 16_384;
 
 /// The credentials of one user to set, or to delete.
 type Changes = Vec<(Hash, Option<Credential>)>;
-
-fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
-    Err((code, message.into()))
-}
 
 pub(super) fn describe(
     context: &Context<'_>,

@@ -12,7 +12,7 @@ use broker_protocol::{
 
 use super::{
     Context, Operation, Resource,
-    offset_commit::{Offsets, Sorted},
+    offset_commit::{Offsets, Verdicts},
 };
 use crate::{
     coordinator::{
@@ -54,7 +54,7 @@ pub(super) async fn handle(
         Operation::Write,
         Resource::TransactionalId(&request.transactional_id),
     );
-    let (sorted, offsets) = Sorted::of(context, allowed, &request.group_id, topics);
+    let (verdicts, offsets) = Verdicts::of(context, allowed, &request.group_id, topics);
     let stored = if offsets.is_empty() {
         Ok(())
     } else {
@@ -71,7 +71,7 @@ pub(super) async fn handle(
         partition_index,
         error_code,
     };
-    let topics = sorted
+    let topics = verdicts
         .codes(stored, partition)
         .map(|(name, partitions)| TxnOffsetCommitResponseTopic { name, partitions });
     TxnOffsetCommitResponse {
