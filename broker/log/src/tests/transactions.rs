@@ -533,6 +533,26 @@ fn a_marker_goes_a_retention_after_its_last_batch_if_every_replica_has_it() {
     assert_eq!(log.last_stable_offset(), log.high_watermark());
 }
 
+#[test]
+fn a_segment_that_ended_in_a_removed_marker_ends_in_a_plain_batch() {
+    let fixture = Fixture::new(LogConfig {
+        compacted: true,
+        ..config()
+    });
+    let (mut log, mut source) = (fixture.create(), Source::default());
+    append(&mut log, &mut source, &script(&["7d 7A"; 40].join(" ")));
+    for now_ms in [0, 0, i64::MAX / 2] {
+        append(&mut log, &mut source, &script("- - - - - - -"));
+        compact_with(&mut log, now_ms, i64::MAX);
+    }
+    // `left_of` refuses an empty control batch.
+    let left = left_of(&log, &source);
+    assert!(
+        left.iter().any(|left| matches!(left, (What::Abort(_), 0))),
+        "{left:?}"
+    );
+}
+
 fn compact(log: &mut PartitionLog) {
     compact_with(log, 0, 0);
 }

@@ -240,8 +240,8 @@ async fn a_classic_member_keeps_its_partitions_when_the_group_is_converted() {
 async fn a_refused_joiner_leaves_a_classic_group_alone() {
     let (_broker, mut wire) = with_orders(|groups| groups.max_members = 1).await;
     let joined = join(&mut wire).await;
-    let nothing = "\0".repeat(10);
-    wire.call(&sync_request(&joined, &[(&joined.member_id, &nothing)]), 5)
+    let nothing = "\0\0\0\0\0\0\0\0\0\0";
+    wire.call(&sync_request(&joined, &[(&joined.member_id, nothing)]), 5)
         .await;
     let refused = Member::new("new").beat(&mut wire).await;
     assert_eq!(refused, Err("GROUP_MAX_SIZE_REACHED"));
