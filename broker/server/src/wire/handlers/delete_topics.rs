@@ -55,7 +55,7 @@ pub(super) async fn handle(
             Err(refusal) => Err(refusal),
         };
         let answer = DeletableTopicResult {
-            name: topic.name,
+            name: topic.name.or_else(|| visible_name(context, topic.topic_id)),
             topic_id: topic.topic_id,
             error_message: None,
             ..DeletableTopicResult::default()
@@ -77,6 +77,13 @@ pub(super) async fn handle(
         responses,
         ..DeleteTopicsResponse::default()
     }
+}
+
+/// Returns the name of a topic that the client may describe.
+fn visible_name(context: &Context<'_>, id: Uuid) -> Option<ByteString> {
+    let topic = context.broker.topics.by_id(id)?;
+    let is_visible = context.may(Operation::Describe, Resource::Topic(topic.name.as_str()));
+    is_visible.then(|| topic.name.clone().into())
 }
 
 /// Looks a topic up and adds it to `doomed`, unless it is internal.
