@@ -540,7 +540,16 @@ fn a_segment_that_ended_in_a_removed_marker_ends_in_a_plain_batch() {
         ..config()
     });
     let (mut log, mut source) = (fixture.create(), Source::default());
-    append(&mut log, &mut source, &script(&["7d 7A"; 40].join(" ")));
+    // Each producer's last batch and last marker stay, so the segments cannot all merge.
+    for producer in 0..60 {
+        for _ in 0..2 + producer % 3 {
+            append(
+                &mut log,
+                &mut source,
+                &[What::Data(producer), What::Abort(producer)],
+            );
+        }
+    }
     for now_ms in [0, 0, i64::MAX / 2] {
         append(&mut log, &mut source, &script("- - - - - - -"));
         compact_with(&mut log, now_ms, i64::MAX);
