@@ -96,7 +96,7 @@ impl Producer {
 pub(super) struct Inspection {
     /// The committed records, sorted.
     pub(super) records: Vec<Record>,
-    /// The number of records, with those of aborted transactions.
+    /// The number of records, including aborted records.
     pub(super) stored: usize,
     /// Each group's offset.
     pub(super) offsets: BTreeMap<String, i64>,

@@ -1,4 +1,4 @@
-//! Compares our verdicts with those of Apache Kafka's `StandardAuthorizer`, on cases that `AclCases.java` generates.
+//! Compares our verdicts with Apache Kafka's `StandardAuthorizer`, on cases that `AclCases.java` generates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

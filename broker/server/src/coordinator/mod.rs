@@ -13,7 +13,7 @@
 //! - `groups`: finds groups, runs their timers, loads and expires them. The only part of a group that waits.
 //! - `state`, `requests`, `member`: one group, without I/O except for the journal, with time as an argument.
 //! - `consumers`: the same for a group whose coordinator assigns (KIP-848). `subscription`: classic members' bytes.
-//! - `offsets`, `pending`: committed offsets, and those of open transactions.
+//! - `offsets`, `pending`: committed offsets, and the offsets of open transactions.
 //! - `journal`, `records`, `flexible`, `restore`: persistence in Apache Kafka's format.
 //! - `transactions`: the transaction coordinator, on its own state topic.
 //! - `state_topic`: an internal topic and the hold on its partitions; it knows nothing of groups.

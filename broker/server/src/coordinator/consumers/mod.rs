@@ -116,7 +116,7 @@ impl Consumers {
         self.members.is_empty()
     }
 
-    /// Returns true if the targets are those of the present members.
+    /// Returns true if the coordinator has computed the targets for the present members.
     pub(super) fn is_assigned(&self) -> bool {
         self.target_epoch == self.epoch && self.topics.is_some()
     }

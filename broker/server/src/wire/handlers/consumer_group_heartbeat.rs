@@ -2,7 +2,7 @@
 //!
 //! Deviations from Apache Kafka: a pattern has no Unicode classes; a member of an
 //! unknown group gets `UNKNOWN_MEMBER_ID` and joins again; a classic group is converted only between its rebalances; a
-//! member that waits for partitions is told a shorter interval.
+//! member that waits for partitions gets a shorter interval from the coordinator.
 
 use std::{
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash},
