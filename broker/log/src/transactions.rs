@@ -67,6 +67,18 @@ pub struct Marker {
 }
 
 impl Marker {
+    /// Returns the marker that aborts a producer's open transaction without its coordinator.
+    #[must_use]
+    pub fn aborting(producer: &ActiveProducer) -> Self {
+        Self {
+            producer_id: producer.producer_id,
+            producer_epoch: producer.producer_epoch,
+            commits: false,
+            coordinator_epoch: producer.coordinator_epoch.max(0),
+            raises_epoch: false,
+        }
+    }
+
     fn encode(&self, now_ms: i64) -> Result<Bytes, RecordError> {
         let kind = if self.commits {
             ControlType::Commit
@@ -233,13 +245,7 @@ impl PartitionLog {
         open.sort_unstable_by_key(|producer| producer.transaction_start);
         let mut markers = Vec::with_capacity(open.len());
         for (producer, offset) in open.iter().zip(self.log_end..) {
-            let marker = Marker {
-                producer_id: producer.producer_id,
-                producer_epoch: producer.producer_epoch,
-                commits: false,
-                coordinator_epoch: producer.coordinator_epoch.max(0),
-                raises_epoch: false,
-            };
+            let marker = Marker::aborting(producer);
             markers.push(self.placed_at(marker.encode(now_ms), offset, leader_epoch)?);
         }
         self.append_replicated(&markers, now_ms)?;

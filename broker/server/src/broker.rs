@@ -48,8 +48,8 @@ use crate::{
     },
 };
 
-/// Limit on batches being decompressed concurrently.
-const UNPACKING: usize = 2;
+/// Limit on concurrent decompressions and pattern matches.
+const COMPUTING: usize = 2;
 
 /// Reports lost records. Gaps left by compaction, locally or at a mirror's source, are not losses.
 fn judge_holes(report: &mut RecoveryReport, topics: &Topics) {
@@ -163,7 +163,7 @@ impl Broker {
             fetch_files: Arc::new(Semaphore::new(plan.answers)),
             fetch_sessions: FetchSessions::new(config.max_fetch_sessions),
             pool,
-            unpacking: Pool::with_places(UNPACKING, work.clone()),
+            computing: Pool::with_places(COMPUTING, work.clone()),
             groups: Arc::new(groups),
             transactions: Transactions::new(
                 &config,

@@ -53,7 +53,7 @@ pub(crate) struct Shared {
     /// The pool for blocking work.
     pub(crate) pool: Pool,
     /// A small pool for decompressing batches, each up to 128 MiB, and for clients' patterns.
-    pub(crate) unpacking: Pool,
+    pub(crate) computing: Pool,
     /// Memory for requests being read.
     pub(crate) request_memory: RequestMemory,
     /// Bytes of records that may still be put into responses.

@@ -25,7 +25,7 @@ use tracing::warn;
 
 use super::{
     config::Config,
-    consumers::{Beat, Refusal, Requester},
+    consumers::{Heartbeat, Refusal, Requester},
     journal::{OffsetsTopic, Undecided},
     member::{Answer, own},
     records::{Committed, Entry},
@@ -454,35 +454,52 @@ impl Coordinator {
         caller: &Caller,
     ) -> Result<(), ErrorCode> {
         let cell = self.cell(group)?;
-        let beaten = self.change(&cell, |group, at| group.heartbeat(caller, at));
-        beaten.inspect_err(|_| self.arm(&cell))
+        let outcome = self.change(&cell, |group, at| group.heartbeat(caller, at));
+        outcome.inspect_err(|_| self.arm(&cell))
     }
 
     /// Handles the heartbeat of a member whose coordinator assigns.
     ///
     /// # Errors
-    /// See [`Group::beat`]; or the group could not be written.
-    pub(crate) async fn beat(
+    /// See [`Group::consumer_heartbeat`]; or the group could not be written.
+    pub(crate) async fn consumer_heartbeat(
         self: &Arc<Self>,
         group: &ByteString,
-        beat: Beat,
+        heartbeat: Heartbeat,
         requester: &(dyn Requester + std::marker::Sync),
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
-        let cell = if beat.epoch == 0 {
+        let cell = if heartbeat.epoch == 0 {
             self.cell_to_change(group).await?
         } else {
             self.cell(group)?
         };
-        let beaten = self.change(&cell, |group, at| group.beat(&beat, requester, at));
+        let outcome = self.change(&cell, |group, at| {
+            group.consumer_heartbeat(&heartbeat, requester, at)
+        });
         // Only a new member or a new assignment brings a deadline forward.
-        if !beaten
+        if !outcome
             .as_ref()
             .is_ok_and(|response| response.assignment.is_none())
         {
             self.arm(&cell);
         }
         self.settle(&cell).await?;
-        beaten
+        outcome
+    }
+
+    /// Returns a member's pattern, and the stamp of its last match for a viewer.
+    pub(crate) fn pattern_of(
+        &self,
+        group: &str,
+        member_id: &str,
+        viewer: u64,
+    ) -> Option<(ByteString, Option<u64>)> {
+        let cell = self.find(group)?;
+        cell.lock()
+            .group
+            .consumers
+            .as_ref()?
+            .pattern_of(member_id, viewer)
     }
 
     /// Removes members from a group and returns a code for each.

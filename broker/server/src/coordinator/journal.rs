@@ -17,7 +17,7 @@ use super::{
     records::{Entry, Key, decode},
     state::Journal,
     state_topic::{
-        AppendOptions, Definition, MAX_DECOMPRESSED, Owed, StateTopic, Unreadable, Unwritten,
+        AppendOptions, Definition, LoadError, MAX_DECOMPRESSED, Owed, StateTopic, Unwritten,
         index_of, java_hash, modulo, read_batches, state_topic_settings,
     },
 };
@@ -217,7 +217,7 @@ pub(super) type Undecided = Vec<(i64, Entry)>;
 pub(super) fn read_entries(
     partition: &Partition,
     mut take: impl FnMut(Entry),
-) -> Result<Undecided, Unreadable> {
+) -> Result<Undecided, LoadError> {
     let mut pending = Pending::default();
     read_batches(partition, |batch| {
         let header = batch.header();

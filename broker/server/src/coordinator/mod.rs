@@ -48,7 +48,7 @@ pub(crate) mod transactions;
 
 pub use config::Config;
 
-pub(crate) use consumers::{ASSIGNORS, Beat, Refusal, Requester, VisibleTopics};
+pub(crate) use consumers::{ASSIGNORS, Heartbeat, Matched, Refusal, Requester};
 pub(crate) use groups::Coordinator;
 pub(crate) use member::{Profile, own};
 pub(crate) use records::Committed;

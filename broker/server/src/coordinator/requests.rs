@@ -369,10 +369,10 @@ impl Group {
     /// # Errors
     /// A code that makes the member rejoin, with or without its id.
     pub(crate) fn heartbeat(&mut self, caller: &Caller, at: &At<'_>) -> Result<(), ErrorCode> {
-        if let Some(beaten) =
+        if let Some(outcome) =
             self.with_consumers(at, |consumers| consumers.heartbeat_classic(caller, at))
         {
-            return beaten;
+            return outcome;
         }
         self.check_caller(caller)?;
         self.see(&caller.member_id, at);

@@ -80,7 +80,7 @@ pub(super) enum Unwritten {
 }
 
 /// The reason that a partition cannot be read completely.
-pub(super) type Unreadable = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type LoadError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The flush and the replication, up to an offset of a partition, that must complete before a write is acknowledged.
 #[derive(Debug, Clone)]
@@ -287,7 +287,7 @@ impl StateTopic {
     pub(super) fn take_over<T>(
         &self,
         forget: impl Fn(i32),
-        load: impl Fn(&Partition) -> Result<T, Unreadable>,
+        load: impl Fn(&Partition) -> Result<T, LoadError>,
     ) -> (Vec<T>, Option<Duration>) {
         self.give_up_ended().into_iter().for_each(forget);
         let (mut loaded, mut pause) = (Vec::new(), None);
@@ -479,8 +479,8 @@ pub(super) fn modulo(hash: i32, topic: &Topic) -> i32 {
 /// Reads one partition's batches in order. Blocks on the disk.
 pub(super) fn read_batches(
     partition: &Partition,
-    mut take: impl FnMut(&RecordBatch) -> Result<(), Unreadable>,
-) -> Result<(), Unreadable> {
+    mut take: impl FnMut(&RecordBatch) -> Result<(), LoadError>,
+) -> Result<(), LoadError> {
     let reader = partition.reader();
     let (mut offset, end) = (reader.offsets().log_start, reader.offsets().log_end);
     while offset < end {

@@ -501,8 +501,8 @@ fn a_static_member_comes_back_without_a_rebalance_and_its_former_self_is_fenced(
         instance_id: Some("one".into()),
         ..caller(&old, 1)
     };
-    let beaten = bench.with(|group, at| group.heartbeat(&fenced, at));
-    assert_eq!(beaten, Err(ErrorCode::FencedInstanceId));
+    let outcome = bench.with(|group, at| group.heartbeat(&fenced, at));
+    assert_eq!(outcome, Err(ErrorCode::FencedInstanceId));
 
     let mut older_client = instance("one");
     older_client.may_skip_assignment = false;

@@ -30,7 +30,7 @@ impl Member {
     }
 
     /// Sends a heartbeat, and returns the number of the member's partitions.
-    async fn beat(&mut self, wire: &mut Wire) -> Result<usize, &'static str> {
+    async fn heartbeat(&mut self, wire: &mut Wire) -> Result<usize, &'static str> {
         let response = wire.call(&self.0, 1).await;
         if response.error_code != 0 {
             return Err(error_in(&response));
@@ -82,18 +82,18 @@ async fn listed(wire: &mut Wire) -> String {
 async fn a_partition_moves_only_after_its_owner_has_given_it_up_also_across_a_kill() {
     let (broker, mut wire) = with_orders(|_| {}).await;
     let (mut first, mut second) = (Member::new("first"), Member::new("second"));
-    assert_eq!(first.beat(&mut wire).await, Ok(4));
-    assert_eq!(second.beat(&mut wire).await, Ok(0));
-    assert_eq!(first.beat(&mut wire).await, Ok(2));
+    assert_eq!(first.heartbeat(&mut wire).await, Ok(4));
+    assert_eq!(second.heartbeat(&mut wire).await, Ok(0));
+    assert_eq!(first.heartbeat(&mut wire).await, Ok(2));
     let before = first.clone();
 
     let broker = TestBroker::start_on(broker.kill().await, |_| {}).await;
     let mut wire = broker.connect().await;
     loaded_groups(&mut wire).await;
-    assert_eq!(second.beat(&mut wire).await, Ok(0));
+    assert_eq!(second.heartbeat(&mut wire).await, Ok(0));
     assert_eq!(listed(&mut wire).await, "consumer Reconciling");
-    assert_eq!(first.beat(&mut wire).await, Ok(2));
-    assert_eq!(second.beat(&mut wire).await, Ok(2));
+    assert_eq!(first.heartbeat(&mut wire).await, Ok(2));
+    assert_eq!(second.heartbeat(&mut wire).await, Ok(2));
     assert_eq!(listed(&mut wire).await, "consumer Stable");
 
     assert_eq!(
@@ -110,12 +110,12 @@ async fn a_partition_moves_only_after_its_owner_has_given_it_up_also_across_a_ki
         ["UNKNOWN_MEMBER_ID"]
     );
     assert_eq!(
-        before.clone().beat(&mut wire).await,
+        before.clone().heartbeat(&mut wire).await,
         Ok(2),
         "a lost response"
     );
     first.0.member_epoch += 1;
-    assert_eq!(first.beat(&mut wire).await, Err("FENCED_MEMBER_EPOCH"));
+    assert_eq!(first.heartbeat(&mut wire).await, Err("FENCED_MEMBER_EPOCH"));
 }
 
 #[tokio::test]
@@ -129,18 +129,18 @@ async fn members_that_fall_silent_or_keep_partitions_are_removed() {
     .await;
     let [mut silent, mut stubborn, mut last] = ["silent", "stubborn", "last"].map(Member::new);
     stubborn.0.rebalance_timeout_ms = 300;
-    assert_eq!(silent.beat(&mut wire).await, Ok(4));
+    assert_eq!(silent.heartbeat(&mut wire).await, Ok(4));
     eventually("the silent member's end", async || {
-        (stubborn.beat(&mut wire).await == Ok(4)).then_some(())
+        (stubborn.heartbeat(&mut wire).await == Ok(4)).then_some(())
     })
     .await;
-    assert_eq!(silent.beat(&mut wire).await, Err("UNKNOWN_MEMBER_ID"));
+    assert_eq!(silent.heartbeat(&mut wire).await, Err("UNKNOWN_MEMBER_ID"));
     eventually("the stubborn member's end", async || {
-        last.beat(&mut wire).await.unwrap();
-        stubborn.clone().beat(&mut wire).await.err()
+        last.heartbeat(&mut wire).await.unwrap();
+        stubborn.clone().heartbeat(&mut wire).await.err()
     })
     .await;
-    assert_eq!(last.beat(&mut wire).await, Ok(4));
+    assert_eq!(last.heartbeat(&mut wire).await, Ok(4));
 }
 
 #[tokio::test]
@@ -152,18 +152,21 @@ async fn a_static_member_keeps_its_partitions_for_its_successor() {
             ..Member::new(id).0
         })
     });
-    assert_eq!(first.beat(&mut wire).await, Ok(4));
+    assert_eq!(first.heartbeat(&mut wire).await, Ok(4));
     assert_eq!(
-        successor.beat(&mut wire).await,
+        successor.heartbeat(&mut wire).await,
         Err("UNRELEASED_INSTANCE_ID")
     );
     let epoch = std::mem::replace(&mut first.0.member_epoch, -2);
-    first.beat(&mut wire).await.unwrap();
+    first.heartbeat(&mut wire).await.unwrap();
     assert_eq!(
-        (successor.beat(&mut wire).await, successor.0.member_epoch),
+        (
+            successor.heartbeat(&mut wire).await,
+            successor.0.member_epoch
+        ),
         (Ok(4), epoch)
     );
-    assert_eq!(first.beat(&mut wire).await, Err("FENCED_INSTANCE_ID"));
+    assert_eq!(first.heartbeat(&mut wire).await, Err("FENCED_INSTANCE_ID"));
 }
 
 #[tokio::test]
@@ -174,10 +177,10 @@ async fn a_pattern_follows_the_topics_and_an_empty_group_can_be_deleted() {
         member.0.subscribed_topic_names,
         member.0.subscribed_topic_regex,
     ) = (None, Some("[a-z]+s".into()));
-    assert_eq!(member.beat(&mut wire).await, Ok(4));
+    assert_eq!(member.heartbeat(&mut wire).await, Ok(4));
     wire.create_topic("users", 2).await;
     wire.create_topic("usersx", 8).await;
-    assert_eq!(member.beat(&mut wire).await, Ok(6));
+    assert_eq!(member.heartbeat(&mut wire).await, Ok(6));
     let describe = ConsumerGroupDescribeRequest {
         group_ids: vec!["readers".into()],
         include_authorized_operations: false,
@@ -195,7 +198,7 @@ async fn a_pattern_follows_the_topics_and_an_empty_group_can_be_deleted() {
     };
     assert_eq!(error_in(&wire.call(&delete, 2).await), "NON_EMPTY_GROUP");
     member.0.member_epoch = -1;
-    member.beat(&mut wire).await.unwrap();
+    member.heartbeat(&mut wire).await.unwrap();
     assert_eq!(listed(&mut wire).await, "consumer Empty");
     assert_eq!(error_in(&wire.call(&delete, 2).await), "NONE");
     let broker = TestBroker::start_on(broker.kill().await, |_| {}).await;
@@ -207,13 +210,13 @@ async fn a_classic_member_keeps_its_partitions_when_the_group_is_converted() {
     let (broker, mut wire) = with_orders(|_| {}).await;
     let (joined, mut new) = (join(&mut wire).await, Member::new("new"));
     assert_eq!(
-        new.beat(&mut wire).await,
+        new.heartbeat(&mut wire).await,
         Err("COORDINATOR_LOAD_IN_PROGRESS")
     );
     let all = "\0\0\0\0\0\x01\0\x06orders\0\0\0\x04\0\0\0\0\0\0\0\x01\0\0\0\x02\0\0\0\x03\0\0\0\0";
     wire.call(&sync_request(&joined, &[(&joined.member_id, all)]), 5)
         .await;
-    assert_eq!(new.beat(&mut wire).await, Ok(0));
+    assert_eq!(new.heartbeat(&mut wire).await, Ok(0));
     let broker = TestBroker::start_on(broker.kill().await, |_| {}).await;
     let mut wire = broker.connect().await;
     loaded_groups(&mut wire).await;
@@ -221,16 +224,16 @@ async fn a_classic_member_keeps_its_partitions_when_the_group_is_converted() {
         heartbeat(&mut wire, &joined.member_id, joined.generation_id).await,
         "REBALANCE_IN_PROGRESS"
     );
-    assert_eq!(new.beat(&mut wire).await, Ok(0));
+    assert_eq!(new.heartbeat(&mut wire).await, Ok(0));
     let rejoin = async |wire: &mut Wire| {
         wire.call(&crate::groups::join_request(&joined.member_id), 9)
             .await
     };
     assert_eq!(rejoin(&mut wire).await.leader, "");
-    assert_eq!(new.beat(&mut wire).await, Ok(2));
+    assert_eq!(new.heartbeat(&mut wire).await, Ok(2));
 
     new.0.member_epoch = -1;
-    new.beat(&mut wire).await.unwrap();
+    new.heartbeat(&mut wire).await.unwrap();
     rejoin(&mut wire).await;
     assert_eq!(listed(&mut wire).await, "classic PreparingRebalance");
     assert_eq!(rejoin(&mut wire).await.leader, joined.member_id);
@@ -243,7 +246,7 @@ async fn a_refused_joiner_leaves_a_classic_group_alone() {
     let nothing = "\0\0\0\0\0\0\0\0\0\0";
     wire.call(&sync_request(&joined, &[(&joined.member_id, nothing)]), 5)
         .await;
-    let refused = Member::new("new").beat(&mut wire).await;
+    let refused = Member::new("new").heartbeat(&mut wire).await;
     assert_eq!(refused, Err("GROUP_MAX_SIZE_REACHED"));
     assert_eq!(listed(&mut wire).await, "classic Stable");
 }
@@ -251,7 +254,7 @@ async fn a_refused_joiner_leaves_a_classic_group_alone() {
 #[tokio::test]
 async fn a_classic_members_subscription_is_stored_once_for_all_its_protocols() {
     let (_broker, mut wire) = with_orders(|_| {}).await;
-    Member::new("new").beat(&mut wire).await.unwrap();
+    Member::new("new").heartbeat(&mut wire).await.unwrap();
     let mut request = crate::groups::join_request("");
     request.protocols[0].metadata = [&[0, 0, 0, 0, 0, 1, 0x10, 0][..], &[b'x'; 0x1000], &[0; 4]]
         .concat()
@@ -264,7 +267,7 @@ async fn a_classic_members_subscription_is_stored_once_for_all_its_protocols() {
 async fn malformed_heartbeats_and_share_groups_are_refused_with_a_reason() {
     type Edit = fn(&mut ConsumerGroupHeartbeatRequest);
     let (_broker, mut wire) = with_orders(|groups| groups.max_members = 1).await;
-    Member::new("first").beat(&mut wire).await.unwrap();
+    Member::new("first").heartbeat(&mut wire).await.unwrap();
     let cases: [(Edit, &str); 7] = [
         (|request| request.member_id = "".into(), "INVALID_REQUEST"),
         (|request| request.member_epoch = -2, "INVALID_REQUEST"),

@@ -10,7 +10,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{Slot, TopicSize};
+use super::{TopicIdPartition, TopicSize};
 
 pub(super) const DEFAULT: &str = "uniform";
 const RANGE: &str = "range";
@@ -24,7 +24,7 @@ pub(super) struct Candidate<'a> {
     pub(super) name: &'a str,
     pub(super) topics: BTreeSet<Uuid>,
     /// Its target until now.
-    pub(super) target: &'a BTreeSet<Slot>,
+    pub(super) target: &'a BTreeSet<TopicIdPartition>,
 }
 
 /// Returns the target of each member, in their order.
@@ -32,7 +32,7 @@ pub(super) fn assign(
     assignor: &str,
     members: &[Candidate<'_>],
     topics: &[TopicSize],
-) -> Vec<BTreeSet<Slot>> {
+) -> Vec<BTreeSet<TopicIdPartition>> {
     let mut hands = vec![Hand::default(); members.len()];
     if assignor == RANGE {
         deal_ranges(members, topics, &mut hands);
@@ -41,7 +41,7 @@ pub(super) fn assign(
         deal_rest(members, topics, &kept, &mut hands);
         while even_out(members, &mut hands) {}
     }
-    hands.into_iter().map(Hand::into_slots).collect()
+    hands.into_iter().map(Hand::into_partitions).collect()
 }
 
 /// One member's partitions.
@@ -52,13 +52,13 @@ struct Hand {
 }
 
 impl Hand {
-    fn add(&mut self, (topic, index): Slot) {
+    fn add(&mut self, (topic, index): TopicIdPartition) {
         self.topics.entry(topic).or_default().push(index);
         self.count += 1;
     }
 
     /// Takes a partition of the topic that this hand has most of, among the `wanted` ones.
-    fn give(&mut self, wanted: &BTreeSet<Uuid>) -> Option<Slot> {
+    fn give(&mut self, wanted: &BTreeSet<Uuid>) -> Option<TopicIdPartition> {
         let topics = self
             .topics
             .iter_mut()
@@ -69,7 +69,7 @@ impl Hand {
         Some((*topic, index))
     }
 
-    fn into_slots(self) -> BTreeSet<Slot> {
+    fn into_partitions(self) -> BTreeSet<TopicIdPartition> {
         let topics = self.topics.into_iter();
         topics
             .flat_map(|(topic, indexes)| indexes.into_iter().map(move |index| (topic, index)))
@@ -97,7 +97,11 @@ fn deal_ranges(members: &[Candidate<'_>], topics: &[TopicSize], hands: &mut [Han
 }
 
 /// Leaves each member the partitions that it may still have, and returns them all.
-fn keep(members: &[Candidate<'_>], topics: &[TopicSize], hands: &mut [Hand]) -> HashSet<Slot> {
+fn keep(
+    members: &[Candidate<'_>],
+    topics: &[TopicSize],
+    hands: &mut [Hand],
+) -> HashSet<TopicIdPartition> {
     let counts: HashMap<Uuid, i32> = topics
         .iter()
         .map(|topic| (topic.id, topic.partitions))
@@ -120,12 +124,14 @@ fn keep(members: &[Candidate<'_>], topics: &[TopicSize], hands: &mut [Hand]) -> 
 fn deal_rest(
     members: &[Candidate<'_>],
     topics: &[TopicSize],
-    kept: &HashSet<Slot>,
+    kept: &HashSet<TopicIdPartition>,
     hands: &mut [Hand],
 ) {
     for topic in topics {
-        let slots = (0..topic.partitions).map(|index| (topic.id, index));
-        let mut rest = slots.filter(|slot| !kept.contains(slot)).peekable();
+        let partitions = (0..topic.partitions).map(|index| (topic.id, index));
+        let mut rest = partitions
+            .filter(|partition| !kept.contains(partition))
+            .peekable();
         if rest.peek().is_none() {
             continue;
         }
@@ -137,11 +143,11 @@ fn deal_rest(
         let mut readers: BinaryHeap<_> = readers
             .map(|(at, (_, hand))| Reverse((hand.count, at)))
             .collect();
-        for slot in rest {
+        for partition in rest {
             if let Some(mut fewest) = readers.peek_mut()
                 && let Some(hand) = hands.get_mut(fewest.0.1)
             {
-                hand.add(slot);
+                hand.add(partition);
                 fewest.0.0 += 1;
             }
         }
@@ -161,8 +167,8 @@ fn even_out(members: &[Candidate<'_>], hands: &mut [Hand]) -> bool {
     while let Some((most, giver)) = by_count.pop_last() {
         let mut takers = by_count.iter().take_while(|(count, _)| count + 1 < most);
         let found = takers.find_map(|&(count, taker)| {
-            let slot = hands.get_mut(giver)?.give(&members.get(taker)?.topics)?;
-            hands.get_mut(taker)?.add(slot);
+            let partition = hands.get_mut(giver)?.give(&members.get(taker)?.topics)?;
+            hands.get_mut(taker)?.add(partition);
             Some((count, taker))
         });
         if let Some((count, taker)) = found {

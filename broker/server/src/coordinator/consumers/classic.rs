@@ -12,7 +12,7 @@ use broker_protocol::{
 use bytes::Bytes;
 
 use super::{
-    Catalog, Consumers, Refusal, Slot, by_topic,
+    Catalog, Consumers, Refusal, TopicIdPartition, by_topic,
     member::{Classic, Consumer, Details, Progress},
 };
 use crate::coordinator::{
@@ -23,7 +23,7 @@ use crate::coordinator::{
 };
 
 /// Returns the partitions whose topics exist.
-pub(super) fn slots(partitions: &ByName, catalog: &dyn Catalog) -> BTreeSet<Slot> {
+pub(super) fn with_ids(partitions: &ByName, catalog: &dyn Catalog) -> BTreeSet<TopicIdPartition> {
     let topics = partitions
         .iter()
         .filter_map(|(name, indexes)| Some((catalog.size_of(name)?.id, indexes)));
@@ -134,7 +134,7 @@ impl Consumers {
         }
         self.set_details(&id, details, profile.held.clone());
         self.refresh(&id, at.topics);
-        self.reconcile(&id, Some(&slots(&subscription.owned, at.topics)), at.now);
+        self.reconcile(&id, Some(&with_ids(&subscription.owned, at.topics)), at.now);
         let member = self
             .members
             .get_mut(&id)
@@ -215,7 +215,7 @@ impl Consumers {
             || member
                 .target
                 .iter()
-                .any(|slot| !self.owners.contains_key(slot));
+                .any(|partition| !self.owners.contains_key(partition));
         if !has_step {
             return Ok(());
         }

@@ -12,8 +12,8 @@ use broker_protocol::{ByteString, ErrorCode};
 use tracing::{info, warn};
 
 use super::{
-    Consumers, Part, Refusal, Slot,
-    classic::slots,
+    Consumers, Part, Refusal, TopicIdPartition,
+    classic::with_ids,
     member::{Consumer, Current, Details, Progress},
 };
 use crate::coordinator::{
@@ -121,11 +121,15 @@ impl Group {
             let details = Details::of_classic(&member.profile, subscription.topics);
             details.check_size(id, at).ok()?;
             let mut consumer = Consumer::new(details, member.seen + member.profile.session_timeout);
-            consumer.target = slots(
+            consumer.target = with_ids(
                 &decode_assignment(member.assignment.clone()).ok()??,
                 at.topics,
             );
-            let assigned = consumer.target.iter().map(|slot| (*slot, 0)).collect();
+            let assigned = consumer
+                .target
+                .iter()
+                .map(|partition| (*partition, 0))
+                .collect();
             consumer.current = Current {
                 epoch,
                 previous_epoch: epoch,
@@ -134,7 +138,7 @@ impl Group {
             };
             consumer.held.clone_from(&member.profile.held);
             consumers.insert(id.clone(), consumer);
-            reports.push((id, slots(&subscription.owned, at.topics)));
+            reports.push((id, with_ids(&subscription.owned, at.topics)));
         }
         reports
             .into_iter()
@@ -204,13 +208,13 @@ impl Group {
 
 impl Consumers {
     /// Marks the partitions that a cooperative assignor has given to nobody because this member still reads them.
-    fn revoke_withheld(&mut self, id: &ByteString, owned: BTreeSet<Slot>) {
+    fn revoke_withheld(&mut self, id: &ByteString, owned: BTreeSet<TopicIdPartition>) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
-        for slot in owned {
-            self.owners.entry(slot).or_insert_with(|| {
-                member.current.revoking.insert(slot, 0);
+        for partition in owned {
+            self.owners.entry(partition).or_insert_with(|| {
+                member.current.revoking.insert(partition, 0);
                 member.current.progress = Progress::Revoking;
                 1
             });

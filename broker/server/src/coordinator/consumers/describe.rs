@@ -5,7 +5,7 @@ use broker_protocol::{
     messages::consumer_group_describe::{Assignment, DescribedGroup, Member, TopicPartitions},
 };
 
-use super::{Catalog, Consumers, Slot, by_topic};
+use super::{Catalog, Consumers, TopicIdPartition, by_topic};
 
 impl Consumers {
     pub(in crate::coordinator) fn describe(&self, catalog: &dyn Catalog) -> DescribedGroup {
@@ -36,8 +36,11 @@ impl Consumers {
     }
 }
 
-fn assignment<'a>(slots: impl Iterator<Item = &'a Slot>, catalog: &dyn Catalog) -> Assignment {
-    let topics = by_topic(slots)
+fn assignment<'a>(
+    partitions: impl Iterator<Item = &'a TopicIdPartition>,
+    catalog: &dyn Catalog,
+) -> Assignment {
+    let topics = by_topic(partitions)
         .into_iter()
         .filter_map(|(topic_id, partitions)| {
             Some(TopicPartitions {

@@ -13,7 +13,7 @@ use broker_protocol::{
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
-    Consumers, Part, Refusal, Slot, VisibleTopics, by_topic,
+    Consumers, Matched, Part, Refusal, TopicIdPartition, by_topic,
     member::{AWAY, Consumer, Details, Progress},
 };
 use crate::coordinator::{
@@ -27,7 +27,7 @@ const HASTE: u32 = 10;
 
 /// A heartbeat. `None` stands for "unchanged".
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Beat {
+pub(crate) struct Heartbeat {
     pub(crate) member_id: ByteString,
     /// 0 to join, negative to leave.
     pub(crate) epoch: i32,
@@ -40,16 +40,20 @@ pub(crate) struct Beat {
     /// Empty to subscribe to no pattern.
     pub(crate) pattern: Option<ByteString>,
     pub(crate) assignor: Option<ByteString>,
-    pub(crate) owned: Option<BTreeSet<Slot>>,
+    pub(crate) owned: Option<BTreeSet<TopicIdPartition>>,
+    /// A number that clients share only if they have the same rights.
+    pub(crate) viewer: u64,
+    /// The result of the member's pattern, if it is new or the topics have changed.
+    pub(crate) matched: Option<Matched>,
 }
 
 /// The client that sends a heartbeat.
-pub(crate) trait Requester: VisibleTopics {
+pub(crate) trait Requester {
     /// Reserves memory for the member.
     fn hold(&self, bytes: usize) -> Result<Arc<OwnedSemaphorePermit>, ErrorCode>;
 }
 
-impl Beat {
+impl Heartbeat {
     /// Returns the details after this heartbeat, unless it states none.
     fn amend(&self, known: &Details) -> Option<Details> {
         let texts = [&self.rack, &self.pattern, &self.assignor];
@@ -88,26 +92,28 @@ impl Group {
     ///
     /// # Errors
     /// The member is unknown or fenced, the group is full or cannot be converted, or the journal write failed.
-    pub(crate) fn beat(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
-        beat: &Beat,
+        heartbeat: &Heartbeat,
         requester: &dyn Requester,
         at: &At<'_>,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         if self.state == State::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
-        if self.consumers.is_none() && beat.epoch == 0 {
+        if self.consumers.is_none() && heartbeat.epoch == 0 {
             // A joiner that would be refused must not make the classic group rebalance.
-            if let Some(details) = beat.amend(&Details::default()) {
-                details.check_size(&beat.member_id, at)?;
+            if let Some(details) = heartbeat.amend(&Details::default()) {
+                details.check_size(&heartbeat.member_id, at)?;
                 if details.instance_id.is_none() && self.members.len() >= at.config.max_members {
                     return Err(full());
                 }
             }
             self.upgrade(at)?;
         }
-        let response = self.with_consumers(at, |consumers| Ok(consumers.beat(beat, requester, at)));
+        let response = self.with_consumers(at, |consumers| {
+            Ok(consumers.heartbeat(heartbeat, requester, at))
+        });
         response.unwrap_or(Err(ErrorCode::UnknownMemberId))?
     }
 
@@ -130,45 +136,45 @@ impl Group {
 }
 
 impl Consumers {
-    fn beat(
+    fn heartbeat(
         &mut self,
-        beat: &Beat,
+        heartbeat: &Heartbeat,
         requester: &dyn Requester,
         at: &At<'_>,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
-        let id = &beat.member_id;
+        let id = &heartbeat.member_id;
         let mut response = ConsumerGroupHeartbeatResponse {
             member_id: Some(id.clone()),
-            member_epoch: beat.epoch,
+            member_epoch: heartbeat.epoch,
             ..ConsumerGroupHeartbeatResponse::default()
         };
-        if beat.epoch < 0 {
-            return self.leave(beat).map(|()| response);
+        if heartbeat.epoch < 0 {
+            return self.leave(heartbeat).map(|()| response);
         }
         let blank = Details::default();
-        let known = if beat.epoch == 0 {
+        let known = if heartbeat.epoch == 0 {
             &blank
         } else {
-            &self.check_epoch(beat)?.details
+            &self.check_epoch(heartbeat)?.details
         };
-        if let Some(details) = beat
+        if let Some(details) = heartbeat
             .amend(known)
-            .filter(|details| beat.epoch == 0 || details != known)
+            .filter(|details| heartbeat.epoch == 0 || details != known)
         {
             let held = requester.hold(details.check_size(id, at)?)?;
-            if beat.epoch == 0 {
+            if heartbeat.epoch == 0 {
                 self.admit(id, details.instance_id.as_ref(), false, at)?;
             }
             self.set_details(id, details, Some(held));
         }
-        self.match_pattern(id, requester);
+        self.adopt_match(id, heartbeat.viewer, heartbeat.matched.as_ref());
         self.refresh(id, at.topics);
-        let moved = self.reconcile(id, beat.owned.as_ref(), at.now);
+        let moved = self.reconcile(id, heartbeat.owned.as_ref(), at.now);
         let member = self.members.get_mut(id).ok_or(ErrorCode::UnknownMemberId)?;
         member.expires = at.now + at.config.consumer_session_timeout;
         let current = &member.current;
         // A client repeats all its details after an error, such as a lost response.
-        if moved || beat.epoch != current.epoch || beat.rebalance_timeout.is_some() {
+        if moved || heartbeat.epoch != current.epoch || heartbeat.rebalance_timeout.is_some() {
             let topics = by_topic(current.assigned.keys()).into_iter();
             let topics = topics.map(|(topic_id, partitions)| TopicPartitions {
                 topic_id,
@@ -190,23 +196,23 @@ impl Consumers {
     }
 
     /// Accepts a member's epoch, or the one before if it reads nothing beyond its assignment.
-    fn check_epoch(&self, beat: &Beat) -> Result<&Consumer, Refusal> {
-        let member = self.member(&beat.member_id, beat.instance_id.as_ref())?;
+    fn check_epoch(&self, heartbeat: &Heartbeat) -> Result<&Consumer, Refusal> {
+        let member = self.member(&heartbeat.member_id, heartbeat.instance_id.as_ref())?;
         let current = &member.current;
-        let is_within = |owned: &BTreeSet<Slot>| {
-            owned.iter().all(|slot| {
-                current.assigned.contains_key(slot) || current.revoking.contains_key(slot)
+        let is_within = |owned: &BTreeSet<TopicIdPartition>| {
+            owned.iter().all(|partition| {
+                current.assigned.contains_key(partition) || current.revoking.contains_key(partition)
             })
         };
         let missed_one = current.epoch > 0
-            && beat.epoch == current.previous_epoch
-            && beat.owned.as_ref().is_some_and(is_within);
-        if member.details.classic.is_none() && (beat.epoch == current.epoch || missed_one) {
+            && heartbeat.epoch == current.previous_epoch
+            && heartbeat.owned.as_ref().is_some_and(is_within);
+        if member.details.classic.is_none() && (heartbeat.epoch == current.epoch || missed_one) {
             return Ok(member);
         }
         let message = format!(
             "the member's epoch is {}, not {}; it must give up its partitions and join again",
-            current.epoch, beat.epoch
+            current.epoch, heartbeat.epoch
         );
         Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
     }
@@ -261,14 +267,14 @@ impl Consumers {
         }
     }
 
-    fn leave(&mut self, beat: &Beat) -> Result<(), Refusal> {
-        let id = &beat.member_id;
+    fn leave(&mut self, heartbeat: &Heartbeat) -> Result<(), Refusal> {
+        let id = &heartbeat.member_id;
         let returns = self
-            .member(id, beat.instance_id.as_ref())?
+            .member(id, heartbeat.instance_id.as_ref())?
             .details
             .instance_id
             .is_some()
-            && beat.epoch == AWAY;
+            && heartbeat.epoch == AWAY;
         if !returns {
             self.remove(id);
         } else if let Some(mut member) = self.take(id).map(Consumer::inherited) {
@@ -308,12 +314,12 @@ impl Consumers {
         let member = self.member(&caller.member_id, caller.instance_id.as_ref())?;
         let current = &member.current;
         let has_kept = |(topic, index, _): &(ByteString, i32, Committed)| {
-            let slot = at.topics.size_of(topic).map(|shape| (shape.id, *index));
-            let since = slot.and_then(|slot| {
+            let partition = at.topics.size_of(topic).map(|size| (size.id, *index));
+            let since = partition.and_then(|partition| {
                 current
                     .assigned
-                    .get(&slot)
-                    .or_else(|| current.revoking.get(&slot))
+                    .get(&partition)
+                    .or_else(|| current.revoking.get(&partition))
             });
             since.is_some_and(|since| *since <= caller.generation)
         };

@@ -14,7 +14,7 @@ use std::{
 use broker_protocol::ByteString;
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
-use super::{Slot, release};
+use super::{TopicIdPartition, release};
 
 /// The epoch of a static member that has left and keeps its partitions for its successor.
 pub(super) const AWAY: i32 = -2;
@@ -63,9 +63,9 @@ pub(super) struct Current {
     pub(super) previous_epoch: i32,
     pub(super) progress: Progress,
     /// Its partitions, each with the member epoch in which it got it.
-    pub(super) assigned: BTreeMap<Slot, i32>,
+    pub(super) assigned: BTreeMap<TopicIdPartition, i32>,
     /// The same for the partitions that it must give up.
-    pub(super) revoking: BTreeMap<Slot, i32>,
+    pub(super) revoking: BTreeMap<TopicIdPartition, i32>,
 }
 
 /// A member of a group.
@@ -73,7 +73,7 @@ pub(super) struct Current {
 pub(super) struct Consumer {
     pub(super) details: Details,
     pub(super) current: Current,
-    pub(super) target: BTreeSet<Slot>,
+    pub(super) target: BTreeSet<TopicIdPartition>,
     /// The identity under which its pattern sees topics; `None` until this coordinator has heard from it.
     pub(super) viewer: Option<u64>,
     /// The end of its session.
@@ -106,7 +106,7 @@ impl Consumer {
     }
 
     /// Iterates over the partitions that no other member may get.
-    pub(super) fn owned(&self) -> impl Iterator<Item = &Slot> {
+    pub(super) fn owned(&self) -> impl Iterator<Item = &TopicIdPartition> {
         self.current
             .assigned
             .keys()
@@ -115,7 +115,11 @@ impl Consumer {
 
     /// Returns the member as the successor of its instance finds it: with the same partitions, none of them in use.
     pub(super) fn inherited(mut self) -> Self {
-        let assigned = self.current.assigned.keys().map(|slot| (*slot, 0));
+        let assigned = self
+            .current
+            .assigned
+            .keys()
+            .map(|partition| (*partition, 0));
         self.current = Current {
             assigned: assigned.collect(),
             ..Current::default()
@@ -129,15 +133,15 @@ impl Consumer {
     pub(super) fn step(
         &mut self,
         target_epoch: i32,
-        owned: Option<&BTreeSet<Slot>>,
-        owners: &mut HashMap<Slot, usize>,
+        owned: Option<&BTreeSet<TopicIdPartition>>,
+        owners: &mut HashMap<TopicIdPartition, usize>,
         now: Instant,
     ) {
         let current = &mut self.current;
-        let reads_any = |slots: &BTreeMap<Slot, i32>| {
-            slots
+        let reads_any = |partitions: &BTreeMap<TopicIdPartition, i32>| {
+            partitions
                 .keys()
-                .any(|slot| owned.is_none_or(|owned| owned.contains(slot)))
+                .any(|partition| owned.is_none_or(|owned| owned.contains(partition)))
         };
         if reads_any(&current.revoking) {
             return;
@@ -145,7 +149,7 @@ impl Consumer {
         release(owners, current.revoking.keys());
         current.revoking = current
             .assigned
-            .extract_if(.., |slot, _| !self.target.contains(slot))
+            .extract_if(.., |partition, _| !self.target.contains(partition))
             .collect();
         if reads_any(&current.revoking) {
             current.progress = Progress::Revoking;
@@ -153,10 +157,10 @@ impl Consumer {
             return;
         }
         release(owners, std::mem::take(&mut current.revoking).keys());
-        for slot in &self.target {
-            if !owners.contains_key(slot) {
-                owners.insert(*slot, 1);
-                current.assigned.insert(*slot, target_epoch);
+        for partition in &self.target {
+            if !owners.contains_key(partition) {
+                owners.insert(*partition, 1);
+                current.assigned.insert(*partition, target_epoch);
             }
         }
         if current.epoch != target_epoch {

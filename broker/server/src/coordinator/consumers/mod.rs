@@ -20,9 +20,9 @@ use uuid::Uuid;
 use self::member::Consumer;
 pub(crate) use self::{
     assignors::ASSIGNORS,
-    heartbeat::{Beat, Requester},
+    heartbeat::{Heartbeat, Requester},
     records::Part,
-    target::VisibleTopics,
+    target::Matched,
 };
 
 mod assignors;
@@ -37,7 +37,7 @@ mod target;
 mod tests;
 
 /// A partition: its topic's id and its index.
-type Slot = (Uuid, i32);
+type TopicIdPartition = (Uuid, i32);
 
 /// A topic's id and partition count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,7 +98,7 @@ pub(crate) struct Consumers {
     target_epoch: i32,
     members: BTreeMap<ByteString, Consumer>,
     /// The number of members that may still read each partition. It exceeds 1 only if a classic assignor wanted that.
-    owners: HashMap<Slot, usize>,
+    owners: HashMap<TopicIdPartition, usize>,
     /// The subscribed topics that existed at the last assignment; `None` before this coordinator's first.
     topics: Option<BTreeMap<ByteString, TopicSize>>,
     /// The topics that each pattern matches for each viewer, and the stamp of that result.
@@ -149,9 +149,7 @@ impl Consumers {
     }
 
     fn insert(&mut self, id: ByteString, member: Consumer) {
-        for slot in member.owned() {
-            *self.owners.entry(*slot).or_default() += 1;
-        }
+        claim(&mut self.owners, member.owned());
         self.changed.extend(Part::of_member(&id));
         self.members.insert(id, member);
     }
@@ -199,7 +197,12 @@ impl Consumers {
 
     /// Moves a member a step towards its target. `owned` is its report, if it sent one. Returns true if its assignment
     /// changed.
-    fn reconcile(&mut self, id: &ByteString, owned: Option<&BTreeSet<Slot>>, now: Instant) -> bool {
+    fn reconcile(
+        &mut self,
+        id: &ByteString,
+        owned: Option<&BTreeSet<TopicIdPartition>>,
+        now: Instant,
+    ) -> bool {
         let Some(member) = self
             .members
             .get_mut(id)
@@ -216,18 +219,32 @@ impl Consumers {
     }
 }
 
-fn release<'a>(owners: &mut HashMap<Slot, usize>, slots: impl Iterator<Item = &'a Slot>) {
-    for slot in slots {
-        match owners.get_mut(slot) {
+fn claim<'a>(
+    owners: &mut HashMap<TopicIdPartition, usize>,
+    partitions: impl Iterator<Item = &'a TopicIdPartition>,
+) {
+    for partition in partitions {
+        *owners.entry(*partition).or_default() += 1;
+    }
+}
+
+fn release<'a>(
+    owners: &mut HashMap<TopicIdPartition, usize>,
+    partitions: impl Iterator<Item = &'a TopicIdPartition>,
+) {
+    for partition in partitions {
+        match owners.get_mut(partition) {
             Some(count @ 2..) => *count -= 1,
-            _ => drop(owners.remove(slot)),
+            _ => drop(owners.remove(partition)),
         }
     }
 }
 
 /// Groups sorted partitions by topic.
-fn by_topic<'a>(slots: impl Iterator<Item = &'a Slot>) -> BTreeMap<Uuid, Vec<i32>> {
+fn by_topic<'a>(
+    partitions: impl Iterator<Item = &'a TopicIdPartition>,
+) -> BTreeMap<Uuid, Vec<i32>> {
     let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-    slots.for_each(|(topic, index)| topics.entry(*topic).or_default().push(*index));
+    partitions.for_each(|(topic, index)| topics.entry(*topic).or_default().push(*index));
     topics
 }

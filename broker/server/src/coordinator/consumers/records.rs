@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{
-    Consumers, Refusal, Slot, by_topic,
+    Consumers, Refusal, TopicIdPartition, by_topic, claim,
     member::{Classic, Consumer, Current, Details, Progress},
 };
 use crate::coordinator::{
@@ -150,9 +150,10 @@ impl Group {
                 warn!(group = %self.id, ?part, %error, "skipping a record of a group that cannot be decoded");
             }
         }
-        for slot in consumers.members.values().flat_map(Consumer::owned) {
-            *consumers.owners.entry(*slot).or_default() += 1;
-        }
+        claim(
+            &mut consumers.owners,
+            consumers.members.values().flat_map(Consumer::owned),
+        );
         self.protocol_type = Some(ByteString::from_static(CONSUMER));
         self.consumers = Some(Box::new(consumers));
     }
@@ -170,7 +171,7 @@ impl Consumers {
                 self.members.get(id)?.details.put(&mut out);
                 return Some(out.freeze());
             }
-            Part::Target(id) => put_slots(&mut out, self.members.get(id)?.target.iter(), None),
+            Part::Target(id) => put_partitions(&mut out, self.members.get(id)?.target.iter(), None),
             Part::Current(id) => self.members.get(id)?.current.put(&mut out),
         }
         put_tags(&mut out, &[]);
@@ -200,7 +201,7 @@ impl Consumers {
                     .insert(id.clone(), Consumer::new(details, now + session));
             }
             Part::Target(id) if let Some(member) = self.members.get_mut(id) => {
-                member.target = read_slots(value, 0)?.into_keys().collect();
+                member.target = read_partitions(value, 0)?.into_keys().collect();
             }
             Part::Current(id) if let Some(member) = self.members.get_mut(id) => {
                 member.current = Current::read(value)?;
@@ -305,8 +306,8 @@ impl Current {
         out.put_i32(self.epoch);
         out.put_i32(self.previous_epoch);
         out.put_i8(self.progress as i8);
-        for slots in [&self.assigned, &self.revoking] {
-            put_slots(out, slots.keys(), Some(slots));
+        for partitions in [&self.assigned, &self.revoking] {
+            put_partitions(out, partitions.keys(), Some(partitions));
         }
     }
 
@@ -320,35 +321,42 @@ impl Current {
                 1 => Progress::Revoking,
                 _ => Progress::Waiting,
             },
-            assigned: read_slots(value, epoch)?,
-            revoking: read_slots(value, epoch)?,
+            assigned: read_partitions(value, epoch)?,
+            revoking: read_partitions(value, epoch)?,
         })
     }
 }
 
 /// Writes partitions by topic, with their `epochs` as tag 0.
-fn put_slots<'a>(
+fn put_partitions<'a>(
     out: &mut BytesMut,
-    slots: impl Iterator<Item = &'a Slot>,
-    epochs: Option<&BTreeMap<Slot, i32>>,
+    partitions: impl Iterator<Item = &'a TopicIdPartition>,
+    epochs: Option<&BTreeMap<TopicIdPartition, i32>>,
 ) {
-    put_array(out, by_topic(slots).into_iter(), |out, (topic, indexes)| {
-        out.put_slice(topic.as_bytes());
-        put_array(out, indexes.iter().copied(), BytesMut::put_i32);
-        let Some(epochs) = epochs else {
-            return put_tags(out, &[]);
-        };
-        let mut field = BytesMut::new();
-        let epochs = indexes
-            .iter()
-            .map(|index| epochs.get(&(topic, *index)).copied().unwrap_or(0));
-        put_array(&mut field, epochs, BytesMut::put_i32);
-        put_tags(out, &[(0, &field)]);
-    });
+    put_array(
+        out,
+        by_topic(partitions).into_iter(),
+        |out, (topic, indexes)| {
+            out.put_slice(topic.as_bytes());
+            put_array(out, indexes.iter().copied(), BytesMut::put_i32);
+            let Some(epochs) = epochs else {
+                return put_tags(out, &[]);
+            };
+            let mut field = BytesMut::new();
+            let epochs = indexes
+                .iter()
+                .map(|index| epochs.get(&(topic, *index)).copied().unwrap_or(0));
+            put_array(&mut field, epochs, BytesMut::put_i32);
+            put_tags(out, &[(0, &field)]);
+        },
+    );
 }
 
 /// Reads partitions with their epochs, which are `otherwise` if the record has none.
-fn read_slots(value: &mut Bytes, otherwise: i32) -> Result<BTreeMap<Slot, i32>, Unreadable> {
+fn read_partitions(
+    value: &mut Bytes,
+    otherwise: i32,
+) -> Result<BTreeMap<TopicIdPartition, i32>, Unreadable> {
     let numbers = |buf: &mut Bytes| -> Result<Vec<i32>, Unreadable> {
         array(buf, Compact, |buf| Ok(get_i32(buf)?))
     };

@@ -9,31 +9,16 @@ use super::{
     assignors::{self, Candidate, DEFAULT},
     member::Consumer,
 };
-use crate::seldom::warn_seldom;
+use crate::pattern::matching;
 
-/// The topics that a member's pattern may match.
-pub(crate) trait VisibleTopics {
-    /// Returns a number that clients share only if they have the same rights.
-    fn viewer(&self) -> u64;
-    /// Returns a number that changes with [`Self::topics`], and costs less.
-    fn stamp(&self) -> u64;
-    fn topics(&self) -> Vec<ByteString>;
-}
-
-/// Matches a pattern that was valid and quick when its member stated it. Returns `None` if it is no longer.
-fn matching(
-    pattern: &str,
-    names: impl IntoIterator<Item = ByteString>,
-) -> Option<BTreeSet<ByteString>> {
-    let found = crate::pattern::matching(pattern, names, |name| name);
-    let found = found.inspect_err(|problem| {
-        warn_seldom!(
-            pattern,
-            problem,
-            "a subscription keeps the topics that it had"
-        );
-    });
-    Some(found.ok()?.into_iter().collect())
+/// The topics that a pattern matches among those that a client may describe.
+#[derive(Debug, Clone)]
+pub(crate) struct Matched {
+    pub(crate) pattern: ByteString,
+    /// A number that changes with the topics that the client may describe.
+    pub(crate) stamp: u64,
+    /// `None` if the pattern has become too slow. The subscription then keeps its topics.
+    pub(crate) names: Option<BTreeSet<ByteString>>,
 }
 
 fn key_of(member: &Consumer) -> Option<(ByteString, Option<u64>)> {
@@ -59,30 +44,38 @@ impl Consumers {
             .chain(matched.into_iter().flat_map(|(_, names)| names))
     }
 
-    /// Matches a member's pattern again if the topics or its rights have changed.
-    pub(super) fn match_pattern(&mut self, id: &str, sight: &dyn VisibleTopics) {
+    /// Returns a member's pattern, and the stamp of its last match for a viewer.
+    pub(in crate::coordinator) fn pattern_of(
+        &self,
+        id: &str,
+        viewer: u64,
+    ) -> Option<(ByteString, Option<u64>)> {
+        let key = (self.members.get(id)?.details.pattern.clone()?, Some(viewer));
+        let stamp = self.matches.get(&key).map(|(stamp, _)| *stamp);
+        Some((key.0, stamp))
+    }
+
+    /// Notes a member's rights, and adopts the topics that its pattern has `matched` with them.
+    pub(super) fn adopt_match(&mut self, id: &str, viewer: u64, matched: Option<&Matched>) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
-        let Some(pattern) = member.details.pattern.clone() else {
+        let Some(pattern) = &member.details.pattern else {
             return;
         };
-        let viewer = Some(sight.viewer());
-        if std::mem::replace(&mut member.viewer, viewer) != viewer {
+        if member.viewer.replace(viewer) != Some(viewer) {
             self.topics = None;
         }
-        let (key, stamp) = ((pattern, viewer), sight.stamp());
-        if self
+        let Some(matched) = matched.filter(|matched| matched.pattern == *pattern) else {
+            return;
+        };
+        let (stamp, known) = self
             .matches
-            .get(&key)
-            .is_none_or(|(known, _)| *known != stamp)
-        {
-            let names = matching(&key.0, sight.topics());
-            let (stamped, known) = self.matches.entry(key).or_default();
-            *stamped = stamp;
-            if let Some(names) = names.filter(|names| names != known) {
-                (*known, self.topics) = (names, None);
-            }
+            .entry((pattern.clone(), member.viewer))
+            .or_default();
+        *stamp = matched.stamp;
+        if let Some(names) = matched.names.as_ref().filter(|names| *names != known) {
+            (*known, self.topics) = (names.clone(), None);
         }
     }
 
@@ -140,16 +133,11 @@ impl Consumers {
         self.matches.retain(|key, _| used.contains(key));
         for key in used {
             self.matches.entry(key).or_insert_with_key(|(pattern, _)| {
-                let slots = self.members.values().flat_map(|member| &member.target);
-                let ids: BTreeSet<_> = slots.map(|(id, _)| *id).collect();
-                (
-                    0,
-                    matching(
-                        pattern,
-                        ids.into_iter().filter_map(|id| catalog.name_of(id)),
-                    )
-                    .unwrap_or_default(),
-                )
+                let partitions = self.members.values().flat_map(|member| &member.target);
+                let ids: BTreeSet<_> = partitions.map(|(id, _)| *id).collect();
+                let names = ids.into_iter().filter_map(|id| catalog.name_of(id));
+                let found = matching(pattern, names, |name| name).unwrap_or_default();
+                (0, found.into_iter().collect())
             });
         }
     }

@@ -16,7 +16,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    ASSIGNORS, Beat, FixedTopics, Requester, Slot, TopicSize, VisibleTopics,
+    ASSIGNORS, FixedTopics, Heartbeat, Matched, Requester, TopicIdPartition, TopicSize,
     assignors::{Candidate, assign},
 };
 use crate::coordinator::{
@@ -40,9 +40,9 @@ fn dice(mut seed: u64) -> impl FnMut(usize) -> usize {
 
 fn assigned(
     assignor: &str,
-    members: &[(BTreeSet<Uuid>, BTreeSet<Slot>)],
+    members: &[(BTreeSet<Uuid>, BTreeSet<TopicIdPartition>)],
     topics: &[TopicSize],
-) -> Vec<BTreeSet<Slot>> {
+) -> Vec<BTreeSet<TopicIdPartition>> {
     let members = members.iter().map(|(topics, target)| Candidate {
         name: "",
         topics: topics.clone(),
@@ -117,7 +117,7 @@ fn a_new_member_takes_its_share_and_nothing_else_moves() {
         id: Uuid::from_u128(id),
         partitions: 100,
     });
-    let mut members: Vec<(BTreeSet<Uuid>, BTreeSet<Slot>)> = Vec::new();
+    let mut members: Vec<(BTreeSet<Uuid>, BTreeSet<TopicIdPartition>)> = Vec::new();
     for count in 1..=100 {
         members.push((topics.map(|topic| topic.id).into(), BTreeSet::new()));
         let targets = assigned("uniform", &members, &topics);
@@ -164,20 +164,6 @@ impl Journal for Compacted {
 
 struct Anyone;
 
-impl VisibleTopics for Anyone {
-    fn viewer(&self) -> u64 {
-        0
-    }
-
-    fn stamp(&self) -> u64 {
-        1
-    }
-
-    fn topics(&self) -> Vec<ByteString> {
-        TOPICS.0.iter().map(|(name, _)| (*name).into()).collect()
-    }
-}
-
 impl Requester for Anyone {
     fn hold(&self, _: usize) -> Result<Arc<OwnedSemaphorePermit>, ErrorCode> {
         Ok(Arc::new(
@@ -186,20 +172,25 @@ impl Requester for Anyone {
     }
 }
 
-fn joining(id: usize) -> Beat {
-    Beat {
+fn joining(id: usize) -> Heartbeat {
+    Heartbeat {
         member_id: id.to_string().into(),
         rebalance_timeout: Some(Duration::from_secs(60)),
         topics: Some(["a".into()].into()),
         pattern: Some(if id.is_multiple_of(2) { "b|c" } else { "" }.into()),
         owned: Some(BTreeSet::new()),
-        ..Beat::default()
+        matched: Some(Matched {
+            pattern: "b|c".into(),
+            stamp: 1,
+            names: Some(["b".into(), "c".into()].into()),
+        }),
+        ..Heartbeat::default()
     }
 }
 
 /// Sends a heartbeat, and acts on the response unless it `is_lost`.
-fn beat(group: &mut Group, member: &mut Beat, is_lost: bool, at: &At<'_>) {
-    match group.beat(member, &Anyone, at) {
+fn heartbeat(group: &mut Group, member: &mut Heartbeat, is_lost: bool, at: &At<'_>) {
+    match group.consumer_heartbeat(member, &Anyone, at) {
         _ if is_lost => {}
         Ok(response) => {
             member.epoch = response.member_epoch;
@@ -252,8 +243,8 @@ fn no_partition_has_two_readers_under_lost_responses_failed_writes_and_restarts(
                 }
                 1 | 2 if !is_calm => {
                     members.remove(&number);
-                    drop(group.beat(
-                        &Beat {
+                    drop(group.consumer_heartbeat(
+                        &Heartbeat {
                             epoch: -1,
                             ..joining(number)
                         },
@@ -261,14 +252,14 @@ fn no_partition_has_two_readers_under_lost_responses_failed_writes_and_restarts(
                         &at,
                     ));
                 }
-                fate => beat(
+                fate => heartbeat(
                     &mut group,
                     members.entry(number).or_insert_with(|| joining(number)),
                     !is_calm && fate < 6,
                     &at,
                 ),
             }
-            let read: Vec<&Slot> = members
+            let read: Vec<&TopicIdPartition> = members
                 .values()
                 .flat_map(|member| member.owned.iter().flatten())
                 .collect();

@@ -13,7 +13,7 @@ use crate::{
     cluster::member::Member,
     coordinator::{
         journal::read_entries,
-        state_topic::{RETRY_FAILED, Unreadable, follow_leaderships},
+        state_topic::{LoadError, RETRY_FAILED, follow_leaderships},
     },
     replica::partition::Partition,
 };
@@ -52,7 +52,7 @@ impl Coordinator {
         self.staged().retain(|(home, _), _| *home != index);
     }
 
-    fn load_partition(&self, partition: &Partition) -> Result<Vec<Arc<Cell>>, Unreadable> {
+    fn load_partition(&self, partition: &Partition) -> Result<Vec<Arc<Cell>>, LoadError> {
         let mut entries = HashMap::new();
         let undecided = read_entries(partition, |entry| drop(entries.insert(entry.key(), entry)))?;
         // Older builds have left tombstones in other partitions than their group's.

@@ -33,16 +33,48 @@ pub(crate) struct Claim {
     pub(crate) adds: bool,
 }
 
+/// The reason that a claim got no passes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NotEnlisted {
+    /// The coordinator's last word, with its explanation.
+    Refused(ErrorCode, &'static str),
+    /// The coordinator or a partition is not ready. The client may try again.
+    Unavailable(ErrorCode),
+}
+
+impl NotEnlisted {
+    fn from_coordinator(code: ErrorCode) -> Self {
+        match code {
+            ErrorCode::InvalidTxnState => Self::Refused(
+                code,
+                "the producer has no ongoing transaction that includes this partition",
+            ),
+            ErrorCode::ProducerFenced => Self::Refused(
+                ErrorCode::InvalidProducerEpoch,
+                "the transaction has timed out, or another producer has taken the transactional id over",
+            ),
+            ErrorCode::InvalidProducerIdMapping => Self::Refused(
+                code,
+                "the transactional id has expired, or has another producer id",
+            ),
+            ErrorCode::PolicyViolation => Self::Refused(
+                code,
+                "the transaction has too many partitions for one record of __transaction_state",
+            ),
+            _ => Self::Unavailable(code),
+        }
+    }
+}
+
 /// Returns a pass for each partition, in their order, once the transaction is known to include them. Cancel safe.
 ///
 /// # Errors
-/// `INVALID_PRODUCER_EPOCH`, `INVALID_PRODUCER_ID_MAPPING` or `INVALID_TXN_STATE` if the claim is false. After
-/// `COORDINATOR_NOT_AVAILABLE` or a partition's own error, the client may try again.
+/// The claim is false, or nobody can confirm it now.
 pub(crate) async fn enlist(
     broker: &Arc<Shared>,
     claim: &Claim,
     partitions: &[&Partition],
-) -> Result<Vec<Pass>, ErrorCode> {
+) -> Result<Vec<Pass>, NotEnlisted> {
     let mut deadline = None;
     loop {
         let (mut passes, mut unopened) = (Vec::with_capacity(partitions.len()), Partitions::new());
@@ -50,7 +82,7 @@ pub(crate) async fn enlist(
             let pass = partition
                 .pass(claim.producer)
                 .await
-                .map_err(|error| error.error_code())?;
+                .map_err(|error| NotEnlisted::Unavailable(error.error_code()))?;
             if !pass.is_open {
                 let id = partition.id();
                 unopened
@@ -63,24 +95,19 @@ pub(crate) async fn enlist(
         let asked = if unopened.is_empty() {
             Ok(())
         } else {
-            ask(broker, claim, &unopened).await
+            ask(broker, claim, &unopened)
+                .await
+                .map_err(NotEnlisted::from_coordinator)
         };
         match asked {
             Ok(()) if !passes.iter().any(Pass::is_revoked) => return Ok(passes),
-            Err(ErrorCode::ProducerFenced) => return Err(ErrorCode::InvalidProducerEpoch),
-            Err(
-                code @ (ErrorCode::InvalidTxnState
-                | ErrorCode::InvalidProducerIdMapping
-                | ErrorCode::PolicyViolation),
-            ) => {
-                return Err(code);
-            }
+            Err(refused @ NotEnlisted::Refused(..)) => return Err(refused),
             _ if Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + PATIENCE) => {
                 warn_seldom!(
                     transactional_id = ?claim.transactional_id, ?asked,
                     "the transaction's coordinator does not confirm a partition; the producer retries"
                 );
-                return Err(ErrorCode::CoordinatorNotAvailable);
+                return Err(NotEnlisted::Unavailable(ErrorCode::CoordinatorNotAvailable));
             }
             // The coordinator has waited for the marker of the transaction before.
             Ok(()) => {}

@@ -1,4 +1,4 @@
-//! Carries a decision out: a marker into each partition of the transaction, then the record that it is complete.
+//! Completes a decided transaction: a marker into each of its partitions, then the record that it is complete.
 //!
 //! The coordinator repeats this until it succeeds or the id has moved. A repeated marker ends nothing more.
 
@@ -34,7 +34,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_m
 /// A partition, and the outcome of its marker.
 type Written = (ByteString, i32, Result<(), ErrorCode>);
 
-/// Begins to carry out the id's decision, if it has one that no task has taken on.
+/// Begins to complete the id's transaction, if it is decided and no task has taken it on.
 pub(super) fn begin(broker: &Arc<Shared>, cell: &Arc<Cell>) {
     let mut inner = cell.lock();
     let Some(transaction) = inner
@@ -107,7 +107,9 @@ async fn attempt(
                 continue;
             }
         }
-        left.get_mut(&topic).map(|indexes| indexes.remove(&index));
+        if let Some(indexes) = left.get_mut(&topic) {
+            indexes.remove(&index);
+        }
     }
     left.retain(|_, indexes| !indexes.is_empty());
     outcome?;
@@ -141,14 +143,10 @@ async fn deliver(broker: &Shared, marker: &Marker, partitions: &Partitions) -> V
     for (name, indexes) in partitions {
         for &index in indexes {
             match broker.other_leader(name, index) {
-                Some(leader) => drop(
-                    elsewhere
-                        .entry(leader)
-                        .or_default()
-                        .entry(name.clone())
-                        .or_default()
-                        .insert(index),
-                ),
+                Some(leader) => {
+                    let topics = elsewhere.entry(leader).or_default();
+                    topics.entry(name.clone()).or_default().insert(index);
+                }
                 None => here.push(async move {
                     (
                         name.clone(),

@@ -6,7 +6,7 @@
 //!                                                      └─► markers ─► each partition's leader ─► Complete
 //! ```
 //! - This module: the ids, their locks and their writes. `state`: one id, without I/O.
-//! - `requests`: runs a transition and waits for its record. `markers`: carries a decision out.
+//! - `requests`: runs a transition and waits for its record. `markers`: completes a decided transaction.
 //! - `enlist`: a partition's leader asks the coordinator before it opens a transaction.
 //! - `upkeep`: loading, timeouts, expiry, and transactions that hang.
 //!
@@ -30,11 +30,11 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::config::Config;
 pub(crate) use self::{
-    enlist::{Claim, enlist},
+    enlist::{Claim, NotEnlisted, enlist},
     markers::write_marker,
     requests::{add, end, init, verify},
     state::{Partitions, Phase, Transaction},
-    upkeep::{abort_overdue, expire, follow_leaderships, load, reset, warn_of_hanging},
+    upkeep::{abort_overdue, expire, follow_leaderships, load, reset_all, warn_of_hanging},
 };
 use super::{
     own,
@@ -100,6 +100,15 @@ struct Inner {
 }
 
 impl Cell {
+    fn new(id: ByteString, inner: Inner, room: Option<OwnedSemaphorePermit>) -> Arc<Self> {
+        Arc::new(Self {
+            id,
+            inner: Mutex::new(inner),
+            completed: Notify::new(),
+            _room: room,
+        })
+    }
+
     fn lock(&self) -> MutexGuard<'_, Inner> {
         // The state changes by one assignment, after its record is written.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
@@ -115,7 +124,7 @@ impl Cell {
         if inner.is_gone {
             return Err(ErrorCode::NotCoordinator);
         }
-        // A power cut must not take the state of a transaction whose records it spares.
+        // If a topic flushes its records, the coordinator flushes too, so both survive a power cut.
         let is_flushed = |name: &ByteString| {
             broker.topics.get(name).is_some_and(|topic| {
                 topic.config.log.visibility == Visibility::Flushed
@@ -126,19 +135,15 @@ impl Cell {
             .iter()
             .flat_map(|next| next.partitions.keys())
             .any(is_flushed);
-        let (topic, value) = (&broker.transactions.topic, next.as_ref().map(record::value));
-        let (key, is_ongoing) = (
-            record::key(&self.id),
-            next.as_ref()
-                .is_some_and(|next| next.phase == Phase::Ongoing),
-        );
-        if is_ongoing
-            && key.len() + value.as_ref().map_or(0, Bytes::len) + record::MAX_TAG_BYTES
-                > topic.max_record_bytes()
-        {
+        let topic = &broker.transactions.topic;
+        let (key, value) = (record::key(&self.id), next.as_ref().map(record::value));
+        let ongoing = next.as_ref().filter(|next| next.phase == Phase::Ongoing);
+        let size = key.len() + value.as_ref().map_or(0, Bytes::len) + record::MAX_TAG_BYTES;
+        if ongoing.is_some() && size > topic.max_record_bytes() {
             warn_seldom!(
                 transactional_id = ?self.id,
-                "partitions refused: the transaction would not fit in a record of {TRANSACTION_STATE}; raise that topic's max.message.bytes"
+                "partitions refused: the transaction would not fit in a record of {TRANSACTION_STATE}; raise that \
+                 topic's max.message.bytes"
             );
             return Err(ErrorCode::PolicyViolation);
         }
@@ -155,7 +160,6 @@ impl Cell {
             Unwritten::TooLarge => ErrorCode::UnknownServerError,
             Unwritten::Refused(code) => code,
         })?;
-        let ongoing = next.as_ref().filter(|next| next.phase == Phase::Ongoing);
         inner.deadline = ongoing.map(|next| {
             inner
                 .deadline
@@ -292,16 +296,12 @@ impl Transactions {
         }
         let Some(room) = self.room_for(id) else {
             warn_seldom!(
-                "transactional id refused: transactions.max_ids_bytes is reached; raise it, or lower transactions.id_retention"
+                "transactional id refused: transactions.max_ids_bytes is reached; raise it, or lower \
+                 transactions.id_retention"
             );
             return Err(ErrorCode::PolicyViolation);
         };
-        let cell = Arc::new(Cell {
-            id: own(id),
-            inner: Mutex::default(),
-            completed: Notify::new(),
-            _room: Some(room),
-        });
+        let cell = Cell::new(own(id), Inner::default(), Some(room));
         cells.insert(cell.id.clone(), Arc::clone(&cell));
         Ok(cell)
     }

@@ -1,5 +1,5 @@
-//! The coordinator's requests. Each is cancel safe: a transition that has happened stays, and a decision is carried
-//! out.
+//! The coordinator's requests. Each is cancel safe: a transition that has happened stays, and a decided transaction is
+//! completed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     Cell, duration, markers,
-    state::{Hold, Moment, Partitions, Step, Transaction},
+    state::{Blocked, Moment, Partitions, Step, Transaction},
 };
 use crate::{replica::partition::Producer, seldom::warn_seldom, shared::Shared};
 
@@ -24,7 +24,7 @@ const UNKNOWN: ErrorCode = ErrorCode::InvalidProducerIdMapping;
 pub(crate) async fn init(
     broker: &Arc<Shared>,
     id: &ByteString,
-    has: Option<Producer>,
+    claimed: Option<Producer>,
     timeout_ms: i32,
 ) -> Result<Producer, ErrorCode> {
     let limit = broker.config.transactions.max_timeout;
@@ -39,7 +39,7 @@ pub(crate) async fn init(
     broker.transactions.make_topic(broker).await?;
     let cell = broker.transactions.find_or_make(id)?;
     change(broker, &cell, |known, at| {
-        Transaction::init(known, has, timeout_ms, at)
+        Transaction::init(known, claimed, timeout_ms, at)
     })
     .await
 }
@@ -95,7 +95,7 @@ pub(crate) async fn end(
         match known.end(producer, commits, raises, at)? {
             // A topic that was demoted takes no marker, and its new source has aborted the records.
             Step::To(next) if commits && next.partitions.keys().any(is_copy) => {
-                Err(Hold::Refused(ErrorCode::InvalidTxnState))
+                Err(Blocked::Refused(ErrorCode::InvalidTxnState))
             }
             step @ (Step::To(_) | Step::Unchanged | Step::AbortFirst(_)) => Ok(step),
         }
@@ -106,11 +106,11 @@ pub(crate) async fn end(
 async fn change_known(
     broker: &Arc<Shared>,
     id: &str,
-    step: impl Fn(&Transaction, Moment) -> Result<Step, Hold> + Send + Sync,
+    step: impl Fn(&Transaction, Moment) -> Result<Step, Blocked> + Send + Sync,
 ) -> Result<Producer, ErrorCode> {
     let cell = broker.transactions.find(id)?.ok_or(UNKNOWN)?;
     change(broker, &cell, |known, at| {
-        step(known.ok_or(Hold::Refused(UNKNOWN))?, at)
+        step(known.ok_or(Blocked::Refused(UNKNOWN))?, at)
     })
     .await
 }
@@ -119,7 +119,7 @@ async fn change_known(
 pub(super) async fn change(
     broker: &Arc<Shared>,
     cell: &Arc<Cell>,
-    step: impl Fn(Option<&Transaction>, Moment) -> Result<Step, Hold> + Send + Sync,
+    step: impl Fn(Option<&Transaction>, Moment) -> Result<Step, Blocked> + Send + Sync,
 ) -> Result<Producer, ErrorCode> {
     let (mut fresh_id, mut deadline) = (None, None);
     loop {
@@ -133,9 +133,9 @@ pub(super) async fn change(
         markers::begin(broker, cell);
         match applied {
             Ok(producer) => return cell.settle(broker).await.map(|()| producer),
-            Err(Hold::Refused(code)) => return Err(code),
-            Err(Hold::NeedsId) => fresh_id = Some(Box::pin(broker.fresh_producer_id()).await?),
-            Err(Hold::Busy) => {
+            Err(Blocked::Refused(code)) => return Err(code),
+            Err(Blocked::NeedsId) => fresh_id = Some(Box::pin(broker.fresh_producer_id()).await?),
+            Err(Blocked::Busy) => {
                 let deadline = *deadline.get_or_insert_with(|| Instant::now() + PATIENCE);
                 timeout_at(deadline, completed)
                     .await
@@ -148,26 +148,26 @@ pub(super) async fn change(
 fn apply(
     broker: &Shared,
     cell: &Cell,
-    step: impl FnOnce(Option<&Transaction>) -> Result<Step, Hold>,
-) -> Result<Producer, Hold> {
+    step: impl FnOnce(Option<&Transaction>) -> Result<Step, Blocked>,
+) -> Result<Producer, Blocked> {
     let mut inner = cell.lock();
     if inner.is_gone {
-        return Err(Hold::Refused(ErrorCode::NotCoordinator));
+        return Err(Blocked::Refused(ErrorCode::NotCoordinator));
     }
     match step(inner.transaction.as_ref())? {
         Step::Unchanged => {}
         Step::To(next) => cell
             .write(broker, &mut inner, Some(next))
-            .map_err(Hold::Refused)?,
+            .map_err(Blocked::Refused)?,
         Step::AbortFirst(next) => {
             cell.write(broker, &mut inner, Some(next))
-                .map_err(Hold::Refused)?;
-            return Err(Hold::Busy);
+                .map_err(Blocked::Refused)?;
+            return Err(Blocked::Busy);
         }
     }
     inner
         .transaction
         .as_ref()
         .map(Transaction::successor)
-        .ok_or(Hold::Refused(UNKNOWN))
+        .ok_or(Blocked::Refused(UNKNOWN))
 }

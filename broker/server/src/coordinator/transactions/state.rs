@@ -79,7 +79,7 @@ pub(crate) struct Transaction {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Moment {
     pub(super) wall_ms: i64,
-    /// An unused producer id, after [`Hold::NeedsId`].
+    /// An unused producer id, after [`Blocked::NeedsId`].
     pub(super) fresh_id: Option<i64>,
 }
 
@@ -94,45 +94,45 @@ pub(super) enum Step {
 
 /// The reason that a transition did not happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hold {
+pub(super) enum Blocked {
     Refused(ErrorCode),
     /// The markers of the last transaction are still being written.
     Busy,
     NeedsId,
 }
 
-const FENCED: Hold = Hold::Refused(ErrorCode::ProducerFenced);
-const INVALID: Hold = Hold::Refused(ErrorCode::InvalidTxnState);
+const FENCED: Blocked = Blocked::Refused(ErrorCode::ProducerFenced);
+const INVALID: Blocked = Blocked::Refused(ErrorCode::InvalidTxnState);
 
 impl Moment {
-    fn fresh(self) -> Result<Producer, Hold> {
+    fn fresh(self) -> Result<Producer, Blocked> {
         Ok(Producer {
-            id: self.fresh_id.ok_or(Hold::NeedsId)?,
+            id: self.fresh_id.ok_or(Blocked::NeedsId)?,
             epoch: 0,
         })
     }
 }
 
 impl Transaction {
-    /// Gives a transactional id to a producer. One that `has` an identity keeps the id only if no other has taken it.
+    /// Gives a transactional id to a producer. One that has `claimed` an identity keeps the id only if no other has taken it.
     pub(super) fn init(
         known: Option<&Self>,
-        has: Option<Producer>,
+        claimed: Option<Producer>,
         timeout_ms: i32,
         at: Moment,
-    ) -> Result<Step, Hold> {
+    ) -> Result<Step, Blocked> {
         let producer = match known {
             None => at.fresh()?,
             Some(known) => {
-                let repeats = has.is_some() && has == known.earlier;
-                if has.is_some_and(|has| has != known.successor()) && !repeats {
+                let repeats = claimed.is_some() && claimed == known.earlier;
+                if claimed.is_some_and(|claimed| claimed != known.successor()) && !repeats {
                     return Err(FENCED);
                 }
                 match known.phase {
-                    Phase::Decided { .. } => return Err(Hold::Busy),
+                    Phase::Decided { .. } => return Err(Blocked::Busy),
                     Phase::Ongoing => {
                         return Ok(Step::AbortFirst(Self {
-                            earlier: has,
+                            earlier: claimed,
                             ..known.decide_raising(false, at)?
                         }));
                     }
@@ -146,7 +146,7 @@ impl Transaction {
         Ok(Step::To(Self {
             producer,
             next_id: None,
-            earlier: has,
+            earlier: claimed,
             raised: false,
             timeout_ms,
             phase: Phase::Empty,
@@ -162,7 +162,7 @@ impl Transaction {
             .map_or(self.producer, |id| Producer { id, epoch: 0 })
     }
 
-    fn check(&self, producer: Producer) -> Result<(), Hold> {
+    fn check(&self, producer: Producer) -> Result<(), Blocked> {
         let ids = [
             Some(self.producer.id),
             self.next_id,
@@ -173,7 +173,7 @@ impl Transaction {
         } else if ids.contains(&Some(producer.id)) {
             Err(FENCED)
         } else {
-            Err(Hold::Refused(ErrorCode::InvalidProducerIdMapping))
+            Err(Blocked::Refused(ErrorCode::InvalidProducerIdMapping))
         }
     }
 
@@ -185,7 +185,11 @@ impl Transaction {
     }
 
     /// Checks that the producer is in a transaction that includes all these partitions.
-    pub(super) fn verify(&self, producer: Producer, partitions: &Partitions) -> Result<Step, Hold> {
+    pub(super) fn verify(
+        &self,
+        producer: Producer,
+        partitions: &Partitions,
+    ) -> Result<Step, Blocked> {
         self.check(producer)?;
         let includes_all = partitions
             .iter()
@@ -203,13 +207,13 @@ impl Transaction {
         producer: Producer,
         partitions: &Partitions,
         at: Moment,
-    ) -> Result<Step, Hold> {
+    ) -> Result<Step, Blocked> {
         match self.verify(producer, partitions) {
             Err(INVALID) => {}
             verified => return verified,
         }
         let started_ms = match self.phase {
-            Phase::Decided { .. } => return Err(Hold::Busy),
+            Phase::Decided { .. } => return Err(Blocked::Busy),
             Phase::Ongoing => self.started_ms,
             Phase::Empty | Phase::Complete { .. } => at.wall_ms,
         };
@@ -237,7 +241,7 @@ impl Transaction {
         commits: bool,
         raises: bool,
         at: Moment,
-    ) -> Result<Step, Hold> {
+    ) -> Result<Step, Blocked> {
         let repeats = raises && Some(producer) == self.earlier;
         if !repeats {
             self.check(producer)?;
@@ -248,13 +252,13 @@ impl Transaction {
             {
                 match (decided, commits) {
                     _ if decided == commits => Ok(Step::Unchanged),
-                    // The timeout came first. Programs know that as fencing, and start over.
+                    // The timeout came first. Clients treat that like fencing, and start over.
                     (false, true) if repeats => Err(FENCED),
                     _ => Err(INVALID),
                 }
             }
             _ if repeats => Err(FENCED),
-            Phase::Decided { .. } => Err(Hold::Busy),
+            Phase::Decided { .. } => Err(Blocked::Busy),
             Phase::Ongoing if raises => self.decide_raising(commits, at).map(Step::To),
             Phase::Ongoing => Ok(Step::To(Self {
                 phase: Phase::Decided { commits },
@@ -270,7 +274,7 @@ impl Transaction {
     }
 
     /// Decides the transaction under the next epoch. Only markers get the last epoch, so an id can always be fenced.
-    pub(super) fn decide_raising(&self, commits: bool, at: Moment) -> Result<Self, Hold> {
+    pub(super) fn decide_raising(&self, commits: bool, at: Moment) -> Result<Self, Blocked> {
         let epoch = self.producer.epoch.saturating_add(1);
         Ok(Self {
             producer: Producer {

@@ -9,7 +9,7 @@ use broker_protocol::{
 };
 
 use super::{
-    state::{Hold, Moment, Step},
+    state::{Blocked, Moment, Step},
     *,
 };
 use crate::{
@@ -31,7 +31,7 @@ fn orders() -> Partitions {
     [("orders".into(), [0].into())].into()
 }
 
-fn to(step: Result<Step, Hold>) -> Transaction {
+fn to(step: Result<Step, Blocked>) -> Transaction {
     let Ok(Step::To(next)) = step else {
         panic!("{step:?}")
     };
@@ -60,18 +60,18 @@ fn the_last_epoch_goes_to_the_markers_and_the_producer_gets_a_new_id() {
     );
 
     let ongoing = to(idle.add(LAST, &orders(), AT));
-    assert_eq!(ongoing.end(LAST, true, true, AT), Err(Hold::NeedsId));
+    assert_eq!(ongoing.end(LAST, true, true, AT), Err(Blocked::NeedsId));
     let decided = to(ongoing.end(LAST, true, true, with_id));
     assert_eq!(
         (decided.producer.epoch, decided.successor()),
         (i16::MAX, successor)
     );
-    assert_eq!(decided.add(successor, &orders(), AT), Err(Hold::Busy));
+    assert_eq!(decided.add(successor, &orders(), AT), Err(Blocked::Busy));
     let complete = to(Ok(Step::To(decided.complete(6))));
     assert_eq!(complete.end(LAST, true, true, AT), Ok(Step::Unchanged));
     assert_eq!(
         complete.add(LAST, &orders(), AT),
-        Err(Hold::Refused(ErrorCode::ProducerFenced))
+        Err(Blocked::Refused(ErrorCode::ProducerFenced))
     );
     assert_eq!(
         to(complete.add(successor, &orders(), AT)).phase,

@@ -2,13 +2,13 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use broker_log::Marker;
 use futures::{StreamExt as _, stream};
-use tokio::sync::Notify;
+
 use tracing::{error, info, warn};
 
 use super::{
@@ -18,10 +18,12 @@ use super::{
 };
 use crate::{
     cluster::{
+        changes,
         member::Member,
         topic_config::{TRANSACTION_STATE, millis},
+        topics::ChangeError,
     },
-    coordinator::state_topic::{self, MAX_DECOMPRESSED, Unreadable, read_batches},
+    coordinator::state_topic::{self, LoadError, MAX_DECOMPRESSED, read_batches},
     replica::partition::{Partition, Writer},
     shared::Shared,
 };
@@ -70,7 +72,7 @@ fn load_all(broker: &Shared) -> Vec<Arc<Cell>> {
 }
 
 /// Adds one partition's ids. Blocks on the disk.
-fn load_partition(broker: &Shared, partition: &Partition) -> Result<Vec<Arc<Cell>>, Unreadable> {
+fn load_partition(broker: &Shared, partition: &Partition) -> Result<Vec<Arc<Cell>>, LoadError> {
     let mut found = HashMap::new();
     read_batches(partition, |batch| {
         for read in &batch.records(MAX_DECOMPRESSED)? {
@@ -94,17 +96,13 @@ fn load_partition(broker: &Shared, partition: &Partition) -> Result<Vec<Arc<Cell
                 .min(timeout_ms);
             let deadline =
                 (transaction.phase == Phase::Ongoing).then(|| now.monotonic + duration(left_ms));
-            let inner = Mutex::new(Inner {
+            let inner = Inner {
                 transaction: Some(transaction),
                 deadline,
                 ..Inner::default()
-            });
-            Arc::new(Cell {
-                _room: transactions.room_for(&id),
-                id,
-                inner,
-                completed: Notify::new(),
-            })
+            };
+            let room = transactions.room_for(&id);
+            Cell::new(id, inner, room)
         });
     let cells: Vec<Arc<Cell>> = cells.collect();
     transactions
@@ -143,13 +141,7 @@ async fn abort_unknown(broker: &Shared) {
                 {
                     continue;
                 }
-                let marker = Marker {
-                    producer_id: producer.producer_id,
-                    producer_epoch: producer.producer_epoch,
-                    commits: false,
-                    coordinator_epoch: producer.coordinator_epoch.max(0),
-                    raises_epoch: false,
-                };
+                let marker = Marker::aborting(&producer);
                 let written = markers::write_marker(broker, name, index, &marker).await;
                 let outcome = match written {
                     Ok(()) => "it was aborted",
@@ -164,13 +156,21 @@ async fn abort_unknown(broker: &Shared) {
     }
 }
 
-/// Forgets all ids after the damaged state topic was deleted, and aborts their transactions.
-pub(crate) async fn reset(broker: &Arc<Shared>) {
-    broker.transactions.loaded.store(false, Ordering::Release);
-    forget(broker, |_| true);
-    broker.transactions.unread().clear();
-    let this = Arc::clone(broker);
-    drop(broker.work.spawn(async move { load(&this).await }).await);
+/// Deletes the damaged state topic, forgets all ids and aborts their transactions. Not cancel safe.
+///
+/// # Errors
+/// The topic cannot be deleted, in which case the ids remain.
+pub(crate) async fn reset_all(broker: &Arc<Shared>) -> Result<(), ChangeError> {
+    let transactions = &broker.transactions;
+    transactions.loaded.store(false, Ordering::Release);
+    let deleted = changes::on_disk(broker, |broker| broker.topics.delete(TRANSACTION_STATE)).await;
+    if deleted.is_ok() {
+        forget(broker, |_| true);
+        transactions.unread().clear();
+        abort_unknown(broker).await;
+    }
+    transactions.loaded.store(true, Ordering::Release);
+    deleted
 }
 
 fn forget(broker: &Shared, is_gone: impl Fn(&str) -> bool) {
@@ -265,8 +265,8 @@ pub(crate) fn warn_of_hanging(broker: &Shared, partition: &Partition) -> bool {
     };
     warn!(
         partition = %partition.id(), producer.producer_id, start_offset = producer.transaction_start, ?age,
-        "a transaction hangs and holds read_committed consumers back; check it with kafka-transactions.sh find-hanging, \
-         and end it with kafka-transactions.sh abort"
+        "a transaction hangs and holds read_committed consumers back; check it with kafka-transactions.sh \
+         find-hanging, and end it with kafka-transactions.sh abort"
     );
     true
 }

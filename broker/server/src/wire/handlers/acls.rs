@@ -6,7 +6,6 @@ use std::net::IpAddr;
 
 use broker_protocol::{
     ByteString, ErrorCode,
-    causes::in_full,
     messages::{
         CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
         DescribeAclsRequest, DescribeAclsResponse,
@@ -22,7 +21,7 @@ use super::{
     refusal::{Refusal, invalid, outcome},
 };
 use crate::access::{
-    self, Document,
+    Document,
     acl::{Acl, CLUSTER, Kind, Pattern, Permission, WILDCARD},
 };
 
@@ -41,16 +40,6 @@ fn allow(context: &Context<'_>, operation: Operation) -> Result<(), Refusal> {
         ));
     }
     context.require(operation, Resource::Cluster)
-}
-
-/// Stores a change of the rules.
-pub(super) async fn change<T: Send + 'static>(
-    context: &Context<'_>,
-    edit: impl Fn(&mut Document) -> T + Send + Sync + 'static,
-) -> Result<T, Refusal> {
-    access::change(context.broker, edit)
-        .await
-        .map_err(|error| (error.error_code(), in_full(&error)))
 }
 
 fn log_change(context: &Context<'_>, added: usize, deleted: usize) {
@@ -131,7 +120,8 @@ pub(super) async fn create(
                 .filter(|acl| document.acls.insert((*acl).clone()))
                 .count()
         };
-        stored = change(context, add)
+        stored = context
+            .change_rules(add)
             .await
             .map(|added| log_change(context, added, 0));
     }
@@ -224,7 +214,8 @@ pub(super) async fn delete(
                 })
                 .collect()
         };
-        deleted = change(context, take)
+        deleted = context
+            .change_rules(take)
             .await
             .inspect(|found| log_change(context, 0, found.iter().map(Vec::len).sum()));
     }

@@ -16,10 +16,7 @@ use broker_protocol::{
     },
 };
 
-use super::{
-    Context, Operation, Resource, code_of,
-    end_txn::{KNOWS_FENCED, fenced_as},
-};
+use super::{Context, Operation, Resource, code_of, fenced_as};
 use crate::{
     cluster::topic_config::CONSUMER_OFFSETS,
     coordinator::transactions::{self, Partitions},
@@ -28,6 +25,8 @@ use crate::{
 
 /// First version that brokers send.
 const FROM_BROKERS: i16 = 4;
+/// First version of both APIs that knows `PRODUCER_FENCED`.
+const KNOWS_FENCED: i16 = 2;
 
 pub(super) async fn partitions(
     context: &Context<'_>,
@@ -90,14 +89,13 @@ async fn add(
     let is_valid = partitions
         .iter()
         .all(|(name, indexes)| indexes.iter().all(|index| check(name, *index).is_ok()));
-    let added =
-        if !is_valid || allowed.is_err() || partitions.values().all(|indexes| indexes.is_empty()) {
-            Err(ErrorCode::OperationNotAttempted)
-        } else if transaction.verify_only {
-            transactions::verify(context.broker, id, producer, &partitions).await
-        } else {
-            transactions::add(context.broker, id, producer, &partitions).await
-        };
+    let added = if !is_valid || partitions.values().all(|indexes| indexes.is_empty()) {
+        Err(ErrorCode::OperationNotAttempted)
+    } else if transaction.verify_only {
+        transactions::verify(context.broker, id, producer, &partitions).await
+    } else {
+        transactions::add(context.broker, id, producer, &partitions).await
+    };
     let added = fenced_as(version >= KNOWS_FENCED, added);
     let topics = partitions.into_iter().map(|(name, indexes)| {
         let results = indexes.into_iter().map(|partition_index| {

@@ -15,7 +15,6 @@ use tracing::info;
 
 use super::{
     Context, Operation, Resource,
-    acls::change,
     refusal::{Refusal, invalid, outcome},
 };
 use crate::access::{
@@ -140,7 +139,9 @@ pub(super) async fn alter(
     let valid: Vec<_> = wanted.iter().flatten().cloned().collect();
     let mut stored = Ok(());
     if !valid.is_empty() && !request.validate_only {
-        stored = change(context, move |document| apply(document, &valid)).await;
+        stored = context
+            .change_rules(move |document| apply(document, &valid))
+            .await;
         info!(principal = ?context.principal.to_string(), stored = stored.is_ok(), "quotas changed");
     }
     let entries = request

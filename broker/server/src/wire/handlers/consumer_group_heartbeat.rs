@@ -1,8 +1,8 @@
 //! `ConsumerGroupHeartbeat` 0–1: a member of a group whose coordinator assigns (KIP-848).
 //!
-//! Deviations from Apache Kafka: a pattern has no Unicode classes; a member of an
-//! unknown group gets `UNKNOWN_MEMBER_ID` and joins again; a classic group is converted only between its rebalances; a
-//! member that waits for partitions gets a shorter interval from the coordinator.
+//! Deviations from Apache Kafka: a pattern has no Unicode classes; a member of an unknown group gets
+//! `UNKNOWN_MEMBER_ID` and joins again; a classic group is converted only between its rebalances; a member that waits
+//! for partitions gets a shorter interval from the coordinator.
 
 use std::{
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash},
@@ -19,8 +19,9 @@ use uuid::Uuid;
 
 use super::{Context, Operation, Resource};
 use crate::{
-    coordinator::{ASSIGNORS, Beat, Refusal, Requester, VisibleTopics, own},
+    coordinator::{ASSIGNORS, Heartbeat, Matched, Refusal, Requester, own},
     pattern::matching,
+    seldom::warn_seldom,
 };
 
 /// First version in which the client chooses its member id (KIP-1082).
@@ -32,28 +33,30 @@ pub(super) async fn handle(
     client_id: Option<&ByteString>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    let beaten = match check(context, version, &request).await {
-        Ok(()) => {
-            context
-                .broker
-                .groups
-                .beat(
-                    &request.group_id,
-                    beat(context, client_id, &request),
-                    context,
-                )
-                .await
-        }
-        Err(refusal) => Err(refusal),
+    let outcome = async {
+        check(context, version, &request)?;
+        let heartbeat = heartbeat(context, client_id, &request);
+        let matched = match_pattern(context, &request.group_id, &heartbeat).await?;
+        let heartbeat = Heartbeat {
+            matched,
+            ..heartbeat
+        };
+        context
+            .broker
+            .groups
+            .consumer_heartbeat(&request.group_id, heartbeat, context)
+            .await
     };
-    beaten.unwrap_or_else(|Refusal(code, message)| ConsumerGroupHeartbeatResponse {
-        error_code: code.code(),
-        error_message: message.map(Into::into),
-        ..ConsumerGroupHeartbeatResponse::default()
-    })
+    outcome
+        .await
+        .unwrap_or_else(|Refusal(code, message)| ConsumerGroupHeartbeatResponse {
+            error_code: code.code(),
+            error_message: message.map(Into::into),
+            ..ConsumerGroupHeartbeatResponse::default()
+        })
 }
 
-async fn check(
+fn check(
     context: &Context<'_>,
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
@@ -117,31 +120,76 @@ async fn check(
             ),
         ));
     }
-    let Some(pattern) = request
-        .subscribed_topic_regex
-        .clone()
-        .filter(|pattern| !pattern.is_empty())
-    else {
-        return Ok(());
-    };
-    // The group will match the pattern under its lock, so a slow one is found out here, off the runtime's threads.
-    let topics = context.topics();
-    let tried = context
-        .broker
-        .unpacking
-        .run(move || matching(&pattern, topics, |name| name))
-        .await;
-    let tried = tried.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
-    tried
-        .map(drop)
-        .map_err(|message| Refusal::new(ErrorCode::InvalidRegularExpression, message))
+    Ok(())
 }
 
-fn beat(
+/// Matches a pattern that the heartbeat states, or the member's earlier one if the topics have changed. That can take
+/// seconds, so it happens on the pool and outside the group's lock.
+async fn match_pattern(
+    context: &Context<'_>,
+    group: &str,
+    heartbeat: &Heartbeat,
+) -> Result<Option<Matched>, Refusal> {
+    let stated = heartbeat.pattern.clone().map(|pattern| (pattern, None));
+    let earlier = || {
+        context
+            .broker
+            .groups
+            .pattern_of(group, &heartbeat.member_id, heartbeat.viewer)
+    };
+    let Some((pattern, known)) = stated
+        .or_else(earlier)
+        .filter(|(pattern, _)| !pattern.is_empty())
+    else {
+        return Ok(None);
+    };
+    let topics = context.visible_topics();
+    let stamp = hash(
+        topics
+            .iter()
+            .map(|topic| topic.topic_id)
+            .collect::<Vec<_>>(),
+    );
+    if known == Some(stamp) {
+        return Ok(None);
+    }
+    let (text, names) = (
+        pattern.clone(),
+        topics.into_iter().map(|topic| topic.name.to_byte_string()),
+    );
+    let found = context
+        .broker
+        .computing
+        .run(move || matching(&text, names, |name| name));
+    let names = match found
+        .await
+        .map_err(|_| ErrorCode::CoordinatorNotAvailable)?
+    {
+        Ok(names) => Some(names.into_iter().collect()),
+        Err(problem) if heartbeat.pattern.is_some() => {
+            return Err(Refusal::new(ErrorCode::InvalidRegularExpression, problem));
+        }
+        Err(problem) => {
+            warn_seldom!(
+                ?pattern,
+                problem,
+                "a subscription keeps the topics that it had"
+            );
+            None
+        }
+    };
+    Ok(Some(Matched {
+        pattern,
+        stamp,
+        names,
+    }))
+}
+
+fn heartbeat(
     context: &Context<'_>,
     client_id: Option<&ByteString>,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Beat {
+) -> Heartbeat {
     let owned = request.topic_partitions.as_ref().map(|topics| {
         topics
             .iter()
@@ -153,7 +201,7 @@ fn beat(
             })
             .collect()
     });
-    Beat {
+    Heartbeat {
         member_id: if request.member_id.is_empty() {
             Uuid::new_v4().to_string().into()
         } else {
@@ -174,34 +222,17 @@ fn beat(
         pattern: request.subscribed_topic_regex.as_ref().map(own),
         assignor: request.server_assignor.as_ref().map(own),
         owned,
+        viewer: hash(
+            context
+                .subject()
+                .map(|subject| (subject.user, subject.address)),
+        ),
+        matched: None,
     }
 }
 
 fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
-}
-
-impl VisibleTopics for Context<'_> {
-    fn viewer(&self) -> u64 {
-        hash(
-            self.subject()
-                .map(|subject| (subject.user, subject.address)),
-        )
-    }
-
-    fn stamp(&self) -> u64 {
-        hash(
-            self.visible_topics()
-                .iter()
-                .map(|topic| topic.topic_id)
-                .collect::<Vec<_>>(),
-        )
-    }
-
-    fn topics(&self) -> Vec<ByteString> {
-        let topics = self.visible_topics().into_iter();
-        topics.map(|topic| topic.name.to_byte_string()).collect()
-    }
 }
 
 impl Requester for Context<'_> {

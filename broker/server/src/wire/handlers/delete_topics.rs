@@ -10,16 +10,21 @@ use broker_protocol::{
         delete_topics::{DeletableTopicResult, DeleteTopicState},
     },
 };
+use futures::FutureExt as _;
 use uuid::Uuid;
 
-use super::{Context, Operation, Resource, refusal::Refusal};
+use super::{
+    Context, Operation, Resource,
+    refusal::{Refusal, invalid},
+};
 use crate::{
     cluster::{
         changes,
-        topic_config::CONSUMER_OFFSETS,
+        topic_config::{CONSUMER_OFFSETS, TRANSACTION_STATE},
         topics::{ChangeError, Topic},
     },
     coordinator::transactions,
+    shared::Shared,
 };
 
 /// First version that has topics as pairs of name and id.
@@ -124,37 +129,32 @@ fn find(
     Ok(topic)
 }
 
+/// Deletes a coordinator's topic, if it is damaged.
 async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal> {
-    let (broker, has_groups) = (context.broker, topic.name.as_str() == CONSUMER_OFFSETS);
-    let is_damaged = if has_groups {
-        broker.groups.are_damaged()
-    } else {
-        broker.transactions.are_damaged()
-    };
-    if !is_damaged {
-        let message = "an internal topic can be deleted only if it is damaged".to_owned();
-        return Err((ErrorCode::InvalidRequest, message));
-    }
-    let (name, this) = (topic.name.clone(), Arc::clone(broker));
-    // A task of its own, so that the reset follows even if the client leaves.
-    let deleted = broker.work.spawn(async move {
-        let deleted = changes::on_disk(&this, move |broker| {
-            let delete = || broker.topics.delete(name.as_str());
-            if has_groups {
-                broker.groups.reset_all(delete)
-            } else {
-                delete()
-            }
-        });
-        deleted.await.map_err(|error| refusal(&error))?;
-        if !has_groups {
-            transactions::reset(&this).await;
+    let broker = Arc::clone(context.broker);
+    let reset = match topic.name.as_str() {
+        CONSUMER_OFFSETS if broker.groups.are_damaged() => {
+            async move { reset_groups(&broker).await }.boxed()
         }
-        Ok(())
-    });
-    deleted
-        .await
-        .map_err(|error| (ErrorCode::UnknownServerError, error.to_string()))?
+        TRANSACTION_STATE if broker.transactions.are_damaged() => {
+            async move { transactions::reset_all(&broker).await }.boxed()
+        }
+        _ => return invalid("an internal topic can be deleted only if it is damaged"),
+    };
+    // A task of its own, so that the reset follows even if the client leaves.
+    match context.broker.work.spawn(reset).await {
+        Ok(reset) => reset.map_err(|error| refusal(&error)),
+        Err(error) => Err((ErrorCode::UnknownServerError, error.to_string())),
+    }
+}
+
+async fn reset_groups(broker: &Arc<Shared>) -> Result<(), ChangeError> {
+    let reset = |broker: &Shared| {
+        broker
+            .groups
+            .reset_all(|| broker.topics.delete(CONSUMER_OFFSETS))
+    };
+    changes::on_disk(broker, reset).await
 }
 
 fn refusal(error: &ChangeError) -> Refusal {

@@ -3,16 +3,13 @@
 //! Deviations from Apache Kafka: a repeated request succeeds while the markers are still being written, and a commit
 //! after the timeout gets `PRODUCER_FENCED` in every version.
 
-use broker_protocol::{
-    ErrorCode,
-    messages::{EndTxnRequest, EndTxnResponse},
-};
+use broker_protocol::messages::{EndTxnRequest, EndTxnResponse};
 
-use super::{Context, Operation, Resource, code_of};
+use super::{Context, Operation, Resource, code_of, fenced_as};
 use crate::{coordinator::transactions, replica::partition::Producer};
 
-/// First version of this API, `AddPartitionsToTxn` and `AddOffsetsToTxn` that knows `PRODUCER_FENCED`.
-pub(super) const KNOWS_FENCED: i16 = 2;
+/// First version that knows `PRODUCER_FENCED`.
+const KNOWS_FENCED: i16 = 2;
 /// First version that raises the epoch (KIP-890).
 const RAISES: i16 = 5;
 
@@ -47,15 +44,4 @@ pub(super) async fn handle(
         producer_epoch: ended.map_or(-1, |next| next.epoch),
         ..EndTxnResponse::default()
     }
-}
-
-/// Replaces `PRODUCER_FENCED` by its predecessor unless the client `knows` it.
-pub(super) fn fenced_as<T>(knows: bool, outcome: Result<T, ErrorCode>) -> Result<T, ErrorCode> {
-    outcome.map_err(|code| {
-        if code == ErrorCode::ProducerFenced && !knows {
-            ErrorCode::InvalidProducerEpoch
-        } else {
-            code
-        }
-    })
 }

@@ -11,11 +11,11 @@ pub(super) fn handle(context: &Context<'_>, request: HeartbeatRequest) -> Heartb
         instance_id: request.group_instance_id,
         generation: request.generation_id,
     };
-    let beaten = context
+    let outcome = context
         .check_member_of(&request.group_id)
         .and_then(|()| context.broker.groups.heartbeat(&request.group_id, &caller));
     HeartbeatResponse {
-        error_code: code_of(&beaten),
+        error_code: code_of(&outcome),
         ..HeartbeatResponse::default()
     }
 }

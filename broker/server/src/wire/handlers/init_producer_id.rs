@@ -8,7 +8,7 @@ use broker_protocol::{
     messages::{InitProducerIdRequest, InitProducerIdResponse},
 };
 
-use super::{Context, Operation, Resource, code_of, end_txn::fenced_as};
+use super::{Context, Operation, Resource, code_of, fenced_as};
 use crate::{coordinator::transactions, replica::partition::Producer};
 
 /// First version that knows `PRODUCER_FENCED`.

@@ -156,7 +156,7 @@ async fn find(
     let searched = Arc::clone(&partition);
     let found = context
         .broker
-        .unpacking
+        .computing
         .run(move || search(searched.reader(), timestamp))
         .await
         .map_err(|Failed| ErrorCode::KafkaStorageError)?;

@@ -70,7 +70,7 @@ async fn list(
     };
     let found = context
         .broker
-        .unpacking
+        .computing
         .run(move || matching(&pattern, listed, |state| &state.transactional_id))
         .await;
     found

@@ -1,5 +1,5 @@
-//! Request handlers, one file per API or family of APIs. This module lists the supported versions, `dispatch` and `routes` take frames
-//! to handlers, `access` and `throttle` apply ACLs and quotas, and `reply` encodes responses.
+//! Request handlers, one file per API or family of APIs. This module lists the supported versions, `dispatch` and
+//! `routes` take frames to handlers, `rights` and `throttle` apply ACLs and quotas, and `reply` encodes responses.
 //!
 //! A handler turns a decoded request into a response, including per-topic and per-partition error codes. A
 //! malformed request or an unsupported API or version closes the connection, as in Apache Kafka; clients
@@ -10,7 +10,7 @@ use std::{collections::HashSet, hash::Hash, net::SocketAddr, sync::Arc};
 use broker_protocol::{ByteString, ErrorCode, messages::ApiKey};
 use tokio_util::sync::CancellationToken;
 
-use self::access::Resource;
+use self::rights::Resource;
 use crate::{
     access::acl::Operation,
     cluster::layout::{Layout, Node},
@@ -20,7 +20,6 @@ use crate::{
     wire::security::{Principal, config::ListenerConfig},
 };
 
-mod access;
 mod acls;
 mod add_to_txn;
 mod alter_configs;
@@ -67,6 +66,7 @@ mod offset_for_leader_epoch;
 mod produce;
 mod refusal;
 mod reply;
+mod rights;
 mod routes;
 mod sasl_authenticate;
 mod sasl_handshake;
@@ -239,6 +239,17 @@ impl Context<'_> {
 /// Returns the code of an outcome, 0 for success.
 fn code_of<T>(outcome: &Result<T, ErrorCode>) -> i16 {
     outcome.as_ref().err().map_or(0, |code| code.code())
+}
+
+/// Replaces `PRODUCER_FENCED` by its predecessor unless the client `knows` it.
+fn fenced_as<T>(knows: bool, outcome: Result<T, ErrorCode>) -> Result<T, ErrorCode> {
+    outcome.map_err(|code| {
+        if code == ErrorCode::ProducerFenced && !knows {
+            ErrorCode::InvalidProducerEpoch
+        } else {
+            code
+        }
+    })
 }
 
 /// Deduplicates a request's items, so a small request cannot produce an arbitrarily large response. Apache

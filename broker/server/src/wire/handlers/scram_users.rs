@@ -19,7 +19,6 @@ use tracing::info;
 
 use super::{
     Context, Operation, Resource,
-    acls::change,
     refusal::{Refusal, outcome, refuse},
 };
 use crate::{
@@ -140,7 +139,7 @@ pub(super) async fn alter(
                 .map(|(name, changes)| (name.clone(), apply(document, name, changes)))
                 .collect()
         };
-        applied = change(context, edit).await;
+        applied = context.change_rules(edit).await;
     }
     let results = wanted.into_iter().map(|(user, changes)| {
         let applied = applied

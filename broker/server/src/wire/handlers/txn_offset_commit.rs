@@ -17,7 +17,7 @@ use super::{
 use crate::{
     coordinator::{
         Caller,
-        transactions::{Claim, enlist},
+        transactions::{Claim, NotEnlisted, enlist},
     },
     replica::partition::Producer,
 };
@@ -101,9 +101,11 @@ async fn stage(
         .map(|mut passes| passes.pop())
     {
         Ok(Some(pass)) => pass,
-        Err(code) if code != ErrorCode::CoordinatorNotAvailable => return Err(code),
+        Err(NotEnlisted::Refused(code, _)) => return Err(code),
         // The client retries this code without looking for the group's coordinator again.
-        _ => return Err(ErrorCode::CoordinatorLoadInProgress),
+        Ok(None) | Err(NotEnlisted::Unavailable(_)) => {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
+        }
     };
     let caller = Caller {
         member_id: request.member_id,

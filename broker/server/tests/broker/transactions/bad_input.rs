@@ -141,6 +141,10 @@ async fn a_transaction_stops_growing_while_its_decision_still_fits() {
         producer.add(&mut wire, ORDERS, added).await,
         "POLICY_VIOLATION"
     );
+    assert_eq!(
+        producer.produce(&mut wire, ORDERS, added, "adds").await,
+        "POLICY_VIOLATION"
+    );
     assert_eq!(producer.end(&mut wire, true).await, "NONE");
 }
 

@@ -70,7 +70,7 @@ pub(super) async fn judge(
         let keyed = batch.clone();
         let checked = context
             .broker
-            .unpacking
+            .computing
             .run(move || check_keys(&keyed))
             .await;
         checked.unwrap_or_else(|Failed| {
@@ -242,7 +242,7 @@ async fn check_times(
                     records,
                 })
         };
-        let looked = context.broker.unpacking.run(look).await;
+        let looked = context.broker.computing.run(look).await;
         looked.unwrap_or_else(|Failed| {
             refuse(ErrorCode::InvalidTimestamp, "cannot inspect the records")
         })?;

@@ -10,7 +10,7 @@ use broker_protocol::{ByteString, ErrorCode};
 
 use super::{super::Context, Appended, Piece, Refusal, refuse};
 use crate::{
-    coordinator::transactions::{Claim, enlist},
+    coordinator::transactions::{Claim, NotEnlisted, enlist},
     replica::partition::{Partition, Producer},
 };
 
@@ -69,14 +69,14 @@ pub(super) async fn enlist_all(
             pieces.iter().map(|(piece, _)| &*piece.partition).collect();
         let passes = match enlist(context.broker, &claim, &partitions).await {
             Ok(passes) => passes,
-            Err(code) => {
+            Err(cause) => {
                 for (piece, result) in pieces {
-                    if code == ErrorCode::CoordinatorNotAvailable {
+                    if matches!(cause, NotEnlisted::Unavailable(_)) {
                         piece
                             .partition
                             .defer(claim.producer, piece.batch.header().base_sequence);
                     }
-                    *result = refusal(code, version).err().map(Err);
+                    *result = Some(refused(cause, version));
                 }
                 continue;
             }
@@ -108,32 +108,14 @@ fn may_open(piece: &Piece, claim: &Claim) -> bool {
     first.is_none_or(|first| piece.batch.header().base_sequence <= first)
 }
 
-fn refusal(code: ErrorCode, version: i16) -> Result<(), Refusal> {
-    let reasons = [
-        (
-            ErrorCode::InvalidTxnState,
-            "the producer has no ongoing transaction that includes this partition",
-        ),
-        (
-            ErrorCode::InvalidProducerEpoch,
-            "the transaction has timed out, or another producer has taken the transactional id over",
-        ),
-        (
-            ErrorCode::InvalidProducerIdMapping,
-            "the transactional id has expired, or has another producer id",
-        ),
-        (
-            ErrorCode::PolicyViolation,
-            "the transaction has too many partitions for one record of __transaction_state",
-        ),
-    ];
-    match reasons.into_iter().find(|(known, _)| *known == code) {
-        Some((ErrorCode::InvalidTxnState, reason)) if version >= KNOWS_ABORTABLE => {
+fn refused<T>(cause: NotEnlisted, version: i16) -> Result<T, Refusal> {
+    match cause {
+        NotEnlisted::Refused(ErrorCode::InvalidTxnState, reason) if version >= KNOWS_ABORTABLE => {
             refuse(ErrorCode::TransactionAbortable, reason)
         }
-        Some((_, reason)) => refuse(code, reason),
+        NotEnlisted::Refused(code, reason) => refuse(code, reason),
         // Producers retry this code, but not all of them retry a coordinator's.
-        None => refuse(
+        NotEnlisted::Unavailable(code) => refuse(
             ErrorCode::NotEnoughReplicas,
             format!("cannot confirm the transaction with its coordinator: {code}"),
         ),

@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use broker_protocol::{ByteString, ErrorCode};
+use broker_protocol::{ByteString, ErrorCode, causes::in_full};
 use uuid::Uuid;
 
 use super::{Context, Operation, refusal::Refusal};
 use crate::{
-    access::acl::{CLUSTER, Kind, Subject},
+    access::{
+        self, Document,
+        acl::{CLUSTER, Kind, Subject},
+    },
     cluster::topics::Topic,
     mirrored::MirrorError,
     replica::partition::Partition,
@@ -221,6 +224,15 @@ impl Context<'_> {
             .iter()
             .filter(|operation| self.may(**operation, resource));
         allowed.fold(0, |bits, operation| bits | (1 << *operation as u32))
+    }
+
+    /// Stores a change of the ACLs, quotas or users.
+    pub(super) async fn change_rules<T: Send + 'static>(
+        &self,
+        edit: impl Fn(&mut Document) -> T + Send + Sync + 'static,
+    ) -> Result<T, Refusal> {
+        let changed = access::change(self.broker, edit).await;
+        changed.map_err(|error| (error.error_code(), in_full(&error)))
     }
 
     /// Looks up a topic for an operation. A client without the right does not learn whether a name exists.
