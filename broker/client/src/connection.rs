@@ -25,7 +25,7 @@ use broker_protocol::EncodeError;
 use broker_protocol::frame::{
     self, MIN_RESPONSE_LEN, PREFIX_LEN, decode_response, encode_request, parse_length,
 };
-use broker_protocol::messages::Request;
+use broker_protocol::messages::{Message as _, Request};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{ClientConfig, split_address};
 use crate::error::{Error, Result};
 use crate::handshake;
+use crate::quota::Pauses;
 use crate::sasl::Login;
 use crate::tasks::Tasks;
 use crate::tls::{self, TlsFault};
@@ -61,6 +62,8 @@ pub(crate) struct Settings {
     pub(crate) login: Option<Arc<Login>>,
     pub(crate) connect_timeout: Duration,
     pub(crate) max_response_bytes: usize,
+    /// True once the client has warned that a quota slows it down.
+    pub(crate) has_warned_of_quota: Arc<AtomicBool>,
 }
 
 impl Settings {
@@ -80,6 +83,7 @@ impl Settings {
             client_id: ByteString::from(config.client_id.as_str()),
             connect_timeout: config.connect_timeout,
             max_response_bytes: config.max_response_bytes(),
+            has_warned_of_quota: Arc::default(),
         })
     }
 }
@@ -158,7 +162,7 @@ impl Frame {
 struct Waiting {
     correlation_id: i32,
     operation: &'static str,
-    deadline: Instant,
+    begun: Instant,
     limit: Duration,
     answer: oneshot::Sender<Result<Bytes>>,
 }
@@ -168,7 +172,7 @@ struct Waiting {
 struct Sent {
     answer: oneshot::Receiver<Result<Bytes>>,
     operation: &'static str,
-    deadline: Instant,
+    begun: Instant,
     limit: Duration,
 }
 
@@ -293,6 +297,7 @@ pub(crate) struct Connection {
     client_id: ByteString,
     versions: Versions,
     closed: CancellationToken,
+    pauses: Pauses,
 }
 
 impl Drop for Connection {
@@ -366,6 +371,7 @@ impl Connection {
             client_id: settings.client_id.clone(),
             versions: Versions::default(),
             closed,
+            pauses: Pauses::new(Arc::clone(&settings.has_warned_of_quota)),
         }
     }
 
@@ -375,6 +381,10 @@ impl Connection {
 
     pub(crate) fn versions(&self) -> &Versions {
         &self.versions
+    }
+
+    pub(crate) const fn pauses(&self) -> &Pauses {
+        &self.pauses
     }
 
     /// Returns true if calls can still succeed.
@@ -418,11 +428,13 @@ impl Connection {
             .inspect_err(|error| self.close(error))
     }
 
-    /// Decodes a response.
+    /// Decodes a response, and notes its throttle time.
     pub(crate) fn decode<R: Request>(&self, version: i16, answer: Bytes) -> Result<R::Response> {
-        decode_response(answer, version)
-            .map(|(_, response)| response)
-            .map_err(|fault| self.protocol_error(fault))
+        let (_, response): (_, R::Response) =
+            decode_response(answer, version).map_err(|fault| self.protocol_error(fault))?;
+        self.pauses
+            .note(self.address(), response.throttle_time_ms());
+        Ok(response)
     }
 
     /// Sends a request before returning, and returns a future for its response. Consecutive requests arrive
@@ -469,17 +481,21 @@ impl Connection {
         let head = self.encode(version, correlation_id, request)?;
         let frame = Frame::filled(head, apart(request));
         let frame = frame.map_err(|fault| self.protocol_error(fault))?;
-        let deadline = Instant::now() + limit;
+        let begun = Instant::now();
         // Reserve channel capacity first, so that the queue and the socket have the same order and there is
         // no cancellation point between the two.
-        match tokio::time::timeout_at(deadline, self.frames.reserve()).await {
-            Ok(Ok(room)) => {
+        match self
+            .pauses
+            .timeout(begun, limit, self.frames.reserve())
+            .await
+        {
+            Some(Ok(room)) => {
                 let (sender, answer) = oneshot::channel();
                 let operation = R::NAME;
                 let waiting = Waiting {
                     correlation_id,
                     operation,
-                    deadline,
+                    begun,
                     limit,
                     answer: sender,
                 };
@@ -487,20 +503,24 @@ impl Connection {
                 Ok(Sent {
                     answer,
                     operation,
-                    deadline,
+                    begun,
                     limit,
                 })
             }
-            Ok(Err(_)) => Err(self.gone()),
-            Err(_) => Err(self.overdue(R::NAME, limit)),
+            Some(Err(_)) => Err(self.gone()),
+            None => Err(self.overdue(R::NAME, limit)),
         }
     }
 
     async fn answer(&self, sent: Sent) -> Result<Bytes> {
-        match tokio::time::timeout_at(sent.deadline, sent.answer).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(self.gone()),
-            Err(_) => Err(self.overdue(sent.operation, sent.limit)),
+        match self
+            .pauses
+            .timeout(sent.begun, sent.limit, sent.answer)
+            .await
+        {
+            Some(Ok(answer)) => answer,
+            Some(Err(_)) => Err(self.gone()),
+            None => Err(self.overdue(sent.operation, sent.limit)),
         }
     }
 
@@ -529,7 +549,7 @@ impl Connection {
         };
         // A dropped call has no timer, so the next call checks whether it has timed out.
         if let Some(oldest) = waiting.front()
-            && oldest.deadline < Instant::now()
+            && self.pauses.deadline(oldest.begun, oldest.limit) < Instant::now()
         {
             let (operation, limit) = (oldest.operation, oldest.limit);
             drop(state);

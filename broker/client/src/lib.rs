@@ -44,6 +44,7 @@ mod offsets;
 mod peer;
 mod pool;
 mod producer;
+mod quota;
 mod range;
 mod remedy;
 mod replicas;

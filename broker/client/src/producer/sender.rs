@@ -365,6 +365,9 @@ impl Sender {
     }
 
     fn answered(&mut self, outcome: Outcome) {
+        if let Some(route) = &self.route {
+            self.window.note_pause(route.connection.pauses().last_end());
+        }
         match outcome {
             Ok(appended) if self.outcomes.is_empty() => {
                 self.delays.reset();

@@ -157,6 +157,8 @@ pub(crate) struct Window {
     has_gap: bool,
     /// The last retriable error.
     trouble: Option<Error>,
+    /// The end of the last pause that a quota has imposed.
+    paused_until: Option<Instant>,
     patience: Patience,
 }
 
@@ -178,6 +180,7 @@ impl Window {
             confirmed: false,
             has_gap: false,
             trouble: None,
+            paused_until: None,
             patience,
         }
     }
@@ -198,6 +201,11 @@ impl Window {
         } else {
             1
         }
+    }
+
+    /// Starts the delivery timeouts again at the end of a quota's pause.
+    pub(crate) fn note_pause(&mut self, end: Option<Instant>) {
+        self.paused_until = self.paused_until.max(end);
     }
 
     /// Restarts the sequence under a new identity and renumbers all open batches.
@@ -409,7 +417,10 @@ impl Window {
     }
 
     fn has_expired(&self, batch: &OpenBatch, now: Instant) -> bool {
-        now.saturating_duration_since(batch.created) >= self.patience.delivery_timeout
+        let since = self
+            .paused_until
+            .map_or(batch.created, |end| end.max(batch.created));
+        now.saturating_duration_since(since) >= self.patience.delivery_timeout
     }
 
     fn unknown(&self, refusal: Error) -> Error {

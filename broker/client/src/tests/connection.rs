@@ -31,6 +31,7 @@ async fn open_at(address: &str) -> Result<Connection> {
         login: None,
         connect_timeout: LIMIT,
         max_response_bytes: CAP,
+        has_warned_of_quota: Arc::default(),
     };
     Connection::open(Arc::from(address), &settings, &Tasks::new()).await
 }

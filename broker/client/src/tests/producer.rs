@@ -1,16 +1,24 @@
 //! Tests producers against a peer that loses responses, rejects batches or lacks idempotence.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use broker_protocol::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
+};
+use broker_protocol::messages::find_coordinator::Coordinator;
 use broker_protocol::messages::produce::{PartitionProduceResponse, TopicProduceResponse};
-use broker_protocol::messages::{ApiKey, InitProducerIdResponse, ProduceRequest, ProduceResponse};
+use broker_protocol::messages::{
+    AddPartitionsToTxnResponse, ApiKey, EndTxnResponse, FindCoordinatorResponse,
+    InitProducerIdResponse, ProduceRequest, ProduceResponse,
+};
 use broker_protocol::record::RecordBatch;
 
 use super::peer::{Incoming, Peer, Reaction, World, topic};
 use crate::error::Error;
-use crate::{Acks, Client, Producer, ProducerConfig, ProducerRecord};
+use crate::{Acks, Client, ClientConfig, Producer, ProducerConfig, ProducerRecord};
 
 /// A log with a broker's idempotent producer state.
 #[derive(Default)]
@@ -54,7 +62,11 @@ impl Log {
     }
 }
 
-fn produced(incoming: &Incoming, (error_code, base_offset): (i16, i64)) -> bytes::Bytes {
+fn produced(incoming: &Incoming, outcome: (i16, i64)) -> bytes::Bytes {
+    incoming.frame(&response(outcome))
+}
+
+fn response((error_code, base_offset): (i16, i64)) -> ProduceResponse {
     let partition_responses = vec![PartitionProduceResponse {
         error_code,
         base_offset,
@@ -66,10 +78,10 @@ fn produced(incoming: &Incoming, (error_code, base_offset): (i16, i64)) -> bytes
         partition_responses,
         ..Default::default()
     }];
-    incoming.frame(&ProduceResponse {
+    ProduceResponse {
         responses,
         ..Default::default()
-    })
+    }
 }
 
 /// Starts a peer that passes the nth Produce request to the script.
@@ -149,6 +161,102 @@ async fn lost_answers_neither_lose_nor_double_nor_reorder() {
     assert_eq!(log.values, numbers(100));
     assert!(log.duplicates > 0, "some were sent twice");
     assert_eq!(log.producers.len(), 1, "one producer id is enough");
+}
+
+#[tokio::test]
+async fn the_pauses_of_a_quota_do_not_count_towards_the_timeouts() {
+    const PAUSE_MS: u16 = 7000;
+    let log = Arc::new(Mutex::new(Log::default()));
+    let broker = Arc::clone(&log);
+    let peer = producing(World::default(), move |incoming, nth| {
+        let mut response = response(broker.lock().unwrap().append(incoming));
+        response.throttle_time_ms = if nth == 0 { PAUSE_MS.into() } else { 0 };
+        let delay_ms = if nth == 1 { PAUSE_MS } else { 0 };
+        Reaction::Later(
+            Duration::from_millis(delay_ms.into()),
+            incoming.frame(&response),
+        )
+    })
+    .await;
+    // With the grace for replicas, a response is overdue after 6 s.
+    let client = Client::connect(ClientConfig {
+        request_timeout: Duration::from_secs(1),
+        ..peer.config()
+    });
+    let config = ProducerConfig {
+        delivery_timeout: Duration::from_secs(5),
+        ..small_batches()
+    };
+    let producer = client.await.unwrap().producer(config).unwrap();
+    for value in numbers(10) {
+        send(&producer, &value).await.unwrap();
+    }
+    producer.flush().await.unwrap();
+    assert_eq!(log.lock().unwrap().values, numbers(10));
+    assert_eq!(peer.count(ApiKey::Produce), 10);
+}
+
+#[tokio::test]
+async fn a_commit_whose_retry_is_refused_has_an_unknown_outcome() {
+    const FENCED: i16 = 90;
+    for lost_responses in [0, 1] {
+        let (own, ends) = (Arc::new(OnceLock::<SocketAddr>::new()), AtomicUsize::new(0));
+        let address = Arc::clone(&own);
+        let peer = Peer::start(move |incoming| {
+            Some(match incoming.key() {
+                ApiKey::FindCoordinator => incoming.answer(&coordinator(*address.get()?)),
+                ApiKey::InitProducerId => incoming.answer(&InitProducerIdResponse {
+                    producer_id: 1,
+                    ..Default::default()
+                }),
+                ApiKey::AddPartitionsToTxn => incoming.answer(&added()),
+                ApiKey::Produce => Reaction::Write(produced(incoming, (0, 0))),
+                ApiKey::EndTxn if ends.fetch_add(1, Ordering::SeqCst) < lost_responses => {
+                    Reaction::WriteAndClose(bytes::Bytes::new())
+                }
+                ApiKey::EndTxn => incoming.answer(&EndTxnResponse {
+                    error_code: FENCED,
+                    ..Default::default()
+                }),
+                _ => return None,
+            })
+        })
+        .await;
+        own.set(peer.address.parse().unwrap()).unwrap();
+        let client = Client::connect(peer.config()).await.unwrap();
+        let begun = client.transaction("id", Duration::from_secs(60), small_batches());
+        let transaction = begun.await.unwrap();
+        send(transaction.producer(), "one").await.unwrap();
+        match (lost_responses, transaction.commit().await.unwrap_err()) {
+            (0, Error::Kafka { .. }) | (1, Error::Timeout { .. }) => {}
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn coordinator(address: SocketAddr) -> FindCoordinatorResponse {
+    let coordinator = Coordinator {
+        key: "id".into(),
+        node_id: 1,
+        host: address.ip().to_string().into(),
+        port: address.port().into(),
+        ..Default::default()
+    };
+    FindCoordinatorResponse {
+        coordinators: vec![coordinator],
+        ..Default::default()
+    }
+}
+
+fn added() -> AddPartitionsToTxnResponse {
+    let topic = AddPartitionsToTxnTopicResult {
+        name: topic().to_byte_string(),
+        results_by_partition: vec![AddPartitionsToTxnPartitionResult::default()],
+    };
+    AddPartitionsToTxnResponse {
+        results_by_topic_v3_and_below: vec![topic],
+        ..Default::default()
+    }
 }
 
 #[tokio::test]

@@ -70,6 +70,11 @@ pub trait Message: Default + Clone + Debug + PartialEq + Send + Sync + 'static {
 
     /// Sets the field `throttle_time_ms`, if the message has one.
     fn set_throttle_time_ms(&mut self, _milliseconds: i32) {}
+
+    /// Returns the field `throttle_time_ms`; 0 if the message has none.
+    fn throttle_time_ms(&self) -> i32 {
+        0
+    }
 }
 
 /// A message that has a response.

@@ -70,6 +70,16 @@ macro_rules! note_errors {
     };
 }
 
+/// Evaluates to a field if it is the throttle time, and to 0 otherwise.
+macro_rules! throttle {
+    (throttle_time_ms, $field:expr) => {
+        $field
+    };
+    ($name:ident, $field:expr) => {
+        0
+    };
+}
+
 /// Sets a field if it is the throttle time, which is recognised by its name.
 macro_rules! set_throttle {
     (throttle_time_ms, $field:expr, $milliseconds:ident) => {
@@ -209,6 +219,10 @@ macro_rules! api {
                 fn set_throttle(&mut self, milliseconds: i32) {
                     $(set_throttle!($field, self.$field, milliseconds);)*
                 }
+
+                fn throttle(&self) -> i32 {
+                    0 $(+ throttle!($field, self.$field))*
+                }
             }
 
             #[cfg(test)]
@@ -271,6 +285,10 @@ macro_rules! impl_message {
 
             fn set_throttle_time_ms(&mut self, milliseconds: i32) {
                 Wire::set_throttle(self, milliseconds);
+            }
+
+            fn throttle_time_ms(&self) -> i32 {
+                Wire::throttle(self)
             }
         }
     };

@@ -84,6 +84,10 @@ pub(crate) trait Wire: Sized {
     fn note_errors(&self, _note: &mut dyn FnMut(i16)) {}
     /// Sets a struct's own throttle time.
     fn set_throttle(&mut self, _milliseconds: i32) {}
+    /// Returns a struct's own throttle time.
+    fn throttle(&self) -> i32 {
+        0
+    }
 }
 
 macro_rules! fixed_width {
