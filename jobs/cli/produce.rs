@@ -169,9 +169,12 @@ impl Produce {
             batch_bytes: defaults.batch_bytes.min(rules.safe_bytes()),
             ..defaults
         };
-        let transaction = self.transactional.begin(&client, config.clone()).await?;
+        let transaction = self
+            .transactional
+            .begin(&client, &topic, config.clone())
+            .await?;
         let mut deliveries = Deliveries::new(match &transaction {
-            Some(transaction) => transaction.producer().clone(),
+            Some(transaction) => transaction.producer(),
             None => self.producer(&client, &topic, config).await?,
         });
         let mut notes = Notes::default();

@@ -1,5 +1,6 @@
 //! Selects ranges of a topic by partition, offset and time.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
@@ -109,7 +110,7 @@ impl Ranges {
         };
         let level = IsolationLevel::ReadCommitted;
         let mut logs = client.log_ranges(topic, &wanted, level).await?;
-        let mut ranges = Vec::new();
+        let (mut ranges, mut reached) = (Vec::new(), BTreeMap::new());
         for partition in wanted {
             let Some(log) = logs.remove(&partition).transpose()? else {
                 continue;
@@ -139,7 +140,11 @@ impl Ranges {
             if start < end {
                 ranges.push((partition, start..end));
             }
+            if end == log.end {
+                reached.insert(partition, end);
+            }
         }
+        client.warn_of_open_transactions(topic, &reached).await;
         Ok(ranges)
     }
 }

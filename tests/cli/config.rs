@@ -27,7 +27,7 @@ fn try_broker(text: &str, variables: &[(&str, &str)]) -> Output {
 }
 
 /// Loads `t` with a minimal job file, with `more` appended to `[source]`.
-fn load(broker: &Broker, more: &str, variables: &[(&str, &str)]) -> Output {
+pub(crate) fn load(broker: &Broker, more: &str, variables: &[(&str, &str)]) -> Output {
     let (dir, address) = (broker.dir.path(), &broker.address);
     let dataset = dir.join("dataset");
     let text = format!(

@@ -1,11 +1,12 @@
 //! `logferry produce` with input as people save it, and with lines that fail.
 
 use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::config::load;
 use crate::{Broker, ends};
 
 const TIMED: &str = "--format json --timestamp ts";
@@ -204,9 +205,8 @@ fn a_transaction_produces_the_whole_input_or_nothing() {
     );
 }
 
-#[test]
-fn a_signal_that_comes_with_the_end_of_the_input_aborts_the_transaction() {
-    let broker = Broker::with_topic(&[]);
+/// Starts `produce --transactional` on the empty topic, and waits until its first line has arrived.
+fn open_transaction(broker: &Broker) -> (Child, ChildStdin) {
     let mut produce = crate::logferry();
     produce.args([
         "produce",
@@ -222,9 +222,44 @@ fn a_signal_that_comes_with_the_end_of_the_input_aborts_the_transaction() {
         .spawn()
         .unwrap();
     let mut input = child.stdin.take().unwrap();
-    input.write_all(b"cut off\n").unwrap();
+    input.write_all(b"first\n").unwrap();
     let has_arrived = || broker.ok(&["topics", "describe", "t"]).contains("0 to 1");
     test_support::wait_until(Duration::from_secs(20), has_arrived).unwrap();
+    (child, input)
+}
+
+#[test]
+fn a_topic_that_is_created_again_aborts_the_transaction() {
+    let broker = Broker::with_topic(&[]);
+    let (child, input) = open_transaction(&broker);
+    broker.ok(&["topics", "delete", "t"]);
+    broker.ok(&["topics", "create", "t"]);
+    drop(input);
+    ends(
+        &child.wait_with_output().unwrap(),
+        69,
+        &["nothing was produced", "deleted and created again"],
+    );
+}
+
+#[test]
+fn readers_say_that_an_open_transaction_holds_them_back() {
+    const HELD: &str = "an open transaction holds later records back";
+    let broker = Broker::with_topic(&[]);
+    let (child, input) = open_transaction(&broker);
+    ends(&broker.produce("second", ""), 0, &[]);
+    let as_text = "[records]\nformat = 'text'";
+    ends(&broker.run(&["cat", "t"]), 0, &[HELD, "offsets=2"]);
+    ends(&load(&broker, as_text, &[]), 0, &[HELD]);
+    drop(input);
+    ends(&child.wait_with_output().unwrap(), 0, &[]);
+    assert_eq!(broker.ok(&["cat", "t"]), "first\nsecond\n");
+}
+
+#[test]
+fn a_signal_that_comes_with_the_end_of_the_input_aborts_the_transaction() {
+    let broker = Broker::with_topic(&[]);
+    let (child, input) = open_transaction(&broker);
     // The process finds the signal and the end of its input together when it goes on.
     let signal = |name: &str| {
         assert!(

@@ -187,6 +187,42 @@ impl Client {
         Ok(ranges)
     }
 
+    /// Logs a warning if open transactions hide records from a `read_committed` reader that has reached these `ends`,
+    /// by partition. Failed lookups are left out. Cancel safe.
+    pub async fn warn_of_open_transactions(&self, topic: &TopicName, ends: &BTreeMap<i32, i64>) {
+        let latest = async |partitions: Vec<i32>, isolation| -> BTreeMap<i32, i64> {
+            let listed = self
+                .list_offsets(topic, &partitions, OffsetSpec::Latest, isolation)
+                .await;
+            let listed = listed.unwrap_or_default().into_iter();
+            listed
+                .filter_map(|(partition, end)| Some((partition, end.ok()?.offset)))
+                .collect()
+        };
+        let mut stored = latest(
+            ends.keys().copied().collect(),
+            IsolationLevel::ReadUncommitted,
+        )
+        .await;
+        stored.retain(|partition, end| ends.get(partition).is_some_and(|reached| *reached < *end));
+        // Records that have merely arrived since then would move the stable end too.
+        let mut held = latest(
+            stored.keys().copied().collect(),
+            IsolationLevel::ReadCommitted,
+        )
+        .await;
+        held.retain(|partition, end| ends.get(partition) == Some(end));
+        if let Some((partition, offset)) = held.first_key_value() {
+            let hidden = held
+                .iter()
+                .filter_map(|(partition, end)| Some(stored.get(partition)? - end));
+            warn!(
+                %topic, partition, offset, partitions = held.len(), offsets = hidden.sum::<i64>(),
+                "an open transaction holds later records back until it ends; see `logferry docs transactions`"
+            );
+        }
+    }
+
     /// Makes one attempt and returns an outcome for every partition.
     async fn list_offsets_once(
         &self,

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use broker_client::protocol::error_code::ErrorCode;
-use broker_client::{Delivery, DeliveryHandle, Error, Producer, ProducerRecord, Transaction};
+use broker_client::{Delivery, DeliveryHandle, Error, Producer, ProducerRecord};
 use futures::FutureExt as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::transaction::{abort, commit, explained};
+use super::transaction::{Open, explained};
 use crate::cli::warn;
 use crate::failure::Failure;
 use crate::words::counted;
@@ -107,7 +107,7 @@ impl Deliveries {
     /// returns true if `stop` has aborted the transaction.
     pub(super) async fn finish_in(
         mut self,
-        transaction: &Transaction,
+        transaction: &Open,
         stop: &CancellationToken,
         unsent: Option<(u64, Failure)>,
     ) -> Result<(u64, bool), Failure> {
@@ -121,9 +121,9 @@ impl Deliveries {
             .map(|(line, error)| (line, explained(error)))
             .or(unsent);
         if failed.is_none() && !stop.is_cancelled() {
-            return commit(transaction).await.map(|()| (self.produced, false));
+            return transaction.commit().await.map(|()| (self.produced, false));
         }
-        abort(transaction).await;
+        transaction.abort().await;
         if failed.is_none() {
             warn("stopped by a signal: the transaction was aborted");
         }

@@ -2,17 +2,22 @@
 
 use std::time::Duration;
 
+use anyhow::anyhow;
 use broker_client::protocol::error_code::ErrorCode;
-use broker_client::{Client, Error, ProducerConfig, Transaction};
+use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::{Client, Error, Producer, ProducerConfig, Transaction};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use loader_pipeline::error::Exit;
 use loader_pipeline::quantity::Period;
 use uuid::Uuid;
 
+use crate::cli::topics::existing;
 use crate::cli::warn;
 use crate::failure::Failure;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
+const ABORTED: &str = "the transaction was aborted: nothing was produced";
 const TIMEOUT_REMEDY: &str = "choose a --transaction-timeout above 0 and within the broker's \
     transactions.max_timeout, by default 15m";
 const FENCED_REMEDY: &str = "raise --transaction-timeout if the run took longer; otherwise another run has \
@@ -36,8 +41,9 @@ impl Transactional {
     pub(super) async fn begin(
         &self,
         client: &Client,
+        topic: &TopicName,
         config: ProducerConfig,
-    ) -> Result<Option<Transaction>, Failure> {
+    ) -> Result<Option<Open>, Failure> {
         if !self.transactional {
             return Ok(None);
         }
@@ -48,8 +54,17 @@ impl Transactional {
         let timeout = self
             .transaction_timeout
             .map_or(DEFAULT_TIMEOUT, Period::as_duration);
+        let topic_id = existing(client, topic).await?.topic_id;
         let begun = client.transaction(&id, timeout, config).await;
-        begun.map(Some).map_err(|error| {
+        let open = |transaction| {
+            Some(Open {
+                transaction,
+                client: client.clone(),
+                topic: topic.clone(),
+                topic_id,
+            })
+        };
+        begun.map(open).map_err(|error| {
             let is_timeout = error.code() == Some(ErrorCode::InvalidTransactionTimeout);
             let failure =
                 Failure::from(error).concerning(format!("cannot begin the transaction {id}"));
@@ -62,31 +77,62 @@ impl Transactional {
     }
 }
 
-/// Commits, or says whether the records can be in the topic.
-pub(super) async fn commit(transaction: &Transaction) -> Result<(), Failure> {
-    let Err(error) = transaction.commit().await else {
-        return Ok(());
-    };
-    if matches!(error, Error::Kafka { code, .. } if !code.retriable() && code != ErrorCode::UnknownServerError)
-    {
-        abort(transaction).await;
-        return Err(
-            explained(error).concerning("the transaction was aborted: nothing was produced")
-        );
-    }
-    Err(Failure::from(error)
-        .concerning("the commit got no answer: all records or none were produced")
-        .and_then_try("look for the last line with `logferry cat` before you repeat the command"))
+/// A transaction that writes to one topic.
+pub(super) struct Open {
+    transaction: Transaction,
+    client: Client,
+    topic: TopicName,
+    /// The topic's id at the start, if the cluster has ids.
+    topic_id: Option<TopicId>,
 }
 
-/// Aborts, so that readers need not wait for the timeout.
-pub(super) async fn abort(transaction: &Transaction) {
-    if let Err(error) = transaction.abort().await
-        && error.code().is_none_or(|code| code.retriable())
-    {
-        warn(
-            "cannot abort the transaction; it holds read_committed consumers back until its timeout",
+impl Open {
+    pub(super) fn producer(&self) -> Producer {
+        self.transaction.producer().clone()
+    }
+
+    /// Commits, or says whether the records can be in the topic.
+    pub(super) async fn commit(&self) -> Result<(), Failure> {
+        if let Err(failure) = self.check_topic().await {
+            self.abort().await;
+            return Err(failure.concerning(ABORTED));
+        }
+        let Err(error) = self.transaction.commit().await else {
+            return Ok(());
+        };
+        if matches!(error, Error::Kafka { code, .. } if !code.retriable() && code != ErrorCode::UnknownServerError)
+        {
+            self.abort().await;
+            return Err(explained(error).concerning(ABORTED));
+        }
+        Err(Failure::from(error)
+            .concerning("the commit got no answer: all records or none were produced")
+            .and_then_try(
+                "look for the last line with `logferry cat` before you repeat the command",
+            ))
+    }
+
+    /// Aborts, so that readers need not wait for the timeout.
+    pub(super) async fn abort(&self) {
+        if let Err(error) = self.transaction.abort().await
+            && error.code().is_none_or(|code| code.retriable())
+        {
+            warn(
+                "cannot abort the transaction; it holds read_committed consumers back until its timeout",
+            );
+        }
+    }
+
+    /// Checks that the topic is still the one that took the first lines. A broker would commit the others alone.
+    async fn check_topic(&self) -> Result<(), Failure> {
+        if existing(&self.client, &self.topic).await?.topic_id == self.topic_id {
+            return Ok(());
+        }
+        let error = anyhow!(
+            "topic {} was deleted and created again meanwhile",
+            self.topic
         );
+        Err(Failure::new(Exit::Unavailable, error).try_this("repeat the command"))
     }
 }
 

@@ -216,6 +216,7 @@ impl Asker<'_> {
             };
             partitions.push(PartitionSnapshot { partition, offsets });
         }
+        self.warn_if_held_back(topic, &partitions).await;
         if is_new && self.job.source.start.is_takeover() {
             all_or_none(&mut partitions);
         }
@@ -225,6 +226,23 @@ impl Asker<'_> {
             compacted: compacted.unwrap_or(false),
             partitions,
         })
+    }
+
+    /// Warns if a partition has nothing to load only because a transaction is open.
+    async fn warn_if_held_back(&self, topic: &TopicName, partitions: &[PartitionSnapshot]) {
+        if self.job.source.isolation != Isolation::ReadCommitted {
+            return;
+        }
+        let idle = partitions.iter().filter_map(|p| {
+            let log = p.offsets.as_ref().ok()?;
+            let loaded = self
+                .known(topic, p.partition)
+                .map_or(log.earliest, |state| state.end);
+            (loaded == log.end).then_some((p.partition, log.end))
+        });
+        self.client
+            .warn_of_open_transactions(topic, &idle.collect())
+            .await;
     }
 
     /// Returns the log sizes. They only affect task sizes, so a broker that does not report them is not an
