@@ -178,6 +178,8 @@ async fn a_pattern_follows_the_topics_and_an_empty_group_can_be_deleted() {
         member.0.subscribed_topic_regex,
     ) = (None, Some("[a-z]+s".into()));
     assert_eq!(member.heartbeat(&mut wire).await, Ok(4));
+    // Clients state a pattern only when it changes.
+    member.0.subscribed_topic_regex = None;
     wire.create_topic("users", 2).await;
     wire.create_topic("usersx", 8).await;
     assert_eq!(member.heartbeat(&mut wire).await, Ok(6));
