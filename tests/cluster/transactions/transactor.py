@@ -1,5 +1,8 @@
 """Writes numbered transactions with librdkafka until it is killed or fails. ledger.rs describes its notes.
 
+An abort may purge a batch that already has its sequence numbers. librdkafka then skips them, the broker refuses the
+partition's next batch, and this program fails with OUT_OF_ORDER_SEQUENCE_NUMBER or _STATE.
+
 Arguments: BROKERS TOPIC PARTITIONS NAME LEDGER FIRST_NUMBER TIMEOUT_MS SEED
 """
 
@@ -12,7 +15,7 @@ import threading
 import time
 import traceback
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 brokers, topic, partitions, name, path, first_number, timeout_ms, seed = sys.argv[1:]
 partitions, timeout_ms = int(partitions), int(timeout_ms)
@@ -41,7 +44,7 @@ def fail(error):
 
 
 def watch():
-    """Ends a producer that is stuck. After a broker's death, librdkafka may stay in one call for minutes."""
+    """Ends a producer that is stuck: librdkafka may wait for minutes to send offsets to a dead coordinator."""
     while noted.wait(timeout_ms / 1000 + 2):
         noted.clear()
     faulthandler.dump_traceback()
@@ -49,17 +52,17 @@ def watch():
 
 
 def retried(call, *arguments):
-    """Repeats a call for as long as librdkafka marks its error as retriable."""
+    """Repeats a call for as long as librdkafka marks its error as retriable, or a group's coordinator moves."""
     while True:
         try:
             return call(*arguments)
         except KafkaException as error:
-            if not error.args[0].retriable():
+            if not error.args[0].retriable() and error.args[0].code() != KafkaError.NOT_COORDINATOR:
                 raise
 
 
 def note_offset():
-    (found,) = consumer.committed([TopicPartition(topic, 0)])
+    (found,) = retried(consumer.committed, [TopicPartition(topic, 0)])
     if found.error:
         raise KafkaException(found.error)
     note(f"offset {max(found.offset, -1)}")

@@ -197,6 +197,10 @@ async fn the_pauses_of_a_quota_do_not_count_towards_the_timeouts() {
 }
 
 #[tokio::test]
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the peer handles the other requests"
+)]
 async fn a_commit_whose_retry_is_refused_has_an_unknown_outcome() {
     const FENCED: i16 = 90;
     for lost_responses in [0, 1] {

@@ -43,6 +43,10 @@ pub(crate) enum NotEnlisted {
 }
 
 impl NotEnlisted {
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the client may retry after any other code"
+    )]
     fn from_coordinator(code: ErrorCode) -> Self {
         match code {
             ErrorCode::InvalidTxnState => Self::Refused(
