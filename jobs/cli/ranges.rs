@@ -140,8 +140,8 @@ impl Ranges {
             if start < end {
                 ranges.push((partition, start..end));
             }
-            if end == log.end {
-                reached.insert(partition, end);
+            if self.to == Position::Latest {
+                reached.insert(partition, log.end);
             }
         }
         client.warn_of_open_transactions(topic, &reached).await;

@@ -188,7 +188,7 @@ fn a_transaction_produces_the_whole_input_or_nothing() {
     ends(
         &broker.produce(lines(60_000) + "broken\n", flags),
         65,
-        &["line 60001", "aborted, so nothing was produced"],
+        &["line 60001", "not committed, so nothing was produced"],
     );
     for count in [0, 2] {
         ends(
@@ -250,6 +250,7 @@ fn readers_say_that_an_open_transaction_holds_them_back() {
     ends(&broker.produce("second", ""), 0, &[]);
     let as_text = "[records]\nformat = 'text'";
     ends(&broker.run(&["cat", "t"]), 0, &[HELD, "offsets=2"]);
+    assert_eq!(broker.ok(&["cat", "t", "--to", "0"]), "");
     ends(&load(&broker, as_text, &[]), 0, &[HELD]);
     drop(input);
     ends(&child.wait_with_output().unwrap(), 0, &[]);
@@ -277,7 +278,7 @@ fn a_signal_that_comes_with_the_end_of_the_input_aborts_the_transaction() {
     ends(
         &child.wait_with_output().unwrap(),
         143,
-        &["the transaction was aborted"],
+        &["the transaction was not committed"],
     );
     assert_eq!(broker.ok(&["cat", "t"]), "");
 }

@@ -228,7 +228,7 @@ pub struct ProducerConfig {
     /// The maximum uncompressed record size (`max.request.size`). Default: 64 MiB.
     pub max_record_bytes: usize,
     /// The time allowed for queueing and retrying a batch, from its first record (`delivery.timeout.ms`).
-    /// It starts again after each pause that a quota imposes. Default: 120 s. Must be longer than
+    /// A delivered batch starts it again after a quota's pause. Default: 120 s. Must be longer than
     /// [`linger`](Self::linger).
     pub delivery_timeout: Duration,
     /// The clock for records without a timestamp.

@@ -257,6 +257,22 @@ impl Client {
         retry(&self.policy(), subject, || self.ask_metadata(names)).await
     }
 
+    /// Fetches a topic's id, if the cluster has ids. Like a producer, it waits briefly for a topic that the broker does
+    /// not know yet. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::UnknownTopic`]; [`Error::Kafka`]; [`Error::Timeout`] if no broker responds before the deadline.
+    pub async fn topic_id(&self, name: &TopicName) -> Result<Option<TopicId>> {
+        let subject = Subject {
+            operation: "Metadata",
+            topic: Some(name),
+            partition: None,
+            offset: None,
+        };
+        let found = retry(&self.policy(), subject, || self.ask_topic(name)).await?;
+        Ok(found.topic.topic_id)
+    }
+
     /// Checks that some broker of the cluster responds, trying each once. Cancel safe.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_protocol::causes::in_full;
 use broker_protocol::ids::TopicName;
@@ -15,7 +16,7 @@ use broker_protocol::messages::{
     OffsetForLeaderEpochResponse,
 };
 use futures::future::join_all;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use crate::backoff::{Subject, WarnThrottle, worth_retrying};
@@ -24,6 +25,9 @@ use crate::connection::FrameFault;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::Leader;
 use crate::pool::Purpose;
+
+/// The time limit of a lookup that only serves a warning.
+const WARNING_LOOKUP: Duration = Duration::from_secs(2);
 
 /// The visibility of transactional records to a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -188,13 +192,14 @@ impl Client {
     }
 
     /// Logs a warning if open transactions hide records from a `read_committed` reader that has reached these `ends`,
-    /// by partition. Failed lookups are left out. Cancel safe.
+    /// by partition. Lookups are not retried. Cancel safe.
     pub async fn warn_of_open_transactions(&self, topic: &TopicName, ends: &BTreeMap<i32, i64>) {
         let latest = async |partitions: Vec<i32>, isolation| -> BTreeMap<i32, i64> {
-            let listed = self
-                .list_offsets(topic, &partitions, OffsetSpec::Latest, isolation)
-                .await;
-            let listed = listed.unwrap_or_default().into_iter();
+            let listed = self.list_offsets_once(topic, &partitions, OffsetSpec::Latest, isolation);
+            let listed = timeout(WARNING_LOOKUP, listed)
+                .await
+                .unwrap_or_default()
+                .into_iter();
             listed
                 .filter_map(|(partition, end)| Some((partition, end.ok()?.offset)))
                 .collect()
@@ -322,7 +327,7 @@ impl Client {
         }
         let limit = self.policy().deadline;
         let calls = by_leader.values().map(async |led| {
-            let answered = tokio::time::timeout(limit, self.epoch_ends_at(topic, led)).await;
+            let answered = timeout(limit, self.epoch_ends_at(topic, led)).await;
             let ends = led.iter().map(|(partition, _, leader)| {
                 let end = match &answered {
                     Ok(Ok(response)) => epoch_end(topic, *partition, response),

@@ -1,5 +1,5 @@
 //! Small pools for blocking work: one for cold or large reads, metadata changes and flushes, and a smaller
-//! one for decompression, where each job may hold a whole decompressed batch.
+//! one for clients' patterns and for decompression, where each job may hold a whole decompressed batch.
 
 use std::{sync::Arc, thread};
 

@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::transaction::{Open, explained};
+use super::transaction::{Open, UNCOMMITTED, explained};
 use crate::cli::warn;
 use crate::failure::Failure;
 use crate::words::counted;
@@ -111,27 +111,33 @@ impl Deliveries {
         stop: &CancellationToken,
         unsent: Option<(u64, Failure)>,
     ) -> Result<(u64, bool), Failure> {
+        let mut checked = None;
         if unsent.is_none() {
             stop.run_until_cancelled(self.flush()).await;
+            if !self.has_failed() {
+                checked = stop.run_until_cancelled(transaction.check_topic()).await;
+            }
             // Ctrl-C also ends the command that writes the input, and that end may be noticed before the signal.
             drop(timeout(SIGNAL_DELAY, stop.cancelled()).await);
         }
-        let failed = self
-            .failed
-            .map(|(line, error)| (line, explained(error)))
-            .or(unsent);
+        let at_line = |(line, failure): (u64, Failure)| {
+            failure.concerning(format!(
+                "stopped at line {line}: the transaction was not committed, so nothing was produced"
+            ))
+        };
+        let failed = self.failed.map(|(line, error)| (line, explained(error)));
+        let failed = failed
+            .or(unsent)
+            .map(at_line)
+            .or_else(|| Some(checked?.err()?.concerning(UNCOMMITTED)));
         if failed.is_none() && !stop.is_cancelled() {
             return transaction.commit().await.map(|()| (self.produced, false));
         }
         transaction.abort().await;
         if failed.is_none() {
-            warn("stopped by a signal: the transaction was aborted");
+            warn("stopped by a signal: the transaction was not committed");
         }
-        failed.map_or(Ok((0, true)), |(line, failure)| {
-            Err(failure.concerning(format!(
-                "stopped at line {line}: the transaction was aborted, so nothing was produced"
-            )))
-        })
+        failed.map_or(Ok((0, true)), Err)
     }
 
     /// Waits for all responses and returns the number of records. `unsent` is the line that ended the input early.

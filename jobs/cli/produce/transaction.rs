@@ -12,12 +12,11 @@ use loader_pipeline::error::Exit;
 use loader_pipeline::quantity::Period;
 use uuid::Uuid;
 
-use crate::cli::topics::existing;
 use crate::cli::warn;
 use crate::failure::Failure;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
-const ABORTED: &str = "the transaction was aborted: nothing was produced";
+pub(super) const UNCOMMITTED: &str = "the transaction was not committed: nothing was produced";
 const TIMEOUT_REMEDY: &str = "choose a --transaction-timeout above 0 and within the broker's \
     transactions.max_timeout, by default 15m";
 const FENCED_REMEDY: &str = "raise --transaction-timeout if the run took longer; otherwise another run has \
@@ -54,7 +53,7 @@ impl Transactional {
         let timeout = self
             .transaction_timeout
             .map_or(DEFAULT_TIMEOUT, Period::as_duration);
-        let topic_id = existing(client, topic).await?.topic_id;
+        let topic_id = client.topic_id(topic).await?;
         let begun = client.transaction(&id, timeout, config).await;
         let open = |transaction| {
             Some(Open {
@@ -93,17 +92,13 @@ impl Open {
 
     /// Commits, or says whether the records can be in the topic.
     pub(super) async fn commit(&self) -> Result<(), Failure> {
-        if let Err(failure) = self.check_topic().await {
-            self.abort().await;
-            return Err(failure.concerning(ABORTED));
-        }
         let Err(error) = self.transaction.commit().await else {
             return Ok(());
         };
         if matches!(error, Error::Kafka { code, .. } if !code.retriable() && code != ErrorCode::UnknownServerError)
         {
             self.abort().await;
-            return Err(explained(error).concerning(ABORTED));
+            return Err(explained(error).concerning(UNCOMMITTED));
         }
         Err(Failure::from(error)
             .concerning("the commit got no answer: all records or none were produced")
@@ -123,9 +118,9 @@ impl Open {
         }
     }
 
-    /// Checks that the topic is still the one that took the first lines. A broker would commit the others alone.
-    async fn check_topic(&self) -> Result<(), Failure> {
-        if existing(&self.client, &self.topic).await?.topic_id == self.topic_id {
+    /// Checks that the topic is still the one from the start. A broker would commit the later lines alone.
+    pub(super) async fn check_topic(&self) -> Result<(), Failure> {
+        if self.client.topic_id(&self.topic).await? == self.topic_id {
             return Ok(());
         }
         let error = anyhow!(

@@ -365,7 +365,7 @@ impl Sender {
     }
 
     fn answered(&mut self, outcome: Outcome) {
-        if let Some(route) = &self.route {
+        if let (Ok(_), Some(route)) = (&outcome, &self.route) {
             self.window.note_pause(route.connection.pauses().last_end());
         }
         match outcome {

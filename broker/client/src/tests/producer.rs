@@ -197,6 +197,28 @@ async fn the_pauses_of_a_quota_do_not_count_towards_the_timeouts() {
 }
 
 #[tokio::test]
+async fn a_throttled_batch_that_keeps_failing_still_times_out() {
+    const NOT_ENOUGH_REPLICAS: i16 = 19;
+    let peer = producing(World::default(), |incoming, _| {
+        incoming.answer(&ProduceResponse {
+            throttle_time_ms: 1,
+            ..response((NOT_ENOUGH_REPLICAS, -1))
+        })
+    })
+    .await;
+    let config = ProducerConfig {
+        delivery_timeout: Duration::from_millis(500),
+        ..small_batches()
+    };
+    let producer = producer(&peer, config).await;
+    let delivery = tokio::time::timeout(
+        Duration::from_secs(20),
+        send(&producer, "one").await.unwrap(),
+    );
+    assert!(matches!(delivery.await, Ok(Err(Error::Timeout { .. }))));
+}
+
+#[tokio::test]
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the peer handles the other requests"

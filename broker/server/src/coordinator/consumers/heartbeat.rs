@@ -104,8 +104,11 @@ impl Group {
         if self.consumers.is_none() && heartbeat.epoch == 0 {
             // A joiner that would be refused must not make the classic group rebalance.
             if let Some(details) = heartbeat.amend(&Details::default()) {
-                details.check_size(&heartbeat.member_id, at)?;
-                if details.instance_id.is_none() && self.members.len() >= at.config.max_members {
+                drop(requester.hold(details.check_size(&heartbeat.member_id, at)?)?);
+                let has_place = details
+                    .instance_id
+                    .is_some_and(|id| self.instances.contains_key(&id));
+                if !has_place && self.members.len() >= at.config.max_members {
                     return Err(full());
                 }
             }

@@ -17,13 +17,13 @@ use broker_protocol::{ByteString, ErrorCode};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use self::member::Consumer;
 pub(crate) use self::{
     assignors::ASSIGNORS,
     heartbeat::{Heartbeat, Requester},
     records::Part,
     target::Matched,
 };
+use self::{member::Consumer, target::Adopted};
 
 mod assignors;
 mod classic;
@@ -99,10 +99,10 @@ pub(crate) struct Consumers {
     members: BTreeMap<ByteString, Consumer>,
     /// The number of members that may still read each partition. It exceeds 1 only if a classic assignor wanted that.
     owners: HashMap<TopicIdPartition, usize>,
-    /// The subscribed topics that existed at the last assignment; `None` before this coordinator's first.
+    /// The subscribed topics that existed at the last assignment; `None` if another one is due.
     topics: Option<BTreeMap<ByteString, TopicSize>>,
-    /// The topics that each pattern matches for each viewer, and the stamp of that result.
-    matches: HashMap<(ByteString, Option<u64>), (u64, BTreeSet<ByteString>)>,
+    /// The topics that each pattern matches for each viewer.
+    matches: HashMap<(ByteString, Option<u64>), Adopted>,
     /// The parts that have changed since the group last collected them.
     changed: BTreeSet<Part>,
 }

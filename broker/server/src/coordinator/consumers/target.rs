@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_protocol::ByteString;
+use tokio::time::Instant;
 
 use super::{
     Catalog, Consumers, Part, TopicSize,
     assignors::{self, Candidate, DEFAULT},
     member::Consumer,
 };
-use crate::pattern::matching;
+use crate::{pattern::matching, seldom::warn_seldom};
 
 /// The topics that a pattern matches among those that a client may describe.
 #[derive(Debug, Clone)]
@@ -17,8 +18,18 @@ pub(crate) struct Matched {
     pub(crate) pattern: ByteString,
     /// A number that changes with the topics that the client may describe.
     pub(crate) stamp: u64,
+    /// The time at which those topics were listed.
+    pub(crate) listed: Instant,
     /// `None` if the pattern has become too slow. The subscription then keeps its topics.
     pub(crate) names: Option<BTreeSet<ByteString>>,
+}
+
+/// The last [`Matched`] that a group has adopted for a pattern and a viewer.
+#[derive(Debug, Default)]
+pub(super) struct Adopted {
+    stamp: Option<u64>,
+    listed: Option<Instant>,
+    names: BTreeSet<ByteString>,
 }
 
 fn key_of(member: &Consumer) -> Option<(ByteString, Option<u64>)> {
@@ -41,7 +52,7 @@ impl Consumers {
             .details
             .topics
             .iter()
-            .chain(matched.into_iter().flat_map(|(_, names)| names))
+            .chain(matched.into_iter().flat_map(|adopted| &adopted.names))
     }
 
     /// Returns a member's pattern, and the stamp of its last match for a viewer.
@@ -51,7 +62,7 @@ impl Consumers {
         viewer: u64,
     ) -> Option<(ByteString, Option<u64>)> {
         let key = (self.members.get(id)?.details.pattern.clone()?, Some(viewer));
-        let stamp = self.matches.get(&key).map(|(stamp, _)| *stamp);
+        let stamp = self.matches.get(&key).and_then(|adopted| adopted.stamp);
         Some((key.0, stamp))
     }
 
@@ -63,20 +74,42 @@ impl Consumers {
         let Some(pattern) = &member.details.pattern else {
             return;
         };
-        if member.viewer.replace(viewer) != Some(viewer) {
+        let earlier = member.viewer.replace(viewer);
+        if earlier != Some(viewer) {
             self.topics = None;
         }
         let Some(matched) = matched.filter(|matched| matched.pattern == *pattern) else {
             return;
         };
-        let (stamp, known) = self
-            .matches
-            .entry((pattern.clone(), member.viewer))
-            .or_default();
-        *stamp = matched.stamp;
-        if let Some(names) = matched.names.as_ref().filter(|names| *names != known) {
-            (*known, self.topics) = (names.clone(), None);
+        let key = (pattern.clone(), Some(viewer));
+        let known = self.matches.get(&key);
+        // Members match at the same time, and their results arrive in any order.
+        if known.is_some_and(|known| known.listed > Some(matched.listed)) {
+            return;
         }
+        let kept = || {
+            Some(
+                known
+                    .or_else(|| self.matches.get(&(pattern.clone(), earlier)))?
+                    .names
+                    .clone(),
+            )
+        };
+        let Some(names) = matched.names.clone().or_else(kept) else {
+            return;
+        };
+        if known.is_none_or(|known| known.names != names) {
+            self.topics = None;
+        }
+        let (stamp, listed) = (Some(matched.stamp), Some(matched.listed));
+        self.matches.insert(
+            key,
+            Adopted {
+                stamp,
+                listed,
+                names,
+            },
+        );
     }
 
     /// Computes the targets again if the group has changed, or one of this member's topics.
@@ -136,8 +169,17 @@ impl Consumers {
                 let partitions = self.members.values().flat_map(|member| &member.target);
                 let ids: BTreeSet<_> = partitions.map(|(id, _)| *id).collect();
                 let names = ids.into_iter().filter_map(|id| catalog.name_of(id));
-                let found = matching(pattern, names, |name| name).unwrap_or_default();
-                (0, found.into_iter().collect())
+                let found = matching(pattern, names, |name| name).inspect_err(|problem| {
+                    warn_seldom!(
+                        ?pattern,
+                        problem,
+                        "a pattern has no topics until its member's next heartbeat"
+                    );
+                });
+                Adopted {
+                    names: found.into_iter().flatten().collect(),
+                    ..Adopted::default()
+                }
             });
         }
     }

@@ -182,6 +182,7 @@ fn joining(id: usize) -> Heartbeat {
         matched: Some(Matched {
             pattern: "b|c".into(),
             stamp: 1,
+            listed: Instant::now(),
             names: Some(["b".into(), "c".into()].into()),
         }),
         ..Heartbeat::default()
@@ -278,5 +279,33 @@ fn no_partition_has_two_readers_under_lost_responses_failed_writes_and_restarts(
             (13, "Stable"),
             "seed {seed}"
         );
+    }
+}
+
+#[test]
+fn a_late_or_failed_match_takes_no_topic_from_a_member() {
+    let (config, journal, now) = (Config::default(), Compacted::default(), Instant::now());
+    let at = At {
+        now,
+        wall_ms: 0,
+        config: &config,
+        journal: &journal,
+        topics: &TOPICS,
+    };
+    let (mut group, mut member) = (Group::new("group".into(), 0), joining(0));
+    let first = member.matched.clone().unwrap();
+    let late = Matched {
+        listed: now - Duration::from_secs(1),
+        names: Some(BTreeSet::new()),
+        ..first.clone()
+    };
+    let failed = Matched {
+        names: None,
+        ..first.clone()
+    };
+    for (viewer, matched) in [(0, first), (0, late), (1, failed)] {
+        (member.viewer, member.matched) = (viewer, Some(matched));
+        heartbeat(&mut group, &mut member, false, &at);
+        assert_eq!(member.owned.as_ref().unwrap().len(), 13, "{member:?}");
     }
 }

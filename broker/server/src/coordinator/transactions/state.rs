@@ -114,7 +114,7 @@ impl Moment {
 }
 
 impl Transaction {
-    /// Gives a transactional id to a producer. One that has `claimed` an identity keeps the id only if no other has taken it.
+    /// Gives a transactional id to a producer. A `claimed` identity keeps it only if no other has taken it.
     pub(super) fn init(
         known: Option<&Self>,
         claimed: Option<Producer>,

@@ -7,8 +7,8 @@ use std::{
 };
 
 use broker_log::Marker;
+use broker_protocol::ErrorCode;
 use futures::{StreamExt as _, stream};
-
 use tracing::{error, info, warn};
 
 use super::{
@@ -162,8 +162,22 @@ async fn abort_unknown(broker: &Shared) {
 /// The topic cannot be deleted, in which case the ids remain.
 pub(crate) async fn reset_all(broker: &Arc<Shared>) -> Result<(), ChangeError> {
     let transactions = &broker.transactions;
-    transactions.loaded.store(false, Ordering::Release);
-    let deleted = changes::on_disk(broker, |broker| broker.topics.delete(TRANSACTION_STATE)).await;
+    // A transaction that began while `abort_unknown` runs would count as unknown, so only one caller may resume service.
+    if !transactions.loaded.swap(false, Ordering::AcqRel) {
+        let message = "the transactions are being loaded; try again";
+        return Err(ChangeError::refusal(
+            ErrorCode::CoordinatorLoadInProgress,
+            message,
+        ));
+    }
+    let deleted = changes::on_disk(broker, |broker| match broker.transactions.are_damaged() {
+        true => broker.topics.delete(TRANSACTION_STATE),
+        false => Err(ChangeError::refusal(
+            ErrorCode::InvalidRequest,
+            "another request has replaced the damaged topic",
+        )),
+    })
+    .await;
     if deleted.is_ok() {
         forget(broker, |_| true);
         transactions.unread().clear();

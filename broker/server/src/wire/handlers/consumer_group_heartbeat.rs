@@ -14,7 +14,7 @@ use broker_protocol::{
     ByteString, ErrorCode,
     messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse},
 };
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 use uuid::Uuid;
 
 use super::{Context, Operation, Resource};
@@ -139,11 +139,11 @@ async fn match_pattern(
     };
     let Some((pattern, known)) = stated
         .or_else(earlier)
-        .filter(|(pattern, _)| !pattern.is_empty())
+        .filter(|(pattern, _)| !pattern.is_empty() && heartbeat.epoch >= 0)
     else {
         return Ok(None);
     };
-    let topics = context.visible_topics();
+    let (listed, topics) = (Instant::now(), context.visible_topics());
     let stamp = hash(
         topics
             .iter()
@@ -181,6 +181,7 @@ async fn match_pattern(
     Ok(Some(Matched {
         pattern,
         stamp,
+        listed,
         names,
     }))
 }
