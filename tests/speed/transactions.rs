@@ -1,6 +1,7 @@
-//! Transactional produce, with the requests that Java's producer sends under `transaction.version` 2.
+//! Transactional produce under `transaction.version` 2, with encoded requests and with Java's producer.
 //!
-//! The records are encoded once. Each batch then gets its producer's epoch and sequence, and a new checksum.
+//! The records of those requests are encoded once. Each batch then gets its producer's epoch and sequence, and a new
+//! checksum.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,6 +13,8 @@ use broker_client::protocol::messages::{
 };
 use broker_client::protocol::{ByteString, ErrorCode};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use test_support::jars::KAFKA_CLIENTS;
+use test_support::{compile_java, java};
 
 use crate::load::{Connection, Load, joined, pause, succeeded};
 use crate::peers::Peer;
@@ -46,12 +49,22 @@ const LARGE: Load = Load {
     ..SMALL
 };
 
+/// Java's producer has its default settings, so it chooses the batches: up to 16 KB each.
+const JAVA: Load = Load {
+    name: "10,000 with Java",
+    topic: "from-java",
+    records: 3_000_000,
+    connections: 1,
+    ..SMALL
+};
+
 pub(crate) fn run(rounds: usize) -> Result<()> {
     let _pages = crate::fill_page_cache()?;
     let peers = [Peer::ours()?, Peer::kafka()?];
     for peer in &peers {
         peer.create_topic(SMALL.topic, SMALL.partitions)?;
         peer.create_topic(LARGE.topic, LARGE.partitions)?;
+        peer.create_topic(JAVA.topic, JAVA.partitions)?;
     }
     let [_, kafka] = &peers;
     for _ in 0..WARM_UP {
@@ -61,7 +74,37 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
         let measure = |peer: &Peer| round(peer, &load, records).context(peer.name);
         Rounds::run(&peers, rounds, measure)?.print(load.name, "records/CPU s")?;
     }
-    Ok(())
+    let measure = |peer: &Peer| java_round(peer, &JAVA, 10_000).context(peer.name);
+    Rounds::run(&peers, rounds, measure)?.print(JAVA.name, "records/CPU s")
+}
+
+/// Like [`round`], with Java's producer.
+fn java_round(peer: &Peer, load: &Load, records: u64) -> Result<f64> {
+    let jars = KAFKA_CLIENTS.fetch()?;
+    let classes = compile_java(
+        "committer",
+        &[("Committer.java", include_str!("Committer.java"))],
+        &jars,
+    )?;
+    let mut command = java(256, &format!("{}:{}/*", classes.display(), jars.display()));
+    let counts = [
+        load.records / records,
+        records,
+        u64::try_from(load.value_bytes)?,
+    ];
+    command
+        .args(["Committer", &peer.address, load.topic])
+        .args(counts.map(|count| count.to_string()));
+    let spent = peer.measure(|| {
+        let output = command.output()?;
+        ensure!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(())
+    })?;
+    Ok(spent.per_cpu_second(load.records))
 }
 
 /// Commits a load in transactions of `records`, and returns the records per CPU second of the server.
