@@ -661,6 +661,18 @@ async fn position_of(client: &Client, group: &str, topic: &TopicName) -> Option<
     committed.get(&0).cloned().flatten()
 }
 
+/// Reads a topic once no transaction is open. Apache Kafka writes the markers after its response to a commit.
+async fn read_decided(client: &Client, topic: &TopicName) -> Vec<String> {
+    let stored = end_of(client, topic, IsolationLevel::ReadUncommitted).await;
+    for _ in 0..600 {
+        if end_of(client, topic, IsolationLevel::ReadCommitted).await >= stored {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    read_all(client, topic).await
+}
+
 fn batch_of(values: &[String], compression: Compression) -> RecordBatch {
     let mut builder = BatchBuilder::new(compression);
     for value in values {
@@ -706,7 +718,7 @@ async fn batches_and_a_position_are_committed_together_and_a_later_writer_fences
         assert_eq!(end, Some(records + round - 1));
         let stored = position_of(&client, &group, &topic).await;
         assert_eq!(stored, Some(at(round * 100)));
-        assert_eq!(read_all(&client, &topic).await, expected);
+        assert_eq!(read_decided(&client, &topic).await, expected);
     }
     // Without records, only the position moves.
     writer.commit(&[], 0, &group, |_| at(700)).await.unwrap();
@@ -728,5 +740,5 @@ async fn batches_and_a_position_are_committed_together_and_a_later_writer_fences
     later.commit(&more, 0, &group, |_| at(900)).await.unwrap();
     expected.push("more".to_owned());
     assert_eq!(position_of(&client, &group, &topic).await, Some(at(900)));
-    assert_eq!(read_all(&client, &topic).await, expected);
+    assert_eq!(read_decided(&client, &topic).await, expected);
 }
