@@ -12,7 +12,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{SaslConfig, TlsConfig};
 use broker_registry::client::RegistryConfig;
 use broker_registry::server::{DEFAULT_LISTEN, DEFAULT_TOPIC};
-use loader_pipeline::config::JobConfig;
+use loader_pipeline::job::JobConfig;
 use serde::{Deserialize, Serialize};
 
 use self::layers::Layers;
@@ -20,12 +20,16 @@ use self::mistakes::{Wrong, extract};
 use crate::failure::Failure;
 use crate::mirrors::{self, AdminSection, MirrorSection, TargetSection};
 
+#[expect(deprecated, reason = "the path of earlier releases")]
+pub use crate::released::{Config, read_broker, read_job};
+
 /// The process's configuration file (`logferry broker --config`).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Config {
+#[non_exhaustive]
+pub struct BrokerFile {
     /// The broker.
-    pub broker: broker_server::Config,
+    pub broker: broker_server::BrokerConfig,
     /// The mirrors that run inside the broker.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mirror: Vec<MirrorSection>,
@@ -90,9 +94,9 @@ pub struct BrokerFlags {
 ///
 /// # Errors
 /// Names all mistakes, each with its key and the file, variable or flag.
-pub fn read_broker(file: Option<&Path>, flags: BrokerFlags) -> Result<Config, Failure> {
+pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<BrokerFile, Failure> {
     let mut layers = Layers::default();
-    layers.add_defaults(&Config::default())?;
+    layers.add_defaults(&BrokerFile::default())?;
     layers.add_file(file)?;
     layers.add_variables("LOGFERRY__", |key| {
         !["job.", "client.", "target.", "admin."]
@@ -101,7 +105,7 @@ pub fn read_broker(file: Option<&Path>, flags: BrokerFlags) -> Result<Config, Fa
     });
     layers.add_flag("--data-dir", "broker.data_dir", flags.data_dir)?;
     layers.add_flag("--listen", "broker.listen", flags.listen)?;
-    let config = extract("broker", &layers, |config: &Config| {
+    let config = extract("broker", &layers, |config: &BrokerFile| {
         let problems = with_sizes_in_range(config.broker.clone())
             .validate()
             .err()
@@ -126,14 +130,14 @@ pub fn read_broker(file: Option<&Path>, flags: BrokerFlags) -> Result<Config, Fa
             .chain(wrong_in_cluster(config))
             .collect()
     })?;
-    Ok(Config {
+    Ok(BrokerFile {
         broker: with_sizes_in_range(config.broker),
         ..config
     })
 }
 
 /// Returns the tables that only a single broker can have.
-fn wrong_in_cluster(config: &Config) -> impl Iterator<Item = Wrong> {
+fn wrong_in_cluster(config: &BrokerFile) -> impl Iterator<Item = Wrong> {
     let tables = [
         (
             !config.mirror.is_empty(),
@@ -156,7 +160,7 @@ fn wrong_in_cluster(config: &Config) -> impl Iterator<Item = Wrong> {
 }
 
 /// Reads `2G` and `1G` as the maximum where they exceed it by one byte: the protocol counts in 31 bits.
-fn with_sizes_in_range(mut broker: broker_server::Config) -> broker_server::Config {
+fn with_sizes_in_range(mut broker: broker_server::BrokerConfig) -> broker_server::BrokerConfig {
     for (size, too_large) in [
         (&mut broker.segment_bytes, 1 << 31),
         (&mut broker.max_request_bytes, 1 << 31),
@@ -215,7 +219,7 @@ pub fn read_mirror(file: &Path) -> Result<MirrorFile, Failure> {
 pub fn read_admin_address(file: &Path) -> Result<String, Failure> {
     let is_brokers = file::read(file)?.contains_key("broker");
     let (address, key) = if is_brokers {
-        let config = read_broker(Some(file), BrokerFlags::default())?;
+        let config = read_broker_file(Some(file), BrokerFlags::default())?;
         (config.broker.admin_listen, "broker.admin_listen")
     } else {
         let admin = read_mirror(file)?.admin;
@@ -234,7 +238,7 @@ pub fn read_admin_address(file: &Path) -> Result<String, Failure> {
 ///
 /// # Errors
 /// Names all mistakes, each with its key and the file or variable.
-pub fn read_job(file: &Path) -> Result<JobConfig, Failure> {
+pub fn read_job_file(file: &Path) -> Result<JobConfig, Failure> {
     let mut layers = Layers::default();
     layers.add_file(Some(file))?;
     layers.add_variables("LOGFERRY__JOB__", |_| true);

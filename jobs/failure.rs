@@ -113,6 +113,12 @@ impl From<loader_pipeline::error::Error> for Failure {
     }
 }
 
+impl From<loader_dataset::Error> for Failure {
+    fn from(error: loader_dataset::Error) -> Self {
+        loader_pipeline::error::Error::from(error).into()
+    }
+}
+
 impl From<broker_client::Error> for Failure {
     fn from(error: broker_client::Error) -> Self {
         let exit = match error.root() {

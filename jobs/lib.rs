@@ -19,6 +19,7 @@ pub mod config;
 pub mod failure;
 pub mod mirrors;
 pub mod progress;
+mod released;
 mod replace;
 pub mod shutdown;
 pub mod supervisor;

@@ -6,17 +6,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use loader_dataset::manifest::Manifest;
+use loader_dataset::plan::Plan;
+use loader_pipeline::columns::SchemaChange;
 use loader_pipeline::error::{Error, chain};
-use loader_pipeline::manifest::Manifest;
-use loader_pipeline::plan::Plan;
-use loader_pipeline::progress::{Progress, Quiet};
-use loader_pipeline::schema::SchemaChange;
+use loader_pipeline::run::progress::{Progress, Quiet};
 
 use crate::words::{counted, printable};
 
+#[expect(deprecated, reason = "the path of earlier releases")]
+pub use crate::released::for_stderr;
+
 /// Chooses the listener that suits standard error.
 #[must_use]
-pub fn for_stderr(json: bool) -> Arc<dyn Progress> {
+pub fn on_stderr(json: bool) -> Arc<dyn Progress> {
     if json {
         Arc::new(Quiet)
     } else if std::io::stderr().is_terminal() {

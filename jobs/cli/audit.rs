@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use loader_audit::{Question, Scope, Summary, TopicReport, Verdict, audit, hour_of};
-use loader_pipeline::config::{AuditConfig, JobConfig};
 use loader_pipeline::error::Exit;
+use loader_pipeline::job::{AuditConfig, JobConfig};
 use loader_pipeline::partitioner::{EventTimeSource, Grouping};
 use loader_pipeline::quantity::Period;
 
@@ -83,12 +83,12 @@ impl Subject {
     pub(super) fn open(&self) -> Result<(Scope, Hours), Failure> {
         if !self.is_job() {
             let config = self.overriding(AuditConfig::default());
-            let scope = Scope::of_topic(&self.name, self.brokers.config()?, config)?;
+            let scope = Scope::for_topic(&self.name, self.brokers.config()?, config)?;
             return Ok((scope, Hours::default()));
         }
-        let mut job = config::read_job(Path::new(&self.name))?;
+        let mut job = config::read_job_file(Path::new(&self.name))?;
         job.audit = Some(self.overriding(job.audit.take().unwrap_or_default()));
-        Ok((Scope::of_job(&job)?, Hours::of(job)))
+        Ok((Scope::for_job(&job)?, Hours::of(job)))
     }
 
     fn is_job(&self) -> bool {
@@ -99,13 +99,11 @@ impl Subject {
         is_toml || self.name.contains('/') || path.is_file()
     }
 
-    fn overriding(&self, config: AuditConfig) -> AuditConfig {
-        AuditConfig {
-            window: self.window.unwrap_or(config.window),
-            grace: self.grace.unwrap_or(config.grace),
-            state: self.state.clone().or(config.state),
-            ..config
-        }
+    fn overriding(&self, mut config: AuditConfig) -> AuditConfig {
+        config.window = self.window.unwrap_or(config.window);
+        config.grace = self.grace.unwrap_or(config.grace);
+        config.state = self.state.clone().or(config.state);
+        config
     }
 }
 

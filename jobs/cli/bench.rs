@@ -1,17 +1,15 @@
 //! `logferry bench`
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use loader_pipeline::bench::{Round, round};
-use loader_pipeline::config::JobConfig;
 use loader_pipeline::error::Error;
-use loader_pipeline::load::{Load, open_place, store_patience};
-use loader_pipeline::progress::Quiet;
-use loader_pipeline::session::Session;
-use loader_pipeline::targets::{Target, at_source};
+use loader_pipeline::job::JobConfig;
+use loader_pipeline::run::bench::{Round, round};
+use loader_pipeline::run::load::{open_place, store_patience};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::at_source;
 
 use super::{load, out};
 use crate::failure::Outcome;
@@ -39,7 +37,7 @@ pub(super) struct Bench {
 
 impl Bench {
     pub(super) async fn run(self) -> Outcome {
-        let mut job = config::read_job(&self.job)?;
+        let mut job = config::read_job_file(&self.job)?;
         job.engine.threads = Some(1);
         job.limits.max_offsets_per_partition = Some(self.records);
         job.source.lag_group = None;
@@ -49,22 +47,17 @@ impl Bench {
         if let Some(pattern) = targets.unmatched.first() {
             return Err(load::unmatched(pattern));
         }
-        for Target { location, topics } in targets.found {
+        for target in targets.found {
             for _ in 0..self.rounds {
-                let location = format!("{location}.bench-{}", uuid::Uuid::new_v4().simple());
-                let load = Load {
-                    job: job.clone(),
-                    topics: topics.clone(),
-                    location: location.clone(),
-                    create: true,
-                    accept_gap: false,
-                    progress: Arc::new(Quiet),
-                    stop: stop.clone(),
-                    patience: store_patience(&job.engine, &stop),
-                    now_ms: load::now_ms(),
-                };
-                let measured = round(&load).await;
-                let removed = remove(&job, &location).await;
+                let mut load = load::load_of(&session, &target);
+                load.location = format!(
+                    "{}.bench-{}",
+                    target.location,
+                    uuid::Uuid::new_v4().simple()
+                );
+                (load.create, load.stop) = (true, stop.clone());
+                let measured = round(&load, &store_patience(&job.engine, &stop)).await;
+                let removed = remove(&job, &load.location).await;
                 let measured = measured?;
                 removed?;
                 if self.json {

@@ -59,7 +59,7 @@ impl BrokerCommand {
             data_dir: self.data_dir,
             listen: self.listen,
         };
-        let config = config::read_broker(self.config.as_deref(), flags)?;
+        let config = config::read_broker_file(self.config.as_deref(), flags)?;
         let stop = shutdown::on_signal()?;
         let hangups = Hangups::listen()?;
         let supervisor = Supervisor::from_environment()?;
@@ -71,23 +71,23 @@ impl BrokerCommand {
 /// Runs the broker until `stop`, and notifies the supervisor when it is ready and when it stops. SIGHUP
 /// reloads certificates and users.
 async fn serve(
-    config: config::Config,
+    config: config::BrokerFile,
     supervisor: &Supervisor,
     mut hangups: Hangups,
     stop: CancellationToken,
 ) -> Result<(), Failure> {
-    let config::Config {
+    let config::BrokerFile {
         broker: config,
         mirror: mirrors,
         registry,
     } = config;
-    let listeners = Listeners::bind(&config).await.map_err(broker_failure)?;
+    let listeners = Listeners::open(&config).await.map_err(broker_failure)?;
     let address = listeners.local_addr()?;
     let registry = match registry {
         Some(section) => Some((Server::bind(&section.listen).await?, section)),
         None => None,
     };
-    let broker = Broker::open(config).map_err(broker_failure)?;
+    let broker = Broker::new(config).map_err(broker_failure)?;
     let mut readiness = broker.readiness();
     let reloader = broker.reloader();
     let reloading = async {
@@ -192,7 +192,7 @@ mod tests {
     use std::time::Duration;
 
     use broker_client::{Client, ClientConfig, Mechanism, Secret};
-    use broker_server::{Config, SaslConfig, SecurityProtocol, user_line};
+    use broker_server::{BrokerConfig, SaslConfig, SecurityProtocol, user_line};
     use rustix::process::{Signal, getpid, kill_process};
     use tokio::net::UnixDatagram;
     use tokio::time::timeout;
@@ -205,16 +205,14 @@ mod tests {
         let path = folder.path().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();
         let supervisor = Supervisor::at(path.as_os_str()).unwrap();
-        let config = Config {
-            listen: "127.0.0.1:0".to_owned(),
-            data_dir: folder.path().join("data"),
-            ..Config::default()
-        };
+        let mut config = BrokerConfig::default();
+        config.listen = "127.0.0.1:0".to_owned();
+        config.data_dir = folder.path().join("data");
         let stop = CancellationToken::new();
         let serving = serve(
-            config::Config {
+            config::BrokerFile {
                 broker: config,
-                ..config::Config::default()
+                ..config::BrokerFile::default()
             },
             &supervisor,
             Hangups::listen().unwrap(),
@@ -264,23 +262,21 @@ mod tests {
         add_user(&users_file, "first", Mechanism::ScramSha512);
         let port = test_support::free_ports(1).unwrap()[0];
         let address = format!("127.0.0.1:{port}");
-        let config = Config {
-            listen: address.clone(),
-            protocol: SecurityProtocol::SaslPlaintext,
-            sasl: Some(SaslConfig {
-                users_file: Some(users_file.clone()),
-                ..SaslConfig::default()
-            }),
-            reload_interval: Duration::from_secs(3600),
-            data_dir: folder.path().join("data"),
-            ..Config::default()
-        };
+        let mut config = BrokerConfig::default();
+        config.listen = address.clone();
+        config.protocol = SecurityProtocol::SaslPlaintext;
+        config.sasl = Some(SaslConfig {
+            users_file: Some(users_file.clone()),
+            ..SaslConfig::default()
+        });
+        config.reload_interval = Duration::from_secs(3600);
+        config.data_dir = folder.path().join("data");
         let stop = CancellationToken::new();
         let supervisor = Supervisor::at("/nonexistent".as_ref()).unwrap();
         let serving = serve(
-            config::Config {
+            config::BrokerFile {
                 broker: config,
-                ..config::Config::default()
+                ..config::BrokerFile::default()
             },
             &supervisor,
             Hangups::listen().unwrap(),

@@ -6,14 +6,13 @@ mod store;
 use std::path::PathBuf;
 
 use clap::Args;
-use loader_pipeline::commit::dataset::Dataset;
-use loader_pipeline::config::MetricsConfig;
+use loader_dataset::commit::dataset::Dataset;
 use loader_pipeline::error::{Error, Exit};
-use loader_pipeline::hive::Shape;
-use loader_pipeline::load::Accepted;
+use loader_pipeline::followers::hive::Shape;
+use loader_pipeline::job::MetricsConfig;
 use loader_pipeline::quantity::Period;
-use loader_pipeline::session::Session;
-use loader_pipeline::targets::{Target, at_source};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{Target, at_source};
 use loader_store::Patience;
 use serde::Serialize;
 
@@ -98,7 +97,7 @@ impl Findings {
 
 impl Check {
     pub(super) async fn run(self) -> Outcome {
-        let job = config::read_job(&self.job)?;
+        let job = config::read_job_file(&self.job)?;
         let session = Session::new(&job, Patience::default());
         let mut findings = Findings {
             json: self.json,
@@ -129,7 +128,7 @@ impl Check {
         {
             findings.add("yarn", yarn(&session).await);
         }
-        if let Some(MetricsConfig { file }) = &job.metrics {
+        if let Some(MetricsConfig { file, .. }) = &job.metrics {
             let probed = load::metrics::probe(file);
             findings.add(
                 "metrics",
@@ -160,11 +159,11 @@ async fn targets(session: &Session, findings: &mut Findings, has_source: bool) -
 
 /// Plans the dataset's next run, and compares its columns with the Hive table.
 async fn plan(session: &Session, target: Target, findings: &mut Findings) {
-    let load = load::load_of(session, target);
+    let load = load::load_of(session, &target);
     let location = &load.location;
     let planned = async {
         let place = session.place(location).await?;
-        let plan = load.dry_run_in(session, &Accepted::default()).await?;
+        let plan = load.dry_run(session).await?;
         let new = if Dataset::read(&place).await?.is_none() {
             "; the dataset does not exist yet"
         } else {

@@ -259,8 +259,8 @@ async fn join(file: Option<PathBuf>, rebuild: bool) -> Result<(), Failure> {
         data_dir: None,
         listen: None,
     };
-    let config = config::read_broker(file.as_deref(), flags)?.broker;
-    let joined = Box::pin(broker_server::join_cluster(&config, rebuild))
+    let config = config::read_broker_file(file.as_deref(), flags)?.broker;
+    let joined = Box::pin(broker_server::add_to_cluster(&config, rebuild))
         .await
         .map_err(broker_failure)?;
     out::line(&format!(

@@ -1,6 +1,6 @@
 //! Prints columns as TOML for a job file, and lists the values that they did not take.
 
-use loader_pipeline::schema::TableSchema;
+use loader_pipeline::columns::TableSchema;
 use loader_pipeline::untaken::Untaken;
 
 use super::out;

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use loader_pipeline::commit::Place;
-use loader_pipeline::layout::Layout;
-use loader_pipeline::session::Session;
-use loader_pipeline::targets::{self, Target};
+use loader_dataset::DatasetLocation;
+use loader_dataset::layout::Layout;
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{self, Target};
 use loader_store::Patience;
 
 use super::out::Form;
@@ -30,7 +30,7 @@ pub(super) struct Opened {
     /// Their job, unless a location selected them.
     pub(super) session: Option<Session>,
     /// Each dataset with its location as the user wrote it.
-    pub(super) places: Vec<(String, Place)>,
+    pub(super) places: Vec<(String, DatasetLocation)>,
 }
 
 impl Datasets {
@@ -39,7 +39,7 @@ impl Datasets {
             let location = self.dataset.clone().unwrap_or_default();
             let (store, root) =
                 loader_store::open(&location, &loader_store::StoreConfig::default()).await?;
-            let place = Place {
+            let place = DatasetLocation {
                 store,
                 layout: Layout::new(root),
             };
@@ -48,7 +48,7 @@ impl Datasets {
                 places: vec![(location, place)],
             });
         };
-        let session = Session::new(&config::read_job(job)?, Patience::default());
+        let session = Session::new(&config::read_job_file(job)?, Patience::default());
         let mut places = Vec::new();
         for Target { location, .. } in in_store(&session).await? {
             let place = session.place(&location).await?;

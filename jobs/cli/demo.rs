@@ -12,8 +12,10 @@ use broker_registry::server::{DEFAULT_TOPIC, Server};
 use broker_server::Broker;
 use clap::Args;
 use loader_pipeline::error::Exit;
-use loader_pipeline::load::{Load, Outcome as Loaded, open_place};
-use loader_pipeline::verify::{VerifyOptions, verify};
+use loader_pipeline::maintenance::verify::{VerifyOptions, verify};
+use loader_pipeline::run::load::{Load, Outcome as Loaded, open_place};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::Target;
 use loader_store::Patience;
 use tokio_util::sync::CancellationToken;
 
@@ -69,12 +71,10 @@ impl Demo {
             Failure::new(Exit::Unavailable, what)
         })?;
         let dir = std::fs::canonicalize(&self.dir)?;
-        let config = broker_server::Config {
-            listen: "127.0.0.1:0".to_owned(),
-            data_dir: dir.join("broker"),
-            ..broker_server::Config::default()
-        };
-        let broker = Broker::open(config).map_err(broker_failure)?;
+        let mut config = broker_server::BrokerConfig::default();
+        config.listen = "127.0.0.1:0".to_owned();
+        config.data_dir = dir.join("broker");
+        let broker = Broker::new(config).map_err(broker_failure)?;
         let listener = broker.bind().await.map_err(broker_failure)?;
         let address = listener.local_addr()?.to_string();
         out::line(&format!(
@@ -139,7 +139,7 @@ impl Demo {
         }
         let job_file = dir.join(JOB_FILE);
         std::fs::write(&job_file, job_text(dir, address, registry))?;
-        let job = config::read_job(&job_file)?;
+        let job = config::read_job_file(&job_file)?;
         out::line(&format!("job          {}", job_file.display()))?;
         let encoder = match &job.source.registry {
             Some(registry) => Some(avro_encoder(registry).await?),
@@ -150,18 +150,15 @@ impl Demo {
             let until = self.events * (part + 1) / 2;
             produce(&client, &topic, from..until, encoder.as_ref()).await?;
             out::line(&format!("produced     {} events to {TOPIC}", until - from))?;
-            let load = Load {
-                job: job.clone(),
-                topics: vec![topic.clone()],
+            let target = Target {
                 location: job.output.dataset.clone(),
-                create: true,
-                accept_gap: false,
-                progress: load::quiet(),
-                stop: CancellationToken::new(),
-                patience: Patience::default(),
-                now_ms: jiff::Timestamp::now().as_millisecond(),
+                topics: vec![topic.clone()],
             };
-            if let Loaded::Published(manifest) = load.run().await? {
+            let mut load = Load::new(&job, &target, load::now_ms());
+            load.create = true;
+            if let Loaded::Published(manifest) =
+                load.run(&Session::new(&job, Patience::default())).await?
+            {
                 let counts = manifest.counts();
                 out::line(&format!(
                     "published    {}: {} rows in {} files",

@@ -1,13 +1,13 @@
 //! `logferry files`
 
 use clap::Args;
-use loader_pipeline::commit::Place;
-use loader_pipeline::commit::newest::read_manifest;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::history::{RunState, Runs};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, PublishedFile};
 use loader_pipeline::error::Exit;
-use loader_pipeline::history::{RunState, Runs};
-use loader_pipeline::layout::RunNumber;
-use loader_pipeline::manifest::{FileKind, PublishedFile};
-use loader_pipeline::targets::TOPIC;
+use loader_pipeline::run::targets::TOPIC;
 use serde::Serialize;
 
 use super::dataset::{Datasets, Opened};
@@ -72,7 +72,7 @@ impl Files {
         worst.outcome()
     }
 
-    async fn one(&self, location: &str, place: &Place) -> Outcome {
+    async fn one(&self, location: &str, place: &DatasetLocation) -> Outcome {
         let kind = if self.rejected {
             FileKind::Rejected
         } else {
@@ -112,7 +112,11 @@ impl Files {
     }
 
     /// Returns the runs to list, newest first.
-    async fn runs(&self, location: &str, place: &Place) -> Result<Vec<RunNumber>, Failure> {
+    async fn runs(
+        &self,
+        location: &str,
+        place: &DatasetLocation,
+    ) -> Result<Vec<RunNumber>, Failure> {
         let gone = |run: RunNumber, problem: &str, remedy: &str| {
             Failure::new(
                 Exit::OffsetsGone,

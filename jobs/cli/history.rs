@@ -1,10 +1,10 @@
 //! `logferry history`
 
 use clap::Args;
-use loader_pipeline::commit::Place;
-use loader_pipeline::history::{RunState, Runs};
-use loader_pipeline::layout::RunNumber;
-use loader_pipeline::manifest::{Manifest, OffsetCounts};
+use loader_dataset::DatasetLocation;
+use loader_dataset::history::{RunState, Runs};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{Manifest, OffsetCounts};
 use serde::Serialize;
 
 use super::dataset::Datasets;
@@ -51,7 +51,7 @@ impl History {
         worst.outcome()
     }
 
-    async fn one(&self, location: &str, place: &Place) -> Outcome {
+    async fn one(&self, location: &str, place: &DatasetLocation) -> Outcome {
         let (mut runs, mut listed) = (Runs::of(place).await?, Vec::new());
         let total = runs.unread().len();
         while self.last.is_none_or(|last| listed.len() < last)

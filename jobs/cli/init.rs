@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig};
 use clap::Args;
-use loader_pipeline::config::{JobConfig, RecordFormat};
-use loader_pipeline::infer;
-use loader_pipeline::schema::TableSchema;
+use loader_pipeline::columns::TableSchema;
+use loader_pipeline::job::{JobConfig, RecordFormat};
+use loader_pipeline::source::infer;
 use serde_json::{Value, json};
 
 use super::avro::registry_config;
@@ -142,7 +142,7 @@ fn schema_text(format: RecordFormat, schema: &TableSchema) -> String {
     match format {
         RecordFormat::Json => format!("{INFERRED}{table}"),
         RecordFormat::Avro => format!("{GOVERNED}{}", table.replace('\n', "\n# ")),
-        RecordFormat::Text | RecordFormat::Raw => table,
+        _ => table,
     }
 }
 

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use clap::{Args, Subcommand, ValueEnum};
+use loader_dataset::skip::Skip;
 use loader_pipeline::error::{Error, Exit};
-use loader_pipeline::hive::{self, Registered};
-use loader_pipeline::load::{Accepted, Load, store_patience};
-use loader_pipeline::session::Session;
-use loader_pipeline::skip::Skip;
-use loader_pipeline::targets::{self, Target};
+use loader_pipeline::followers::hive::{self, Registered};
+use loader_pipeline::run::load::{Load, store_patience};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{self, Target};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -88,7 +88,7 @@ impl LoadCommand {
         if let Some(TaskCommand::Task(task)) = self.task {
             return task.run().await;
         }
-        let job = config::read_job(self.job.as_deref().unwrap_or_else(|| Path::new("")))?;
+        let job = config::read_job_file(self.job.as_deref().unwrap_or_else(|| Path::new("")))?;
         let stop = shutdown::on_signal()?;
         let mut session = Session::new(&job, store_patience(&job.engine, &stop));
         if self.on == On::Yarn {
@@ -160,26 +160,17 @@ impl LoadCommand {
             worst.add(Err(unmatched(pattern)));
         }
         let has_begun = !self.create && targets::has_begun(session).await?;
-        let load = |target: Target| Load {
-            create: self.create || (has_begun && target.is_matched(session.job())),
-            accept_gap: self.accept_gap,
-            stop: stop.clone(),
-            ..load_of(session, target)
+        let load = |target: Target| {
+            let mut load = load_of(session, &target);
+            load.create = self.create || (has_begun && target.is_from_pattern(session.job()));
+            (load.accept_gap, load.accept_cluster) = (self.accept_gap, self.accept_cluster);
+            load.skips.clone_from(&self.skip);
+            load.skips
+                .retain(|skip| target.topics.contains(&skip.topic));
+            load.stop = stop.clone();
+            load
         };
         Ok(targets.found.into_iter().map(load).collect())
-    }
-
-    /// The exceptions that concern one dataset.
-    fn accepted(&self, load: &Load) -> Accepted {
-        let mut accepted = Accepted::default();
-        accepted.new_cluster = self.accept_cluster;
-        accepted.skips.extend(
-            self.skip
-                .iter()
-                .filter(|skip| load.topics.contains(&skip.topic))
-                .cloned(),
-        );
-        accepted
     }
 
     async fn plan_all(&self, session: &Session, loads: &[Load], worst: &mut Worst) {
@@ -198,14 +189,13 @@ impl LoadCommand {
     }
 
     async fn plan(&self, session: &Session, load: &Load, form: Form) -> Outcome {
-        let accepted = self.accepted(load);
         if self.dry_run {
-            let plan = match load.dry_run_in(session, &accepted).await {
+            let plan = match load.dry_run(session).await {
                 Err(Error::NoRecords { .. }) => return Ok(None),
                 plan => plan?,
             };
             form.print(&plan, || print::print_plan(load, &plan))?;
-        } else if let Some((plan, uri)) = load.plan_only_with(&accepted).await? {
+        } else if let Some((plan, uri)) = load.plan_only(session).await? {
             for task in &plan.tasks {
                 out::line(&format!(
                     "--plan {} --task {}",
@@ -232,15 +222,10 @@ impl LoadCommand {
         for mut load in loads {
             load.progress = match &several {
                 Some(several) => several.dataset(&load.location),
-                None => progress::for_stderr(self.json),
+                None => progress::on_stderr(self.json),
             };
             let mut own = JoinSet::new();
-            own.spawn(load_in_turn(
-                session.clone(),
-                self.accepted(&load),
-                load,
-                Arc::clone(&turns),
-            ));
+            own.spawn(load_in_turn(session.clone(), load, Arc::clone(&turns)));
             running.push(own);
         }
         for mut own in running {
@@ -260,17 +245,12 @@ impl LoadCommand {
 }
 
 /// Loads one dataset, then brings its Hive table up to date.
-async fn load_in_turn(
-    session: Session,
-    accepted: Accepted,
-    mut load: Load,
-    turns: Arc<Semaphore>,
-) -> Ended {
+async fn load_in_turn(session: Session, mut load: Load, turns: Arc<Semaphore>) -> Ended {
     let _turn = turns.acquire().await;
     load.now_ms = now_ms();
     let loaded = match load.stop.is_cancelled() {
         true => Err(Error::Stopped),
-        false => load.run_in(&session, &accepted).await,
+        false => load.run(&session).await,
     };
     let registered = match &loaded {
         _ if load.job.hive.is_none() => Ok(None),
@@ -314,18 +294,8 @@ fn naming(load: &Load, failure: Failure) -> Failure {
 }
 
 /// Returns a quiet load of one dataset that creates nothing and accepts nothing.
-pub(super) fn load_of(session: &Session, target: Target) -> Load {
-    Load {
-        job: session.job().clone(),
-        topics: target.topics,
-        location: target.location,
-        create: false,
-        accept_gap: false,
-        progress: quiet(),
-        stop: CancellationToken::new(),
-        patience: session.stores().config().patience.clone(),
-        now_ms: now_ms(),
-    }
+pub(super) fn load_of(session: &Session, target: &Target) -> Load {
+    Load::new(session.job(), target, now_ms())
 }
 
 /// The failure of a pattern that selects no topic.
@@ -337,9 +307,4 @@ pub(super) fn unmatched(pattern: &str) -> Failure {
 /// Returns the plan time. A load's output depends on no other reading of the clock.
 pub(super) fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
-}
-
-/// Returns a progress listener that prints nothing.
-pub(super) fn quiet() -> Arc<dyn loader_pipeline::progress::Progress> {
-    Arc::new(loader_pipeline::progress::Quiet)
 }

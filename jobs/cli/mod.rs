@@ -91,7 +91,7 @@ enum Command {
 #[must_use]
 pub fn main() -> ExitCode {
     #[cfg(feature = "failpoints")]
-    loader_pipeline::failpoint::arm();
+    loader_dataset::failpoint::arm();
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => return refuse_arguments(&error),

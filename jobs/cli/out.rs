@@ -2,8 +2,8 @@
 
 use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write};
 
-use loader_pipeline::config::JobConfig;
-use loader_pipeline::targets::TOPIC;
+use loader_pipeline::job::JobConfig;
+use loader_pipeline::run::targets::TOPIC;
 use serde::Serialize;
 
 /// Buffered standard output.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use loader_pipeline::commit::Place;
-use loader_pipeline::commit::prune::{Keep, PruneOptions, PruneReport, prune};
-use loader_pipeline::hive;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::prune::{Keep, PruneOptions, PruneReport, prune};
+use loader_pipeline::followers::hive;
 use loader_pipeline::quantity::Period;
-use loader_pipeline::session::Session;
+use loader_pipeline::run::session::Session;
 use serde::Serialize;
 
 use super::dataset::Datasets;
@@ -62,7 +62,7 @@ impl Prune {
         &self,
         session: Option<&Session>,
         location: &str,
-        place: &Place,
+        place: &DatasetLocation,
         form: Form,
     ) -> Outcome {
         let runs = usize::try_from(self.keep_runs.unwrap_or(1)).unwrap_or(usize::MAX);

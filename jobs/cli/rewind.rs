@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use loader_dataset::layout::RunNumber;
 use loader_pipeline::error::{Error, chain};
-use loader_pipeline::hive;
-use loader_pipeline::layout::RunNumber;
-use loader_pipeline::rewind::{Rewind, RewindReport};
-use loader_pipeline::session::Session;
+use loader_pipeline::followers::hive;
+use loader_pipeline::maintenance::rewind::{Rewind, RewindReport};
+use loader_pipeline::run::session::Session;
 use loader_store::Patience;
 use serde::Serialize;
 
@@ -62,22 +62,14 @@ pub(super) fn run_number(text: &str) -> Result<RunNumber, &'static str> {
 
 impl RewindCommand {
     pub(super) async fn run(self) -> Outcome {
-        let job = config::read_job(&self.job)?;
+        let job = config::read_job_file(&self.job)?;
         let session = Session::new(&job, Patience::default());
         let dataset = &self.dataset(&session).await?;
         let place = session.place(dataset).await?;
-        let rewind = Rewind {
-            job,
-            other_jobs: self
-                .also
-                .iter()
-                .map(|file| config::read_job(file))
-                .collect::<Result<_, _>>()?,
-            to: self.to,
-            forget: self.forget,
-            dry_run: self.dry_run,
-            now_ms: load::now_ms(),
-        };
+        let mut rewind = Rewind::new(job, self.to, load::now_ms());
+        let other_jobs = self.also.iter().map(|file| config::read_job_file(file));
+        rewind.other_jobs = other_jobs.collect::<Result<_, _>>()?;
+        (rewind.forget, rewind.dry_run) = (self.forget, self.dry_run);
         let report = rewind.run(&place).await;
         // A failed rewind may have hidden runs that stay, and a load may have shown runs that went.
         let is_table_due =

@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use loader_pipeline::commit::newest::newest_if_any;
-use loader_pipeline::hive::Shape;
-use loader_pipeline::hive::ddl::{Dialect, statements};
-use loader_pipeline::load::Accepted;
-use loader_pipeline::session::Session;
-use loader_pipeline::targets::{Target, at_source, in_store};
+use loader_dataset::commit::latest::latest_if_any;
+use loader_pipeline::followers::hive::Shape;
+use loader_pipeline::followers::hive::ddl::{Dialect, statements};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{Target, at_source, in_store};
 use loader_store::Patience;
 
 use super::{columns, load, out};
@@ -35,7 +34,7 @@ enum Engine {
 
 impl Schema {
     pub(super) async fn run(self) -> Outcome {
-        let session = Session::new(&config::read_job(&self.job)?, Patience::default());
+        let session = Session::new(&config::read_job_file(&self.job)?, Patience::default());
         let mut targets = in_store(&session).await?;
         let mut worst = Worst::default();
         if targets.iter().all(|target| target.topics.is_empty()) {
@@ -58,13 +57,11 @@ impl Schema {
 
     async fn one(&self, session: &Session, target: Target) -> Outcome {
         let (job, place) = (session.job(), session.place(&target.location).await?);
-        let newest = newest_if_any(&place).await?.filter(|run| run.pins());
+        let newest = latest_if_any(&place).await?.filter(|run| run.pins());
         let (shape, schema) = if let Some(run) = newest {
             (Shape::of_run(job, &place, &run), run.schema)
         } else {
-            let plan = load::load_of(session, target)
-                .dry_run_in(session, &Accepted::default())
-                .await?;
+            let plan = load::load_of(session, &target).dry_run(session).await?;
             (Shape::of_plan(job, &place, &plan), plan.schema)
         };
         out::line(&match self.ddl {

@@ -3,8 +3,8 @@
 use broker_client::protocol::saved_text::without_bom;
 use broker_client::{Client, IsolationLevel};
 use clap::Args;
+use loader_dataset::skip::Skip;
 use loader_pipeline::error::Exit;
-use loader_pipeline::skip::Skip;
 
 use super::Brokers;
 use super::out::Out;

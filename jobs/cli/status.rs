@@ -5,11 +5,11 @@ mod limits;
 use std::path::PathBuf;
 
 use clap::Args;
+use loader_dataset::layout::RunNumber;
 use loader_pipeline::error::Error;
-use loader_pipeline::layout::RunNumber;
-use loader_pipeline::session::Session;
-use loader_pipeline::status::{Status, status};
-use loader_pipeline::targets::{TOPIC, Target, at_source};
+use loader_pipeline::maintenance::status::{Status, status};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{TOPIC, Target, at_source};
 use loader_store::Patience;
 
 use self::limits::Limits;
@@ -34,7 +34,7 @@ pub(super) struct StatusCommand {
 impl StatusCommand {
     pub(super) async fn run(self) -> Outcome {
         let session =
-            config::read_job(&self.job).map(|job| Session::new(&job, Patience::default()));
+            config::read_job_file(&self.job).map(|job| Session::new(&job, Patience::default()));
         if self.limits.are_set() {
             return self.limits.judge(session).await;
         }

@@ -1,9 +1,9 @@
 //! `logferry verify`
 
 use clap::Args;
-use loader_pipeline::commit::Place;
+use loader_dataset::DatasetLocation;
 use loader_pipeline::error::Exit;
-use loader_pipeline::verify::{VerifyOptions, VerifyReport, verify};
+use loader_pipeline::maintenance::verify::{VerifyOptions, VerifyReport, verify};
 use serde::Serialize;
 
 use super::dataset::Datasets;
@@ -46,7 +46,7 @@ impl Verify {
         worst.outcome()
     }
 
-    async fn one(&self, location: &str, place: &Place, form: Form) -> Outcome {
+    async fn one(&self, location: &str, place: &DatasetLocation, form: Form) -> Outcome {
         let options = VerifyOptions {
             newest_only: self.newest,
             without_data: self.without_data,

@@ -5,7 +5,7 @@ fn refused(text: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("broker.toml");
     std::fs::write(&file, text).unwrap();
-    let failure = read_broker(Some(&file), BrokerFlags::default()).unwrap_err();
+    let failure = read_broker_file(Some(&file), BrokerFlags::default()).unwrap_err();
     assert_eq!(failure.exit().code(), 2);
     let folder = format!("{}/", folder.path().display());
     failure.report().replace(&folder, "")
@@ -125,10 +125,10 @@ fn flags_go_first_and_are_named() {
         data_dir: Some(PathBuf::from("here")),
         listen: Some(listen.to_owned()),
     };
-    let config = read_broker(Some(&file), flags("b:2")).unwrap();
+    let config = read_broker_file(Some(&file), flags("b:2")).unwrap();
     assert_eq!(config.broker.listen, "b:2");
     assert_eq!(config.broker.data_dir, PathBuf::from("here"));
-    let message = read_broker(Some(&file), flags("nowhere"))
+    let message = read_broker_file(Some(&file), flags("nowhere"))
         .unwrap_err()
         .report();
     assert!(
@@ -144,7 +144,7 @@ fn kafkas_spelling_of_a_protocol_is_taken() {
     let text = "[broker]\nprotocol = \"SASL_Plaintext\"\n[broker.sasl.users]\na = \"b\"\n\
                 [[broker.listeners]]\nname = \"L\"\nlisten = \"127.0.0.1:0\"\nprotocol = \"PLAINTEXT\"\n";
     std::fs::write(&file, text).unwrap();
-    let config = read_broker(Some(&file), BrokerFlags::default()).unwrap();
+    let config = read_broker_file(Some(&file), BrokerFlags::default()).unwrap();
     assert_eq!(config.broker.protocol.name(), "SASL_PLAINTEXT");
     assert_eq!(config.broker.listeners[0].protocol.name(), "PLAINTEXT");
 }
@@ -152,7 +152,7 @@ fn kafkas_spelling_of_a_protocol_is_taken() {
 #[test]
 fn a_file_that_cannot_be_read_is_reported_with_cause_and_remedy() {
     let folder = tempfile::tempdir().unwrap();
-    let message = read_broker(Some(folder.path()), BrokerFlags::default())
+    let message = read_broker_file(Some(folder.path()), BrokerFlags::default())
         .unwrap_err()
         .report();
     assert!(
@@ -160,7 +160,7 @@ fn a_file_that_cannot_be_read_is_reported_with_cause_and_remedy() {
         "{message}"
     );
     let missing = folder.path().join("none.toml");
-    let message = read_job(&missing).unwrap_err().report();
+    let message = read_job_file(&missing).unwrap_err().report();
     let expected = format!(
         "error: cannot read the configuration file {}\ncaused by: No such file or directory (os error 2)\n\
          try: correct the path, or create the file\n",
@@ -176,7 +176,7 @@ fn a_job_files_mistakes_are_reported_together() {
     let text = "[source]\nbrokers = []\ntopics = [\"a\"]\nretry_deadline = \"60\"\nstrat = \"latest\"\n\
                 [output]\ndataset = \"\"\n";
     std::fs::write(&file, text).unwrap();
-    let message = read_job(&file).unwrap_err().report();
+    let message = read_job_file(&file).unwrap_err().report();
     for line in [
         "error: configuration of the job is not valid\n",
         "job.toml: source.strat: unknown key; did you mean `start`?",
@@ -204,7 +204,7 @@ fn mirrors_are_tables_of_their_own_and_their_mistakes_are_named() {
     let file = dir.path().join("broker.toml");
     let read = |text: &str| {
         std::fs::write(&file, text).unwrap();
-        read_broker(Some(&file), BrokerFlags::default())
+        read_broker_file(Some(&file), BrokerFlags::default())
     };
     let two = "[[mirror]]\nbrokers = ['a:1']\ntopics = ['*']\n[[mirror]]\nbrokers = ['b:2']\ntopics = ['x']\nexclude = ['x.y']\n";
     let config = read(two).unwrap();
@@ -274,12 +274,12 @@ fn sizes_mean_the_same_in_every_file() {
             "[broker]\nsegment_bytes = {size}\n[[mirror]]\n{source}\nmax_bytes_per_second = {size}"
         );
         std::fs::write(&file, text).unwrap();
-        let config = read_broker(Some(&file), BrokerFlags::default()).unwrap();
+        let config = read_broker_file(Some(&file), BrokerFlags::default()).unwrap();
         let text = format!(
             "[source]\n{source}\n[output]\ndataset = '/d'\n[engine]\nmemory = {size}\nprefetch_bytes = {size}"
         );
         std::fs::write(&file, text).unwrap();
-        let engine = read_job(&file).unwrap().engine;
+        let engine = read_job_file(&file).unwrap().engine;
         let read = [
             config.broker.segment_bytes,
             config.mirror[0].max_bytes_per_second.unwrap(),
@@ -298,6 +298,6 @@ fn the_largest_round_sizes_of_a_broker_are_accepted() {
         "[broker]\nsegment_bytes = '2G'\nfetch_max_bytes = '1G'\nfetch_bytes_in_flight = '1G'",
     )
     .unwrap();
-    let config = read_broker(Some(file.path()), BrokerFlags::default()).unwrap();
+    let config = read_broker_file(Some(file.path()), BrokerFlags::default()).unwrap();
     assert_eq!(config.broker.segment_bytes.0, (1 << 31) - 1);
 }

@@ -9,7 +9,7 @@ use broker_client::protocol::quantity::deserialize_optional_size;
 use broker_client::{ClientConfig, SaslConfig, TlsConfig};
 use broker_server::host_and_port;
 use bytesize::ByteSize;
-use loader_pipeline::config::StartAt;
+use loader_pipeline::job::StartAt;
 use mirror::{LARGEST_BATCH, Selection, Start};
 use mirror_targets::{Naming, PATIENCE};
 use serde::{Deserialize, Serialize};

@@ -60,6 +60,7 @@ fn every_step_of_the_source_is_in_the_list() {
         .args([
             "-rhoE",
             "failpoint!\\(\"[a-z_.]+\"",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/loader/dataset/src"),
             concat!(env!("CARGO_MANIFEST_DIR"), "/loader/pipeline/src"),
         ])
         .output()

@@ -36,6 +36,8 @@ pub mod quantity;
 pub mod record;
 pub mod sasl;
 pub mod saved_text;
+#[doc(hidden)]
+pub mod successor;
 #[cfg(test)]
 mod testing;
 pub mod topic_settings;

@@ -2,20 +2,20 @@
 
 use std::{error::Error, path::PathBuf};
 
-use broker_server::{Broker, Config};
+use broker_server::{Broker, BrokerConfig};
 use tokio_util::sync::CancellationToken;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
-    let mut config = Config::default();
+    let mut config = BrokerConfig::default();
     if let Some(listen) = arguments.next() {
         config.listen = listen;
     }
     if let Some(data_dir) = arguments.next() {
         config.data_dir = PathBuf::from(data_dir);
     }
-    let broker = tokio::task::spawn_blocking(move || Broker::open(config)).await??;
+    let broker = tokio::task::spawn_blocking(move || Broker::new(config)).await??;
     let listener = broker.bind().await?;
     let stop = CancellationToken::new();
     let on_signal = stop.clone();

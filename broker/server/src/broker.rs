@@ -24,7 +24,7 @@ use crate::{
         topics::Topics,
         zookeeper::Endpoint,
     },
-    config::Config,
+    config::BrokerConfig,
     coordinator::{
         Coordinator,
         transactions::{self, Transactions},
@@ -70,7 +70,7 @@ fn judge_holes(report: &mut RecoveryReport, topics: &Topics) {
 }
 
 fn open_topics(
-    config: &Arc<Config>,
+    config: &Arc<BrokerConfig>,
     opened: Opened,
     clock: &dyn Clock,
     metrics: &Metrics,
@@ -103,16 +103,16 @@ impl Broker {
     /// # Errors
     /// Invalid configuration, a directory in use by another broker, corrupt metadata or a disk failure. A
     /// single log that cannot be opened is not an error: its partition goes offline.
-    pub fn open(config: Config) -> Result<Self, Error> {
-        Self::open_with(config, Arc::new(SystemClock), Arc::new(RealDisk))
+    pub fn new(config: BrokerConfig) -> Result<Self, Error> {
+        Self::with_parts(config, Arc::new(SystemClock), Arc::new(RealDisk))
     }
 
-    /// Like [`Self::open`], with a custom clock and file system. Only the logs use the file system.
+    /// Like [`Self::new`], with a custom clock and file system. Only the logs use the file system.
     ///
     /// # Errors
-    /// See [`Self::open`].
-    pub fn open_with(
-        config: Config,
+    /// See [`Self::new`].
+    pub fn with_parts(
+        config: BrokerConfig,
         clock: Arc<dyn Clock>,
         disk: Arc<dyn Disk>,
     ) -> Result<Self, Error> {
@@ -237,7 +237,7 @@ impl Broker {
     /// # Errors
     /// An address is in use or not local.
     pub async fn bind(&self) -> Result<Listeners, Error> {
-        Listeners::bind(&self.shared.config).await
+        Listeners::open(&self.shared.config).await
     }
 
     /// Serves clients until `stop` is cancelled. A member of a cluster first waits for ZooKeeper, and hands its

@@ -25,7 +25,8 @@ const MAX_FRAME: u64 = i32::MAX as u64;
 /// Sizes are text such as `"1GiB"` or a number of bytes, durations are text such as `"30s"`, `"168h"` or `"7d"`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Config {
+#[non_exhaustive]
+pub struct BrokerConfig {
     /// Address to listen on, `host:port`. Default `127.0.0.1:9092`. Kafka: `listeners`.
     pub listen: String,
     /// Address advertised to clients, `host:port`. Default: none, which gives each client the address that it
@@ -165,7 +166,7 @@ pub struct Config {
     pub cluster: Option<ClusterConfig>,
 }
 
-impl Default for Config {
+impl Default for BrokerConfig {
     fn default() -> Self {
         Self {
             listen: "127.0.0.1:9092".to_owned(),
@@ -216,7 +217,7 @@ impl Default for Config {
     }
 }
 
-/// One validation error in a [`Config`].
+/// One validation error in a [`BrokerConfig`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {what}")]
 #[non_exhaustive]
@@ -242,7 +243,7 @@ impl Problem {
     }
 }
 
-impl Config {
+impl BrokerConfig {
     /// Validates each value and the constraints between values.
     ///
     /// # Errors
@@ -453,7 +454,7 @@ mod tests {
 
     #[test]
     fn defaults_are_valid_and_survive_a_round_trip() {
-        let config = Config::default();
+        let config = BrokerConfig::default();
         assert_eq!(config.validate(), Ok(()));
         let text = serde_json::to_string(&config).unwrap();
         for part in [
@@ -464,14 +465,14 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} in {text}");
         }
-        assert_eq!(serde_json::from_str::<Config>(&text).unwrap(), config);
+        assert_eq!(serde_json::from_str::<BrokerConfig>(&text).unwrap(), config);
     }
 
     #[test]
     fn sizes_and_durations_are_text() {
         let text =
             r#"{"segment_bytes": "64MiB", "idle_timeout": "90s", "max_message_bytes": 2000}"#;
-        let config: Config = serde_json::from_str(text).unwrap();
+        let config: BrokerConfig = serde_json::from_str(text).unwrap();
         assert_eq!(config.segment_bytes, ByteSize::mib(64));
         assert_eq!(config.idle_timeout, Duration::from_secs(90));
         assert_eq!(config.max_message_bytes, ByteSize::b(2000));
@@ -487,7 +488,7 @@ mod tests {
             ("PT3H", 3),
         ] {
             let config = format!(r#"{{"retention_age": "{text}"}}"#);
-            let config: Config = serde_json::from_str(&config).unwrap();
+            let config: BrokerConfig = serde_json::from_str(&config).unwrap();
             assert_eq!(
                 config.retention_age,
                 Duration::from_secs(hours * 3600),
@@ -499,7 +500,7 @@ mod tests {
     #[test]
     fn invalid_quantity_error_shows_the_syntax() {
         let error_text = |text: &str| {
-            serde_json::from_str::<Config>(text)
+            serde_json::from_str::<BrokerConfig>(text)
                 .unwrap_err()
                 .to_string()
         };
@@ -519,7 +520,7 @@ mod tests {
 
     #[test]
     fn a_misspelt_key_is_refused_by_name() {
-        let error = serde_json::from_str::<Config>(r#"{"segment_byte": 1}"#).unwrap_err();
+        let error = serde_json::from_str::<BrokerConfig>(r#"{"segment_byte": 1}"#).unwrap_err();
         assert!(error.to_string().contains("segment_byte"), "{error}");
     }
 
@@ -535,14 +536,14 @@ mod tests {
 
     #[test]
     fn every_problem_is_reported() {
-        let config = Config {
+        let config = BrokerConfig {
             listen: "nowhere".to_owned(),
             advertised: Some("host:0".to_owned()),
             node_id: -1,
             num_partitions: 0,
             max_request_bytes: ByteSize::gib(3),
             idle_timeout: Duration::ZERO,
-            ..Config::default()
+            ..BrokerConfig::default()
         };
         let problems = config.validate().unwrap_err();
         let keys: Vec<_> = problems.iter().map(|problem| problem.key).collect();
@@ -583,7 +584,7 @@ mod tests {
 
     #[test]
     fn the_handbook_has_every_key_with_kafkas_name_beside_it() {
-        let config = Config::default();
+        let config = BrokerConfig::default();
         let tables = ["tls", "sasl", "groups", "transactions", "acls"];
         let own = keys_of(&config).into_iter();
         let mut keys: Vec<String> = own.filter(|key| !tables.contains(&key.as_str())).collect();
@@ -634,10 +635,10 @@ mod tests {
 
     #[test]
     fn an_address_that_two_would_listen_on_is_refused() {
-        let config = |listen: &str, admin: &str| Config {
+        let config = |listen: &str, admin: &str| BrokerConfig {
             listen: listen.to_owned(),
             admin_listen: Some(admin.to_owned()),
-            ..Config::default()
+            ..BrokerConfig::default()
         };
         for (listen, admin) in [
             ("127.0.0.1:9092", "127.0.0.1:9092"),

@@ -1,6 +1,6 @@
 //! Divides the open file limit between connections and log files.
 
-use crate::{config::Config, error::Error};
+use crate::{config::BrokerConfig, error::Error};
 
 /// Descriptors reserved for other uses: listeners, the admin endpoint, the runtime, standard streams and
 /// short-lived files (flushes, checkpoints, compaction).
@@ -43,7 +43,7 @@ pub(crate) fn open() -> Option<usize> {
 /// # Errors
 /// [`Error::Descriptors`]: not even a few connections fit.
 pub(crate) fn plan(
-    config: &Config,
+    config: &BrokerConfig,
     files: usize,
     limit: u64,
 ) -> Result<(Plan, Option<String>), Error> {
@@ -83,9 +83,9 @@ mod tests {
     use super::*;
 
     fn planned(max_connections: usize, limit: u64) -> (Plan, Option<String>) {
-        let config = Config {
+        let config = BrokerConfig {
             max_connections,
-            ..Config::default()
+            ..BrokerConfig::default()
         };
         plan(&config, usize::try_from(limit / 2).unwrap(), limit).unwrap()
     }
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_limit_under_which_nothing_works_is_refused() {
-        let refused = plan(&Config::default(), 32, 100).unwrap_err();
+        let refused = plan(&BrokerConfig::default(), 32, 100).unwrap_err();
         assert!(matches!(
             refused,
             Error::Descriptors {

@@ -7,7 +7,7 @@
 //!           └─► coordinator: groups and transactions ────────┘
 //! ```
 //!
-//! - [`Config`]: the settings. [`Broker`]: opens a data directory and serves it.
+//! - [`BrokerConfig`]: the settings. [`Broker`]: opens a data directory and serves it.
 //! - `wire`: listeners, connections, security, fetch sessions, and the handlers with their supported versions.
 //! - `cluster`: topics and their leaders; the store, which is a file or ZooKeeper; the controller.
 //! - `replica`: the logs on this machine, their replication and their housekeeping.
@@ -48,6 +48,7 @@ mod mirrored;
 mod pattern;
 mod pool;
 mod quantity;
+mod released;
 mod replica;
 mod seldom;
 mod shared;
@@ -65,15 +66,17 @@ pub use clock::{Clock, SystemClock};
 pub use cluster::{
     config::ClusterConfig,
     error::ClusterError,
-    join::{Joined, join_cluster},
+    join::{Joined, add_to_cluster},
 };
-pub use config::{Config, Problem, host_and_port};
+pub use config::{BrokerConfig, Problem, host_and_port};
 pub use coordinator::{Config as GroupConfig, transactions::Config as TransactionConfig};
 pub use error::{Error, Kind as ErrorKind};
 pub use mirrored::{
     FollowedTopic, GroupPosition, MirrorError, MirrorErrorKind, MirrorReport, MirrorStatus,
     MirrorTarget, MirroredAt, MirroredPartition, MirroredTopic,
 };
+#[expect(deprecated, reason = "the paths of earlier releases")]
+pub use released::{Config, join_cluster};
 pub use wire::listener::Listeners;
 pub use wire::security::{
     FileFault,

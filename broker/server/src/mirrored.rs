@@ -31,7 +31,7 @@ use crate::{
         topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides, VISIBILITY},
         topics::{ChangeError, Topic, Topics},
     },
-    config::Config,
+    config::BrokerConfig,
     pool::Failed,
     replica::partition::{Partition, Right, Unavailable, Writer},
     shared::Shared,
@@ -509,7 +509,7 @@ fn check_holds(what: &impl ToString, holds: Option<i32>, newest: i32) -> Result<
 }
 
 /// Splits settings into accepted overrides and messages for the rejected ones.
-fn overrides(config: &Config, settings: &[(String, String)]) -> (Overrides, Vec<String>) {
+fn overrides(config: &BrokerConfig, settings: &[(String, String)]) -> (Overrides, Vec<String>) {
     let (mut overrides, mut left_out) = (Overrides::default(), Vec::new());
     for (name, value) in settings {
         let mut with = overrides.clone();

@@ -15,7 +15,7 @@ use crate::{
     clock::Clock,
     cluster::topics::Topics,
     cluster::{error::ClusterError, member::Member},
-    config::Config,
+    config::BrokerConfig,
     coordinator::{Coordinator, transactions::Transactions},
     error::Error,
     metrics::Metrics,
@@ -37,7 +37,7 @@ const PRODUCER_ID_BLOCK: u32 = 1000;
 #[derive(Debug)]
 pub(crate) struct Shared {
     /// The validated configuration.
-    pub(crate) config: Arc<Config>,
+    pub(crate) config: Arc<BrokerConfig>,
     /// Wall clock.
     pub(crate) clock: Arc<dyn Clock>,
     /// The jump-resistant clock for irreversible operations.

@@ -6,10 +6,10 @@ use broker_avro::framing::SchemaId;
 use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
 use broker_registry::client::{Registry, Timeouts};
-use loader_pipeline::config::JobConfig;
+use loader_pipeline::job::JobConfig;
 use loader_pipeline::quantity::Period;
-use loader_pipeline::session::Session;
-use loader_pipeline::targets::Target;
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::Target;
 
 use super::{Findings, Found};
 use crate::failure::Failure;

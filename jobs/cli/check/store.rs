@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use loader_pipeline::commit::Place;
+use loader_dataset::DatasetLocation;
 use loader_pipeline::error::Exit;
-use loader_pipeline::session::Session;
-use loader_pipeline::targets::{TOPIC, Target};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{TOPIC, Target};
 use loader_store::{HdfsStore, Login, StorePath, Usage};
 
 use super::{Findings, Found};
@@ -112,7 +112,7 @@ pub(super) async fn directories(session: &Session, targets: &[Target], findings:
 }
 
 /// Returns the dataset's trash, or the nearest directory above it that exists.
-async fn nearest(place: &Place) -> Result<StorePath, Failure> {
+async fn nearest(place: &DatasetLocation) -> Result<StorePath, Failure> {
     let mut directory = place.layout.trash();
     while place.store.stat(&directory).await?.is_none()
         && let Some(parent) = directory.parent()
@@ -123,7 +123,7 @@ async fn nearest(place: &Place) -> Result<StorePath, Failure> {
 }
 
 /// Writes, renames, reads and deletes a hidden directory, as a load does with a run.
-async fn probe(place: &Place, directory: &StorePath) -> Result<Found, Failure> {
+async fn probe(place: &DatasetLocation, directory: &StorePath) -> Result<Found, Failure> {
     let (store, id) = (&place.store, uuid::Uuid::new_v4());
     let [first, second] =
         ["a", "b"].map(|name| directory.join(&format!(".logferry-check-{id}-{name}")));

@@ -2,8 +2,8 @@
 
 use std::process::Stdio;
 
-use loader_pipeline::config::HooksConfig;
 use loader_pipeline::error::Exit;
+use loader_pipeline::job::HooksConfig;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};

@@ -1,9 +1,9 @@
 //! Plans and published runs as text.
 
-use loader_pipeline::load::{Load, Outcome as Loaded};
-use loader_pipeline::manifest::AcceptedGap;
-use loader_pipeline::plan::Plan;
-use loader_pipeline::schema::TableSchema;
+use loader_dataset::manifest::AcceptedGap;
+use loader_dataset::plan::Plan;
+use loader_pipeline::columns::TableSchema;
+use loader_pipeline::run::load::{Load, Outcome as Loaded};
 
 use crate::cli::{columns, out};
 use crate::words::counted;
@@ -107,7 +107,7 @@ pub(super) fn print_loaded(load: &Load, loaded: &Loaded) -> std::io::Result<()> 
                 ))?;
             }
         }
-        Loaded::OutOfTime => {
+        _ => {
             out::line(&format!(
                 "{location}: the time budget ended before a task was done"
             ))?;

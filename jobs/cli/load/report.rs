@@ -1,9 +1,9 @@
 //! The result of each dataset, and the summary of all of them.
 
+use loader_dataset::manifest::Manifest;
 use loader_pipeline::error::{Error, Exit, chain};
-use loader_pipeline::hive::Registered;
-use loader_pipeline::load::{Load, Outcome as Loaded};
-use loader_pipeline::manifest::Manifest;
+use loader_pipeline::followers::hive::Registered;
+use loader_pipeline::run::load::{Load, Outcome as Loaded};
 use serde::Serialize;
 
 use super::print::print_loaded;
@@ -96,8 +96,8 @@ impl Ended {
     fn result(&self) -> DatasetResult {
         let outcome = match &self.loaded {
             Ok(Loaded::Published(_)) => Kind::Published,
-            Ok(Loaded::Nothing(_)) => Kind::Nothing,
             Ok(Loaded::OutOfTime) => Kind::OutOfTime,
+            Ok(_) => Kind::Nothing,
             Err(_) => Kind::Failed,
         };
         let exit = self

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use clap::Args;
-use loader_pipeline::config::EngineConfig;
-use loader_pipeline::load::{SingleTask, store_patience};
+use loader_pipeline::job::EngineConfig;
+use loader_pipeline::run::load::{SingleTask, store_patience};
 use loader_store::StoreConfig;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio_util::sync::CancellationToken;
@@ -43,10 +43,8 @@ pub(super) struct Task {
 impl Task {
     /// Runs the tasks. A signal ends the process at once, because an attempt needs no clean-up.
     pub(super) async fn run(self) -> Outcome {
-        let mut engine = EngineConfig {
-            attempts: self.attempts,
-            ..EngineConfig::default()
-        };
+        let mut engine = EngineConfig::default();
+        engine.attempts = self.attempts;
         if let Some(room) = room() {
             engine.memory = engine
                 .memory
@@ -58,11 +56,7 @@ impl Task {
             patience,
             ..StoreConfig::default()
         };
-        let single = SingleTask {
-            store,
-            engine,
-            progress: progress::for_stderr(false),
-        };
+        let single = SingleTask::new(store, engine, progress::on_stderr(false));
         let mut heartbeat = tokio::task::JoinSet::new();
         if std::env::var_os("mapreduce_task_attempt_id").is_some() {
             heartbeat.spawn(report_to_mapreduce());

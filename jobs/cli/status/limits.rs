@@ -2,10 +2,10 @@
 
 use clap::Args;
 use loader_pipeline::error::{Error, Exit, chain};
+use loader_pipeline::maintenance::status::{Status, first_lag};
 use loader_pipeline::quantity::Period;
-use loader_pipeline::session::Session;
-use loader_pipeline::status::{Status, first_lag};
-use loader_pipeline::targets::{Target, at_source, has_begun};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{Target, at_source, has_begun};
 
 use crate::cli::{load, out};
 use crate::failure::{Failure, Outcome};
@@ -95,7 +95,7 @@ impl<'a> Verdict<'a> {
         match super::one(session, target).await {
             // A new topic has no age before its first load.
             Err(Error::NoDataset { .. })
-                if target.is_matched(session.job()) && has_begun(session).await? =>
+                if target.is_from_pattern(session.job()) && has_begun(session).await? =>
             {
                 let lag =
                     first_lag(&session.client().await?, session.job(), &target.topics).await?;

@@ -8,7 +8,7 @@ use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::MIRROR;
 use broker_client::{Client, FetchOptions, IsolationLevel, OffsetSpec, RangeFetch};
-use loader_pipeline::snapshot::isolation;
+use loader_pipeline::source::snapshot::isolation;
 use uuid::Uuid;
 
 use crate::error::Error;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
-use loader_pipeline::session::Session;
+use loader_pipeline::run::session::Session;
 use tokio::sync::OnceCell;
 
 use crate::clusters::Cluster;
@@ -84,10 +84,14 @@ impl Context {
         location: &str,
         file: Name<'_>,
     ) -> Result<Digest, Error> {
-        let failed = |error| Error::dataset(location, error);
+        let failed = |error: loader_pipeline::error::Error| Error::dataset(location, error);
         let place = session.place(location).await.map_err(failed)?;
         let mut digest: Digest = self.state.read(file)?;
-        if digest.update(&place, &self.rules).await.map_err(failed)? {
+        if digest
+            .update(&place, &self.rules)
+            .await
+            .map_err(|error| failed(error.into()))?
+        {
             self.state.write_aside(file, &digest).await?;
         }
         Ok(digest)

@@ -28,6 +28,7 @@ mod numbers;
 mod pass;
 mod ranges;
 mod read;
+mod released;
 mod report;
 mod rules;
 mod runs;

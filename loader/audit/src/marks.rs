@@ -5,7 +5,7 @@ use std::fmt;
 
 use broker_client::audit::{MAX_SERVER_BYTES, SEQUENCE_HEADER, SERVER_HEADER};
 use broker_client::protocol::saved_text::bytes_without_bom;
-use loader_pipeline::config::AuditConfig;
+use loader_pipeline::job::AuditConfig;
 use serde::Deserialize;
 use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;

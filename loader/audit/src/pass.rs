@@ -8,7 +8,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Clock as _, SystemClock};
 use futures::future::{BoxFuture, join_all};
 use futures::{Stream, StreamExt as _, stream};
-use loader_pipeline::session::Session;
+use loader_pipeline::run::session::Session;
 use loader_store::Patience;
 use tokio::sync::OnceCell;
 use tokio_util::task::AbortOnDropHandle;

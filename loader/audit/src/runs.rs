@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use loader_pipeline::commit::Place;
-use loader_pipeline::error::Error;
-use loader_pipeline::history::{Rejected, RunState, Runs, fold_rejected};
-use loader_pipeline::layout::RunNumber;
-use loader_pipeline::manifest::{FileKind, GapReason, LoadedRange, Manifest, PartitionState};
+use loader_dataset::DatasetLocation;
+use loader_dataset::Error;
+use loader_dataset::history::{Rejected, RunState, Runs, fold_rejected};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, GapReason, LoadedRange, Manifest, PartitionState};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -84,7 +84,11 @@ pub(crate) struct Rejects {
 
 impl Digest {
     /// Reads the runs that are new, and notes prunes and rewinds. Returns true if the stored part changed.
-    pub(crate) async fn update(&mut self, place: &Place, rules: &Rules) -> Result<bool, Error> {
+    pub(crate) async fn update(
+        &mut self,
+        place: &DatasetLocation,
+        rules: &Rules,
+    ) -> Result<bool, Error> {
         let mut runs = match Runs::of(place).await {
             Err(Error::NoDataset { .. }) => return Ok(!std::mem::take(self).runs.is_empty()),
             runs => runs?,
@@ -135,7 +139,7 @@ impl Digest {
 
 impl Run {
     async fn read(
-        place: &Place,
+        place: &DatasetLocation,
         manifest: &Manifest,
         state: RunState,
         rules: &Rules,

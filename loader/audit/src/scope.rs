@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use broker_client::selection::{Selection, is_pattern};
-use loader_pipeline::config::{AuditConfig, JobConfig, OWN_TIERS};
-use loader_pipeline::load::client_config;
-use loader_pipeline::targets::{TOPIC, location};
+use loader_pipeline::job::{AuditConfig, JobConfig, OWN_TIERS};
+use loader_pipeline::run::load::client_config;
+use loader_pipeline::run::targets::{TOPIC, location};
 
 use crate::error::Error;
 use crate::marks::Fields;
@@ -46,7 +46,7 @@ impl Scope {
     ///
     /// # Errors
     /// [`Error::Usage`] for an invalid name or setting.
-    pub fn of_job(job: &JobConfig) -> Result<Self, Error> {
+    pub fn for_job(job: &JobConfig) -> Result<Self, Error> {
         let config = job.audit.clone().unwrap_or_default();
         let topics = (&*job.source.topics, &*job.source.exclude);
         let scope = Self::new(job.name.clone(), topics, client_config(job), config)?;
@@ -60,7 +60,11 @@ impl Scope {
     ///
     /// # Errors
     /// [`Error::Usage`] for an invalid name or setting.
-    pub fn of_topic(topic: &str, source: ClientConfig, config: AuditConfig) -> Result<Self, Error> {
+    pub fn for_topic(
+        topic: &str,
+        source: ClientConfig,
+        config: AuditConfig,
+    ) -> Result<Self, Error> {
         Self::new(topic.to_owned(), (&[topic.to_owned()], &[]), source, config)
     }
 

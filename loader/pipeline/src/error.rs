@@ -1,13 +1,13 @@
 //! The errors of a load, classified by the action that the caller can take.
 
 use broker_client::protocol::ids::TopicName;
+use loader_dataset::envelope::Damage;
+use loader_dataset::manifest::GapReason;
+use loader_dataset::plan::Moved;
+use loader_dataset::skip::Skip;
 use loader_store::StorePath;
 
 use crate::encode::EncodeError;
-use crate::manifest::GapReason;
-use crate::plan::Moved;
-use crate::sealed::Damage;
-use crate::skip::Skip;
 use crate::transform::TransformError;
 
 pub use loader_store::chain;
@@ -188,7 +188,7 @@ pub enum Error {
     )]
     PublishUnknown {
         /// The run.
-        number: crate::layout::RunNumber,
+        number: loader_dataset::layout::RunNumber,
         /// The error that prevented the check.
         #[source]
         source: loader_store::Error,
@@ -197,7 +197,7 @@ pub enum Error {
     #[error("fenced by run {number}")]
     Moved {
         /// The other run.
-        number: crate::layout::RunNumber,
+        number: loader_dataset::layout::RunNumber,
         /// The change.
         #[source]
         moved: Moved,
@@ -259,6 +259,29 @@ pub enum Error {
         #[source]
         source: Option<Box<dyn std::error::Error + Send + Sync>>,
     },
+}
+
+impl From<loader_dataset::Error> for Error {
+    fn from(error: loader_dataset::Error) -> Self {
+        use loader_dataset::Error as Dataset;
+        match error {
+            Dataset::UnsupportedStore { .. } => Self::Config {
+                problems: vec![error.to_string()],
+            },
+            Dataset::NoDataset { location } => Self::NoDataset { location },
+            Dataset::Damaged { path, damage } => Self::Damaged { path, damage },
+            Dataset::Inconsistent { path, problem } => Self::Inconsistent { path, problem },
+            Dataset::Fenced { what } => Self::Fenced { what },
+            Dataset::Moved { number, moved } => Self::Moved { number, moved },
+            Dataset::PublishUnknown { number, source } => Self::PublishUnknown { number, source },
+            Dataset::Store(error) => Self::Store(error),
+            Dataset::Internal { what, source } => Self::Internal { what, source },
+            other => Self::Internal {
+                what: chain(&other),
+                source: None,
+            },
+        }
+    }
 }
 
 /// A partition that cannot continue from the end of the newest run.

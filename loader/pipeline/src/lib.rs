@@ -1,17 +1,13 @@
-//! Partition ranges to published runs: plan, tasks, commit, verify.
+//! Partition ranges to published runs: the job, its source, its runs and their upkeep.
 //!
 //! ```text
-//! load ─► snapshot ─► plan ─► task: range ─► transform (decode ─► partitioner ─► rejected) ─► encode
-//!   │                            └──────────────► store: staging/<uuid>/tasks/<task>/done
-//!   └─► commit: newest ─► staging ─► assemble ─► publish            verify, status: read manifests
+//! run::load ─► source: snapshot, columns ─► plan ─► tasks: range ─► rows ─► files ─► loader_dataset::commit
 //! ```
-//! - [`config`] is the job file, [`plan`] describes a run in advance, and [`manifest`] records its result;
-//! - [`infer`] finds the columns, from samples and from the Avro schemas that `schemas` fetches;
-//! - [`commit`] is the contract: data and offsets become visible by one rename, only when the job succeeded;
-//! - [`rewind`] undoes runs, and [`skip`] skips unreadable offsets;
-//! - [`targets`] finds a job's datasets, and a [`session`] holds the connections and threads that their loads share;
-//! - `takeover` finds the first offsets after another loader, and `yarn` runs the tasks on a Hadoop cluster;
-//! - [`hive`] keeps a table in step with the published runs, and [`history`] lists them;
+//! - [`job`] is the job file;
+//! - [`source`] queries the cluster and the registry, and infers columns;
+//! - [`run`] plans a run, executes its tasks here or on YARN, and publishes it;
+//! - [`maintenance`] verifies, reports on and rewinds a dataset, and [`followers`] keep tables in step with it;
+//! - [`loader_dataset`] holds the documents and the commit protocol;
 //! - [`loader_rows`], whose modules are re-exported here, turns record batches into rows and rows into files.
 //!
 //! This crate must never decide anything by the wall clock after planning, use a consumer group's offsets as
@@ -25,40 +21,22 @@
     reason = "the errors of other crates are non-exhaustive, so unlisted variants need a default"
 )]
 
-pub mod bench;
-mod blocks;
-mod claims;
-pub mod commit;
-pub mod config;
-pub mod engine;
 pub mod error;
-pub mod failpoint;
-pub mod history;
-pub mod hive;
-pub mod infer;
-pub mod layout;
-pub mod load;
-pub mod manifest;
-pub mod memory;
-pub mod plan;
-pub mod progress;
-pub mod report;
-pub mod rewind;
-mod schemas;
-pub mod sealed;
-pub mod session;
-pub mod skip;
-pub mod snapshot;
-pub mod status;
-mod takeover;
-pub mod targets;
-pub mod task;
-mod text;
-pub mod verify;
-mod yarn;
+pub mod followers;
+pub mod job;
+pub mod maintenance;
+mod released;
+pub mod run;
+pub mod source;
 
 pub use loader_rows::{
-    decode, encode, partitioner, quantity, rejected, schema, transform, untaken,
+    columns, decode, encode, partitioner, quantity, rejected, transform, untaken,
+};
+#[expect(deprecated, reason = "the paths of earlier releases")]
+pub use released::{
+    bench, commit, config, engine, failpoint, history, hive, infer, layout, load, manifest, memory,
+    plan, progress, report, rewind, schema, sealed, session, skip, snapshot, status, targets, task,
+    verify,
 };
 
 /// Spawns a background task that is aborted when its handle is dropped. The crate's only `tokio::task::spawn`.

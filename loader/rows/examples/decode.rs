@@ -12,12 +12,13 @@ use std::sync::Arc;
 
 use arrow_array::Array as _;
 use broker_protocol::record::{BatchBuilder, Compression, RecordBatch, Records, stamp};
+use loader_rows::columns::{Column, ColumnType, TableSchema};
+use loader_rows::decode::ValueFormat;
 use loader_rows::decode::json::JsonDecoder;
 use loader_rows::encode::FileEncoder;
-use loader_rows::encode::parquet::{DictionaryRule, ParquetEncoder, ParquetOptions};
+use loader_rows::encode::parquet::{DictionaryRule, ParquetEncoder, ParquetSettings};
 use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
-use loader_rows::schema::{Column, ColumnType, TableSchema};
-use loader_rows::transform::{RecordPolicy, RecordTransform, TransformSpec};
+use loader_rows::transform::{RecordTransform, TransformSettings};
 
 type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 
@@ -46,11 +47,8 @@ fn main() -> Result<()> {
             ("none", DictionaryRule::Auto),
         ] {
             let compression = compression.parse()?;
-            let options = ParquetOptions {
-                compression,
-                dictionary,
-                ..ParquetOptions::default()
-            };
+            let mut options = ParquetSettings::default();
+            (options.compression, options.dictionary) = (compression, dictionary);
             let name = format!("decode + group + Parquet {compression} {dictionary:?}");
             time(&name, count, || write(&batches, &options))?;
         }
@@ -106,7 +104,7 @@ fn batches(count: u64) -> Result<Vec<Records>> {
     Ok(batches)
 }
 
-fn spec() -> TransformSpec {
+fn spec() -> TransformSettings {
     let columns = [
         ("event", ColumnType::String),
         ("user_id", ColumnType::Int64),
@@ -121,18 +119,12 @@ fn spec() -> TransformSpec {
         column: "ts".to_owned(),
         unit: TimeUnit::default(),
     };
-    TransformSpec {
-        schema: TableSchema {
-            columns: columns.collect(),
-            ..TableSchema::default()
-        },
-        grouping: Grouping {
-            event_time: vec![time],
-            ..Grouping::default()
-        },
-        policy: RecordPolicy::default(),
-        plan_time_ms: i64::try_from(DAY_MS).unwrap_or(0) + 86_400_000,
-    }
+    let grouping = Grouping {
+        event_time: vec![time],
+        ..Grouping::default()
+    };
+    let plan_time_ms = i64::try_from(DAY_MS).unwrap_or(0) + 86_400_000;
+    TransformSettings::new(TableSchema::new(columns.collect()), grouping, plan_time_ms)
 }
 
 fn iterate(batches: &[Records]) -> Result<u64> {
@@ -146,7 +138,7 @@ fn iterate(batches: &[Records]) -> Result<u64> {
 }
 
 fn decode(batches: &[Records]) -> Result<u64> {
-    let mut decoder = JsonDecoder::new(&spec().schema);
+    let mut decoder = JsonDecoder::for_columns(&spec().schema);
     let mut rows = 0;
     for (index, records) in batches.iter().enumerate() {
         for record in records {
@@ -170,7 +162,7 @@ fn group(batches: &[Records]) -> Result<u64> {
     Ok(u64::try_from(rows)?)
 }
 
-fn write(batches: &[Records], options: &ParquetOptions) -> Result<u64> {
+fn write(batches: &[Records], options: &ParquetSettings) -> Result<u64> {
     let schema = spec().schema.to_arrow();
     let mut files: BTreeMap<Arc<str>, Vec<arrow_array::RecordBatch>> = BTreeMap::new();
     run(batches, |directory, batch| {
@@ -179,7 +171,7 @@ fn write(batches: &[Records], options: &ParquetOptions) -> Result<u64> {
     })?;
     let mut bytes = 0;
     for rows in files.into_values() {
-        let mut file = Box::new(ParquetEncoder::new(Arc::clone(&schema), options)?);
+        let mut file = Box::new(ParquetEncoder::in_memory(Arc::clone(&schema), options)?);
         bytes += file.write_row_group(&rows)?.len();
         bytes += file.close()?.bytes.len();
     }
@@ -190,7 +182,7 @@ fn run(
     batches: &[Records],
     mut take: impl FnMut(Arc<str>, arrow_array::RecordBatch) -> Result<()>,
 ) -> Result<()> {
-    let mut transform = RecordTransform::new(Arc::new(spec()))?;
+    let mut transform = RecordTransform::with_settings(Arc::new(spec()), &ValueFormat::Json)?;
     let mut drain = |transform: &mut RecordTransform| {
         let chunk = transform.drain()?;
         let mut groups = chunk.groups.iter();

@@ -8,7 +8,7 @@ use arrow_buffer::OffsetBuffer;
 use arrow_schema::{ArrowError, DataType, Field, Fields};
 use broker_protocol::record::Headers;
 
-use crate::schema::ELEMENT;
+use crate::columns::ELEMENT;
 
 /// Returns the field of a column of headers.
 pub(crate) fn field(name: &str) -> Field {

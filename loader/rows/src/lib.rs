@@ -4,7 +4,7 @@
 //! record batch ─► transform: decode ─► partitioner ─► rows by directory ─► encode ─► bytes of a file
 //!                              └───────────┴────────► rejected
 //! ```
-//! [`schema`] describes the columns, infers them from records and says how they may change.
+//! [`columns`] describes the columns, infers them from records and says how they may change.
 //! [`untaken`] counts everything in the records that did not reach a column.
 //!
 //! The crate is synchronous and does no I/O: it knows no store, no broker and no clock, so the same
@@ -15,12 +15,20 @@
     reason = "Arrow has dozens of types, and the columns use few of them"
 )]
 
+pub mod columns;
 pub mod decode;
 pub mod encode;
 mod headers;
 pub mod partitioner;
 pub mod quantity;
 pub mod rejected;
-pub mod schema;
+mod released;
 pub mod transform;
 pub mod untaken;
+
+#[expect(deprecated, reason = "the paths of earlier releases")]
+pub use released::schema;
+
+/// The type of a column in the errors that were released with it.
+#[expect(deprecated, reason = "the fields of those errors cannot change")]
+type ReportedType = schema::ColumnType;

@@ -31,13 +31,16 @@ pub use error::TransformError;
 pub use groups::{GroupRows, PartitionSpan};
 pub use policy::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
 
+use crate::columns::{ColumnType, TableSchema};
 use crate::decode::builder::{ColumnBuilder, take_with_room};
-use crate::decode::{Decoder, Format, Refusal, WriterSchema};
+use crate::decode::{Decoder, Refusal, ValueFormat, WriterSchema};
 use crate::headers::HeadersBuilder;
 use crate::partitioner::{Assignment, Grouping, Partitioner};
 use crate::rejected::RejectedBuilder;
-use crate::schema::{ColumnType, TableSchema};
 use crate::untaken::Untaken;
+
+#[expect(deprecated, reason = "the path of earlier releases")]
+pub use crate::released::TransformSpec;
 
 /// Default of [`RecordTransform::with_max_pending`].
 const MAX_PENDING_BYTES: usize = 32 << 20;
@@ -54,7 +57,8 @@ const COUNT_EVERY: usize = 256;
 /// The specification of a transform, pinned in the plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct TransformSpec {
+#[non_exhaustive]
+pub struct TransformSettings {
     /// The columns.
     pub schema: TableSchema,
     /// The directories.
@@ -63,6 +67,19 @@ pub struct TransformSpec {
     pub policy: RecordPolicy,
     /// The plan time in milliseconds since 1970. The event time window is relative to it.
     pub plan_time_ms: i64,
+}
+
+impl TransformSettings {
+    /// Returns the settings for these columns and directories, with the default policy.
+    #[must_use]
+    pub fn new(schema: TableSchema, grouping: Grouping, plan_time_ms: i64) -> Self {
+        Self {
+            schema,
+            grouping,
+            policy: RecordPolicy::default(),
+            plan_time_ms,
+        }
+    }
 }
 
 /// Counts of one partition's records.
@@ -150,7 +167,7 @@ impl Chunk {
 /// [`Self::drain`] sorts it into groups.
 #[derive(Debug)]
 pub struct RecordTransform {
-    spec: Arc<TransformSpec>,
+    spec: Arc<TransformSettings>,
     schema: SchemaRef,
     decoder: Decoder,
     needed: Option<SchemaId>,
@@ -208,21 +225,16 @@ struct Pending {
 }
 
 impl RecordTransform {
-    /// Creates a transform for JSON records.
+    /// Creates a transform.
     ///
     /// # Errors
-    /// Every problem of the schema, else of the grouping, else of the policy.
-    pub fn new(spec: Arc<TransformSpec>) -> Result<Self, TransformError> {
-        Self::for_format(spec, &Format::Json)
-    }
-
-    /// Creates a transform for records of any format.
-    ///
-    /// # Errors
-    /// Same as [`Self::new`]. Also fails if the format cannot fill the columns.
-    pub fn for_format(spec: Arc<TransformSpec>, format: &Format) -> Result<Self, TransformError> {
+    /// Every problem of the schema, else of the policy, the grouping or the format.
+    pub fn with_settings(
+        spec: Arc<TransformSettings>,
+        format: &ValueFormat,
+    ) -> Result<Self, TransformError> {
         spec.schema.validate(spec.grouping.key_names())?;
-        spec.policy.validate(&spec.schema)?;
+        spec.policy.check(&spec.schema)?;
         let partitioner = Partitioner::new(&spec.grouping, &spec.schema, spec.plan_time_ms)?;
         let keys = spec
             .schema
@@ -230,7 +242,7 @@ impl RecordTransform {
             .then(|| ColumnBuilder::new(&ColumnType::Binary));
         Ok(Self {
             schema: spec.schema.to_arrow(),
-            decoder: Decoder::new(format, &spec.schema)?.in_zone(partitioner.zone.clone()),
+            decoder: Decoder::for_format(format, &spec.schema)?.in_zone(partitioner.zone.clone()),
             needed: None,
             partitioner,
             max_pending_bytes: MAX_PENDING_BYTES,

@@ -10,7 +10,7 @@ use broker_protocol::frame;
 use broker_protocol::messages::CreateTopicsRequest;
 use broker_protocol::messages::create_topics::CreatableTopic;
 use broker_server::fuzzing::{answer, load_groups};
-use broker_server::{Broker, Config};
+use broker_server::{Broker, BrokerConfig};
 use bytes::{Bytes, BytesMut};
 use bytesize::ByteSize;
 use libfuzzer_sys::fuzz_target;
@@ -33,14 +33,12 @@ struct Bench {
 impl Bench {
     fn open() -> Self {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let mut config = Config {
-            data_dir: folder.path().join("data"),
-            listen: "127.0.0.1:0".to_owned(),
-            max_partitions: 100,
-            min_free_bytes: ByteSize(0),
-            flush_on_shutdown: false,
-            ..Config::default()
-        };
+        let mut config = BrokerConfig::default();
+config.data_dir = folder.path().join("data");
+config.listen = "127.0.0.1:0".to_owned();
+config.max_partitions = 100;
+config.min_free_bytes = ByteSize(0);
+config.flush_on_shutdown = false;
         config.groups.initial_rebalance_delay = Duration::ZERO;
         config.groups.max_groups = 100;
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -50,7 +48,7 @@ impl Bench {
             .expect("a runtime");
         let broker = {
             let _entered = runtime.enter();
-            Broker::open(config).expect("an empty directory opens")
+            Broker::new(config).expect("an empty directory opens")
         };
         let bench = Self {
             runtime,

@@ -25,7 +25,7 @@ use crate::{
         member::{Attempts, Member},
         topics::ChangeError,
     },
-    config::{Config, Problem},
+    config::{BrokerConfig, Problem},
     durable::replace_private_file,
     error::Error,
     shared::Shared,
@@ -123,7 +123,7 @@ impl Access {
     ///
     /// # Errors
     /// See [`read_document`].
-    pub(crate) fn open(config: &Config, security: &Security) -> Result<Self, Error> {
+    pub(crate) fn open(config: &BrokerConfig, security: &Security) -> Result<Self, Error> {
         let access = Self {
             path: Mutex::new(config.data_dir.join(FILE_NAME)),
             rules: RwLock::default(),

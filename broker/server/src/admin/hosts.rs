@@ -8,7 +8,7 @@ use std::{fs, net::IpAddr};
 
 use hyper::http::uri::Authority;
 
-use crate::config::{Config, host_and_port};
+use crate::config::{BrokerConfig, host_and_port};
 
 /// Domain suffixes that cannot be registered publicly.
 const PRIVATE: [&str; 6] = [
@@ -50,7 +50,7 @@ impl AdminHosts {
     }
 
     /// The machine's own names and every name in a broker's configuration.
-    pub(crate) fn of_broker(config: &Config) -> Self {
+    pub(crate) fn of_broker(config: &BrokerConfig) -> Self {
         let listeners = config.all_listeners();
         let named = listeners
             .iter()
@@ -126,9 +126,9 @@ mod tests {
             ("*", true),
             ("example.org", false),
         ] {
-            let config = Config {
+            let config = BrokerConfig {
                 admin_hosts: vec![name.to_owned()],
-                ..Config::default()
+                ..BrokerConfig::default()
             };
             assert_eq!(
                 AdminHosts::of_broker(&config).accepts(b"metrics.example.org:80"),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::ClusterError;
 use crate::{
-    config::{Config, Problem, host_and_port, is_reachable},
+    config::{BrokerConfig, Problem, host_and_port, is_reachable},
     quantity::{exact_size, text_duration},
     wire::security::config::{ListenerConfig, SecurityProtocol},
 };
@@ -104,7 +104,7 @@ impl ClusterConfig {
     }
 
     /// Returns the listener at which brokers reach each other.
-    pub(crate) fn peer_listener(&self, config: &Config) -> Option<ListenerConfig> {
+    pub(crate) fn peer_listener(&self, config: &BrokerConfig) -> Option<ListenerConfig> {
         let is_named = |listener: &ListenerConfig| {
             self.listener
                 .as_ref()
@@ -114,7 +114,7 @@ impl ClusterConfig {
     }
 
     /// Returns the settings of connections to other brokers.
-    pub(crate) fn client(&self, config: &Config) -> ClientConfig {
+    pub(crate) fn client(&self, config: &BrokerConfig) -> ClientConfig {
         ClientConfig {
             client_id: format!("{BROKER_CLIENT_ID}{}", config.node_id),
             tls: self.tls.clone(),
@@ -127,7 +127,7 @@ impl ClusterConfig {
     }
 
     /// Returns all validation errors.
-    pub(crate) fn problems(&self, config: &Config) -> Vec<Problem> {
+    pub(crate) fn problems(&self, config: &BrokerConfig) -> Vec<Problem> {
         let (servers, _) = self.anonymous().servers_and_chroot();
         let second = Duration::from_secs(1);
         let listener = self.peer_listener(config);

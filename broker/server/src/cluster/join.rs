@@ -23,7 +23,7 @@ use crate::{
     access::read_document,
     broker::Broker,
     clock::{Clock as _, SystemClock},
-    config::Config,
+    config::BrokerConfig,
     coordinator::{state_topic_settings, transactions},
     error::Error,
 };
@@ -33,7 +33,7 @@ const BEFORE: i64 = 0;
 /// The distance from the highest producer id in the logs to the next one, for producers that have not written yet.
 const PRODUCER_ID_MARGIN: i64 = 1 << 32;
 
-/// The outcome of [`join_cluster`].
+/// The outcome of [`add_to_cluster`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Joined {
@@ -78,7 +78,7 @@ fn refuse<T>(reason: impl Into<String>) -> Result<T, Error> {
 /// # Errors
 /// The directory is in use, the chroot holds another cluster, a broker of the cluster is running, or
 /// ZooKeeper or the disk fails. The call can be repeated.
-pub async fn join_cluster(config: &Config, rebuild: bool) -> Result<Joined, Error> {
+pub async fn add_to_cluster(config: &BrokerConfig, rebuild: bool) -> Result<Joined, Error> {
     config
         .validate()
         .map_err(|problems| Error::Config { problems })?;
@@ -117,7 +117,7 @@ pub async fn join_cluster(config: &Config, rebuild: bool) -> Result<Joined, Erro
         MemberFile::new(path).change(&opened.dir, |record| record.logs = logs.len())?;
         holdings
     } else {
-        let broker = Broker::open(Config {
+        let broker = Broker::new(BrokerConfig {
             cluster: None,
             ..config.clone()
         })?;

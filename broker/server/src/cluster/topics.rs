@@ -23,7 +23,7 @@ use crate::{
         file_store::{Deleting, MetadataStore, MirrorOf, TopicRecord},
         topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE, TopicConfig},
     },
-    config::Config,
+    config::BrokerConfig,
     error::Error,
     replica::partition::Partition,
 };
@@ -137,7 +137,7 @@ impl Index {
 /// All topics of the broker.
 #[derive(Debug)]
 pub(crate) struct Topics {
-    config: Arc<Config>,
+    config: Arc<BrokerConfig>,
     dir: LogDir,
     /// A single broker's store; `None` in a cluster.
     store: Option<Box<dyn MetadataStore>>,
@@ -158,7 +158,7 @@ impl Topics {
     /// # Errors
     /// Records of a partition that the metadata does not know, or a disk that fails.
     pub(crate) fn open(
-        config: Arc<Config>,
+        config: Arc<BrokerConfig>,
         mut opened: Opened,
         store: Box<dyn MetadataStore>,
         now_ms: i64,
@@ -216,7 +216,7 @@ impl Topics {
     }
 
     fn new(
-        config: Arc<Config>,
+        config: Arc<BrokerConfig>,
         dir: LogDir,
         store: Option<Box<dyn MetadataStore>>,
         flush_seconds: Histogram,

@@ -48,7 +48,7 @@ mod transactional;
 /// The coordinator of all groups.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
-    config: Arc<crate::Config>,
+    config: Arc<crate::BrokerConfig>,
     clock: Arc<dyn Clock>,
     pool: Pool,
     tasks: TaskTracker,
@@ -104,7 +104,7 @@ impl Cell {
 
 impl Coordinator {
     pub(crate) fn new(
-        config: Arc<crate::Config>,
+        config: Arc<crate::BrokerConfig>,
         clock: Arc<dyn Clock>,
         topics: Arc<Topics>,
         member: Option<Arc<Member>>,

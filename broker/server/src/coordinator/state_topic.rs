@@ -193,7 +193,7 @@ impl StateTopic {
     pub(super) async fn make(
         self: &Arc<Self>,
         pool: &Pool,
-        config: &crate::Config,
+        config: &crate::BrokerConfig,
     ) -> Result<(), ErrorCode> {
         if self.existing().is_some() {
             return Ok(());
@@ -232,7 +232,7 @@ impl StateTopic {
     async fn make_in_cluster(
         &self,
         member: &Member,
-        config: &crate::Config,
+        config: &crate::BrokerConfig,
     ) -> Result<(), ErrorCode> {
         let Definition {
             name,

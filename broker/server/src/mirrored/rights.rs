@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 use super::MirrorError;
 use crate::{
-    cluster::topics::Topics, config::Config, durable::replace_file, error::Error,
+    cluster::topics::Topics, config::BrokerConfig, durable::replace_file, error::Error,
     seldom::warn_seldom, shared::Shared, wire::security::Principal,
 };
 
@@ -51,7 +51,7 @@ impl Applicant<'_> {
         self.principal.is_anonymous() && self.address.to_canonical().is_loopback()
     }
 
-    fn is_named(&self, config: &Config) -> bool {
+    fn is_named(&self, config: &BrokerConfig) -> bool {
         config
             .mirror_listeners
             .iter()

@@ -7,10 +7,10 @@ use super::*;
 use crate::Broker;
 
 fn open(dir: &TempDir) -> Broker {
-    Broker::open(Config {
+    Broker::new(BrokerConfig {
         data_dir: dir.path().join("data"),
         max_partitions: 4,
-        ..Config::default()
+        ..BrokerConfig::default()
     })
     .unwrap()
 }

@@ -22,7 +22,7 @@ use tracing::debug;
 use crate::{
     admin::{Admin, AdminHosts, Health},
     cluster::zookeeper::Endpoint,
-    config::Config,
+    config::BrokerConfig,
     error::Error,
     seldom::warn_seldom,
     shared::Shared,
@@ -48,7 +48,7 @@ impl Listeners {
     ///
     /// # Errors
     /// [`Error::Listen`] if an address is in use or not local.
-    pub async fn bind(config: &Config) -> Result<Self, Error> {
+    pub async fn open(config: &BrokerConfig) -> Result<Self, Error> {
         let mut open = Vec::new();
         let keys = config.addresses();
         for (listener, (key, ..)) in config.all_listeners().into_iter().zip(keys) {

@@ -28,7 +28,7 @@ const CONFIGS: [(&str, &str); 4] = [
 ];
 
 async fn broker(folder: &Arc<TempDir>, clocks: &Arc<Clocks>, disk: Arc<dyn Disk>) -> TestBroker {
-    let often = |config: &mut broker_server::Config| {
+    let often = |config: &mut broker_server::BrokerConfig| {
         config.compaction_interval = Duration::from_millis(5);
     };
     let clock = Arc::clone(clocks) as Arc<dyn Clock>;
@@ -203,7 +203,7 @@ async fn records_produced_before_a_disconnect_are_appended() {
 async fn a_topic_with_both_policies_is_compacted_and_deleted() {
     let folder = Arc::new(tempfile::tempdir().unwrap());
     let clocks = Clocks::new();
-    let often = |config: &mut broker_server::Config| {
+    let often = |config: &mut broker_server::BrokerConfig| {
         config.compaction_interval = Duration::from_millis(5);
         config.retention_check_interval = Duration::from_millis(5);
     };
@@ -229,7 +229,7 @@ async fn a_topic_with_both_policies_is_compacted_and_deleted() {
 #[tokio::test]
 async fn the_longest_compaction_lag_waits_for_no_flush_roll_or_interval() {
     let folder = Arc::new(tempfile::tempdir().unwrap());
-    let seldom = |config: &mut broker_server::Config| {
+    let seldom = |config: &mut broker_server::BrokerConfig| {
         config.compaction_interval = PATIENCE * 100;
         config.flush_interval = PATIENCE * 100;
     };

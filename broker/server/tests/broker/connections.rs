@@ -111,7 +111,7 @@ fn broker_under_a_limit() {
     });
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        let broker = Broker::open(config).unwrap();
+        let broker = Broker::new(config).unwrap();
         let warnings = broker.warnings().join("\n");
         assert!(warnings.contains("max_connections is 5000"), "{warnings}");
         let listeners = broker.bind().await.unwrap();

@@ -151,7 +151,7 @@ async fn a_file_system_that_fills_up_refuses_appends_until_topics_go() {
     let tmpfs = Tmpfs::mount(16 << 20).unwrap();
     let data_dir = tmpfs.path().join("data");
     let folder = Arc::new(tempfile::tempdir().unwrap());
-    let here = |config: &mut broker_server::Config| {
+    let here = |config: &mut broker_server::BrokerConfig| {
         config.data_dir.clone_from(&data_dir);
         config.min_free_bytes = ByteSize::mib(4);
     };
@@ -200,7 +200,7 @@ async fn a_file_system_without_a_byte_left_loses_nothing_that_was_acknowledged()
     let tmpfs = Tmpfs::mount(4 << 20).unwrap();
     let data_dir = tmpfs.path().join("data");
     let folder = Arc::new(tempfile::tempdir().unwrap());
-    let here = |config: &mut broker_server::Config| {
+    let here = |config: &mut broker_server::BrokerConfig| {
         config.data_dir.clone_from(&data_dir);
         config.min_free_bytes = ByteSize::b(0);
     };
@@ -225,7 +225,7 @@ async fn a_file_system_without_a_byte_left_loses_nothing_that_was_acknowledged()
     assert_eq!(i64::try_from(found.len()), Ok(appended));
     assert!(found.iter().all(|(_, found)| *found == value));
     broker.kill().await;
-    let opened = Broker::open(config(folder.path(), here)).unwrap();
+    let opened = Broker::new(config(folder.path(), here)).unwrap();
     let orders = opened
         .recovery()
         .iter()
@@ -248,7 +248,7 @@ async fn a_read_only_mount_is_named_at_the_start() {
     let tmpfs = Tmpfs::mount(4 << 20).unwrap();
     let data_dir = tmpfs.path().join("data");
     let folder = Arc::new(tempfile::tempdir().unwrap());
-    let here = |config: &mut broker_server::Config| {
+    let here = |config: &mut broker_server::BrokerConfig| {
         config.data_dir.clone_from(&data_dir);
         config.min_free_bytes = ByteSize::b(0);
     };
@@ -264,7 +264,7 @@ async fn a_read_only_mount_is_named_at_the_start() {
             broker.stop().await;
             make_read_only(&tmpfs).await;
         }
-        let error = Broker::open(config(folder.path(), here)).unwrap_err();
+        let error = Broker::new(config(folder.path(), here)).unwrap_err();
         let mut text = error.to_string();
         let mut cause = std::error::Error::source(&error);
         while let Some(error) = cause {

@@ -26,7 +26,7 @@ async fn broker(partitions: i32) -> (TestBroker, FaultyDisk, Wire) {
 }
 
 async fn start(folder: &Arc<TempDir>, disk: &FaultyDisk) -> TestBroker {
-    let edit = |config: &mut broker_server::Config| {
+    let edit = |config: &mut broker_server::BrokerConfig| {
         config.admin_listen = Some("127.0.0.1:0".to_owned());
     };
     let clock = Arc::new(StillClock::default());

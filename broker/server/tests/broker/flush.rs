@@ -119,7 +119,7 @@ impl GatedDisk {
 async fn broker_on(disk: &GatedDisk, flush_interval: Duration) -> TestBroker {
     let folder = Arc::new(tempfile::tempdir().unwrap());
     let clock = Arc::new(StillClock(AtomicI64::new(1_700_000_000_000)));
-    let edit = |config: &mut broker_server::Config| config.flush_interval = flush_interval;
+    let edit = |config: &mut broker_server::BrokerConfig| config.flush_interval = flush_interval;
     TestBroker::start_in(folder, edit, clock, Arc::new(disk.clone())).await
 }
 

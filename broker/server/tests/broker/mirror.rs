@@ -12,7 +12,7 @@ use broker_protocol::{
         mirror_begin::MirrorSetting,
     },
 };
-use broker_server::{Config, SaslConfig, SecurityProtocol};
+use broker_server::{BrokerConfig, SaslConfig, SecurityProtocol};
 use bytes::{Bytes, BytesMut};
 use bytesize::ByteSize;
 use uuid::Uuid;
@@ -687,7 +687,7 @@ async fn lengths_that_lie_end_the_connection_and_nothing_else() {
 
 #[tokio::test]
 async fn an_unauthenticated_client_gets_no_response() {
-    let edit = |config: &mut Config| {
+    let edit = |config: &mut BrokerConfig| {
         config.protocol = SecurityProtocol::SaslPlaintext;
         config.sasl = Some(SaslConfig {
             users: [("mirror".to_owned(), broker_client::Secret::new("secret"))].into(),

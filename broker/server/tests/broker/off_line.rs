@@ -98,7 +98,7 @@ async fn commit(wire: &mut Wire, offset: i64) -> &'static str {
 
 #[tokio::test]
 async fn groups_on_an_offline_partition_are_not_reported_as_having_no_offsets() {
-    let edit = |config: &mut broker_server::Config| config.groups.offsets_partitions = 1;
+    let edit = |config: &mut broker_server::BrokerConfig| config.groups.offsets_partitions = 1;
     let broker = TestBroker::start_with(edit).await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", 1).await;

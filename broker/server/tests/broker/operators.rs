@@ -156,13 +156,13 @@ async fn the_broker_lives_before_it_is_ready_and_says_why_it_is_not() {
     let config = config(folder.path(), |config| {
         config.admin_listen = Some("127.0.0.1:0".to_owned());
     });
-    let listeners = Listeners::bind(&config).await.unwrap();
+    let listeners = Listeners::open(&config).await.unwrap();
     let admin = listeners.admin_addr().unwrap();
     assert_eq!(get(admin, "/healthz").await, (200, "alive\n".to_owned()));
     let unready = (503, "the logs are being opened\n".to_owned());
     assert_eq!(get(admin, "/readyz").await, unready);
     assert_eq!(get(admin, "/metrics").await, unready);
-    let broker = Broker::open(config).unwrap();
+    let broker = Broker::new(config).unwrap();
     let stop = CancellationToken::new();
     let serving = broker.serve(listeners, stop.clone());
     let asking = async {

@@ -63,7 +63,7 @@ async fn produce(mut wire: Wire, producers: Arc<Mutex<Vec<Producer>>>, at: usize
 
 async fn broker_on(folder: &Arc<TempDir>, disk: &FaultyDisk) -> TestBroker {
     let clock = Arc::new(StillClock(AtomicI64::new(1_700_000_000_000)));
-    let never = |config: &mut broker_server::Config| {
+    let never = |config: &mut broker_server::BrokerConfig| {
         config.flush_interval = Duration::from_secs(1_000_000);
     };
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());

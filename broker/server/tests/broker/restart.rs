@@ -79,7 +79,7 @@ async fn a_torn_tail_is_cut_and_the_log_continues() {
     let mut file = fs::OpenOptions::new().append(true).open(&segment).unwrap();
     file.write_all(&torn[..torn.len() - 3]).unwrap();
     drop(file);
-    let opened = Broker::open(config(folder.path(), |_| {})).unwrap();
+    let opened = Broker::new(config(folder.path(), |_| {})).unwrap();
     let report = &opened.recovery()[0];
     assert!(!report.clean && report.cut.is_some(), "{report}");
     drop(opened);
@@ -105,7 +105,7 @@ async fn lost_durable_records_are_reported_and_the_log_continues() {
     let len = fs::metadata(&segment).unwrap().len();
     let file = fs::OpenOptions::new().write(true).open(&segment).unwrap();
     file.set_len(len / 2).unwrap();
-    let opened = Broker::open(config(folder.path(), |_| {})).unwrap();
+    let opened = Broker::new(config(folder.path(), |_| {})).unwrap();
     let report = &opened.recovery()[0];
     assert!(report.clean, "{report}");
     assert_eq!((report.holes.len(), &report.holes[0]), (1, &(1..2)));
@@ -146,7 +146,7 @@ async fn an_idempotent_producer_continues_after_a_kill() {
 #[tokio::test]
 async fn a_second_broker_on_the_directory_is_refused_and_the_first_lives_on() {
     let broker = TestBroker::start().await;
-    let error = Broker::open(config(broker.folder.path(), |_| {})).unwrap_err();
+    let error = Broker::new(config(broker.folder.path(), |_| {})).unwrap_err();
     let Error::Logs { source, .. } = &error else {
         panic!("{error:?}")
     };
@@ -165,7 +165,7 @@ async fn a_second_broker_on_the_directory_is_refused_and_the_first_lives_on() {
 async fn a_configuration_with_mistakes_opens_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let mistaken = config(folder.path(), |config| config.num_partitions = 0);
-    let error = Broker::open(mistaken).unwrap_err();
+    let error = Broker::new(mistaken).unwrap_err();
     assert!(error.to_string().contains("num_partitions"), "{error}");
     assert!(fs::read_dir(folder.path()).unwrap().next().is_none());
 }
@@ -178,7 +178,7 @@ async fn records_the_metadata_does_not_know_stop_the_start() {
     wire.append("orders", 0, batch(&["a"])).await;
     let folder = broker.stop().await;
     fs::remove_file(folder.path().join("data/topics.json")).unwrap();
-    let error = Broker::open(config(folder.path(), |_| {})).unwrap_err();
+    let error = Broker::new(config(folder.path(), |_| {})).unwrap_err();
     assert!(matches!(error, Error::UnknownPartition { .. }), "{error}");
     assert!(error.to_string().contains("orders-0"), "{error}");
 }

@@ -59,7 +59,7 @@ impl Clocks {
 
 async fn broker(clocks: &Arc<Clocks>) -> TestBroker {
     let folder = Arc::new(tempfile::tempdir().unwrap());
-    let often = |config: &mut broker_server::Config| {
+    let often = |config: &mut broker_server::BrokerConfig| {
         config.retention_check_interval = Duration::from_millis(5);
     };
     TestBroker::start_clocked(folder, often, Arc::clone(clocks) as Arc<dyn Clock>).await

@@ -24,7 +24,7 @@ use broker_protocol::{
     },
     record::{BatchBuilder, Compression, RecordBatch, batches},
 };
-use broker_server::{Broker, Clock, Config, Error, MirrorTarget};
+use broker_server::{Broker, BrokerConfig, Clock, Error, MirrorTarget};
 use bytes::{Bytes, BytesMut};
 use tempfile::TempDir;
 use tokio::{
@@ -70,11 +70,14 @@ impl TestBroker {
         Self::start_with(|_| {}).await
     }
 
-    pub(crate) async fn start_with(edit: impl FnOnce(&mut Config)) -> Self {
+    pub(crate) async fn start_with(edit: impl FnOnce(&mut BrokerConfig)) -> Self {
         Self::start_on(Arc::new(tempfile::tempdir().unwrap()), edit).await
     }
 
-    pub(crate) async fn start_on(folder: Arc<TempDir>, edit: impl FnOnce(&mut Config)) -> Self {
+    pub(crate) async fn start_on(
+        folder: Arc<TempDir>,
+        edit: impl FnOnce(&mut BrokerConfig),
+    ) -> Self {
         Self::start_clocked(
             folder,
             edit,
@@ -85,7 +88,7 @@ impl TestBroker {
 
     pub(crate) async fn start_clocked(
         folder: Arc<TempDir>,
-        edit: impl FnOnce(&mut Config),
+        edit: impl FnOnce(&mut BrokerConfig),
         clock: Arc<dyn Clock>,
     ) -> Self {
         Self::start_in(folder, edit, clock, Arc::new(RealDisk)).await
@@ -93,7 +96,7 @@ impl TestBroker {
 
     pub(crate) async fn start_in(
         folder: Arc<TempDir>,
-        edit: impl FnOnce(&mut Config),
+        edit: impl FnOnce(&mut BrokerConfig),
         clock: Arc<dyn Clock>,
         disk: Arc<dyn Disk>,
     ) -> Self {
@@ -101,7 +104,7 @@ impl TestBroker {
         // A process that another test starts shares the last broker's lock on the directory until it has executed.
         let broker = eventually("the data directory", async || {
             let (config, clock, disk) = (config.clone(), Arc::clone(&clock), Arc::clone(&disk));
-            match tokio::task::spawn_blocking(move || Broker::open_with(config, clock, disk))
+            match tokio::task::spawn_blocking(move || Broker::with_parts(config, clock, disk))
                 .await
                 .unwrap()
             {
@@ -197,12 +200,10 @@ impl Drop for TestBroker {
     }
 }
 
-pub(crate) fn config(folder: &Path, edit: impl FnOnce(&mut Config)) -> Config {
-    let mut config = Config {
-        listen: "127.0.0.1:0".to_owned(),
-        data_dir: folder.join("data"),
-        ..Config::default()
-    };
+pub(crate) fn config(folder: &Path, edit: impl FnOnce(&mut BrokerConfig)) -> BrokerConfig {
+    let mut config = BrokerConfig::default();
+    config.listen = "127.0.0.1:0".to_owned();
+    config.data_dir = folder.join("data");
     edit(&mut config);
     config
 }

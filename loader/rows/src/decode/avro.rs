@@ -30,7 +30,7 @@ use super::json::path_text;
 use super::object::Scratch;
 use super::rows::RowBuilder;
 use super::{Refusal, Reject, WriterSchema};
-use crate::schema::TableSchema;
+use crate::columns::TableSchema;
 
 /// The operations that all programs of a decoder may have together, at about 64 bytes each.
 const MAX_KEPT_OPS: usize = 250_000;

@@ -18,7 +18,7 @@ use broker_avro::logical::Unit;
 
 use super::object::ObjectBuilder;
 use super::{Fault, FaultKind};
-use crate::schema::{Column, ColumnType, map_entries, struct_fields};
+use crate::columns::{Column, ColumnType, map_entries, struct_fields};
 
 /// The maximum bytes that a column preallocates for its next chunk.
 const MOST_ROOM: usize = 4 << 20;

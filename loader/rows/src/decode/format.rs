@@ -5,12 +5,14 @@ use broker_avro::schema::{InvalidSchema, Schema, SchemaText};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::schema::{Column, ColumnType, TableSchema, VALUE};
+use crate::ReportedType;
+use crate::columns::{Column, ColumnType, TableSchema, VALUE};
 
 /// The encoding of record values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Format {
+#[non_exhaustive]
+pub enum ValueFormat {
     /// One JSON object.
     #[default]
     Json,
@@ -35,13 +37,13 @@ pub enum UnusableFormat {
     #[error(
         "this `records.format` fills only the column {{ name = \"value\", type = \"{0}\" }}; to replace a dataset's columns, declare it in `[schema]`"
     )]
-    Columns(ColumnType),
+    Columns(ReportedType),
     /// The reader schema is invalid.
     #[error("the reader schema is invalid: {0}")]
     Reader(InvalidSchema),
 }
 
-impl Format {
+impl ValueFormat {
     /// Returns true for the default.
     #[must_use]
     pub const fn is_json(&self) -> bool {
@@ -87,7 +89,7 @@ impl Format {
             [column] if column.json_key() == VALUE && column.column_type == only.column_type => {
                 Ok(())
             }
-            _ => Err(UnusableFormat::Columns(only.column_type)),
+            _ => Err(UnusableFormat::Columns((&only.column_type).into())),
         }
     }
 }

@@ -12,7 +12,7 @@ use arrow_schema::ArrowError;
 use super::object::{ObjectBuilder, Scratch};
 use super::rows::RowBuilder;
 use super::{Cursor, Fault, FaultKind, MAX_DEPTH, Reject};
-use crate::schema::TableSchema;
+use crate::columns::TableSchema;
 
 /// Decodes JSON values into the columns of one schema (without coordinates).
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct JsonDecoder {
 impl JsonDecoder {
     /// A decoder for the schema's columns and its rest column.
     #[must_use]
-    pub fn new(schema: &TableSchema) -> Self {
+    pub fn for_columns(schema: &TableSchema) -> Self {
         Self {
             rows: RowBuilder::new(schema),
         }

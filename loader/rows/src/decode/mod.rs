@@ -31,10 +31,13 @@ use broker_protocol::record::Headers;
 use jiff::tz::TimeZone;
 
 use self::avro::AvroDecoder;
-pub use self::format::{Format, UnusableFormat};
+pub use self::format::{UnusableFormat, ValueFormat};
 use self::rows::RowBuilder;
-use crate::schema::TableSchema;
+use crate::columns::TableSchema;
 use crate::untaken::Untaken;
+
+#[expect(deprecated, reason = "the path of earlier releases")]
+pub use crate::released::Format;
 
 pub(crate) use cursor::{Cursor, Fault, FaultKind, MAX_DEPTH};
 pub(crate) use decimal::parse_decimal;
@@ -78,13 +81,13 @@ impl Decoder {
     ///
     /// # Errors
     /// The format cannot fill these columns.
-    pub fn new(format: &Format, schema: &TableSchema) -> Result<Self, UnusableFormat> {
+    pub fn for_format(format: &ValueFormat, schema: &TableSchema) -> Result<Self, UnusableFormat> {
         format.check(schema)?;
         let reading = match format {
-            Format::Json => Reading::Json,
-            Format::Text => Reading::Text,
-            Format::Raw => Reading::Raw,
-            Format::Avro { framing, .. } => Reading::Avro(Box::new(AvroDecoder::new(
+            ValueFormat::Json => Reading::Json,
+            ValueFormat::Text => Reading::Text,
+            ValueFormat::Raw => Reading::Raw,
+            ValueFormat::Avro { framing, .. } => Reading::Avro(Box::new(AvroDecoder::new(
                 *framing,
                 format.reader()?,
                 schema,

@@ -10,7 +10,7 @@ use super::builder::ColumnBuilder;
 use super::leftovers::{Counters, Rest, leftover_kind};
 use super::value::decode_value;
 use super::{Cursor, Fault, FaultKind};
-use crate::schema::Column;
+use crate::columns::Column;
 use crate::untaken::Kind;
 
 /// The maximum total cells in the lists of one record. It limits the expansion of a small record such as

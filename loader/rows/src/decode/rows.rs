@@ -6,7 +6,7 @@ use arrow_schema::ArrowError;
 use super::Reject;
 use super::builder::{ColumnBuilder, Values};
 use super::object::{ObjectBuilder, Scratch};
-use crate::schema::{ColumnType, TableSchema};
+use crate::columns::{ColumnType, TableSchema};
 
 /// The builders of a schema's columns and of its rest column.
 #[derive(Debug)]

@@ -22,13 +22,17 @@ use serde_json::{Value, json};
 use super::EncodeError;
 use super::leaves::map_value;
 
+#[expect(deprecated, reason = "the path of earlier releases")]
+pub use crate::released::AvroOptions;
+
 /// The size of a block before compression.
 const BLOCK_BYTES: usize = 256 << 10;
 
 /// Options of Avro files.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct AvroOptions {
+#[non_exhaustive]
+pub struct AvroSettings {
     /// Default `deflate`.
     pub compression: Codec,
 }
@@ -49,7 +53,7 @@ impl AvroEncoder {
     /// Creates an encoder for rows with this schema. Readers that split a file search for `marker`, so it must be
     /// a value that producers cannot predict.
     #[must_use]
-    pub fn new(schema: &Schema, options: AvroOptions, marker: Marker) -> Self {
+    pub fn with_settings(schema: &Schema, options: AvroSettings, marker: Marker) -> Self {
         let text = record_type(schema.fields(), &mut 0).to_string();
         Self {
             header: container::header(&text, options.compression, &marker),

@@ -12,8 +12,8 @@ use arrow_select::concat::concat;
 
 use super::row_groups::column_bytes;
 use super::{EncodeError, RowGroupCut};
+use crate::columns::map_entries;
 use crate::decode::builder::map_array;
-use crate::schema::map_entries;
 
 /// The maximum number of rows of a step: as many as the Parquet writer puts into a page.
 const STEP_ROWS: usize = 20_000;

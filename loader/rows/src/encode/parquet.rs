@@ -31,6 +31,9 @@ use super::dictionary::Sample;
 use super::{EncodeError, EncodedTail, FileEncoder, Leaf, LeafSource, RowGroupCut};
 use crate::quantity::in_bytes;
 
+#[expect(deprecated, reason = "the path of earlier releases")]
+pub use crate::released::ParquetOptions;
+
 /// The writer name in the footer. Increase the number when the same rows give different bytes. Keep this
 /// format: some readers ignore the statistics of files whose writer name they cannot parse.
 pub const CREATED_BY: &str = "logferry version 3";
@@ -67,7 +70,8 @@ pub enum DictionaryRule {
 /// Options of Parquet files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct ParquetOptions {
+#[non_exhaustive]
+pub struct ParquetSettings {
     /// Default `zstd:1`, which compresses column pages about as well as level 3 in two thirds of the CPU
     /// time.
     pub compression: Compression,
@@ -86,7 +90,7 @@ pub struct ParquetOptions {
     pub delta: bool,
 }
 
-impl Default for ParquetOptions {
+impl Default for ParquetSettings {
     fn default() -> Self {
         Self {
             compression: Compression::Zstd(1),
@@ -99,7 +103,7 @@ impl Default for ParquetOptions {
     }
 }
 
-impl ParquetOptions {
+impl ParquetSettings {
     /// Reports every option out of its range.
     ///
     /// # Errors
@@ -135,7 +139,7 @@ impl ParquetOptions {
 /// keep; between row groups only the footer's entries.
 pub struct ParquetEncoder<W: Write = Vec<u8>> {
     schema: SchemaRef,
-    options: ParquetOptions,
+    options: ParquetSettings,
     /// Created at the first row group, which decides its properties.
     file: Option<SerializedFileWriter<W>>,
     rows: u64,
@@ -155,17 +159,20 @@ impl ParquetEncoder {
     ///
     /// # Errors
     /// Options out of range.
-    pub fn new(schema: SchemaRef, options: &ParquetOptions) -> Result<Self, EncodeError> {
-        Self::with_output(schema, options)
+    pub fn in_memory(schema: SchemaRef, options: &ParquetSettings) -> Result<Self, EncodeError> {
+        Self::with_settings(schema, options)
     }
 }
 
 impl<W: Write + Send + Default> ParquetEncoder<W> {
-    /// Like [`ParquetEncoder::new`], for any kind of output.
+    /// Like [`ParquetEncoder::in_memory`], for any kind of output.
     ///
     /// # Errors
     /// Options out of range.
-    pub fn with_output(schema: SchemaRef, options: &ParquetOptions) -> Result<Self, EncodeError> {
+    pub fn with_settings(
+        schema: SchemaRef,
+        options: &ParquetSettings,
+    ) -> Result<Self, EncodeError> {
         options.validate()?;
         Ok(Self {
             schema,
@@ -327,7 +334,7 @@ const fn is_integer(data_type: &DataType) -> bool {
     )
 }
 
-impl ParquetOptions {
+impl ParquetSettings {
     /// Returns the splitter for these row group limits.
     #[must_use]
     pub fn row_group_cut(&self) -> RowGroupCut {

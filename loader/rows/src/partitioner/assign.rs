@@ -19,7 +19,7 @@ use super::{
     DEFAULT_PARTITION, EventTimeSource, Grouping, GroupingProblem, GroupingProblems, TimeUnit,
     time_zone,
 };
-use crate::schema::{ColumnType, TableSchema};
+use crate::columns::{ColumnType, TableSchema};
 
 /// The maximum length of a directory name on HDFS and Linux, in bytes.
 const MAX_SEGMENT_BYTES: usize = 255;
@@ -97,7 +97,7 @@ impl Partitioner {
         schema: &TableSchema,
         plan_time_ms: i64,
     ) -> Result<Self, GroupingProblems> {
-        grouping.validate(schema)?;
+        grouping.check(schema)?;
         let position_of = |name: &str| {
             schema
                 .columns

@@ -17,8 +17,9 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 
+use crate::ReportedType;
+use crate::columns::{ColumnType, TableSchema};
 use crate::quantity::Period;
-use crate::schema::{ColumnType, TableSchema};
 
 pub(crate) use assign::{Assignment, Partitioner};
 
@@ -144,7 +145,7 @@ pub enum GroupingProblem {
         /// The column.
         column: String,
         /// Its type.
-        found: ColumnType,
+        found: ReportedType,
         /// A key or an event time.
         role: &'static str,
     },
@@ -238,7 +239,7 @@ impl Grouping {
     ///
     /// # Errors
     /// All problems found.
-    pub fn validate(&self, schema: &TableSchema) -> Result<(), GroupingProblems> {
+    pub fn check(&self, schema: &TableSchema) -> Result<(), GroupingProblems> {
         let mut problems = Vec::new();
         for (index, key) in self.keys.iter().enumerate() {
             if self
@@ -359,7 +360,7 @@ fn check_column(
         None => problems.push(GroupingProblem::NoColumn { column }),
         Some(declared) if usable(&declared.column_type) => {}
         Some(declared) => {
-            let found = declared.column_type.clone();
+            let found = (&declared.column_type).into();
             problems.push(GroupingProblem::ColumnType {
                 column,
                 found,

@@ -3,8 +3,8 @@ use jiff::Timestamp;
 
 use super::directories::{TimeSegments, segment, step_ms};
 use super::*;
+use crate::columns::Column;
 use crate::decode::json::JsonDecoder;
-use crate::schema::Column;
 
 /// 2026-11-30T13:05:09.250Z.
 const NOW: i64 = 1_796_043_909_250;
@@ -28,7 +28,7 @@ fn by(column: &str, unit: TimeUnit) -> EventTimeSource {
 
 /// Directories (or reasons) of rows given as JSON, with their record timestamps.
 fn place(schema: &TableSchema, grouping: &Grouping, rows: &[(&str, i64)]) -> Vec<String> {
-    let mut decoder = JsonDecoder::new(schema);
+    let mut decoder = JsonDecoder::for_columns(schema);
     for (row, _) in rows {
         decoder.decode(row.as_bytes()).unwrap();
     }
@@ -480,7 +480,7 @@ fn every_problem_of_a_grouping_is_reported() {
         zone: "Mars/Olympus".to_owned(),
         ..Grouping::default()
     };
-    let text = grouping.validate(&schema).unwrap_err().to_string();
+    let text = grouping.check(&schema).unwrap_err().to_string();
     for expected in [
         "grouping key `_dt` must be a word",
         "grouping key `dt`: the format `%S`",

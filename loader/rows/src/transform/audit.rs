@@ -4,8 +4,8 @@ use arrow_array::ArrayRef;
 use arrow_array::cast::AsArray;
 
 use super::Piece;
+use crate::columns::Column;
 use crate::partitioner::Assignment;
-use crate::schema::Column;
 use crate::untaken::{Kind, Untaken};
 
 /// Characters of an unreadable time that its sample shows.

@@ -7,9 +7,9 @@ use broker_protocol::record;
 use thiserror::Error;
 
 use super::PolicyProblem;
+use crate::columns::SchemaProblems;
 use crate::decode::UnusableFormat;
 use crate::partitioner::GroupingProblems;
-use crate::schema::SchemaProblems;
 
 /// An error that leaves the transform unusable and fails its attempt.
 #[derive(Debug, Error)]

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::schema::TableSchema;
+use crate::columns::TableSchema;
 
 /// A record without a value (null). A value of 0 bytes is a bad record, not a tombstone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ impl RecordPolicy {
     ///
     /// # Errors
     /// Returns the conflict.
-    pub fn validate(&self, schema: &TableSchema) -> Result<(), PolicyProblem> {
+    pub fn check(&self, schema: &TableSchema) -> Result<(), PolicyProblem> {
         if self.tombstones != TombstonePolicy::Write {
             return Ok(());
         }

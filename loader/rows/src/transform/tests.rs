@@ -6,8 +6,8 @@ use broker_protocol::record::{BatchBuilder, Compression, RecordBatch as KafkaRec
 use proptest::prelude::*;
 
 use super::*;
+use crate::columns::Column;
 use crate::partitioner::{DEFAULT_PARTITION, EventTimeSource, GroupKey, TimeUnit};
-use crate::schema::Column;
 
 /// 2026-11-30T13:05:09.250Z.
 const NOW: i64 = 1_796_043_909_250;
@@ -31,13 +31,13 @@ fn batch(base_offset: i64, entries: &[Entry<'_>]) -> Records {
         .unwrap()
 }
 
-fn spec(columns: &[(&str, &str)], policy: RecordPolicy) -> TransformSpec {
+fn spec(columns: &[(&str, &str)], policy: RecordPolicy) -> TransformSettings {
     let column = |(name, text): &(&str, &str)| Column::new(*name, text.parse().unwrap());
     let schema = TableSchema {
         columns: columns.iter().map(column).collect(),
         ..TableSchema::default()
     };
-    TransformSpec {
+    TransformSettings {
         schema,
         grouping: Grouping::default(),
         policy,
@@ -52,8 +52,8 @@ fn reject_all() -> RecordPolicy {
     }
 }
 
-fn transform(spec: TransformSpec) -> RecordTransform {
-    RecordTransform::new(Arc::new(spec)).unwrap()
+fn transform(spec: TransformSettings) -> RecordTransform {
+    RecordTransform::with_settings(Arc::new(spec), &ValueFormat::Json).unwrap()
 }
 
 fn ints(batch: &RecordBatch, column: &str) -> Vec<i64> {
@@ -324,14 +324,14 @@ fn written_tombstones_need_room_for_nulls_and_keys() {
     };
     let mut required = spec(&[("n", "int64")], policy);
     required.schema.columns[0].nullable = false;
-    let error = RecordTransform::new(Arc::new(required)).unwrap_err();
+    let error = RecordTransform::with_settings(Arc::new(required), &ValueFormat::Json).unwrap_err();
     assert!(matches!(
         error,
         TransformError::Policy(PolicyProblem::RequiredColumn { .. })
     ));
     let mut bare = spec(&[("n", "int64")], policy);
     bare.schema.coordinates = false;
-    let error = RecordTransform::new(Arc::new(bare)).unwrap_err();
+    let error = RecordTransform::with_settings(Arc::new(bare), &ValueFormat::Json).unwrap_err();
     assert!(matches!(
         error,
         TransformError::Policy(PolicyProblem::NoCoordinates)
@@ -340,10 +340,10 @@ fn written_tombstones_need_room_for_nulls_and_keys() {
 
 #[test]
 fn a_key_that_is_also_a_column_is_refused() {
-    let error = RecordTransform::new(Arc::new(spec(
-        &[("hour", "int64")],
-        RecordPolicy::default(),
-    )));
+    let error = RecordTransform::with_settings(
+        Arc::new(spec(&[("hour", "int64")], RecordPolicy::default())),
+        &ValueFormat::Json,
+    );
     let error = error.unwrap_err();
     assert!(matches!(&error, TransformError::Schema(_)), "{error:?}");
 }
@@ -363,8 +363,8 @@ fn without_coordinates_and_columns_only_counts_remain() {
 }
 
 /// Pushes all batches with the given limit, drains whenever it is reached, and concatenates the results.
-fn collect(spec: &TransformSpec, batches: &[(i32, Records)], bound: usize) -> Collected {
-    let mut transform = RecordTransform::new(Arc::new(spec.clone()))
+fn collect(spec: &TransformSettings, batches: &[(i32, Records)], bound: usize) -> Collected {
+    let mut transform = RecordTransform::with_settings(Arc::new(spec.clone()), &ValueFormat::Json)
         .unwrap()
         .with_max_pending(bound);
     let mut all = Collected::default();
@@ -415,7 +415,7 @@ impl Collected {
 }
 
 /// A day of shuffled event times, with bad records among them.
-fn shuffled(count: i64) -> (TransformSpec, Vec<(i32, Records)>) {
+fn shuffled(count: i64) -> (TransformSettings, Vec<(i32, Records)>) {
     let mut spec = spec(&[("ts", "int64"), ("name", "string")], reject_all());
     spec.grouping.event_time = vec![
         EventTimeSource::Column {
@@ -527,7 +527,7 @@ proptest! {
         let records = batch(0, &entries);
         let policy = RecordPolicy { tombstones: TombstonePolicy::Skip, ..reject_all() };
         let spec = spec(&[("n", "int64")], policy);
-        let mut transform = RecordTransform::new(Arc::new(spec)).unwrap().with_max_pending(bound);
+        let mut transform = RecordTransform::with_settings(Arc::new(spec), &ValueFormat::Json).unwrap().with_max_pending(bound);
         let end = wanted.1.min(i64::try_from(values.len()).unwrap());
         let (mut from, mut all) = (wanted.0, Collected::default());
         while let Some(left) = transform.push("t", 0, &records, from..wanted.1).unwrap() {

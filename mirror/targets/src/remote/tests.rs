@@ -5,7 +5,7 @@
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{BatchBuilder, Compression};
-use broker_server::{Broker, Config, MirrorTarget, MirroredTopic};
+use broker_server::{Broker, BrokerConfig, MirrorTarget, MirroredTopic};
 use futures::future::join_all;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -15,7 +15,7 @@ use super::*;
 
 /// A broker that is served while a test runs.
 struct Served {
-    config: Config,
+    config: BrokerConfig,
     address: String,
     targets: Box<dyn Fn(String) -> MirrorTarget>,
     stop: CancellationToken,
@@ -24,13 +24,11 @@ struct Served {
 }
 
 impl Served {
-    async fn start(edit: impl FnOnce(&mut Config)) -> Self {
+    async fn start(edit: impl FnOnce(&mut BrokerConfig)) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let mut config = Config {
-            listen: "127.0.0.1:0".to_owned(),
-            data_dir: folder.path().join("data"),
-            ..Config::default()
-        };
+        let mut config = BrokerConfig::default();
+        config.listen = "127.0.0.1:0".to_owned();
+        config.data_dir = folder.path().join("data");
         edit(&mut config);
         let mut served = Self {
             config,
@@ -45,7 +43,7 @@ impl Served {
     }
 
     async fn open(&mut self) {
-        let broker = Broker::open(self.config.clone()).unwrap();
+        let broker = Broker::new(self.config.clone()).unwrap();
         self.targets = Box::new(broker.mirror_targets());
         let listeners = broker.bind().await.unwrap();
         self.address = listeners.addresses()[0].1.to_string();

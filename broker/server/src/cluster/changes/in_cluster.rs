@@ -15,7 +15,7 @@ use crate::{
         topics::ChangeError,
         zookeeper::{NewTopic, Origin, View},
     },
-    config::Config,
+    config::BrokerConfig,
 };
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
@@ -25,7 +25,7 @@ const MAX_PARTITIONS: usize = 100_000;
 /// Creates a topic. With three or more replicas, `min.insync.replicas` is 2 unless the client sets it.
 pub(crate) async fn create(
     member: &Member,
-    config: &Config,
+    config: &BrokerConfig,
     wish: Wish,
 ) -> Result<Created, ChangeError> {
     let topic_id = if wish.validate_only {
@@ -39,7 +39,7 @@ pub(crate) async fn create(
 /// Creates a topic with a given id and origin.
 pub(crate) async fn create_as(
     member: &Member,
-    config: &Config,
+    config: &BrokerConfig,
     wish: Wish,
     topic_id: Uuid,
     origin: &Origin,
@@ -103,7 +103,7 @@ fn has_states(view: &View, name: &TopicName, partitions: usize) -> bool {
 
 pub(super) async fn grow(
     member: &Member,
-    config: &Config,
+    config: &BrokerConfig,
     name: &TopicName,
     total: usize,
     assigned: Option<Vec<Vec<BrokerId>>>,
@@ -246,7 +246,7 @@ fn spread(
 /// Checks the replicas of new partitions, and that no broker would exceed `max_partitions`.
 fn check_new(
     view: &View,
-    config: &Config,
+    config: &BrokerConfig,
     replicas: &[Vec<BrokerId>],
     factor: usize,
 ) -> Result<(), ChangeError> {

@@ -16,7 +16,7 @@ use crate::{
         topics::ChangeError,
         zookeeper::{Session, Stored, Term, View},
     },
-    config::Config,
+    config::BrokerConfig,
 };
 
 fn term(session: &Session, view: &View) -> Result<Term, ChangeError> {
@@ -131,7 +131,7 @@ pub(crate) async fn elect_preferred(
 /// Gives a partition without a leader to the longest log among its live replicas, which may lose records.
 pub(crate) async fn elect_unclean(
     member: &Member,
-    config: &Config,
+    config: &BrokerConfig,
     id: &TopicPartition,
 ) -> Result<(), ChangeError> {
     let mut attempts = Attempts::new(member);

@@ -29,7 +29,8 @@ use super::{
     zookeeper::{Endpoint, Session, View},
 };
 use crate::{
-    clock::Clock, config::Config, error::Error, replica::partition::Replication, shared::Shared,
+    clock::Clock, config::BrokerConfig, error::Error, replica::partition::Replication,
+    shared::Shared,
 };
 
 mod attempts;
@@ -70,7 +71,7 @@ impl Member {
     /// # Errors
     /// The directory is a single broker's but the configuration a member's, or the reverse; or the disk fails.
     pub(crate) fn open(
-        config: &Config,
+        config: &BrokerConfig,
         opened: &Opened,
         clock: &Arc<dyn Clock>,
     ) -> Result<Option<Arc<Self>>, Error> {

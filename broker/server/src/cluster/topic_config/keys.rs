@@ -8,7 +8,7 @@ use broker_protocol::topic_settings::{
 };
 use bytesize::ByteSize;
 
-use crate::config::Config;
+use crate::config::BrokerConfig;
 
 /// Kafka's config types, as `DescribeConfigs` numbers them (KIP-569).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,12 +87,12 @@ pub(crate) struct Key {
 #[derive(Debug)]
 enum Default {
     Fixed(&'static str),
-    Broker(fn(&Config) -> String),
+    Broker(fn(&BrokerConfig) -> String),
 }
 
 impl Key {
     /// The value of a topic that does not set it.
-    pub(crate) fn default(&self, config: &Config) -> String {
+    pub(crate) fn default(&self, config: &BrokerConfig) -> String {
         match &self.default {
             Default::Fixed(text) => (*text).to_owned(),
             Default::Broker(of) => of(config),
@@ -531,7 +531,7 @@ mod tests {
 
     #[test]
     fn every_default_passes_its_own_check_and_names_are_sorted() {
-        let config = Config::default();
+        let config = BrokerConfig::default();
         for key in KEYS {
             assert_eq!(key.check(&key.default(&config)), Ok(()), "{}", key.name);
         }

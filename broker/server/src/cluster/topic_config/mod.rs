@@ -8,7 +8,7 @@
 
 use broker_log::{CompactionConfig, LogConfig, TimestampType, Visibility};
 
-use crate::config::Config;
+use crate::config::BrokerConfig;
 
 mod keys;
 mod overrides;
@@ -49,7 +49,7 @@ pub(crate) struct TopicConfig {
 
 impl TopicConfig {
     /// Puts `overrides` over the broker's defaults.
-    pub(crate) fn new(config: &Config, overrides: &Overrides) -> Self {
+    pub(crate) fn new(config: &BrokerConfig, overrides: &Overrides) -> Self {
         let settings = Settings { config, overrides };
         Self {
             min_insync_replicas: settings.whole("min.insync.replicas"),
@@ -62,7 +62,7 @@ impl TopicConfig {
 
 /// Overrides over defaults.
 struct Settings<'a> {
-    config: &'a Config,
+    config: &'a BrokerConfig,
     overrides: &'a Overrides,
 }
 
@@ -155,13 +155,13 @@ mod tests {
             ("max.message.bytes", Some("1000")),
         ])
         .unwrap();
-        let topic = TopicConfig::new(&Config::default(), &overrides);
+        let topic = TopicConfig::new(&BrokerConfig::default(), &overrides);
         let log = topic.log;
         assert_eq!(log.timestamp_type, TimestampType::LogAppendTime);
         assert_eq!(log.max_batch_bytes, 1000);
         assert_eq!(log.segment_bytes, 1 << 30);
         assert_eq!(log.segment_ms, 168 * 3_600_000);
-        let plain = TopicConfig::new(&Config::default(), &Overrides::default());
+        let plain = TopicConfig::new(&BrokerConfig::default(), &Overrides::default());
         assert!(!plain.log.compacted && !plain.mirror_paused && !plain.accepts_gaps);
         assert!(log.compacted && log.deletes);
         assert_eq!(log.compaction, CompactionConfig::default());

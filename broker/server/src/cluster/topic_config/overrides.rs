@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::{CONSUMER_OFFSETS, Settings, TRANSACTION_STATE, keys};
-use crate::config::Config;
+use crate::config::BrokerConfig;
 
 /// A topic's validated overrides. Serialized as a map from name to value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +66,7 @@ impl Overrides {
     ///
     /// # Errors
     /// The `INVALID_CONFIG` message.
-    pub(crate) fn check_for(&self, topic: &str, config: &Config) -> Result<(), String> {
+    pub(crate) fn check_for(&self, topic: &str, config: &BrokerConfig) -> Result<(), String> {
         self.check_lags()?;
         match topic {
             CONSUMER_OFFSETS => {
@@ -89,7 +89,12 @@ impl Overrides {
     }
 
     /// Refuses settings that would lose a coordinator's state, which Apache Kafka allows.
-    fn check_state_topic(&self, topic: &str, content: &str, config: &Config) -> Result<(), String> {
+    fn check_state_topic(
+        &self,
+        topic: &str,
+        content: &str,
+        config: &BrokerConfig,
+    ) -> Result<(), String> {
         let settings = Settings {
             config,
             overrides: self,
@@ -182,7 +187,7 @@ mod tests {
                 ("min.compaction.lag.ms", least),
                 ("max.compaction.lag.ms", most),
             ];
-            overrides(&settings).check_for("orders", &Config::default())
+            overrides(&settings).check_for("orders", &BrokerConfig::default())
         };
         assert_eq!(lags("5", "5"), Ok(()));
         let error = lags("6", "5").unwrap_err();
@@ -191,7 +196,7 @@ mod tests {
 
     #[test]
     fn settings_that_would_lose_groups_are_refused_of_their_topic() {
-        let config = Config::default();
+        let config = BrokerConfig::default();
         let checked =
             |settings: &[(&str, &str)]| overrides(settings).check_for(CONSUMER_OFFSETS, &config);
         let compact = ("cleanup.policy", "compact");

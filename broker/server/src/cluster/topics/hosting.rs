@@ -24,7 +24,7 @@ use crate::{
         topic_config::TopicConfig,
         zookeeper::{TopicView, View},
     },
-    config::Config,
+    config::BrokerConfig,
     error::Error,
     replica::{
         damage::sound_ends,
@@ -76,7 +76,7 @@ struct Pass<'a> {
 impl Topics {
     /// Takes over the logs of a broker in a cluster. None is served before the first view.
     pub(crate) fn open_in_cluster(
-        config: Arc<Config>,
+        config: Arc<BrokerConfig>,
         opened: Opened,
         flush_seconds: Histogram,
     ) -> Result<Self, Error> {

@@ -7,9 +7,9 @@ use super::*;
 use crate::Broker;
 
 fn open(dir: &TempDir) -> Broker {
-    Broker::open(Config {
+    Broker::new(BrokerConfig {
         data_dir: dir.path().join("data"),
-        ..Config::default()
+        ..BrokerConfig::default()
     })
     .unwrap()
 }

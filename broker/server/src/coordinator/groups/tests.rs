@@ -8,11 +8,11 @@ use super::*;
 use crate::{Broker, cluster::topic_config::Overrides, shared::Shared};
 
 fn open(folder: &Path) -> Arc<Shared> {
-    let config = crate::Config {
+    let config = crate::BrokerConfig {
         data_dir: folder.to_owned(),
-        ..crate::Config::default()
+        ..crate::BrokerConfig::default()
     };
-    Arc::clone(Broker::open(config).unwrap().shared())
+    Arc::clone(Broker::new(config).unwrap().shared())
 }
 
 fn create(shared: &Shared, topic: &str) {

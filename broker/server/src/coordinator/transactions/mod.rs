@@ -186,7 +186,7 @@ fn duration(milliseconds: i64) -> Duration {
 
 impl Transactions {
     pub(crate) fn new(
-        config: &crate::Config,
+        config: &crate::BrokerConfig,
         clock: Arc<dyn Clock>,
         topics: Arc<Topics>,
         member: Option<Arc<Member>>,

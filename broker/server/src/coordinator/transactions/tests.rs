@@ -102,11 +102,11 @@ fn kafkas_first_record_version_is_read() {
 }
 
 async fn open(folder: &std::path::Path) -> Arc<Shared> {
-    let config = crate::Config {
+    let config = crate::BrokerConfig {
         data_dir: folder.to_owned(),
-        ..crate::Config::default()
+        ..crate::BrokerConfig::default()
     };
-    let broker = Arc::clone(Broker::open(config).unwrap().shared());
+    let broker = Arc::clone(Broker::new(config).unwrap().shared());
     drop(
         broker
             .topics

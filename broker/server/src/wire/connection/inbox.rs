@@ -31,7 +31,7 @@ use super::{
     gather::{self, Gather},
 };
 use crate::{
-    config::Config,
+    config::BrokerConfig,
     shared::{Shared, budget},
     wire::{handlers, stream::Stream},
 };
@@ -83,7 +83,7 @@ pub(crate) struct RequestMemory {
 impl RequestMemory {
     /// Creates the budgets. `config` must be validated, so that the largest request fits in the in-flight
     /// budget.
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &BrokerConfig) -> Self {
         let in_flight = config.request_bytes_in_flight.as_u64() - config.max_request_bytes.as_u64();
         Self {
             in_flight: budget(in_flight),

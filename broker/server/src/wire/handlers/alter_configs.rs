@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     cluster::{changes, topic_config::Overrides, topics::ChangeError},
-    config::Config,
+    config::BrokerConfig,
 };
 
 pub(super) async fn handle(
@@ -137,7 +137,7 @@ pub(super) fn check(
 pub(super) async fn change(
     context: &Context<'_>,
     target: &Target,
-    edit: impl Fn(&Config, &Overrides) -> Result<Overrides, Refusal> + Send + 'static,
+    edit: impl Fn(&BrokerConfig, &Overrides) -> Result<Overrides, Refusal> + Send + 'static,
 ) -> Result<(), Refusal> {
     match target.kind {
         TOPIC => {}

@@ -110,7 +110,7 @@ async fn create(
 }
 
 /// Validates the counts and the numbering of assignments.
-fn shape(config: &crate::Config, topic: &CreatableTopic) -> Result<Shape, Refusal> {
+fn shape(config: &crate::BrokerConfig, topic: &CreatableTopic) -> Result<Shape, Refusal> {
     if !topic.assignments.is_empty() {
         return assigned(topic);
     }

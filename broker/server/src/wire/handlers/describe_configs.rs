@@ -21,7 +21,7 @@ use crate::{
         topic_config::{Effect, KEYS, Kind, MIRROR, Overrides, bytes_as_long, millis, unlimited},
         topics::Topic,
     },
-    config::Config,
+    config::BrokerConfig,
     wire::security::config::ListenerConfig,
 };
 
@@ -164,7 +164,7 @@ fn describe(
 
 /// All settings of a topic with these overrides.
 pub(super) fn topic_values(
-    config: &Config,
+    config: &BrokerConfig,
     overrides: &Overrides,
 ) -> impl Iterator<Item = Described> {
     KEYS.iter().map(move |key| {
@@ -222,7 +222,7 @@ fn last_epoch_value(topic: &Topic) -> Option<Described> {
 }
 
 /// The settings of logs.
-fn log_rows(config: &Config) -> Vec<(&'static str, Kind, String)> {
+fn log_rows(config: &BrokerConfig) -> Vec<(&'static str, Kind, String)> {
     vec![
         (
             "log.cleaner.backoff.ms",
@@ -273,7 +273,7 @@ fn log_rows(config: &Config) -> Vec<(&'static str, Kind, String)> {
 }
 
 fn broker_values(context: &Context<'_>) -> Vec<Described> {
-    let defaults = rows(&Config::default(), |listener| listener.listen.clone());
+    let defaults = rows(&BrokerConfig::default(), |listener| listener.listen.clone());
     let (host, port) = context.advertised();
     let reached = format!("{host}:{port}");
     let values = rows(&context.broker.config, |listener| {
@@ -304,7 +304,7 @@ fn broker_values(context: &Context<'_>) -> Vec<Described> {
 }
 
 fn rows(
-    config: &Config,
+    config: &BrokerConfig,
     advertised: impl Fn(&ListenerConfig) -> String,
 ) -> Vec<(&'static str, Kind, String)> {
     let listeners = config.all_listeners();

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     cluster::topic_config::{self, Kind, MIRROR, Overrides},
-    config::Config,
+    config::BrokerConfig,
     mirrored::{self, Action},
 };
 
@@ -65,7 +65,8 @@ pub(super) async fn handle(
             Ok(()) if target.kind == BROKER && clears_throttles(&resource.configs) => Ok(()),
             Ok(()) => {
                 let changes = resource.configs;
-                let edit = move |config: &Config, old: &Overrides| apply_all(config, old, &changes);
+                let edit =
+                    move |config: &BrokerConfig, old: &Overrides| apply_all(config, old, &changes);
                 change(context, &target, edit).await
             }
             Err(refusal) => Err(refusal),
@@ -146,7 +147,7 @@ async fn change_mirror(
 }
 
 fn apply_all(
-    config: &Config,
+    config: &BrokerConfig,
     old: &Overrides,
     changes: &[AlterableConfig],
 ) -> Result<Overrides, Refusal> {
@@ -158,7 +159,7 @@ fn apply_all(
 }
 
 fn apply(
-    config: &Config,
+    config: &BrokerConfig,
     overrides: &mut Overrides,
     change: &AlterableConfig,
 ) -> Result<(), Refusal> {
@@ -218,7 +219,7 @@ mod tests {
 
     fn changed(old: &[(&str, &str)], change: AlterableConfig) -> Result<Overrides, Refusal> {
         let old = Overrides::of(old.iter().map(|(name, value)| (*name, Some(*value)))).unwrap();
-        apply_all(&Config::default(), &old, &[change])
+        apply_all(&BrokerConfig::default(), &old, &[change])
     }
 
     fn policy(old: &[(&str, &str)], operation: i8, value: &'static str) -> String {

@@ -6,7 +6,7 @@ use broker_protocol::sasl::{Mechanism, Secret};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    config::{Config, Problem, REACHABLE, host_and_port, is_reachable},
+    config::{BrokerConfig, Problem, REACHABLE, host_and_port, is_reachable},
     quantity::text_duration,
 };
 
@@ -172,7 +172,7 @@ impl SaslConfig {
     }
 }
 
-impl Config {
+impl BrokerConfig {
     /// Returns all listeners. The first is `listen`, named after its protocol.
     pub fn all_listeners(&self) -> Vec<ListenerConfig> {
         let first = ListenerConfig {
@@ -188,7 +188,7 @@ impl Config {
 }
 
 /// Validates listeners, TLS and SASL. The first listener's addresses are checked elsewhere.
-pub(crate) fn problems(config: &Config) -> Vec<Problem> {
+pub(crate) fn problems(config: &BrokerConfig) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut check = |ok: bool, key: &'static str, what: String| {
         if !ok {
@@ -254,7 +254,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
 }
 
 /// Validates `[broker.tls]`, `[broker.sasl]` and the related settings.
-fn half_set(config: &Config) -> Vec<Problem> {
+fn half_set(config: &BrokerConfig) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut check = |ok: bool, key: &'static str, what: String| {
         if !ok {
@@ -315,10 +315,10 @@ mod tests {
     fn listeners_require_the_settings_of_their_protocol() {
         let mut bad = listener("SSL", SecurityProtocol::Ssl);
         bad.advertised = Some("host:0".to_owned());
-        let config = Config {
+        let config = BrokerConfig {
             protocol: SecurityProtocol::SaslSsl,
             listeners: vec![bad, listener("SSL", SecurityProtocol::Plaintext)],
-            ..Config::default()
+            ..BrokerConfig::default()
         };
         let found: Vec<String> = problems(&config).iter().map(ToString::to_string).collect();
         assert_eq!(
@@ -335,7 +335,7 @@ mod tests {
 
     #[test]
     fn settings_that_no_listener_uses_are_refused() {
-        let config = Config {
+        let config = BrokerConfig {
             tls: Some(TlsConfig {
                 certificate_file: "a".into(),
                 key_file: "b".into(),
@@ -345,7 +345,7 @@ mod tests {
                 users_file: Some("c".into()),
                 ..SaslConfig::default()
             }),
-            ..Config::default()
+            ..BrokerConfig::default()
         };
         let found: Vec<String> = problems(&config).iter().map(ToString::to_string).collect();
         assert_eq!(
@@ -356,7 +356,7 @@ mod tests {
                  or remove it",
             ]
         );
-        let used = Config {
+        let used = BrokerConfig {
             listeners: vec![listener("S", SecurityProtocol::SaslSsl)],
             ..config
         };
@@ -365,7 +365,7 @@ mod tests {
 
     #[test]
     fn incomplete_settings_are_refused() {
-        let config = Config {
+        let config = BrokerConfig {
             protocol: SecurityProtocol::SaslSsl,
             tls: Some(TlsConfig {
                 client_auth: ClientAuth::Required,
@@ -375,7 +375,7 @@ mod tests {
                 mechanisms: Vec::new(),
                 ..SaslConfig::default()
             }),
-            ..Config::default()
+            ..BrokerConfig::default()
         };
         let keys: Vec<_> = problems(&config).iter().map(|found| found.key).collect();
         assert_eq!(keys, ["tls", "tls", "tls", "sasl", "sasl"]);
@@ -385,14 +385,14 @@ mod tests {
     fn a_secret_is_in_no_output() {
         let text = r#"{"protocol": "sasl_ssl", "sasl": {"mechanisms": ["PLAIN", "SCRAM-SHA-512"],
             "users": {"alice": "hunter2"}}}"#;
-        let config: Config = serde_json::from_str(text).unwrap();
+        let config: BrokerConfig = serde_json::from_str(text).unwrap();
         let shown = format!("{config:?} {}", serde_json::to_string(&config).unwrap());
         assert!(
             shown.contains("alice") && !shown.contains("hunter2"),
             "{shown}"
         );
         let wrong = r#"{"sasl": {"users": {"alice": 123456}}}"#;
-        let error = serde_json::from_str::<Config>(wrong).unwrap_err();
+        let error = serde_json::from_str::<BrokerConfig>(wrong).unwrap_err();
         assert!(!error.to_string().contains("123456"), "{error}");
     }
 }

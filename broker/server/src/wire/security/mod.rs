@@ -36,7 +36,7 @@ use self::{
     validity::Concern,
     warnings::Oddity,
 };
-use crate::{config::Config, error::Error};
+use crate::{config::BrokerConfig, error::Error};
 
 pub(crate) use failures::{Refusal, printable};
 pub(crate) use session::Session;
@@ -137,7 +137,7 @@ impl Security {
     ///
     /// # Errors
     /// [`Error::Security`] naming the first that cannot be used.
-    pub(crate) fn open(config: &Config) -> Result<Self, Error> {
+    pub(crate) fn open(config: &BrokerConfig) -> Result<Self, Error> {
         let users = |sasl| Users::open(sasl, data_dir::seed(&config.data_dir)?);
         Ok(Self {
             tls: config.tls.as_ref().map(Tls::open).transpose()?,
@@ -148,7 +148,7 @@ impl Security {
     }
 
     /// Protects the locked data directory, which `is_new` if this start created it. Returns warnings.
-    pub(crate) fn protect(&self, config: &Config, is_new: bool) -> Vec<String> {
+    pub(crate) fn protect(&self, config: &BrokerConfig, is_new: bool) -> Vec<String> {
         let (path, mut warnings) = (&config.data_dir, Vec::new());
         let by_certificate = config
             .tls
@@ -166,7 +166,7 @@ impl Security {
     }
 
     /// Logs the security warnings at startup.
-    pub(crate) fn warn_at_start(&self, config: &Config, now_ms: i64) {
+    pub(crate) fn warn_at_start(&self, config: &BrokerConfig, now_ms: i64) {
         for oddity in warnings::of_config(config) {
             oddity.warn();
         }

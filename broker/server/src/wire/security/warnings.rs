@@ -8,7 +8,7 @@ use std::{
 use tracing::warn;
 
 use super::config::{ClientAuth, ListenerConfig, SecurityProtocol};
-use crate::config::{Config, host_and_port};
+use crate::config::{BrokerConfig, host_and_port};
 
 /// A warning about the listeners or their files.
 #[derive(Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Oddity {
 }
 
 /// Returns the warnings for a valid configuration.
-pub(super) fn of_config(config: &Config) -> Vec<Oddity> {
+pub(super) fn of_config(config: &BrokerConfig) -> Vec<Oddity> {
     let mut found = Vec::new();
     let listeners = config.all_listeners();
     let asks = |listener: &ListenerConfig| listener.protocol == SecurityProtocol::Ssl;
@@ -105,7 +105,10 @@ mod tests {
     use super::*;
     use crate::wire::security::config::{SaslConfig, TlsConfig};
 
-    fn config(listeners: &[(&str, &str, SecurityProtocol)], client_auth: ClientAuth) -> Config {
+    fn config(
+        listeners: &[(&str, &str, SecurityProtocol)],
+        client_auth: ClientAuth,
+    ) -> BrokerConfig {
         let mut listeners = listeners
             .iter()
             .map(|&(name, listen, protocol)| ListenerConfig {
@@ -115,7 +118,7 @@ mod tests {
                 protocol,
             });
         let first = listeners.next().unwrap();
-        Config {
+        BrokerConfig {
             listen: first.listen,
             protocol: first.protocol,
             listeners: listeners.collect(),
@@ -124,7 +127,7 @@ mod tests {
                 client_auth,
                 ..TlsConfig::default()
             }),
-            ..Config::default()
+            ..BrokerConfig::default()
         }
     }
 
@@ -187,11 +190,11 @@ mod tests {
 
     #[test]
     fn an_open_listener_is_odd_on_a_broker_without_sasl() {
-        assert_eq!(of_config(&Config::default()), []);
+        assert_eq!(of_config(&BrokerConfig::default()), []);
         let (listener, address) = ("PLAINTEXT".to_owned(), "0.0.0.0:9092".to_owned());
-        let config = Config {
+        let config = BrokerConfig {
             listen: address.clone(),
-            ..Config::default()
+            ..BrokerConfig::default()
         };
         assert_eq!(
             of_config(&config),

@@ -1,7 +1,7 @@
 //! ACLs in a cluster: one set for all brokers, which a single broker brings along.
 
 use broker_protocol::messages::{DeleteAclsRequest, DescribeAclsRequest};
-use broker_server::join_cluster;
+use broker_server::add_to_cluster;
 
 use super::{Cluster, LONG, settings};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     support::{TestBroker, errors, eventually},
 };
 
-fn enable(config: &mut broker_server::Config) {
+fn enable(config: &mut broker_server::BrokerConfig) {
     (config.acls.enabled, config.acls.super_users) = (true, vec!["User:ANONYMOUS".to_owned()]);
 }
 
@@ -42,10 +42,10 @@ async fn every_broker_gets_the_acls_of_a_joined_directory_and_each_change() {
     let single = TestBroker::start_on(cluster.folder(1), enable).await;
     create(&mut single.connect().await, topic_acl("alone", 3, 3)).await;
     single.stop().await;
-    join_cluster(&cluster.config(1), false).await.unwrap();
+    add_to_cluster(&cluster.config(1), false).await.unwrap();
     let mut brokers = Vec::new();
     for id in [1, 2] {
-        let edit = |config: &mut broker_server::Config| {
+        let edit = |config: &mut broker_server::BrokerConfig| {
             cluster.configure(id, config);
             enable(config);
         };

@@ -12,7 +12,7 @@ use broker_protocol::{
     record::{BatchBuilder, Compression, RecordBatch, stamp},
     topic_settings::{MIRROR, MIRROR_ACCEPT_GAPS},
 };
-use broker_server::join_cluster;
+use broker_server::add_to_cluster;
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -436,7 +436,7 @@ async fn a_single_broker_takes_its_copies_into_a_cluster() {
         .append(&[at(0, 7, &batch(&["a"]))])
         .await;
     single.stop().await;
-    join_cluster(&cluster.config(1), false).await.unwrap();
+    add_to_cluster(&cluster.config(1), false).await.unwrap();
     cluster.start(&[1]).await;
     let writer = Writer::begin(&cluster.running[&1]).await;
     assert_eq!(writer.look().await, (1, Some(7)));

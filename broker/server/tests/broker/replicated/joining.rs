@@ -1,7 +1,7 @@
 //! A single broker's directory founds a cluster, and members rebuild a lost ZooKeeper.
 
 use broker_protocol::messages::InitProducerIdRequest;
-use broker_server::join_cluster;
+use broker_server::add_to_cluster;
 
 use super::{Cluster, LONG, ORDERS, chroot, eventually, orders, settings};
 use crate::{
@@ -40,19 +40,19 @@ async fn a_single_broker_takes_its_id_topics_epochs_groups_and_producer_ids_alon
     // The first id is 0, which any next one would exceed.
     producer_id(&mut wire).await;
     let (cluster_id, given) = (single.cluster_id.clone(), producer_id(&mut wire).await);
-    let in_use = join_cluster(&cluster.config(1), false).await.unwrap_err();
+    let in_use = add_to_cluster(&cluster.config(1), false).await.unwrap_err();
     assert!(
         in_use.remedy().unwrap().contains("stop the other broker"),
         "{in_use}"
     );
     single.stop().await;
 
-    let joined = join_cluster(&cluster.config(1), false).await.unwrap();
+    let joined = add_to_cluster(&cluster.config(1), false).await.unwrap();
     assert_eq!(
         (&joined.cluster_id, joined.topics, joined.partitions),
         (&cluster_id, 2, 2)
     );
-    let again = join_cluster(&cluster.config(1), false).await.unwrap_err();
+    let again = add_to_cluster(&cluster.config(1), false).await.unwrap_err();
     assert!(
         again.to_string().contains("in a cluster already"),
         "{again}"
@@ -95,7 +95,7 @@ async fn members_rebuild_a_lost_zookeeper_and_the_longest_log_leads() {
     cluster.commit(2, batch(&["b"])).await;
     cluster.stop(2).await;
     cluster.stop(3).await;
-    let alive = join_cluster(&cluster.config(1), true).await.unwrap_err();
+    let alive = add_to_cluster(&cluster.config(1), true).await.unwrap_err();
     assert!(
         alive.to_string().contains("has already run in this chroot"),
         "{alive}"
@@ -104,7 +104,7 @@ async fn members_rebuild_a_lost_zookeeper_and_the_longest_log_leads() {
     cluster.settings.zookeeper = chroot();
     for id in [1, 2, 3, 1] {
         assert_eq!(
-            join_cluster(&cluster.config(id), true)
+            add_to_cluster(&cluster.config(id), true)
                 .await
                 .unwrap()
                 .partitions,

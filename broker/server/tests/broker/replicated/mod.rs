@@ -23,7 +23,7 @@ use broker_protocol::{
         metadata::MetadataResponsePartition,
     },
 };
-use broker_server::{ClusterConfig, Config};
+use broker_server::{BrokerConfig, ClusterConfig};
 use bytes::Bytes;
 use tempfile::TempDir;
 
@@ -86,7 +86,7 @@ impl Cluster {
         cluster
     }
 
-    fn configure(&self, id: i32, config: &mut Config) {
+    fn configure(&self, id: i32, config: &mut BrokerConfig) {
         config.node_id = id;
         let rack = self.racks.then(|| format!("r{id}"));
         config.cluster = Some(ClusterConfig {
@@ -103,7 +103,7 @@ impl Cluster {
         Arc::clone(folder)
     }
 
-    fn config(&mut self, id: i32) -> Config {
+    fn config(&mut self, id: i32) -> BrokerConfig {
         crate::support::config(self.folder(id).path(), |config| self.configure(id, config))
     }
 

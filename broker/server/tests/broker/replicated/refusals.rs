@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use broker_client::zookeeper::{Ensemble, api::CreateMode};
 use broker_protocol::causes::in_full;
-use broker_server::{Broker, ClusterConfig, Config, ErrorKind};
+use broker_server::{Broker, BrokerConfig, ClusterConfig, ErrorKind};
 use test_support::{ZooKeeper, ZooKeeperOptions};
 use tokio::time::timeout;
 
@@ -61,11 +61,9 @@ async fn a_member_refuses_another_cluster_a_missing_chroot_and_running_alone() {
         own.settings.zookeeper = zookeeper;
         is_refused(&mut own, 1, cause).await;
     }
-    let alone = Broker::open(Config {
-        cluster: None,
-        ..own.config(1)
-    })
-    .unwrap_err();
+    let mut single = own.config(1);
+    single.cluster = None;
+    let alone = Broker::new(single).unwrap_err();
     assert!(
         alone
             .to_string()
@@ -85,7 +83,7 @@ async fn a_single_brokers_directory_is_sent_to_the_join_command() {
         .await
         .stop()
         .await;
-    let error = Broker::open(cluster.config(1)).unwrap_err();
+    let error = Broker::new(cluster.config(1)).unwrap_err();
     assert!(
         error.to_string().contains("logferry cluster join"),
         "{error}"
@@ -155,11 +153,9 @@ async fn wrong_credentials_are_named_and_right_ones_work() {
 #[test]
 fn wrong_settings_name_their_keys() {
     let keys = |listen: &str, cluster: ClusterConfig| {
-        let config = Config {
-            listen: listen.to_owned(),
-            cluster: Some(cluster),
-            ..Config::default()
-        };
+        let mut config = BrokerConfig::default();
+        config.listen = listen.to_owned();
+        config.cluster = Some(cluster);
         let problems = config.validate().err().unwrap_or_default();
         problems
             .into_iter()

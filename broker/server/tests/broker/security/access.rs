@@ -6,7 +6,7 @@ use broker_protocol::{
     messages::{MetadataRequest, SaslAuthenticateRequest},
     sasl::{Secret, plain},
 };
-use broker_server::{Broker, ClientAuth, Config, ErrorKind, SecurityProtocol};
+use broker_server::{Broker, BrokerConfig, ClientAuth, ErrorKind, SecurityProtocol};
 use bytesize::ByteSize;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -38,7 +38,7 @@ async fn is_served(wire: &mut Wire) -> bool {
     wire.try_send(&MetadataRequest::default(), 9).await && wire.try_frame().await
 }
 
-fn with_passwords(config: &mut Config) {
+fn with_passwords(config: &mut BrokerConfig) {
     config.protocol = SecurityProtocol::SaslPlaintext;
     config.sasl = Some(sasl());
 }
@@ -47,7 +47,7 @@ fn with_passwords(config: &mut Config) {
 fn a_client_authority_without_client_auth_is_refused() {
     let pki = Pki::new();
     let open = |tls: &serde_json::Value| {
-        Broker::open(config(pki.path(), |config| {
+        Broker::new(config(pki.path(), |config| {
             config.protocol = SecurityProtocol::Ssl;
             config.tls = serde_json::from_value(tls.clone()).unwrap();
         }))
@@ -102,7 +102,7 @@ fn a_new_data_dir_is_closed_to_others_and_an_open_one_is_warned_of() {
     let folder = tempfile::tempdir().unwrap();
     let config = config(folder.path(), with_passwords);
     let warns = || {
-        Broker::open(config.clone())
+        Broker::new(config.clone())
             .unwrap()
             .warnings()
             .concat()

@@ -7,7 +7,7 @@ use broker_protocol::{
     },
     sasl::{Secret, plain},
 };
-use broker_server::{Config, SecurityProtocol};
+use broker_server::{BrokerConfig, SecurityProtocol};
 
 use super::{
     PASSWORD, USER, listener, sasl,
@@ -28,7 +28,7 @@ const ALLOW: i8 = 3;
 const DENIED: &str = "TOPIC_AUTHORIZATION_FAILED";
 
 /// Makes clients without a login the administrators, and adds a listener for [`USER`].
-pub(crate) fn guarded(config: &mut Config) {
+pub(crate) fn guarded(config: &mut BrokerConfig) {
     (config.listeners, config.sasl) = (
         vec![listener(SecurityProtocol::SaslPlaintext)],
         Some(sasl()),
@@ -47,7 +47,7 @@ pub(crate) async fn as_user(broker: &TestBroker) -> Wire {
 }
 
 /// Returns a broker with the topic `orders`, and the connections of an administrator and of [`USER`].
-async fn with_orders(edit: impl FnOnce(&mut Config)) -> (TestBroker, Wire, Wire) {
+async fn with_orders(edit: impl FnOnce(&mut BrokerConfig)) -> (TestBroker, Wire, Wire) {
     let broker = TestBroker::start_with(|config| {
         guarded(config);
         edit(config);
@@ -406,7 +406,7 @@ async fn a_user_can_lock_itself_out_but_not_the_super_users() {
     );
     create(&mut user, cluster_acl(ALL, ALLOW)).await;
 
-    let mut alone = Config::default();
+    let mut alone = BrokerConfig::default();
     alone.acls.enabled = true;
     assert_eq!(alone.validate().unwrap_err()[0].key, "acls.super_users");
 }
@@ -459,6 +459,6 @@ async fn acls_that_could_never_match_or_be_stored_are_refused() {
     let folder = broker.stop().await;
     std::fs::write(folder.path().join("data/access.json"), "{").unwrap();
     let error =
-        broker_server::Broker::open(crate::support::config(folder.path(), guarded)).unwrap_err();
+        broker_server::Broker::new(crate::support::config(folder.path(), guarded)).unwrap_err();
     assert!(error.to_string().contains("access.json"), "{error}");
 }

@@ -1,7 +1,7 @@
 //! The clients that may write copies and turn topics into copies.
 
 use broker_protocol::sasl::Secret;
-use broker_server::{Config, SecurityProtocol};
+use broker_server::{BrokerConfig, SecurityProtocol};
 
 use super::{PASSWORD, USER, access::logged_in, listener, sasl};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 
 const REFUSED: &str = "CLUSTER_AUTHORIZATION_FAILED";
 
-fn two_users(config: &mut Config) {
+fn two_users(config: &mut BrokerConfig) {
     config.listeners = vec![listener(SecurityProtocol::SaslPlaintext)];
     config
         .sasl

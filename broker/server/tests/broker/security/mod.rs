@@ -16,7 +16,9 @@ use broker_client::{
     protocol::TopicName,
 };
 use broker_protocol::sasl::Mechanism;
-use broker_server::{Config, ListenerConfig, SaslConfig, SecurityProtocol, SystemClock, TlsConfig};
+use broker_server::{
+    BrokerConfig, ListenerConfig, SaslConfig, SecurityProtocol, SystemClock, TlsConfig,
+};
 use tempfile::TempDir;
 use test_support::{Authority, Identity};
 
@@ -89,9 +91,9 @@ fn listener(protocol: SecurityProtocol) -> ListenerConfig {
 }
 
 /// A listener of each protocol; the clock is the machine's, since other clients stamp by it.
-async fn broker_with(pki: &Pki, edit: impl FnOnce(&mut Config)) -> TestBroker {
+async fn broker_with(pki: &Pki, edit: impl FnOnce(&mut BrokerConfig)) -> TestBroker {
     let folder = Arc::new(tempfile::tempdir().unwrap());
-    let edit = |config: &mut Config| {
+    let edit = |config: &mut BrokerConfig| {
         config.listeners = vec![
             listener(SecurityProtocol::Ssl),
             listener(SecurityProtocol::SaslPlaintext),

@@ -13,10 +13,10 @@ use broker_avro::schema::{Field, Kind, Schema, Symbols, Type, TypeId};
 use broker_avro::to_json::quote;
 
 use super::program::{Destination, Fill, Op, Program, RecordOp, Rescale, Step, Target, Written};
+use crate::columns::avro::{TYPE_FIELD, duration_type, is_among, member_names, root_records};
+use crate::columns::{Column, ColumnType, TableSchema, VALUE};
 use crate::decode::leftovers::leftover_kind;
 use crate::decode::object::Scratch;
-use crate::schema::avro::{TYPE_FIELD, duration_type, is_among, member_names, root_records};
-use crate::schema::{Column, ColumnType, TableSchema, VALUE};
 
 /// The limit on the work for one program. Unions inside unions' records multiply it.
 const MAX_OPS: usize = 1_000_000;

@@ -7,10 +7,10 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::columns::Column;
+use crate::columns::avro::AvroColumns;
 use crate::decode::json::JsonDecoder;
-use crate::decode::{Decoder, Format};
-use crate::schema::Column;
-use crate::schema::avro::AvroColumns;
+use crate::decode::{Decoder, ValueFormat};
 
 fn parse(schema: &Value) -> Arc<Schema> {
     Arc::new(SchemaText::new(schema.to_string()).parse().unwrap())
@@ -23,11 +23,11 @@ fn encode(schema: &Schema, json: &str) -> Vec<u8> {
 }
 
 fn decoder(writer: &Arc<Schema>, table: &TableSchema) -> Decoder {
-    let format = Format::Avro {
+    let format = ValueFormat::Avro {
         framing: Framing::Bare,
         reader: None,
     };
-    let mut decoder = Decoder::new(&format, table).unwrap();
+    let mut decoder = Decoder::for_format(&format, table).unwrap();
     assert_eq!(
         decoder.decode(&[], Headers::default()),
         Err(Refusal::Needs(SchemaId::Only))
@@ -45,7 +45,7 @@ fn one_column(column_type: &str) -> TableSchema {
 
 /// The same values through the JSON decoder, which has its own tests.
 fn from_lines(table: &TableSchema, lines: &[String]) -> Vec<ArrayRef> {
-    let mut decoder = JsonDecoder::new(table);
+    let mut decoder = JsonDecoder::for_columns(table);
     for line in lines {
         decoder.decode(line.as_bytes()).unwrap();
     }
@@ -127,7 +127,7 @@ fn json_fills_the_types_that_came_with_avro_strictly() {
         ("map<int32>", r#"{"a": 1, "\u0061": 2}"#),
         ("map<int32 not null>", r#"{"a": null}"#),
     ] {
-        let mut decoder = JsonDecoder::new(&one_column(column_type));
+        let mut decoder = JsonDecoder::for_columns(&one_column(column_type));
         let decoded = decoder.decode(format!(r#"{{"value": {value}}}"#).as_bytes());
         assert!(decoded.is_err(), "{value} as {column_type}");
         assert!(decoder.finish().unwrap()[0].is_empty());
@@ -179,7 +179,7 @@ proptest! {
                 datum[at % sound.len()] = byte;
             }
             let printed = to_json::datum(&writer, &datum).ok();
-            let is_row = |line: &String| JsonDecoder::new(&table).decode(line.as_bytes()).is_ok();
+            let is_row = |line: &String| JsonDecoder::for_columns(&table).decode(line.as_bytes()).is_ok();
             let line = printed.filter(is_row);
             prop_assert_eq!(decoder.decode(&datum, Headers::default()).is_ok(), line.is_some(), "{:?}", datum);
             lines.extend(line);

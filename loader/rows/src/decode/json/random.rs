@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use super::tests::{Cell, cell, every_type, text};
 use super::*;
-use crate::schema::ColumnType;
+use crate::columns::ColumnType;
 
 #[derive(Debug, Clone)]
 enum Doc {
@@ -316,7 +316,7 @@ fn leftover(key: &str, doc: &Doc, raw: &str) -> Option<String> {
 /// Decodes the records, checks each against the oracle and the batch against the accepted ones.
 fn check(records: &[Vec<(String, Doc)>], mut style: u64) {
     let schema = every_type();
-    let mut decoder = JsonDecoder::new(&schema);
+    let mut decoder = JsonDecoder::for_columns(&schema);
     let mut accepted = Vec::new();
     for record in records {
         let raw: Vec<_> = record
@@ -403,7 +403,7 @@ proptest! {
         }
         let expected = serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(&value);
         let no_columns = TableSchema::default();
-        let found = JsonDecoder::new(&no_columns).decode(&value);
+        let found = JsonDecoder::for_columns(&no_columns).decode(&value);
         match expected {
             Err(error) if error.to_string().starts_with("number out of range") => {}
             expected => prop_assert_eq!(found.is_ok(), expected.is_ok(), "{:?} {:?} {:?}", String::from_utf8_lossy(&value), found, expected),
@@ -420,7 +420,7 @@ proptest! {
     ) {
         let schema = every_type();
         let mut style = style;
-        let (mut mixed, mut alone) = (JsonDecoder::new(&schema), JsonDecoder::new(&schema));
+        let (mut mixed, mut alone) = (JsonDecoder::for_columns(&schema), JsonDecoder::for_columns(&schema));
         for record in records {
             let value = render(&Doc::Object(record), &mut style).into_bytes();
             let mut broken = value.clone();

@@ -9,7 +9,7 @@ use arrow_array::{Array, ArrayRef};
 use arrow_schema::{DataType, TimeUnit};
 
 use super::*;
-use crate::schema::Column;
+use crate::columns::Column;
 
 /// `!` after a name makes the column required.
 pub(super) fn schema(columns: &[(&str, &str)]) -> TableSchema {
@@ -28,7 +28,7 @@ pub(super) fn schema(columns: &[(&str, &str)]) -> TableSchema {
 }
 
 fn reason(schema: &TableSchema, value: &[u8]) -> String {
-    let mut decoder = JsonDecoder::new(schema);
+    let mut decoder = JsonDecoder::for_columns(schema);
     let reject = decoder
         .decode(value)
         .expect_err(&String::from_utf8_lossy(value));
@@ -38,7 +38,7 @@ fn reason(schema: &TableSchema, value: &[u8]) -> String {
 
 fn one(column_type: &str, json: &str) -> Cell {
     let schema = schema(&[("v", column_type)]);
-    let mut decoder = JsonDecoder::new(&schema);
+    let mut decoder = JsonDecoder::for_columns(&schema);
     decoder
         .decode(format!("{{\"v\":{json}}}").as_bytes())
         .unwrap();
@@ -365,7 +365,7 @@ fn values_that_would_lose_something_are_refused() {
 fn keys_are_found_in_any_order_and_spelling() {
     let mut schema = schema(&[("a", "int64"), ("b", "int64"), ("c", "int64")]);
     schema.columns[2].field = Some("q\"\\".to_owned());
-    let mut decoder = JsonDecoder::new(&schema);
+    let mut decoder = JsonDecoder::for_columns(&schema);
     for value in [
         r#"{"a":1,"b":2,"q\"\\":3}"#,
         r#"{"q\"\\":3,"b":2,"a":1}"#,
@@ -385,10 +385,10 @@ fn keys_are_found_in_any_order_and_spelling() {
 fn unknown_fields_are_counted_and_kept_verbatim() {
     let mut schema = schema(&[("a", "int64"), ("s", "struct<x: int64>")]);
     let value = br#"{"z":[1, {"y":null}],"a":1,"s":{"x":1,"w":2},"\u00e9":"\u00e9"}"#;
-    let mut decoder = JsonDecoder::new(&schema);
+    let mut decoder = JsonDecoder::for_columns(&schema);
     assert_eq!(decoder.decode(value).unwrap(), 3);
     schema.rest_column = Some("rest".to_owned());
-    let mut decoder = JsonDecoder::new(&schema);
+    let mut decoder = JsonDecoder::for_columns(&schema);
     assert_eq!(decoder.decode(value).unwrap(), 3);
     assert_eq!(decoder.decode(br#"{"a":2}"#).unwrap(), 0);
     let rest = &decoder.finish().unwrap()[2];
@@ -416,7 +416,7 @@ fn nesting_is_limited_where_it_is_read_and_where_it_is_skipped() {
     };
     for columns in [&[][..], &[("v", "json")]] {
         let schema = schema(columns);
-        JsonDecoder::new(&schema)
+        JsonDecoder::for_columns(&schema)
             .decode(&nested(MAX_DEPTH - 1))
             .unwrap();
         assert!(reason(&schema, &nested(MAX_DEPTH)).starts_with("nested more than 128 deep"));
@@ -429,7 +429,7 @@ fn small_records_cannot_grow_without_bound() {
     let fields: Vec<String> = (0..100).map(|n| format!("f{n}: int64")).collect();
     let wide = schema(&[("v", &format!("list<struct<{}>>", fields.join(",")))]);
     let value = format!("{{\"v\":[{}{{}}]}}", "{},".repeat(300_000));
-    let mut decoder = JsonDecoder::new(&wide);
+    let mut decoder = JsonDecoder::for_columns(&wide);
     let reject = decoder.decode(value.as_bytes()).unwrap_err();
     assert!(
         reject.reason.contains("would grow beyond"),
@@ -448,7 +448,7 @@ fn a_rejected_record_leaves_no_trace_whatever_was_written_of_it() {
     let bad: Vec<&str> = (0..good.len())
         .map(|end| good.get(..end).unwrap())
         .collect();
-    let mut decoder = JsonDecoder::new(&schema);
+    let mut decoder = JsonDecoder::for_columns(&schema);
     for prefix in &bad {
         decoder.decode(good.as_bytes()).unwrap();
         decoder.decode(prefix.as_bytes()).unwrap_err();
@@ -465,7 +465,7 @@ fn a_rejected_record_leaves_no_trace_whatever_was_written_of_it() {
 
 #[test]
 fn a_row_of_nulls_stands_between_others() {
-    let mut decoder = JsonDecoder::new(&schema(&[
+    let mut decoder = JsonDecoder::for_columns(&schema(&[
         ("a", "int64"),
         ("s", "struct<x: int64 not null>"),
     ]));

@@ -9,7 +9,7 @@ use parquet::file::metadata::ParquetMetaData;
 use proptest::prelude::*;
 
 use super::*;
-use crate::schema::{Column, TableSchema};
+use crate::columns::{Column, TableSchema};
 
 /// Rows with a repeating, a distinct, a nullable and a nested column; `wide` bytes per value.
 fn rows(count: usize, wide: usize) -> RecordBatch {
@@ -37,16 +37,16 @@ fn rows(count: usize, wide: usize) -> RecordBatch {
     RecordBatch::try_from_iter(columns).unwrap()
 }
 
-fn options() -> ParquetOptions {
-    ParquetOptions {
+fn options() -> ParquetSettings {
+    ParquetSettings {
         row_group_rows: 1_024,
-        ..ParquetOptions::default()
+        ..ParquetSettings::default()
     }
 }
 
 /// Encodes `batch`, submitted in pieces of the given sizes (repeated).
-fn file(batch: &RecordBatch, options: &ParquetOptions, sizes: &[usize]) -> Vec<u8> {
-    let mut encoder = Box::new(ParquetEncoder::new(batch.schema(), options).unwrap());
+fn file(batch: &RecordBatch, options: &ParquetSettings, sizes: &[usize]) -> Vec<u8> {
+    let mut encoder = Box::new(ParquetEncoder::in_memory(batch.schema(), options).unwrap());
     let mut cut = options.row_group_cut();
     let mut waiting = Vec::new();
     let mut bytes = Vec::new();
@@ -98,7 +98,7 @@ proptest! {
         sizes in prop::collection::vec(1_usize..5_000, 1..6),
     ) {
         let batch = rows(count, wide);
-        let options = ParquetOptions { row_group_bytes: ByteSize::kib(64), ..options() };
+        let options = ParquetSettings { row_group_bytes: ByteSize::kib(64), ..options() };
         let whole = file(&batch, &options, &[usize::MAX]);
         prop_assert_eq!(&file(&batch, &options, &sizes), &whole);
         let (batches, _) = read(whole);
@@ -143,9 +143,9 @@ fn nested_rows_of_many_steps_give_the_same_bytes_whatever_surrounds_them() {
     let batch =
         RecordBatch::try_from_iter([("plain", numbers), ("structs", structs), ("lists", lists)])
             .unwrap();
-    let options = ParquetOptions {
+    let options = ParquetSettings {
         data_page_bytes: ByteSize::kib(20),
-        ..ParquetOptions::default()
+        ..ParquetSettings::default()
     };
     let whole = file(&batch, &options, &[count]);
     for sizes in [&[777][..], &[20_000], &[1, 45_000]] {
@@ -160,7 +160,7 @@ fn wide_rows_are_cut_by_bytes() {
         .map(|n| Some(format!("{n}{}", "v".repeat(1 << 20))))
         .collect();
     let batch = RecordBatch::try_from_iter([("v", Arc::new(values) as ArrayRef)]).unwrap();
-    let options = ParquetOptions {
+    let options = ParquetSettings {
         row_group_bytes: ByteSize::mib(4),
         ..options()
     };
@@ -175,7 +175,7 @@ fn wide_rows_are_cut_by_bytes() {
 #[test]
 fn row_groups_end_by_bytes_and_by_rows() {
     let batch = rows(8_000, 100);
-    let by_rows = ParquetOptions {
+    let by_rows = ParquetSettings {
         row_group_rows: 3_000,
         ..options()
     };
@@ -186,7 +186,7 @@ fn row_groups_end_by_bytes_and_by_rows() {
         .map(|group| group.num_rows())
         .collect();
     assert_eq!(counts, [3_000, 3_000, 2_000]);
-    let by_bytes = ParquetOptions {
+    let by_bytes = ParquetSettings {
         row_group_bytes: ByteSize::kib(8),
         ..options()
     };
@@ -212,7 +212,7 @@ fn dictionaries_follow_the_first_rows() {
     let dictionaries = |rule: DictionaryRule| {
         let (_, metadata) = read(file(
             &batch,
-            &ParquetOptions {
+            &ParquetSettings {
                 dictionary: rule,
                 ..options()
             },
@@ -281,7 +281,7 @@ fn every_compression_reads_back() {
         let compression: Compression = text.parse().unwrap();
         let bytes = file(
             &batch,
-            &ParquetOptions {
+            &ParquetSettings {
                 compression,
                 ..options()
             },
@@ -299,7 +299,7 @@ fn every_compression_reads_back() {
 
 #[test]
 fn options_are_read_and_refused_by_name() {
-    let options: ParquetOptions = serde_json::from_str(
+    let options: ParquetSettings = serde_json::from_str(
         r#"{"compression":"zstd:1","row_group_bytes":"64MiB","dictionary":"never"}"#,
     )
     .unwrap();
@@ -308,7 +308,7 @@ fn options_are_read_and_refused_by_name() {
     assert_eq!(options.row_group_rows, 1 << 20);
     let again = serde_json::to_string(&options).unwrap();
     assert_eq!(
-        serde_json::from_str::<ParquetOptions>(&again).unwrap(),
+        serde_json::from_str::<ParquetSettings>(&again).unwrap(),
         options
     );
     for text in [
@@ -316,11 +316,11 @@ fn options_are_read_and_refused_by_name() {
     ] {
         assert!(text.parse::<Compression>().is_err(), "{text}");
     }
-    let wrong = ParquetOptions {
+    let wrong = ParquetSettings {
         row_group_rows: 0,
         data_page_bytes: ByteSize::b(1),
         compression: Compression::Zstd(99),
-        ..ParquetOptions::default()
+        ..ParquetSettings::default()
     };
     let text = wrong.validate().unwrap_err().to_string();
     for expected in [
@@ -331,5 +331,5 @@ fn options_are_read_and_refused_by_name() {
         assert!(text.contains(expected), "{text}");
     }
     let schema = Arc::new(Schema::empty());
-    assert!(ParquetEncoder::new(schema, &wrong).is_err());
+    assert!(ParquetEncoder::in_memory(schema, &wrong).is_err());
 }

@@ -1,0 +1,46 @@
+//! The items of release 0.7.0 that have successors. The product itself uses none of them.
+
+#![deprecated(
+    since = "0.8.0",
+    note = "see \"Rust interface\" in docs/compatibility.md for the successor"
+)]
+#![expect(
+    missing_docs,
+    clippy::missing_errors_doc,
+    reason = "the successors document these items"
+)]
+#![expect(deprecated, reason = "the released types of other crates")]
+
+use std::path::Path;
+use std::sync::Arc;
+
+use broker_client::protocol::released_struct;
+use broker_client::protocol::successor::Released;
+use loader_pipeline::config::JobConfig;
+use loader_pipeline::progress::Progress;
+
+use crate::failure::Failure;
+use crate::mirrors::MirrorSection;
+use crate::{config, progress};
+
+released_struct! {
+    #[derive(Debug, Clone, PartialEq)]
+    Config => config::BrokerFile: [Default, Serialize, Deserialize] {
+        same { mirror: Vec<MirrorSection>, registry: Option<config::RegistrySection> }
+        converted { broker: broker_server::Config }
+        blank |_| Default::default();
+    }
+}
+
+pub fn read_broker(file: Option<&Path>, flags: config::BrokerFlags) -> Result<Config, Failure> {
+    Released::exact(config::read_broker_file(file, flags)?).map_err(Failure::usage)
+}
+
+pub fn read_job(file: &Path) -> Result<JobConfig, Failure> {
+    Released::exact(config::read_job_file(file)?).map_err(Failure::usage)
+}
+
+#[must_use]
+pub fn for_stderr(json: bool) -> Arc<dyn Progress> {
+    Arc::new(progress::on_stderr(json))
+}

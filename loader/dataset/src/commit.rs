@@ -1,0 +1,40 @@
+//! The commit protocol of layout `runs`: data and offsets become visible by one rename.
+//!
+//! ```text
+//! latest ─► staging (lease, plan.json) ─► latest again ─► tasks/…/done ─► assemble out-N ─► publish run=N
+//!    ▲                                                                                        │
+//!    └──────────────── the next run starts from this manifest ◄───────────────────────────────┘
+//! ```
+//! - [`latest`]: finds the newest run and validates its manifest;
+//! - [`staging`]: a run's private directory, takeover of dead runs, and cleanup;
+//! - `lease`: liveness of drivers; `trash`: safe deletion;
+//! - [`assemble`]: moves the files of the winning attempts into `out-N` and adds the manifest;
+//! - [`publish`]: the rename, rebasing, fencing, and lost responses;
+//! - `steps`: single store operations that retry on transient errors;
+//! - [`prune`]: deletes old data, but never a manifest; [`rewind_cleanup`]: the same for a rewind; `old_run`: their
+//!   shared steps;
+//! - [`markers`]: advisory files for schedulers and `status`;
+//! - [`dataset`]: creates a dataset.
+//!
+//! This module implements docs/commit-protocol.md. It must never overwrite, create missing parents inside
+//! staging, open a file inside `out-N`, or assume the outcome of a call whose response was lost.
+
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "internal to logferry; any call to the store can fail"
+)]
+
+pub mod assemble;
+pub mod dataset;
+pub mod latest;
+mod lease;
+pub mod markers;
+pub mod old_run;
+pub mod prune;
+pub mod publish;
+pub mod rewind_cleanup;
+pub mod staging;
+pub mod steps;
+#[cfg(test)]
+mod tests;
+pub mod trash;

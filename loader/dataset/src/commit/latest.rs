@@ -1,0 +1,215 @@
+//! Finds the newest run. Its manifest alone is the state of the dataset.
+//!
+//! Planning, `status` and `verify --newest` must not read every run: they cost one listing and one or two
+//! manifests. Tests count the calls, and the `many_runs` example builds a dataset to measure.
+
+use futures::future::BoxFuture;
+use loader_store::StorePath;
+
+use super::dataset::Dataset;
+use super::steps;
+use crate::DatasetLocation;
+use crate::envelope;
+use crate::error::Error;
+use crate::layout::RunNumber;
+use crate::manifest::Manifest;
+
+/// The contents of a dataset's directory.
+#[derive(Debug, Default)]
+pub struct RunListing {
+    /// Published runs, ascending.
+    pub numbers: Vec<RunNumber>,
+    /// Entries that begin with `run=` but are not runs: misspelled names and files.
+    pub misspelt: Vec<StorePath>,
+    /// Entries that are visible to readers but do not belong to the dataset.
+    pub foreign: Vec<StorePath>,
+}
+
+impl RunListing {
+    /// Lists the dataset's directory.
+    ///
+    /// # Errors
+    /// Any store error.
+    pub async fn read(location: &DatasetLocation) -> Result<Self, Error> {
+        let mut listing = Self::default();
+        for entry in location.store.list(location.layout.root()).await? {
+            let name = entry.path.name();
+            match RunNumber::from_directory(name) {
+                Some(number) if entry.is_directory() => listing.numbers.push(number),
+                _ if name.starts_with("run=") => listing.misspelt.push(entry.path),
+                // Readers skip names with these prefixes.
+                _ if name.starts_with(['.', '_']) => {}
+                _ => listing.foreign.push(entry.path),
+            }
+        }
+        listing.numbers.sort_unstable();
+        Ok(listing)
+    }
+}
+
+/// Numbers of all published runs, ascending.
+///
+/// # Errors
+/// Fails on a `run=` entry that is misspelled or is a file. It may be a renamed run, and treating the
+/// previous run as the newest would load its records again.
+pub async fn run_numbers(location: &DatasetLocation) -> Result<Vec<RunNumber>, Error> {
+    let listing = RunListing::read(location).await?;
+    match listing.misspelt.into_iter().next() {
+        Some(path) => Err(misspelt(path)),
+        None => Ok(listing.numbers),
+    }
+}
+
+/// Returns the error for an entry that looks like a run but is none.
+#[must_use]
+pub fn misspelt(path: StorePath) -> Error {
+    Error::Inconsistent {
+        path,
+        problem:
+            "begins with `run=` but is not a valid run name; move it out of the dataset if logferry did not \
+             create it"
+                .to_owned(),
+    }
+}
+
+/// Returns all runs, oldest first.
+///
+/// # Errors
+/// See [`run_numbers`]. Also fails if the highest number is below `last`, because a published run is then
+/// missing.
+pub async fn runs(location: &DatasetLocation) -> Result<Vec<RunNumber>, Error> {
+    // Read `last` before listing, or a run published in between would appear to be missing.
+    let last = read_last(location).await?;
+    let numbers = run_numbers(location).await?;
+    match vanished(location, &numbers, last) {
+        Some(error) => Err(error),
+        None => Ok(numbers),
+    }
+}
+
+/// Checks `last` against the existing runs.
+pub fn vanished(
+    location: &DatasetLocation,
+    numbers: &[RunNumber],
+    last: Option<RunNumber>,
+) -> Option<Error> {
+    let last = last?;
+    let newest = numbers.last().copied();
+    newest
+        .is_none_or(|newest| newest < last)
+        .then(|| Error::Inconsistent {
+            path: location.layout.run(last),
+            problem: format!(
+                "this run was published but is missing; the newest remaining run is {}. Restore the missing \
+                 run before the next load, or its records would be loaded twice",
+                newest.map_or_else(|| "none".to_owned(), RunNumber::directory)
+            ),
+        })
+}
+
+/// Returns the highest run number.
+///
+/// # Errors
+/// See [`runs`].
+pub async fn latest_number(location: &DatasetLocation) -> Result<Option<RunNumber>, Error> {
+    Ok(runs(location).await?.last().copied())
+}
+
+/// The newest run's manifest.
+///
+/// # Errors
+/// See [`latest_number`]. A missing or invalid manifest is an error, never a reason to fall back to the
+/// previous run.
+pub async fn latest_run(location: &DatasetLocation) -> Result<Option<Manifest>, Error> {
+    match latest_number(location).await? {
+        Some(number) => read_manifest(location, number).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Returns the newest run, or `None` if there is none or no dataset.
+///
+/// # Errors
+/// See [`latest_run`].
+pub fn latest_if_any(location: &DatasetLocation) -> BoxFuture<'_, Result<Option<Manifest>, Error>> {
+    Box::pin(async move {
+        match Dataset::read(location).await? {
+            Some(_) => latest_run(location).await,
+            None => Ok(None),
+        }
+    })
+}
+
+/// The manifest of one run.
+///
+/// # Errors
+/// [`Error::Damaged`] if it is invalid, [`Error::Inconsistent`] if it is missing or belongs to another run.
+pub async fn read_manifest(
+    location: &DatasetLocation,
+    number: RunNumber,
+) -> Result<Manifest, Error> {
+    let path = location.layout.manifest(number);
+    let Some(manifest) = envelope::read::<Manifest>(&*location.store, &path).await? else {
+        return Err(Error::Inconsistent {
+            path,
+            problem: "the run has no manifest".to_owned(),
+        });
+    };
+    if manifest.number != number {
+        return Err(Error::Inconsistent {
+            path,
+            problem: format!("the manifest says it is {}", manifest.number.directory()),
+        });
+    }
+    Ok(manifest)
+}
+
+/// Reads `last`, which is only a lower bound of the newest run number.
+///
+/// # Errors
+/// Fails if the file does not contain a run number.
+pub async fn read_last(location: &DatasetLocation) -> Result<Option<RunNumber>, Error> {
+    let path = location.layout.last();
+    match steps::with_retries(&*location.store, || location.store.read(&path)).await {
+        // `replace` is not atomic on HDFS, so a kill can leave an empty file. Empty means no bound.
+        Ok(text) if text.is_empty() => Ok(None),
+        Ok(text) => parse_last(&text)
+            .map(Some)
+            .ok_or_else(|| Error::Inconsistent {
+                path,
+                problem: "does not contain a run number; delete it if no run is missing".to_owned(),
+            }),
+        Err(loader_store::Error::NotFound { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn parse_last(text: &[u8]) -> Option<RunNumber> {
+    std::str::from_utf8(text)
+        .ok()?
+        .trim()
+        .parse()
+        .ok()
+        .map(RunNumber)
+}
+
+/// Raises `last`. Advisory: an error here never fails a run that is published.
+pub(super) async fn write_last(location: &DatasetLocation, number: RunNumber) {
+    let known = read_last(location).await.ok().flatten();
+    if known.is_some_and(|known| known >= number) {
+        return;
+    }
+    let text = format!("{}\n", number.0);
+    if let Err(error) = location
+        .store
+        .replace(&location.layout.last(), text.into())
+        .await
+    {
+        tracing::warn!(%error, "cannot record the newest run number");
+    }
+}
+
+/// Returns true if the path exists.
+pub(super) async fn exists(location: &DatasetLocation, path: &StorePath) -> Result<bool, Error> {
+    Ok(location.store.stat(path).await?.is_some())
+}

@@ -1,0 +1,78 @@
+//! Advisory files for schedulers and for `status`. No load reads them.
+
+use bytes::Bytes;
+
+use super::rewind_cleanup::is_rewound;
+use super::trash::throw_away;
+use crate::DatasetLocation;
+use crate::error::Error;
+use crate::manifest::Manifest;
+
+/// Copies the claims of a published run to `.logferry/complete/<hour>/<run>` for schedulers. Advisory: the
+/// manifest holds them.
+pub async fn write_claims(location: &DatasetLocation, manifest: &Manifest) {
+    for claim in &manifest.complete_hours {
+        let directory = location.layout.complete().join(&claim.directory);
+        let file = directory.join(&manifest.number.to_string());
+        let written = async {
+            location.store.mkdirs(&directory).await?;
+            location.store.put(&file, Bytes::from_static(b"\n")).await
+        };
+        match written.await {
+            Ok(()) | Err(loader_store::Error::AlreadyExists { .. }) => {}
+            Err(error) => {
+                tracing::warn!(%error, hour = claim.directory, "cannot write a completeness marker");
+            }
+        }
+    }
+    // The run may have been rewound while this load was paused after its rename.
+    if !manifest.complete_hours.is_empty()
+        && matches!(is_rewound(location, manifest.number).await, Ok(true))
+        && let Err(error) = withdraw_claims(location, manifest).await
+    {
+        tracing::warn!(%error, "cannot remove the completeness markers of a rewound run");
+    }
+}
+
+/// Removes the copies of a run's claims, and the directory of each hour that no other run claims.
+pub(super) async fn withdraw_claims(
+    location: &DatasetLocation,
+    manifest: &Manifest,
+) -> Result<(), Error> {
+    let name = manifest.number.to_string();
+    for claim in &manifest.complete_hours {
+        let directory = location.layout.complete().join(&claim.directory);
+        let claims = match location.store.list(&directory).await {
+            Err(loader_store::Error::NotFound { .. }) => continue,
+            listed => listed?,
+        };
+        let is_alone = claims.iter().all(|claim| claim.name() == name);
+        throw_away(
+            location,
+            &if is_alone {
+                directory
+            } else {
+                directory.join(&name)
+            },
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+/// Records that a load found nothing to do, so that an idle topic does not look like a dead job.
+pub async fn write_last_checked(location: &DatasetLocation, now_ms: i64) {
+    if let Err(error) = location
+        .store
+        .replace(&location.layout.looked(), format!("{now_ms}\n").into())
+        .await
+    {
+        tracing::warn!(%error, "cannot record the time of this load");
+    }
+}
+
+/// Returns the time last recorded by [`write_last_checked`], if it is readable.
+pub async fn read_last_checked(location: &DatasetLocation) -> Option<i64> {
+    let text = location.store.read(&location.layout.looked()).await.ok()?;
+    std::str::from_utf8(&text).ok()?.trim().parse().ok()
+}

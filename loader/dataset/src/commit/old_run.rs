@@ -1,0 +1,127 @@
+//! The removal of a published run's data: first a marker, then one rename for each directory.
+//!
+//! Prunes and rewinds share these steps, and their fail-points. Any number of processes may do them
+//! at once, and repeat them after a kill.
+
+use bytes::Bytes;
+use loader_store::{Entry, StorePath};
+use uuid::Uuid;
+
+use super::latest::exists;
+use super::trash::throw_away;
+use crate::DatasetLocation;
+use crate::error::Error;
+use crate::failpoint;
+use crate::layout::{DOCUMENTS, PRUNED, REWOUND, RunNumber};
+
+/// The maximum attempts to place a marker. An attempt fails when a load empties the trash concurrently.
+const MARK_ATTEMPTS: u32 = 10;
+
+/// Returns true if a run is marked as pruned or rewound.
+pub async fn is_removed(location: &DatasetLocation, number: RunNumber) -> Result<bool, Error> {
+    let run = location.layout.run(number);
+    Ok(exists(location, &run.join(PRUNED)).await? || exists(location, &run.join(REWOUND)).await?)
+}
+
+/// Deletes those directories of a run that contain no file at any depth, so it cannot lose data.
+pub async fn clear_empty(location: &DatasetLocation, number: RunNumber) -> Result<(), Error> {
+    for top in OldRun::look(location, number)
+        .await?
+        .data()
+        .filter(|entry| entry.is_directory())
+    {
+        let mut open = vec![top.clone()];
+        while let Some(directory) = open.pop_if(|entry| entry.is_directory()) {
+            match location.store.list(&directory.path).await {
+                // A prune was faster.
+                Err(loader_store::Error::NotFound { .. }) => {}
+                listed => open.extend(listed?),
+            }
+        }
+        if open.is_empty() {
+            throw_away(location, &top.path).await?;
+        }
+    }
+    Ok(())
+}
+
+/// A listing of a run other than the newest.
+pub(super) struct OldRun<'a> {
+    location: &'a DatasetLocation,
+    directory: StorePath,
+    entries: Vec<Entry>,
+}
+
+impl<'a> OldRun<'a> {
+    pub(super) async fn look(
+        location: &'a DatasetLocation,
+        number: RunNumber,
+    ) -> Result<Self, Error> {
+        let directory = location.layout.run(number);
+        let entries = location.store.list(&directory).await?;
+        Ok(Self {
+            location,
+            directory,
+            entries,
+        })
+    }
+
+    pub(super) fn entry(&self, name: &str) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.name() == name)
+    }
+
+    pub(super) fn has_data(&self) -> bool {
+        self.data().next().is_some()
+    }
+
+    fn data(&self) -> impl Iterator<Item = &Entry> {
+        self.entries
+            .iter()
+            .filter(|entry| !DOCUMENTS.contains(&entry.name()))
+    }
+
+    /// Puts a marker into the run, unless it has one of that name.
+    pub(super) async fn mark(&self, name: &str, marker: Bytes) -> Result<(), Error> {
+        use loader_store::Error::{AlreadyExists, NotFound, OutcomeUnknown};
+        failpoint!("prune.before_mark");
+        let target = self.directory.join(name);
+        let mut attempts = 1;
+        while !exists(self.location, &target).await? {
+            match self.place_marker(marker.clone(), &target).await {
+                Ok(()) => break,
+                // A load emptied the trash, another process was faster, or the outcome is unknown: check
+                // again.
+                Err(NotFound { .. } | AlreadyExists { .. } | OutcomeUnknown { .. })
+                    if attempts < MARK_ATTEMPTS =>
+                {
+                    attempts += 1;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        failpoint!("prune.marked");
+        Ok(())
+    }
+
+    /// Writes the marker elsewhere and renames it in, so that it appears atomically.
+    async fn place_marker(&self, marker: Bytes, target: &StorePath) -> loader_store::Result<()> {
+        let store = &self.location.store;
+        let temp_path = self
+            .location
+            .layout
+            .trash()
+            .join(&Uuid::new_v4().to_string());
+        store.put(&temp_path, marker).await?;
+        failpoint!("prune.marker_beside");
+        store.rename_no_overwrite(&temp_path, target).await
+    }
+
+    /// Deletes everything but the run's documents. The run must be marked.
+    pub(super) async fn delete_data(&self) -> Result<(), Error> {
+        for entry in self.data() {
+            throw_away(self.location, &entry.path).await?;
+            failpoint!("prune.moved");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,194 @@
+//! Publishes a run with `rename(out-N, run=N)`. Nothing else makes a run visible.
+//!
+//! ```text
+//! rename ──► Ok ───────────────────────────────────────────────► published
+//!    ├─────► target exists: ours ─────────────────────────────► published (a response was lost)
+//!    │                      another run, starts unchanged ────► rebase onto it, rename again
+//!    │                      another run, starts moved ────────► fenced (75)
+//!    ├─────► source gone: our uuid in the target ─────────────► published;  else fenced (75)
+//!    └─────► no response: one acknowledged write in staging, then check as above;
+//!            source still there and target free ──────────────► the same rename again
+//! ```
+
+use loader_rows::columns::{SchemaChange, check_change};
+
+use super::assemble::{CompletedTasks, assemble, compose};
+use super::dataset::is_same_grouping;
+use super::latest::{exists, latest_run, read_manifest, write_last};
+use super::markers::write_claims;
+use super::staging::Staging;
+use super::{rewind_cleanup, steps};
+use crate::DatasetLocation;
+use crate::error::Error;
+use crate::failpoint;
+use crate::layout::RunNumber;
+use crate::manifest::Manifest;
+use crate::plan::Plan;
+
+/// The maximum renames per publish. A rename is retried after a conflict with another run or a lost response.
+const MAX_RENAMES: u32 = 100;
+/// The backoff step before retrying a rename that did not happen.
+const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+
+/// Assembles and publishes the selected tasks, and rebases whenever another run publishes first.
+///
+/// `base` is the newest manifest as last read. Cancel safety: dropping the future publishes either nothing or
+/// the whole run, and only the dataset shows which.
+///
+/// # Errors
+/// [`Error::Fenced`] or [`Error::Moved`] if another run superseded this one. Nothing was published then.
+pub async fn publish(
+    location: &DatasetLocation,
+    staging: &Staging,
+    plan: &Plan,
+    completed: &CompletedTasks,
+    mut base: Option<Manifest>,
+) -> Result<Manifest, Error> {
+    for _ in 0..MAX_RENAMES {
+        check_base(plan, base.as_ref())?;
+        if let Some(base) = &base {
+            rewind_cleanup::finish(location, base).await?;
+        }
+        let manifest = compose(plan, completed, staging.run(), base.as_ref());
+        let number = manifest.number;
+        if let Some(published) = publish_as(location, staging, completed, manifest).await? {
+            return Ok(published);
+        }
+        tracing::info!(%number, "another run was published first, rebasing");
+        base = latest_run(location).await?;
+    }
+    Err(Error::Fenced {
+        what: format!("{MAX_RENAMES} renames conflicted with another run"),
+    })
+}
+
+/// Assembles and publishes a run under the number in its manifest; `None` if another run has that number.
+pub async fn publish_as(
+    location: &DatasetLocation,
+    staging: &Staging,
+    completed: &CompletedTasks,
+    manifest: Manifest,
+) -> Result<Option<Manifest>, Error> {
+    assemble(location, staging, completed, &manifest).await?;
+    let publisher = Publisher { location, staging };
+    for round in 0..MAX_RENAMES {
+        match publisher.rename(manifest.number).await? {
+            Outcome::Taken => return Ok(None),
+            Outcome::Again => tokio::time::sleep(PAUSE * round.min(20)).await,
+            Outcome::Published => {
+                failpoint!("publish.after");
+                write_last(location, manifest.number).await;
+                failpoint!("publish.last_written");
+                write_claims(location, &manifest).await;
+                return Ok(Some(manifest));
+            }
+        }
+    }
+    Err(Error::Fenced {
+        what: format!("{MAX_RENAMES} renames got no response"),
+    })
+}
+
+/// Checks that the plan may be published on top of `base`.
+fn check_base(plan: &Plan, base: Option<&Manifest>) -> Result<(), Error> {
+    if let Err(moved) = plan.continues(base) {
+        let number = base.map_or(RunNumber(0), |manifest| manifest.number);
+        return Err(Error::Moved { number, moved });
+    }
+    let Some(other) = base.filter(|base| plan.base != Some(base.run_ref())) else {
+        return Ok(());
+    };
+    let is_dropped = |change: &SchemaChange| matches!(change, SchemaChange::Dropped { .. });
+    let keeps_columns = check_change(&other.schema, &plan.schema)
+        .is_ok_and(|changes| !changes.iter().any(is_dropped));
+    if keeps_columns && is_same_grouping(&other.grouping, &plan.grouping) {
+        return Ok(());
+    }
+    Err(Error::Fenced {
+        what: "another run changed the columns or the grouping".to_owned(),
+    })
+}
+
+struct Publisher<'a> {
+    location: &'a DatasetLocation,
+    staging: &'a Staging,
+}
+
+/// The result of one rename.
+enum Outcome {
+    Published,
+    /// Another run has the number.
+    Taken,
+    /// The rename did not happen and can be retried.
+    Again,
+}
+
+impl Publisher<'_> {
+    async fn rename(&self, number: RunNumber) -> Result<Outcome, Error> {
+        let (out, target) = (
+            self.staging.paths().out(number),
+            self.location.layout.run(number),
+        );
+        failpoint!("publish.before");
+        let refused = match self.location.store.rename_no_overwrite(&out, &target).await {
+            Ok(()) => return Ok(Outcome::Published),
+            Err(error) => error,
+        };
+        match refused {
+            loader_store::Error::AlreadyExists { .. } => self.check_target_owner(number).await,
+            loader_store::Error::NotFound { .. } => self.check_published(number).await,
+            ref error if error.kind() == loader_store::ErrorKind::Ambiguous => {
+                tracing::warn!(%error, "no response to the publishing rename, checking its outcome");
+                self.resolve_unknown_outcome(number)
+                    .await
+                    .map_err(|error| match error {
+                        Error::Store(source) => Error::PublishUnknown { number, source },
+                        other => other,
+                    })
+            }
+            other => Err(other.into()),
+        }
+    }
+
+    /// Determines the outcome of a rename whose response was lost. The rename may still be in flight, so one
+    /// acknowledged write comes first, which orders the check after it.
+    async fn resolve_unknown_outcome(&self, number: RunNumber) -> Result<Outcome, Error> {
+        let directory = self.staging.paths().directory();
+        match steps::make_fresh_directory(&*self.location.store, directory, "settle-").await {
+            Err(loader_store::Error::ParentMissing { .. }) => {
+                return self.check_published(number).await;
+            }
+            made => made?,
+        }
+        failpoint!("publish.settled");
+        if exists(self.location, &self.location.layout.run(number)).await? {
+            return self.check_target_owner(number).await;
+        }
+        if exists(self.location, &self.staging.paths().out(number)).await? {
+            return Ok(Outcome::Again);
+        }
+        self.check_published(number).await
+    }
+
+    /// Checks which run holds the target. It may be this one, if the response to an earlier rename was lost,
+    /// and only the uuid in the manifest can show that.
+    async fn check_target_owner(&self, number: RunNumber) -> Result<Outcome, Error> {
+        let theirs = read_manifest(self.location, number).await?;
+        Ok(if theirs.uuid == self.staging.run() {
+            Outcome::Published
+        } else {
+            Outcome::Taken
+        })
+    }
+
+    /// Handles a missing rename source: the run was either published or taken over. Checking `run=N` is
+    /// enough, because `out-N` is only ever renamed to it and earlier numbers belong to other runs.
+    async fn check_published(&self, number: RunNumber) -> Result<Outcome, Error> {
+        if exists(self.location, &self.location.layout.run(number)).await?
+            && let Outcome::Published = self.check_target_owner(number).await?
+        {
+            return Ok(Outcome::Published);
+        }
+        Err(self.staging.gone())
+    }
+}

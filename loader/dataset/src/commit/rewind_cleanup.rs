@@ -1,0 +1,75 @@
+//! The second half of a rewind: removes the data of the rewound runs.
+//!
+//! Every command that finds a rewind as the newest run calls [`finish`] before it publishes or deletes
+//! anything. This completes a killed rewind, so no offset is ever visible twice.
+
+use serde::{Deserialize, Serialize};
+
+use super::latest::{exists, read_manifest};
+use super::markers::withdraw_claims;
+use super::old_run::OldRun;
+use super::steps;
+use super::trash::empty_trash;
+use crate::DatasetLocation;
+use crate::envelope::{self, Document};
+use crate::error::Error;
+use crate::failpoint;
+use crate::layout::{REWOUND, RunNumber};
+use crate::manifest::{Manifest, RunRef};
+
+/// `_rewound.json`: marks a rewound run.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RewoundRun {
+    /// The run whose data is removed.
+    pub run: RunRef,
+    /// The rewind.
+    pub by: RunRef,
+}
+
+impl Document for RewoundRun {
+    const FORMAT: &'static str = "logferry-rewound";
+    const VERSION: u32 = 1;
+}
+
+/// Returns true if a run has the marker of a rewind.
+pub async fn is_rewound(location: &DatasetLocation, number: RunNumber) -> Result<bool, Error> {
+    exists(location, &location.layout.run(number).join(REWOUND)).await
+}
+
+/// Removes the remaining data of the runs that `newest` rewinds. Does nothing unless it is a rewind.
+pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(), Error> {
+    let Some(rewind) = &newest.rewind else {
+        return Ok(());
+    };
+    // An acknowledged change between two reads proves that the rewind survives a crash of the store.
+    steps::make_fresh_directory(&*location.store, &location.layout.trash(), "confirm-").await?;
+    let by = read_run(location, newest.run_ref()).await?.run_ref();
+    failpoint!("rewind.confirmed");
+    for &run in &rewind.taken_back {
+        let manifest = read_run(location, run).await?;
+        let old = OldRun::look(location, run.number).await?;
+        old.mark(REWOUND, envelope::encode(&RewoundRun { run, by })?)
+            .await?;
+        withdraw_claims(location, &manifest).await?;
+        old.delete_data().await?;
+    }
+    empty_trash(location).await;
+    Ok(())
+}
+
+/// Reads the manifest of exactly this run.
+pub async fn read_run(location: &DatasetLocation, run: RunRef) -> Result<Manifest, Error> {
+    let manifest = read_manifest(location, run.number).await?;
+    if manifest.uuid == run.uuid {
+        return Ok(manifest);
+    }
+    Err(Error::Inconsistent {
+        path: location.layout.manifest(run.number),
+        problem: format!(
+            "a rewind refers to run {}, but this is another run",
+            run.uuid
+        ),
+    })
+}

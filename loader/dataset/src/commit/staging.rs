@@ -1,0 +1,586 @@
+//! A run's private staging directory: creation, lease, takeover after a crash, and cleanup.
+//!
+//! A staging directory is fenced by renaming it. The previous owner then finds all of its paths missing,
+//! because nothing inside staging creates missing parents. The lease only detects dead runs; correctness does
+//! not depend on it.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use loader_store::{Entry, StorePath};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::latest::{exists, latest_run};
+use super::lease::{self, ExpiredLease, Lease};
+use super::steps;
+use super::trash::{delete_or_leave, discard, empty_trash};
+use crate::DatasetLocation;
+use crate::error::Error;
+use crate::layout::{DONE, StagingLayout};
+use crate::manifest::BUILD;
+use crate::manifest::Manifest;
+use crate::plan::Plan;
+use crate::{envelope, failpoint};
+
+/// The staging directory of the run that this process drives.
+#[derive(Debug)]
+pub struct Staging {
+    location: DatasetLocation,
+    run: Uuid,
+    paths: StagingLayout,
+    /// The directory's creation time by the store's clock, in milliseconds.
+    made_at_ms: i64,
+    /// The lease age beyond which other loads treat this run as dead. It is stored in the lease.
+    lease_timeout: Duration,
+    lease: Option<Lease>,
+}
+
+impl Staging {
+    /// Creates a staging directory under a new uuid.
+    ///
+    /// # Errors
+    /// Any store error. If the quota or disk is full, it first tries to free space by emptying the trash,
+    /// then by discarding this job's dead runs.
+    pub async fn create(
+        location: &DatasetLocation,
+        job: &str,
+        lease_timeout: Duration,
+    ) -> Result<Self, Error> {
+        let mut made = Self::make(location, lease_timeout).await;
+        if is_full(&made) {
+            empty_trash(location).await;
+            made = Self::make(location, lease_timeout).await;
+        }
+        if is_full(&made) {
+            free_quota(location, job, lease_timeout).await?;
+            made = Self::make(location, lease_timeout).await;
+        }
+        made
+    }
+
+    async fn make(location: &DatasetLocation, lease_timeout: Duration) -> Result<Self, Error> {
+        let run = Uuid::new_v4();
+        let paths = location.layout.staging(run);
+        steps::make_directory(&*location.store, paths.directory()).await?;
+        failpoint!("staging.made");
+        let made = location.store.stat(paths.directory()).await?;
+        let made_at_ms = made
+            .map(|entry| entry.modified_ms)
+            .ok_or_else(|| taken_over(&paths))?;
+        let staging = Self {
+            location: location.clone(),
+            run,
+            paths,
+            made_at_ms,
+            lease_timeout,
+            lease: None,
+        };
+        match staging.renew_lease().await {
+            Ok(()) => Ok(staging),
+            Err(error) => {
+                // Otherwise each attempt would use up more of a full quota.
+                discard(location, staging.paths.directory()).await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn renew_lease(&self) -> Result<(), Error> {
+        let text = lease::text(self.lease_timeout);
+        steps::overwrite(&*self.location.store, &self.paths.lease(), text)
+            .await
+            .map_err(|e| self.fenced_if_gone(e))
+    }
+
+    /// Id of the run: the name of its staging directory.
+    #[must_use]
+    pub const fn run(&self) -> Uuid {
+        self.run
+    }
+
+    /// Its paths.
+    #[must_use]
+    pub const fn paths(&self) -> &StagingLayout {
+        &self.paths
+    }
+
+    /// Starts the heartbeat if it is not running. The token is cancelled if the directory disappears.
+    pub fn keep_lease(&mut self) -> CancellationToken {
+        let start = || Lease::keep(&self.location, self.paths.lease(), self.lease_timeout);
+        self.lease.get_or_insert_with(start).lost.clone()
+    }
+
+    /// Stores the plan. This acknowledged write also proves that the manifest read before it is durable.
+    ///
+    /// # Errors
+    /// Any store error.
+    pub async fn write_plan(&self, plan: &Plan) -> Result<(), Error> {
+        failpoint!("plan.before_write");
+        // Create `tasks/` before the plan. Otherwise a run that takes the plan over could find no directory
+        // for its tasks and conclude that it was fenced.
+        let store = &*self.location.store;
+        steps::make_directory(store, &self.paths.tasks())
+            .await
+            .map_err(|e| self.fenced_if_gone(e))?;
+        let bytes = envelope::encode(plan)?;
+        let temp_path = steps::write_temp(store, self.paths.directory(), "plan.json", &bytes)
+            .await
+            .map_err(|e| self.fenced_if_gone(e))?;
+        failpoint!("plan.beside");
+        steps::rename_idempotent(store, &temp_path, &self.paths.plan())
+            .await
+            .map_err(|e| self.fenced_if_gone(e))?;
+        failpoint!("plan.written");
+        Ok(())
+    }
+
+    /// Discards an outdated plan and everything created for it.
+    ///
+    /// # Errors
+    /// Any store error.
+    pub async fn drop_plan(&self) -> Result<(), Error> {
+        let store = &*self.location.store;
+        steps::delete(store, &self.paths.plan()).await?;
+        steps::delete(store, &self.paths.tasks()).await?;
+        for entry in store.list(self.paths.directory()).await? {
+            if StagingLayout::out_number(entry.path.name()).is_some() {
+                steps::delete(store, &entry.path).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn end_lease(&mut self) {
+        if let Some(lease) = self.lease.take() {
+            lease.end().await;
+        }
+    }
+
+    /// Releases the lease but keeps the plan and finished tasks, so the next run can take over immediately.
+    pub async fn leave_for_next(mut self) {
+        self.end_lease().await;
+        if let Err(error) = self.location.store.delete(&self.paths.lease()).await {
+            tracing::warn!(%error, "cannot release the lease; the next run must wait for it to expire");
+        }
+    }
+
+    /// Discards the directory. It is renamed before it is deleted, so that a paused driver cannot resume and
+    /// publish a half-deleted run.
+    pub async fn discard(mut self) {
+        self.end_lease().await;
+        failpoint!("staging.before_discard");
+        discard(&self.location, self.paths.directory()).await;
+        failpoint!("staging.discarded");
+    }
+
+    /// Takes over a dead run of the same job and build whose plan still continues the newest run.
+    ///
+    /// Only the directory's contents after the claiming rename count, because until then a slow driver may
+    /// replan. On success the dead run's directory has a new name, `self`'s empty directory is discarded, and
+    /// the stored plan is returned. Returns `None` if there is nothing to take over.
+    ///
+    /// # Errors
+    /// Any store error during the search, after which this run's own directory is discarded. Losing a claim
+    /// to another driver is not an error.
+    pub async fn resume(self, fingerprint: &str) -> Result<(Self, Option<TakenOver>), Error> {
+        match self.find_resumable(fingerprint).await {
+            Ok(Some((claimed, taken))) => {
+                self.discard().await;
+                Ok((claimed, Some(taken)))
+            }
+            Ok(None) => Ok((self, None)),
+            Err(error) => {
+                self.discard().await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn find_resumable(&self, fingerprint: &str) -> Result<Option<(Self, TakenOver)>, Error> {
+        let mut fitting = Vec::new();
+        for dead in self.dead().await? {
+            let paths = StagingLayout::at(dead.entry.path.clone());
+            if let StoredPlan::Valid(plan) = stored_plan(&self.location, &paths).await
+                && self.resumed(*plan, fingerprint).await?.is_some()
+            {
+                fitting.push(dead);
+            }
+        }
+        let mut still_dead = self.still_dead(fitting).await?;
+        if still_dead.len() > 1 {
+            still_dead = self.most_done_first(still_dead).await?;
+        }
+        for dead in still_dead {
+            let Some(claimed) = self.claim(&dead.path).await? else {
+                continue;
+            };
+            let taken = match read_plan(&self.location, &claimed.paths).await {
+                Ok(plan) => self.resumed(plan, fingerprint).await,
+                Err(error) => Err(error),
+            };
+            match taken {
+                Ok(Some(taken)) => {
+                    tracing::info!(run = %claimed.run, from = dead.path.name(), "took over a dead run");
+                    return Ok(Some((claimed, taken)));
+                }
+                Ok(None)
+                | Err(Error::Damaged { .. } | Error::Store(loader_store::Error::NotFound { .. })) =>
+                {
+                    claimed.discard().await;
+                }
+                Err(error) => {
+                    claimed.leave_for_next().await;
+                    return Err(error);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn most_done_first(&self, dead: Vec<Entry>) -> Result<Vec<Entry>, Error> {
+        let store = &*self.location.store;
+        let mut counted = Vec::new();
+        for entry in dead {
+            let paths = StagingLayout::at(entry.path.clone());
+            let tasks = match store.list(&paths.tasks()).await {
+                // Another driver was faster.
+                Err(loader_store::Error::NotFound { .. }) => Vec::new(),
+                listed => listed?,
+            };
+            let mut done = 0_usize;
+            for task in tasks {
+                let is_done = store.stat(&task.path.join(DONE)).await?.is_some();
+                done += usize::from(is_done);
+            }
+            counted.push((done, entry));
+        }
+        counted.sort_by_key(|(done, _)| Reverse(*done));
+        Ok(counted.into_iter().map(|(_, entry)| entry).collect())
+    }
+
+    /// Accepts a dead run's plan if it belongs to this job and build and continues the newest run.
+    async fn resumed(&self, plan: Plan, fingerprint: &str) -> Result<Option<TakenOver>, Error> {
+        let newest = latest_run(&self.location).await?;
+        let ours = plan.fingerprint == fingerprint && plan.build == BUILD;
+        let stands = ours && plan.continues(newest.as_ref()).is_ok();
+        Ok(stands.then_some(TakenOver { plan, newest }))
+    }
+
+    /// Fences a dead run by renaming its directory to a new uuid, which invalidates all of the old driver's
+    /// paths. Returns `None` if another driver was faster or the outcome is unknown.
+    async fn claim(&self, dead: &StorePath) -> Result<Option<Self>, Error> {
+        let run = Uuid::new_v4();
+        let paths = self.location.layout.staging(run);
+        failpoint!("takeover.before_claim");
+        if let Err(error) =
+            steps::rename_idempotent(&*self.location.store, dead, paths.directory()).await
+        {
+            tracing::info!(%error, path = %dead, "cannot take over a dead run");
+            return Ok(None);
+        }
+        failpoint!("takeover.claimed");
+        let location = self.location.clone();
+        let claimed = Self {
+            location,
+            run,
+            paths,
+            made_at_ms: self.made_at_ms,
+            lease_timeout: self.lease_timeout,
+            lease: None,
+        };
+        if let Err(error) = claimed.clear_attempts().await {
+            tracing::warn!(%error, "cannot delete unfinished attempts");
+        }
+        // Renew immediately: a directory without a lease looks abandoned.
+        claimed.renew_lease().await?;
+        Ok(Some(claimed))
+    }
+
+    /// Deletes unfinished attempts. They cannot be resumed and may be filling the quota or disk.
+    async fn clear_attempts(&self) -> Result<(), Error> {
+        let store = &*self.location.store;
+        let tasks = match store.list(&self.paths.tasks()).await {
+            Err(loader_store::Error::NotFound { .. }) => return Ok(()),
+            listed => listed?,
+        };
+        for task in tasks {
+            for entry in store.list(&task.path).await? {
+                if entry.path.name() != DONE {
+                    steps::delete(store, &entry.path).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves dead staging directories that cannot be taken over to the trash, and empties it. This happens
+    /// before planning, so that a full quota cannot lock the job out.
+    ///
+    /// A dead run is kept for a day if it belongs to another job or this build cannot read its plan.
+    ///
+    /// # Errors
+    /// Any store error during the search.
+    pub async fn clean_up(&self, job: &str) -> Result<(), Error> {
+        const LEFT_TO_OTHERS: Duration = Duration::from_secs(24 * 3600);
+        empty_trash(&self.location).await;
+        let mut useless = Vec::new();
+        for dead in self.dead().await? {
+            let paths = StagingLayout::at(dead.entry.path.clone());
+            let left_to_others = match stored_plan(&self.location, &paths).await {
+                StoredPlan::None => false,
+                StoredPlan::Valid(plan) => plan.job != job,
+                StoredPlan::Unreadable => true,
+            };
+            if !left_to_others || self.age(&dead.entry) >= LEFT_TO_OTHERS {
+                useless.push(dead);
+            }
+        }
+        for dead in self.still_dead(useless).await? {
+            tracing::info!(path = %dead.path, "removing a dead run");
+            discard(&self.location, &dead.path).await;
+        }
+        self.clear_leftovers().await;
+        Ok(())
+    }
+
+    /// Removes temporary `dataset.json` files of loads that died while creating the dataset, and the MapReduce
+    /// files of runs that no longer exist.
+    async fn clear_leftovers(&self) {
+        let entries = match self
+            .location
+            .store
+            .list(&self.location.layout.hidden())
+            .await
+        {
+            Ok(entries) => entries,
+            Err(error) => {
+                tracing::warn!(%error, "cannot list the leftovers of earlier loads");
+                return;
+            }
+        };
+        let is_stale_temp_file = |entry: &Entry| {
+            !entry.is_directory()
+                && entry.name().ends_with(super::dataset::TEMP_SUFFIX)
+                && self.age(entry) >= self.lease_timeout
+        };
+        for entry in &entries {
+            let is_left_over = match self.location.layout.staging_of_yarn(entry.name()) {
+                Some(run) => matches!(exists(&self.location, run.directory()).await, Ok(false)),
+                None => is_stale_temp_file(entry),
+            };
+            if is_left_over {
+                delete_or_leave(&self.location, &entry.path).await;
+            }
+        }
+    }
+
+    /// Staging directories whose lease is stale, oldest first.
+    async fn dead(&self) -> Result<Vec<Dead>, Error> {
+        let store = &*self.location.store;
+        let mut dead = Vec::new();
+        for entry in store.list(&self.location.layout.all_staging()).await? {
+            if entry.path == *self.paths.directory() {
+                continue;
+            }
+            let paths = StagingLayout::at(entry.path.clone());
+            let lease = store.stat(&paths.lease()).await?;
+            let is_planned = store.stat(&paths.plan()).await?.is_some();
+            let expired = match lease {
+                Some(lease) => {
+                    let age = self.age(&lease);
+                    let timeout = lease::timeout_of(store, &lease, self.lease_timeout).await;
+                    let expired = ExpiredLease::new(lease, timeout);
+                    if age < expired.timeout() {
+                        continue;
+                    }
+                    Some(expired)
+                }
+                // The lease was released, so take over immediately.
+                None if is_planned => None,
+                // No lease and no plan: its driver may have just started, so only age can show that it is
+                // dead.
+                None if self.age(&entry) < self.lease_timeout => continue,
+                None => None,
+            };
+            dead.push(Dead { entry, expired });
+        }
+        dead.sort_by_key(|dead| dead.entry.modified_ms);
+        Ok(dead)
+    }
+
+    /// Returns the runs whose lease is still stale half a lease later. Right after a store outage, every
+    /// lease looks stale.
+    async fn still_dead(&self, dead: Vec<Dead>) -> Result<Vec<Entry>, Error> {
+        let expired = dead.iter().filter_map(|dead| dead.expired.as_ref());
+        if let Some(beat) = expired.map(ExpiredLease::next_beat).max() {
+            wait_for_lease(beat).await;
+        }
+        let mut still = Vec::new();
+        for Dead { entry, expired } in dead {
+            let is_still_expired = match expired {
+                Some(expired) => expired.is_still_expired(&*self.location.store).await?,
+                None => true,
+            };
+            if is_still_expired {
+                still.push(entry);
+            }
+        }
+        Ok(still)
+    }
+
+    /// Returns the age of an entry. Both times come from the store, because the local clock may be wrong.
+    fn age(&self, entry: &Entry) -> Duration {
+        let ms = self.made_at_ms.saturating_sub(entry.modified_ms);
+        Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+    }
+
+    /// Returns the error for a driver that has lost its directory.
+    #[must_use]
+    pub fn gone(&self) -> Error {
+        taken_over(&self.paths)
+    }
+
+    /// Returns true if `error` reports a missing path and the whole staging directory is gone. That means
+    /// another driver took it over, so the load must exit with 75 instead of 1.
+    pub async fn was_taken_over(&self, error: &loader_store::Error) -> bool {
+        use loader_store::Error::{NotFound, ParentMissing};
+        matches!(error, NotFound { .. } | ParentMissing { .. })
+            && matches!(self.exists().await, Ok(false))
+    }
+
+    /// Returns true if this driver still owns the directory.
+    ///
+    /// # Errors
+    /// Any store error.
+    pub async fn exists(&self) -> Result<bool, Error> {
+        exists(&self.location, self.paths.directory()).await
+    }
+
+    /// A missing parent inside staging means that another driver has taken the directory.
+    pub fn fenced_if_gone(&self, error: loader_store::Error) -> Error {
+        fenced_if_gone(&self.paths, error)
+    }
+}
+
+/// See [`Staging::fenced_if_gone`]; for tasks, which know only the paths.
+pub fn fenced_if_gone(paths: &StagingLayout, error: loader_store::Error) -> Error {
+    match error {
+        loader_store::Error::ParentMissing { .. } => taken_over(paths),
+        other => other.into(),
+    }
+}
+
+/// Returns the error for a driver or task that has lost its staging directory.
+pub fn taken_over(paths: &StagingLayout) -> Error {
+    Error::Fenced {
+        what: format!("{} was taken over or removed", paths.directory()),
+    }
+}
+
+/// A staging directory whose owner seems to be dead.
+#[derive(Debug)]
+struct Dead {
+    entry: Entry,
+    /// Its lease, unless it was released or never written.
+    expired: Option<ExpiredLease>,
+}
+
+/// A dead run that now belongs to this driver.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TakenOver {
+    /// Its plan.
+    pub plan: Plan,
+    /// The newest manifest, read after the claim.
+    pub newest: Option<Manifest>,
+}
+
+/// The state of the plan in a staging directory.
+enum StoredPlan {
+    /// The driver died before it stored a plan.
+    None,
+    /// A plan that this build can read.
+    Valid(Box<Plan>),
+    /// The plan is corrupt or has an unsupported version, or the store did not respond.
+    Unreadable,
+}
+
+/// Reads a plan without retrying, because it may not be needed.
+async fn stored_plan(location: &DatasetLocation, paths: &StagingLayout) -> StoredPlan {
+    match envelope::read_once(&*location.store, &paths.plan()).await {
+        Ok(None) => StoredPlan::None,
+        Ok(Some(plan)) => StoredPlan::Valid(Box::new(plan)),
+        Err(error) => {
+            tracing::warn!(error = %loader_store::chain(&error), "cannot read the plan of a dead run");
+            StoredPlan::Unreadable
+        }
+    }
+}
+
+/// Reads the plan of a staging directory.
+///
+/// # Errors
+/// Fails if the plan is missing or invalid.
+pub async fn read_plan(location: &DatasetLocation, paths: &StagingLayout) -> Result<Plan, Error> {
+    let path = paths.plan();
+    match envelope::read(&*location.store, &path).await? {
+        Some(plan) => Ok(plan),
+        None => Err(loader_store::Error::NotFound { path }.into()),
+    }
+}
+
+fn is_full<T>(made: &Result<T, Error>) -> bool {
+    use loader_store::Error::{NoSpace, Quota};
+    matches!(made, Err(Error::Store(Quota { .. } | NoSpace { .. })))
+}
+
+/// Discards this job's dead runs. Losing their finished tasks is better than letting them lock the job out.
+///
+/// Without a directory of its own, this load cannot read the store's clock to compute a lease's age. It waits
+/// for the lease timeout instead, and treats a run that has not renewed by then as dead.
+async fn free_quota(
+    location: &DatasetLocation,
+    job: &str,
+    lease_timeout: Duration,
+) -> Result<(), Error> {
+    let store = &*location.store;
+    let mut leased = Vec::new();
+    for entry in store.list(&location.layout.all_staging()).await? {
+        let paths = StagingLayout::at(entry.path.clone());
+        let is_ours = match stored_plan(location, &paths).await {
+            StoredPlan::Valid(plan) => plan.job == job,
+            StoredPlan::None | StoredPlan::Unreadable => false,
+        };
+        match store.stat(&paths.lease()).await? {
+            _ if !is_ours => {}
+            None => discard_dead_run(location, &entry.path).await,
+            Some(lease) => {
+                let timeout = lease::timeout_of(store, &lease, lease_timeout).await;
+                leased.push((entry, ExpiredLease::new(lease, timeout)));
+            }
+        }
+    }
+    if let Some(longest) = leased.iter().map(|(_, expired)| expired.timeout()).max() {
+        wait_for_lease(longest).await;
+    }
+    for (entry, expired) in leased {
+        if expired.is_still_expired(store).await? {
+            discard_dead_run(location, &entry.path).await;
+        }
+    }
+    Ok(())
+}
+
+/// Gives the owner of a stale lease time to renew it, and logs the reason for the wait.
+async fn wait_for_lease(time: Duration) {
+    tracing::warn!(
+        "an earlier load did not finish; waiting {time:?} to confirm that it is dead (see engine.lease_timeout)"
+    );
+    tokio::time::sleep(time).await;
+}
+
+async fn discard_dead_run(location: &DatasetLocation, dead: &StorePath) {
+    tracing::warn!(path = %dead, "the quota or disk is full, discarding a dead run instead of resuming it");
+    discard(location, dead).await;
+}

@@ -1,0 +1,51 @@
+//! Deletion from a dataset. A path is first renamed into the trash, which fences its users, and then deleted.
+
+use loader_store::StorePath;
+use uuid::Uuid;
+
+use crate::DatasetLocation;
+use crate::failpoint;
+
+/// Discards a directory. Errors are only logged, because the next run retries.
+pub(super) async fn discard(location: &DatasetLocation, directory: &StorePath) {
+    if let Err(error) = throw_away(location, directory).await {
+        tracing::warn!(%error, path = %directory, "cannot move to the trash");
+    }
+}
+
+/// Renames a file or directory into the trash, then deletes it. A failed delete is only logged, because the
+/// next run retries. A missing path is not an error.
+pub(super) async fn throw_away(
+    location: &DatasetLocation,
+    path: &StorePath,
+) -> loader_store::Result<()> {
+    let trash = location.layout.trash().join(&Uuid::new_v4().to_string());
+    match location.store.rename_no_overwrite(path, &trash).await {
+        Err(loader_store::Error::NotFound { .. }) => return Ok(()),
+        renamed => renamed?,
+    }
+    failpoint!("trash.renamed");
+    delete_or_leave(location, &trash).await;
+    Ok(())
+}
+
+/// Deletes an unused path. Errors are only logged, because the next run retries.
+pub async fn delete_or_leave(location: &DatasetLocation, path: &StorePath) {
+    if let Err(error) = location.store.delete(path).await {
+        tracing::warn!(%error, %path, "cannot delete; the next run will retry");
+    }
+}
+
+/// Empties the trash. Its contents are already fenced, so no run can still need them.
+pub(super) async fn empty_trash(location: &DatasetLocation) {
+    let entries = match location.store.list(&location.layout.trash()).await {
+        Ok(entries) => entries,
+        Err(error) => {
+            tracing::warn!(%error, "cannot list the trash");
+            return;
+        }
+    };
+    for entry in entries {
+        delete_or_leave(location, &entry.path).await;
+    }
+}

@@ -1,0 +1,283 @@
+//! The envelope of a document: the versioned, self-checksummed JSON of everything the commit protocol writes.
+//!
+//! ```text
+//! {"format":"logferry-manifest","version":1,"checksum":"crc32c:9ae0daaf","body":{…}}
+//! ```
+//! The checksum is CRC-32C over the exact bytes of `body` in the file, so a truncated, edited or reformatted
+//! document is rejected.
+
+use bytes::Bytes;
+use loader_rows::columns::{ColumnType, TableSchema};
+use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
+use loader_store::{Store, StorePath};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::commit::steps;
+use crate::error::Error;
+
+/// A kind of document with its format name and version.
+pub trait Document: Serialize + DeserializeOwned {
+    /// Name of the format, the first field of every file.
+    const FORMAT: &'static str;
+    /// The newest version. This build reads it and every older one.
+    const VERSION: u32;
+
+    /// The oldest version that can hold this document, so that older builds read it if they can.
+    fn version(&self) -> u32 {
+        Self::VERSION
+    }
+}
+
+/// The oldest version of the documents that can describe these columns and this grouping.
+pub(crate) fn version_for(schema: &TableSchema, grouping: &Grouping) -> u32 {
+    use ColumnType as C;
+    let has = |wanted: &dyn Fn(&C) -> bool| {
+        schema
+            .columns
+            .iter()
+            .any(|column| column.column_type.contains(wanted))
+    };
+    let came_with_avro = |found: &C| {
+        let is_local = matches!(
+            found,
+            C::LocalTimestampMs | C::LocalTimestampUs | C::LocalTimestampNs
+        );
+        is_local
+            || matches!(
+                found,
+                C::Float32 | C::TimeMs | C::TimeUs | C::Map(_) | C::Union(_)
+            )
+    };
+    if schema.headers || !schema.record_types.is_empty() || has(&came_with_avro) {
+        return 3;
+    }
+    let in_nanoseconds = |source: &_| {
+        matches!(
+            source,
+            EventTimeSource::Column {
+                unit: TimeUnit::Nanoseconds,
+                ..
+            }
+        )
+    };
+    let is_new =
+        has(&|found| *found == C::TimestampNs) || grouping.event_time.iter().any(in_nanoseconds);
+    if is_new { 2 } else { 1 }
+}
+
+/// The reason that a document cannot be trusted.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Damage {
+    /// The text is not the JSON of a sealed document.
+    #[error("not a sealed document")]
+    NotADocument(#[source] serde_json::Error),
+    /// Another kind of document.
+    #[error("is a {found}, not a {expected}")]
+    WrongFormat {
+        /// The format in the file.
+        found: String,
+        /// The expected format.
+        expected: &'static str,
+    },
+    /// Written by a version this build does not read.
+    #[error(
+        "has version {found}, but this build reads up to version {expected}; use the build that wrote it or \
+         a newer one"
+    )]
+    WrongVersion {
+        /// The version in the file.
+        found: u32,
+        /// The newest version this build reads.
+        expected: u32,
+    },
+    /// The body has changed since it was written.
+    #[error("checksum mismatch: stored {found}, computed {computed}")]
+    Checksum {
+        /// Checksum in the file.
+        found: String,
+        /// Checksum of the body in the file.
+        computed: String,
+    },
+    /// The checksum matches, but the content does not have this format.
+    #[error("its body does not match the format")]
+    Body(#[source] serde_json::Error),
+}
+
+#[derive(Serialize)]
+struct EnvelopeOut<'a> {
+    format: &'static str,
+    version: u32,
+    checksum: String,
+    body: &'a RawValue,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct EnvelopeIn<'a> {
+    format: String,
+    version: u32,
+    checksum: String,
+    #[serde(borrow)]
+    body: &'a RawValue,
+}
+
+/// Computes a CRC-32C in the notation of documents and manifests.
+#[must_use]
+pub fn checksum(bytes: &[u8]) -> String {
+    spell_checksum(crc32c::crc32c(bytes))
+}
+
+/// Formats a finished CRC-32C.
+#[must_use]
+pub fn spell_checksum(crc: u32) -> String {
+    format!("crc32c:{crc:08x}")
+}
+
+/// Serializes a document in its envelope.
+///
+/// # Errors
+/// [`Error::Internal`], only when the value cannot be expressed as JSON (a map with keys that are not text).
+pub fn encode<D: Document>(document: &D) -> Result<Bytes, Error> {
+    to_json(document).map_err(|source| Error::Internal {
+        what: format!("cannot serialize a {} as JSON", D::FORMAT),
+        source: Some(Box::new(source)),
+    })
+}
+
+fn to_json<D: Document>(document: &D) -> Result<Bytes, serde_json::Error> {
+    let body = RawValue::from_string(serde_json::to_string_pretty(document)?)?;
+    let envelope = EnvelopeOut {
+        format: D::FORMAT,
+        version: document.version(),
+        checksum: checksum(body.get().as_bytes()),
+        body: &body,
+    };
+    let mut text = serde_json::to_vec(&envelope)?;
+    text.push(b'\n');
+    Ok(text.into())
+}
+
+/// Reads the document at `path`. Returns `None` if it does not exist.
+///
+/// # Errors
+/// [`Error::Damaged`] if it is invalid, or any store error.
+pub async fn read<D: Document>(store: &dyn Store, path: &StorePath) -> Result<Option<D>, Error> {
+    opened(path, steps::with_retries(store, || store.read(path)).await)
+}
+
+/// Like [`read`], but does not retry transient store errors.
+///
+/// # Errors
+/// Same as [`read`].
+pub async fn read_once<D: Document>(
+    store: &dyn Store,
+    path: &StorePath,
+) -> Result<Option<D>, Error> {
+    opened(path, store.read(path).await)
+}
+
+fn opened<D: Document>(
+    path: &StorePath,
+    read: loader_store::Result<Bytes>,
+) -> Result<Option<D>, Error> {
+    let bytes = match read {
+        Err(loader_store::Error::NotFound { .. }) => return Ok(None),
+        read => read?,
+    };
+    decode(&bytes).map(Some).map_err(|damage| Error::Damaged {
+        path: path.clone(),
+        damage,
+    })
+}
+
+/// Checks the envelope and parses its document.
+///
+/// # Errors
+/// [`Damage`] describes the problem.
+pub fn decode<D: Document>(bytes: &[u8]) -> Result<D, Damage> {
+    let envelope: EnvelopeIn<'_> = serde_json::from_slice(bytes).map_err(Damage::NotADocument)?;
+    if envelope.format != D::FORMAT {
+        return Err(Damage::WrongFormat {
+            found: envelope.format,
+            expected: D::FORMAT,
+        });
+    }
+    if !(1..=D::VERSION).contains(&envelope.version) {
+        return Err(Damage::WrongVersion {
+            found: envelope.version,
+            expected: D::VERSION,
+        });
+    }
+    let computed = checksum(envelope.body.get().as_bytes());
+    if computed != envelope.checksum {
+        return Err(Damage::Checksum {
+            found: envelope.checksum,
+            computed,
+        });
+    }
+    serde_json::from_str(envelope.body.get()).map_err(Damage::Body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Sample {
+        end: i64,
+    }
+    impl Document for Sample {
+        const FORMAT: &'static str = "logferry-sample";
+        const VERSION: u32 = 3;
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Other {}
+    impl Document for Other {
+        const FORMAT: &'static str = "logferry-other";
+        const VERSION: u32 = 3;
+    }
+
+    #[test]
+    fn sealed_documents_round_trip() {
+        let bytes = encode(&Sample { end: 7 }).unwrap();
+        assert_eq!(decode::<Sample>(&bytes).unwrap(), Sample { end: 7 });
+    }
+
+    #[test]
+    fn every_single_byte_change_is_noticed_or_harmless() {
+        let bytes = encode(&Sample { end: 7 }).unwrap();
+        for at in 0..bytes.len() {
+            let mut changed = bytes.to_vec();
+            changed[at] ^= 1;
+            if let Ok(read) = decode::<Sample>(&changed) {
+                // The newline is outside the document, and an older version parses the same way.
+                let is_harmless = at == bytes.len() - 1 || bytes[..at].ends_with(b"\"version\":");
+                assert_eq!((is_harmless, read.end), (true, 7), "byte {at}");
+            }
+        }
+    }
+
+    #[test]
+    fn truncated_foreign_and_newer_documents_are_distinguished() {
+        let bytes = encode(&Sample { end: 7 }).unwrap();
+        assert!(matches!(
+            decode::<Sample>(&bytes[..bytes.len() - 4]),
+            Err(Damage::NotADocument(_))
+        ));
+        assert!(matches!(
+            decode::<Other>(&bytes),
+            Err(Damage::WrongFormat { .. })
+        ));
+        let newer = String::from_utf8(bytes.to_vec())
+            .unwrap()
+            .replace("\"version\":3", "\"version\":4");
+        assert!(matches!(
+            decode::<Sample>(newer.as_bytes()),
+            Err(Damage::WrongVersion { found: 4, .. })
+        ));
+    }
+}

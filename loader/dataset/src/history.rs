@@ -1,0 +1,113 @@
+//! `logferry history` and `logferry files`: the published runs, from their manifests.
+
+mod rejects;
+
+use futures::future::BoxFuture;
+use serde::Serialize;
+
+pub use self::rejects::{Rejected, fold_rejected};
+use crate::DatasetLocation;
+use crate::commit::dataset::Dataset;
+use crate::commit::latest::{read_manifest, runs};
+use crate::commit::prune::count_pruned;
+use crate::error::Error;
+use crate::layout::RunNumber;
+use crate::manifest::Manifest;
+
+/// The fate of a run's data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RunState {
+    /// Readers see it.
+    Published,
+    /// A prune deleted it.
+    Pruned,
+    /// A rewind took it back.
+    Rewound,
+}
+
+/// The runs of a dataset, newest first. It holds one manifest at a time.
+#[derive(Debug)]
+pub struct Runs<'a> {
+    location: &'a DatasetLocation,
+    /// The runs that were not read yet, oldest first.
+    left: Vec<RunNumber>,
+    pruned: usize,
+    /// The oldest target of the rewinds read so far. All runs after it were taken back.
+    rewound_to: Option<RunNumber>,
+}
+
+impl<'a> Runs<'a> {
+    /// Lists the runs.
+    ///
+    /// # Errors
+    /// [`Error::NoDataset`] or any store error.
+    pub fn of(location: &'a DatasetLocation) -> BoxFuture<'a, Result<Self, Error>> {
+        Box::pin(async move {
+            Dataset::require(location).await?;
+            let left = runs(location).await?;
+            let pruned = count_pruned(location, &left).await?;
+            Ok(Self {
+                location,
+                left,
+                pruned,
+                rewound_to: None,
+            })
+        })
+    }
+
+    /// The runs that were not read yet, oldest first.
+    #[must_use]
+    pub fn unread(&self) -> &[RunNumber] {
+        &self.left
+    }
+
+    /// Returns true if a run that was not read yet is known to be pruned or rewound.
+    #[must_use]
+    pub fn is_removed(&self, run: RunNumber) -> bool {
+        let is_pruned = self
+            .left
+            .binary_search(&run)
+            .is_ok_and(|index| index < self.pruned);
+        is_pruned || self.is_rewound(run)
+    }
+
+    /// Returns true if one of the rewinds read so far took an older run back.
+    #[must_use]
+    pub fn is_rewound(&self, run: RunNumber) -> bool {
+        self.rewound_to.is_some_and(|to| run > to)
+    }
+
+    /// Returns true if all runs that were not read yet are pruned.
+    #[must_use]
+    pub const fn are_all_pruned(&self) -> bool {
+        self.left.len() <= self.pruned
+    }
+
+    /// Reads the next older run, if its number is above `limit`.
+    ///
+    /// # Errors
+    /// Fails if its manifest is invalid.
+    pub fn next_after(
+        &mut self,
+        limit: RunNumber,
+    ) -> BoxFuture<'_, Result<Option<(Manifest, RunState)>, Error>> {
+        Box::pin(async move {
+            let Some(number) = self.left.pop_if(|number| *number > limit) else {
+                return Ok(None);
+            };
+            let state = if self.is_rewound(number) {
+                RunState::Rewound
+            } else if self.left.len() < self.pruned {
+                RunState::Pruned
+            } else {
+                RunState::Published
+            };
+            let manifest = read_manifest(self.location, number).await?;
+            if let Some(rewind) = &manifest.rewind {
+                self.rewound_to = Some(self.rewound_to.map_or(rewind.to, |to| to.min(rewind.to)));
+            }
+            Ok(Some((manifest, state)))
+        })
+    }
+}

@@ -1,0 +1,35 @@
+//! A dataset in a store: its documents, its layout, the commit protocol and the history of its runs.
+//!
+//! ```text
+//! history ─► commit ─► plan, report, manifest ─► envelope, layout
+//! ```
+//! - [`plan`] describes a run in advance, [`report`] one of its tasks, and [`manifest`] its result;
+//! - [`envelope`] gives each of them a version and a checksum, and [`layout`] a path;
+//! - [`commit`] is the contract: data and offsets become visible by one rename;
+//! - [`history`] lists the published runs.
+//!
+//! The crate knows no Kafka client and no job file, and never falls back to an older run.
+//!
+//! Programs may rely on [`DatasetLocation`], [`Error`], [`history`], [`layout`], [`manifest`], [`plan`] and [`skip`].
+//! The other modules are internal to logferry and may change in any release.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the errors of other crates are non-exhaustive, so unlisted variants need a default"
+)]
+
+pub mod blocks;
+pub mod commit;
+pub mod envelope;
+mod error;
+pub mod failpoint;
+pub mod history;
+pub mod layout;
+pub mod manifest;
+pub mod plan;
+pub mod report;
+pub mod skip;
+mod text;
+
+pub use error::Error;
+pub use layout::DatasetLocation;

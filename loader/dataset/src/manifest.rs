@@ -1,0 +1,476 @@
+//! The manifest of a run: its published contents, and the positions from which the next run continues.
+//!
+//! The newest manifest alone is the state of a dataset. It lists every partition that was ever loaded
+//! into it, whether or not this run moved it.
+
+use loader_rows::columns::TableSchema;
+use loader_rows::partitioner::Grouping;
+use loader_rows::untaken::{Kind, Untaken};
+use std::ops::Range;
+
+use broker_protocol::ids::{TopicId, TopicName};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::envelope::{self, Document};
+use crate::layout::RunNumber;
+use crate::skip::Skip;
+
+/// The build that plans and writes: the same plan, data and build give the same bytes.
+pub const BUILD: &str = concat!("logferry ", env!("CARGO_PKG_VERSION"));
+
+/// A reference to a published run. The uuid distinguishes it from another run with the same number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RunRef {
+    /// Number of the run.
+    pub number: RunNumber,
+    /// Unique id of the run.
+    pub uuid: Uuid,
+}
+
+/// Names a partition of one cluster.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PartitionKey {
+    /// The cluster id reported by the brokers.
+    pub cluster_id: String,
+    /// Topic.
+    #[serde(with = "crate::text")]
+    pub topic: TopicName,
+    /// Partition.
+    pub partition: i32,
+}
+
+impl std::fmt::Display for PartitionKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}-{}", self.topic, self.partition)
+    }
+}
+
+/// Position of one partition after a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PartitionState {
+    /// The partition.
+    #[serde(flatten)]
+    pub key: PartitionKey,
+    /// Topic id, if the source supports them.
+    #[serde(with = "crate::text::option")]
+    pub topic_id: Option<TopicId>,
+    /// First offset of this run; equals `end` if the run did not touch the partition.
+    pub start: i64,
+    /// The exclusive end, from which the next run continues.
+    pub end: i64,
+    /// Leader epoch of the last batch before `end`; −1 when unknown.
+    pub leader_epoch: i32,
+}
+
+impl PartitionState {
+    /// Returns a position at `offset` about whose log nothing else is known.
+    #[must_use]
+    pub const fn new(key: PartitionKey, offset: i64) -> Self {
+        Self {
+            key,
+            topic_id: None,
+            start: offset,
+            end: offset,
+            leader_epoch: -1,
+        }
+    }
+
+    /// Returns true if both are positions in one partition, which may have moved to another cluster.
+    #[must_use]
+    pub fn is_same_partition(&self, other: &Self) -> bool {
+        let is_same_topic = self.topic_id.is_some() && self.topic_id == other.topic_id;
+        (&self.key.topic, self.key.partition) == (&other.key.topic, other.key.partition)
+            && (is_same_topic || self.key.cluster_id == other.key.cluster_id)
+    }
+}
+
+/// The offsets of a range, by outcome (I2). All counts are in offsets, so that they add up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct OffsetCounts {
+    /// Rows in data files.
+    pub rows: u64,
+    /// Records written to `_rejected`.
+    pub rejected: u64,
+    /// Records without a value, left out by policy.
+    pub tombstones_skipped: u64,
+    /// Records of aborted transactions.
+    pub aborted: u64,
+    /// Control records (transaction markers).
+    pub control: u64,
+    /// Offsets without a record (compaction), counted from the batch headers.
+    pub holes: u64,
+    /// Offsets that the operator skipped. Since version 2.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub skipped: u64,
+}
+
+const fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+impl OffsetCounts {
+    /// Returns the sum of all counts. It saturates, because a stored manifest may contain any values.
+    #[must_use]
+    pub const fn total(&self) -> u64 {
+        self.rows
+            .saturating_add(self.rejected)
+            .saturating_add(self.tombstones_skipped)
+            .saturating_add(self.aborted)
+            .saturating_add(self.control)
+            .saturating_add(self.holes)
+            .saturating_add(self.skipped)
+    }
+
+    /// Returns the records that a task read: rows, rejected records and skipped tombstones.
+    #[must_use]
+    pub const fn records(&self) -> u64 {
+        self.rows
+            .saturating_add(self.rejected)
+            .saturating_add(self.tombstones_skipped)
+    }
+
+    /// Adds another range's counts.
+    pub const fn add(&mut self, other: &Self) {
+        self.rows = self.rows.saturating_add(other.rows);
+        self.rejected = self.rejected.saturating_add(other.rejected);
+        self.tombstones_skipped = self
+            .tombstones_skipped
+            .saturating_add(other.tombstones_skipped);
+        self.aborted = self.aborted.saturating_add(other.aborted);
+        self.control = self.control.saturating_add(other.control);
+        self.holes = self.holes.saturating_add(other.holes);
+        self.skipped = self.skipped.saturating_add(other.skipped);
+    }
+}
+
+/// An offset range `[start, end)` that a run loaded, with its counts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LoadedRange {
+    /// Topic.
+    #[serde(with = "crate::text")]
+    pub topic: TopicName,
+    /// Partition.
+    pub partition: i32,
+    /// First offset.
+    pub start: i64,
+    /// Exclusive end.
+    pub end: i64,
+    /// The offsets by outcome.
+    pub counts: OffsetCounts,
+    /// Leader epoch of the last batch; −1 when the range held none.
+    pub leader_epoch: i32,
+}
+
+impl LoadedRange {
+    /// Returns a range in which nothing is counted yet.
+    #[must_use]
+    pub fn new(topic: TopicName, partition: i32, offsets: Range<i64>) -> Self {
+        Self {
+            topic,
+            partition,
+            start: offsets.start,
+            end: offsets.end,
+            counts: OffsetCounts::default(),
+            leader_epoch: -1,
+        }
+    }
+}
+
+/// One published file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PublishedFile {
+    /// Path below the run's directory, e.g. `dt=2026-11-30/hour=13/part-….parquet`.
+    pub path: String,
+    /// The kind of content: rows or rejected records.
+    pub kind: FileKind,
+    /// Rows.
+    pub rows: u64,
+    /// Length.
+    pub bytes: u64,
+    /// CRC-32C of the whole file.
+    pub checksum: String,
+    /// The task that wrote it.
+    pub task: u32,
+    /// Smallest event time in milliseconds, if rows have one.
+    pub min_event_time_ms: Option<i64>,
+    /// Largest event time in milliseconds (inclusive), if rows have one.
+    pub max_event_time_ms: Option<i64>,
+    /// The offsets `[start, end)` spanned by its rows, one entry per partition.
+    pub ranges: Vec<FileRange>,
+}
+
+impl PublishedFile {
+    /// Returns the entry of a file without rows.
+    #[must_use]
+    pub const fn new(path: String, kind: FileKind, task: u32) -> Self {
+        Self {
+            path,
+            kind,
+            rows: 0,
+            bytes: 0,
+            checksum: String::new(),
+            task,
+            min_event_time_ms: None,
+            max_event_time_ms: None,
+            ranges: Vec::new(),
+        }
+    }
+}
+
+/// The format of a dataset's data files. Rejected records are always Parquet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum FileFormat {
+    /// Parquet.
+    #[default]
+    Parquet,
+    /// Avro container files.
+    Avro,
+}
+
+impl FileFormat {
+    /// Returns true for the default.
+    #[must_use]
+    pub const fn is_parquet(&self) -> bool {
+        matches!(self, Self::Parquet)
+    }
+}
+
+/// The kind of content in a published file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FileKind {
+    /// Rows of the table.
+    Data,
+    /// Rejected records.
+    Rejected,
+}
+
+/// The span of offsets of one partition in a file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FileRange {
+    /// Topic.
+    #[serde(with = "crate::text")]
+    pub topic: TopicName,
+    /// Partition.
+    pub partition: i32,
+    /// Smallest offset.
+    pub start: i64,
+    /// Largest offset + 1.
+    pub end: i64,
+}
+
+/// A gap that the operator accepted (I6).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AcceptedGap {
+    /// Topic.
+    #[serde(with = "crate::text")]
+    pub topic: TopicName,
+    /// Partition.
+    pub partition: i32,
+    /// The cause of the gap.
+    pub reason: GapReason,
+    /// The end offset of the previous runs.
+    pub previous_end: i64,
+    /// The start offset of this run.
+    pub start: i64,
+}
+
+/// The reason that a partition could not continue from the end of the last run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GapReason {
+    /// The log starts after the dataset's end: `[previous_end, start)` is lost.
+    Retention,
+    /// The log was truncated below the dataset's end. From `start` on, new data reuses old offsets.
+    Truncation,
+    /// The topic was deleted and recreated, so its offsets restart.
+    TopicRecreated,
+}
+
+/// A partition that a run had to leave out (I7).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LeftOut {
+    /// Topic.
+    #[serde(with = "crate::text")]
+    pub topic: TopicName,
+    /// Partition.
+    pub partition: i32,
+    /// The reason.
+    pub reason: String,
+}
+
+/// Claim that no more records of an hour are expected: all partitions were loaded past it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CompleteHour {
+    /// Directory of the hour below a run, e.g. `dt=2026-11-30/hour=13`.
+    pub directory: String,
+    /// Start of the hour, milliseconds since the epoch.
+    pub hour_start_ms: i64,
+}
+
+/// The record of a rewind.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rewound {
+    /// The last run that is kept; 0 if there is none.
+    pub to: RunNumber,
+    /// The later runs, oldest first, except runs that were already rewound.
+    pub taken_back: Vec<RunRef>,
+}
+
+/// The record of a published run, stored as `_manifest.json` in its directory.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Manifest {
+    /// Number of this run.
+    pub number: RunNumber,
+    /// Unique id of this run.
+    pub uuid: Uuid,
+    /// The run before it.
+    pub previous: Option<RunRef>,
+    /// Name of the job that published it.
+    pub job: String,
+    /// Build that planned and wrote it.
+    pub build: String,
+    /// Plan time, milliseconds since the epoch.
+    pub planned_at_ms: i64,
+    /// Columns of the data files of this run.
+    pub schema: TableSchema,
+    /// The grouping of rows into directories.
+    pub grouping: Grouping,
+    /// Every partition ever loaded, sorted by key.
+    pub partitions: Vec<PartitionState>,
+    /// The ranges that this run loaded, sorted. Empty ranges are omitted.
+    pub ranges: Vec<LoadedRange>,
+    /// Cluster the ranges came from.
+    pub cluster_id: String,
+    /// Files of this run, sorted by path.
+    pub files: Vec<PublishedFile>,
+    /// Gaps accepted by this run.
+    pub accepted_gaps: Vec<AcceptedGap>,
+    /// Partitions left out.
+    pub left_out: Vec<LeftOut>,
+    /// The number of record fields without a column.
+    pub unknown_fields: u64,
+    /// Row counts per event time source, in the order of `grouping.event_time`, then rows without a time.
+    pub event_time_from: Vec<u64>,
+    /// True if fewer ranges than planned were published (time budget).
+    pub partial: bool,
+    /// Hours that became complete with this run.
+    pub complete_hours: Vec<CompleteHour>,
+    /// Every hour before this one (milliseconds) has been claimed complete by this run or one before.
+    pub complete_before_ms: Option<i64>,
+    /// The untaken data. Since version 2.
+    #[serde(default, skip_serializing_if = "Untaken::is_empty")]
+    pub untaken: Untaken,
+    /// Set if this run is a rewind. Since version 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewind: Option<Rewound>,
+    /// The format of the data files. Since version 3.
+    #[serde(default, skip_serializing_if = "FileFormat::is_parquet")]
+    pub file_format: FileFormat,
+}
+
+impl Document for Manifest {
+    const FORMAT: &'static str = "logferry-manifest";
+    const VERSION: u32 = 3;
+
+    fn version(&self) -> u32 {
+        let own = match self.file_format {
+            FileFormat::Avro => 3,
+            FileFormat::Parquet if self.untaken.is_empty() && self.rewind.is_none() => 1,
+            FileFormat::Parquet => 2,
+        };
+        own.max(envelope::version_for(&self.schema, &self.grouping))
+    }
+}
+
+impl Manifest {
+    /// Returns the manifest of a run by this build that has no predecessor, partitions or files.
+    #[must_use]
+    pub fn new(run: RunRef, schema: TableSchema, grouping: Grouping) -> Self {
+        Self {
+            number: run.number,
+            uuid: run.uuid,
+            previous: None,
+            job: String::new(),
+            build: BUILD.to_owned(),
+            planned_at_ms: 0,
+            schema,
+            grouping,
+            partitions: Vec::new(),
+            ranges: Vec::new(),
+            cluster_id: String::new(),
+            files: Vec::new(),
+            accepted_gaps: Vec::new(),
+            left_out: Vec::new(),
+            unknown_fields: 0,
+            event_time_from: Vec::new(),
+            partial: false,
+            complete_hours: Vec::new(),
+            complete_before_ms: None,
+            untaken: Untaken::default(),
+            rewind: None,
+            file_format: FileFormat::Parquet,
+        }
+    }
+
+    /// Returns the reference that other documents use for this run.
+    #[must_use]
+    pub const fn run_ref(&self) -> RunRef {
+        RunRef {
+            number: self.number,
+            uuid: self.uuid,
+        }
+    }
+
+    /// Returns true if this run pins the columns and grouping for later runs. Rewinding all runs unpins them.
+    #[must_use]
+    pub fn pins(&self) -> bool {
+        self.rewind
+            .as_ref()
+            .is_none_or(|rewind| rewind.to > RunNumber(0))
+    }
+
+    /// The state of one partition.
+    #[must_use]
+    pub fn partition(&self, key: &PartitionKey) -> Option<&PartitionState> {
+        self.partitions.iter().find(|state| state.key == *key)
+    }
+
+    /// Returns the offsets that the operator skipped in this run, sorted.
+    #[must_use]
+    pub fn skips(&self) -> Vec<Skip> {
+        let names = self.untaken.names(Kind::SkippedOffsets);
+        let mut skips: Vec<Skip> = names.filter_map(|(name, _)| name.parse().ok()).collect();
+        skips.sort();
+        skips
+    }
+
+    /// Sum over all ranges of this run.
+    #[must_use]
+    pub fn counts(&self) -> OffsetCounts {
+        let mut sum = OffsetCounts::default();
+        for range in &self.ranges {
+            sum.add(&range.counts);
+        }
+        sum
+    }
+}

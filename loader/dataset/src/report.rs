@@ -1,0 +1,67 @@
+//! The report of a task attempt, stored in the attempt's directory.
+
+use std::collections::BTreeMap;
+
+use loader_rows::untaken::Untaken;
+use serde::{Deserialize, Serialize};
+
+use crate::envelope::Document;
+use crate::manifest::{LoadedRange, PublishedFile};
+use crate::plan::{Task, TaskRange};
+
+/// Name of the report inside an attempt's directory.
+pub const REPORT: &str = "attempt.json";
+
+/// Written last by an attempt, before its one rename to `done`. The same task gives the same report.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AttemptReport {
+    /// Number of the task.
+    pub task: u32,
+    /// Its ranges with their offset counts.
+    pub ranges: Vec<LoadedRange>,
+    /// The files, by the name they have in the attempt's directory.
+    pub files: BTreeMap<String, PublishedFile>,
+    /// The first few rejected records, as text with coordinates and reason.
+    pub rejected_samples: Vec<String>,
+    /// The number of record fields without a column.
+    pub unknown_fields: u64,
+    /// Row counts per event time source, in the job's order, then rows without a time.
+    pub event_time_from: Vec<u64>,
+    /// The untaken data. Since version 2.
+    #[serde(default, skip_serializing_if = "Untaken::is_empty")]
+    pub untaken: Untaken,
+}
+
+impl AttemptReport {
+    /// Returns true if it reports on exactly the ranges of `task`.
+    #[must_use]
+    pub fn is_of(&self, task: &Task) -> bool {
+        let same = |read: &LoadedRange, planned: &TaskRange| {
+            (&read.topic, read.partition, read.start, read.end)
+                == (
+                    &planned.topic,
+                    planned.partition,
+                    planned.start,
+                    planned.end,
+                )
+        };
+        self.task == task.task
+            && self.ranges.len() == task.ranges.len()
+            && self
+                .ranges
+                .iter()
+                .zip(&task.ranges)
+                .all(|(read, planned)| same(read, planned))
+    }
+}
+
+impl Document for AttemptReport {
+    const FORMAT: &'static str = "logferry-attempt";
+    const VERSION: u32 = 2;
+
+    fn version(&self) -> u32 {
+        if self.untaken.is_empty() { 1 } else { 2 }
+    }
+}

@@ -1,0 +1,3 @@
+//! Tables that follow a dataset's published runs, outside the commit.
+
+pub mod hive;

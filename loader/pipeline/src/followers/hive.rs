@@ -1,0 +1,344 @@
+//! Keeps a Hive table in step with a dataset: it shows each published run wholly or not at all.
+//!
+//! ```text
+//! manifests ─► definition (columns, keys) ─► create or extend the table
+//!           └► per run: one call adds its partitions; one call drops them before its data goes
+//! ```
+//! The manifests are the truth, and [`register`] repairs the table from them, whatever happened before. Partitions
+//! are added only for published runs, because the Metastore creates a missing directory, which would block loads.
+
+pub mod ddl;
+mod shape;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::BoxFuture;
+use loader_dataset::commit::latest::{latest_if_any, read_manifest};
+use loader_dataset::commit::old_run::{self, is_removed};
+use loader_dataset::commit::prune::{Catalog, PruneOptions, PruneReport, prune_listed};
+use loader_dataset::history::{RunState, Runs};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, Manifest};
+use loader_dataset::{DatasetLocation, failpoint};
+use loader_hive::{Metastore, Partition, Table, partition_values};
+use serde::{Deserialize, Serialize};
+
+pub use self::shape::Shape;
+use self::shape::is_same_location;
+use crate::error::Error;
+use crate::job::JobConfig;
+use crate::run::session::Session;
+
+/// The changes that [`register`] made.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Registered {
+    /// The table.
+    pub table: String,
+    /// The number of partitions added.
+    pub added: usize,
+    /// The number of partitions dropped.
+    pub dropped: usize,
+}
+
+/// Creates or extends the job's table, and makes its partitions those of the published runs. Returns `None` if the
+/// job has no table or the dataset no run. It can be cancelled at any point, repeated, and run concurrently.
+///
+/// # Errors
+/// [`Error::Hive`]; [`Error::Refused`] for a table or partition of another shape; any store error.
+pub fn register<'a>(
+    session: &'a Session,
+    place: &'a DatasetLocation,
+) -> BoxFuture<'a, Result<Option<Registered>, Error>> {
+    Box::pin(async move {
+        let Some(metastore) = session.metastore() else {
+            return Ok(None);
+        };
+        let Some(newest) = latest_if_any(place).await? else {
+            return Ok(None);
+        };
+        failpoint!("hive.before_register");
+        let table = Shape::of_run(session.job(), place, &newest)?
+            .establish(metastore)
+            .await?;
+        let mut shown = ShownRuns::read(metastore.clone(), table).await?;
+        shown.catch_up(place, newest.number).await?;
+        Ok(Some(shown.changes))
+    })
+}
+
+/// Prunes a dataset. Each run leaves the job's table, if there is one, before it loses its data.
+///
+/// # Errors
+/// Same as [`loader_dataset::commit::prune::prune`]. A run keeps its data if the Metastore does not drop its partitions.
+pub fn prune<'a>(
+    session: &'a Session,
+    place: &'a DatasetLocation,
+    options: PruneOptions,
+) -> BoxFuture<'a, Result<PruneReport, Error>> {
+    Box::pin(async move {
+        let mut shown = None;
+        if !options.dry_run
+            && session.metastore().is_some()
+            && let Some(newest) = latest_if_any(place).await?
+        {
+            shown = ShownRuns::of_existing(session, place, &newest).await?;
+        }
+        prune_listed(
+            place,
+            options,
+            shown
+                .as_mut()
+                .map(|shown| shown as &mut dyn Catalog<Error = Error>),
+        )
+        .await
+    })
+}
+
+/// Returns a client for the job's Metastore, if it has one.
+pub(crate) fn metastore(job: &JobConfig) -> Option<Metastore> {
+    let hive = job.hive.as_ref()?;
+    let user = ["HADOOP_USER_NAME", "USER", "LOGNAME"]
+        .into_iter()
+        .find_map(|name| std::env::var(name).ok());
+    Some(Metastore::new(loader_hive::Settings {
+        addresses: loader_hive::addresses(&hive.metastore).unwrap_or_default(),
+        kerberos: hive
+            .principal
+            .clone()
+            .map(|principal| loader_hive::Kerberos {
+                login: job.hadoop.clone(),
+                principal,
+            }),
+        user: user.unwrap_or_else(|| "logferry".to_owned()),
+        timeout: hive.timeout.as_duration(),
+    }))
+}
+
+/// `.logferry/hive`: the result of the last comparison. It is advisory, and only saves reading every manifest.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Compared {
+    /// The newest run that was compared.
+    through: u64,
+    /// The number of partitions that each run had afterwards, if any.
+    partitions: BTreeMap<u64, usize>,
+}
+
+/// The count of a run that could not be registered. No table has this many, so the next load tries again.
+const FAILED: usize = usize::MAX;
+
+/// A table and the names of its partitions.
+pub(crate) struct ShownRuns {
+    metastore: Metastore,
+    table: Table,
+    names: BTreeMap<RunNumber, Vec<String>>,
+    changes: Registered,
+}
+
+impl Catalog for ShownRuns {
+    type Error = Error;
+
+    fn hide(&mut self, run: RunNumber) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            if let Some(names) = self.names.remove(&run) {
+                self.metastore.drop_partitions(&self.table, &names).await?;
+                self.changes.dropped += names.len();
+            }
+            Ok(())
+        })
+    }
+}
+
+impl ShownRuns {
+    /// Reads the job's table. Returns `None` unless it exists and shows this dataset.
+    pub(crate) async fn of_existing(
+        session: &Session,
+        place: &DatasetLocation,
+        newest: &Manifest,
+    ) -> Result<Option<Self>, Error> {
+        let Some(metastore) = session.metastore() else {
+            return Ok(None);
+        };
+        let shape = Shape::of_run(session.job(), place, newest)?;
+        let table = metastore.table(&shape.name).await?;
+        match table.filter(|table| is_same_location(&table.location(), &shape.location)) {
+            Some(table) => Self::read(metastore.clone(), table).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn read(metastore: Metastore, table: Table) -> Result<Self, Error> {
+        let mut names: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for name in metastore.partition_names(&table).await? {
+            if let Some(run) = partition_values(&name)
+                .first()
+                .and_then(|run| run.parse().ok())
+            {
+                names.entry(RunNumber(run)).or_default().push(name);
+            }
+        }
+        let changes = Registered {
+            table: table.name().to_string(),
+            ..Registered::default()
+        };
+        Ok(Self {
+            metastore,
+            table,
+            names,
+            changes,
+        })
+    }
+
+    fn count(&self, run: RunNumber) -> usize {
+        self.names.get(&run).map_or(0, Vec::len)
+    }
+
+    /// Compares all runs up to `newest`, whose columns the table has.
+    async fn catch_up(&mut self, place: &DatasetLocation, newest: RunNumber) -> Result<(), Error> {
+        let stored = place.store.read(&place.layout.hive()).await.ok();
+        let before: Compared = stored
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .unwrap_or_default();
+        let (due, removed) = self.differences(place, &before).await?;
+        for run in removed {
+            self.remove(place, run).await?;
+        }
+        let mut due: Vec<_> = due.into_iter().filter(|(run, _)| *run <= newest).collect();
+        // Runs that failed before go last, the smallest first, so that none of them blocks the others for good.
+        let has_failed = |run: &RunNumber| before.partitions.get(&run.0) == Some(&FAILED);
+        due.sort_by_key(|(run, directories)| has_failed(run).then_some(directories.len()));
+        let mut failed = BTreeMap::new();
+        for (run, directories) in due {
+            match self.show(place, run, &directories).await {
+                Err(error @ (Error::Refused { .. } | Error::Hive(_))) => {
+                    drop(failed.insert(run, error));
+                }
+                shown => shown?,
+            }
+        }
+        let mut after = Compared {
+            through: newest.0,
+            partitions: BTreeMap::new(),
+        };
+        after
+            .partitions
+            .extend(self.names.iter().map(|(run, names)| (run.0, names.len())));
+        after
+            .partitions
+            .extend(failed.keys().map(|run| (run.0, FAILED)));
+        let text = serde_json::to_vec(&after).unwrap_or_default();
+        if after != before
+            && let Err(error) = place.store.replace(&place.layout.hive(), text.into()).await
+        {
+            tracing::warn!(%error, "cannot record the state of the Hive table");
+        }
+        failed.into_values().next().map_or(Ok(()), Err)
+    }
+
+    /// Returns the published runs that may lack partitions, with their directories, and the removed runs that
+    /// still have some.
+    async fn differences(
+        &self,
+        place: &DatasetLocation,
+        before: &Compared,
+    ) -> Result<(Due, Vec<RunNumber>), Error> {
+        let (mut due, mut removed) = (Due::new(), Vec::new());
+        let mut runs = Runs::of(place).await?;
+        while !runs.are_all_pruned()
+            && let Some((manifest, state)) = runs.next_after(RunNumber(before.through)).await?
+        {
+            match state {
+                RunState::Published => drop(due.insert(manifest.number, directories(&manifest))),
+                RunState::Pruned | RunState::Rewound => removed.push(manifest.number),
+            }
+        }
+        for &run in runs.unread() {
+            let is_settled = self.count(run) == before.partitions.get(&run.0).copied().unwrap_or(0);
+            if runs.is_removed(run) || (!is_settled && is_removed(place, run).await?) {
+                removed.push(run);
+            } else if !is_settled {
+                due.insert(run, directories(&read_manifest(place, run).await?));
+            }
+        }
+        removed.retain(|run| self.count(*run) > 0);
+        Ok((due, removed))
+    }
+
+    /// Adds the missing partitions of a run, in one call.
+    async fn show(
+        &mut self,
+        place: &DatasetLocation,
+        run: RunNumber,
+        directories: &BTreeSet<String>,
+    ) -> Result<(), Error> {
+        let root = place.store.uri(place.layout.root());
+        let mut missing: BTreeMap<_, _> = directories
+            .iter()
+            .map(|name| (partition_values(name), name))
+            .collect();
+        let names = self.names.get(&run).map_or(&[][..], Vec::as_slice);
+        for found in self.metastore.partitions(&self.table, names).await? {
+            let name = missing.remove(&found.values);
+            if !name
+                .is_some_and(|name| is_same_location(&found.location, &format!("{root}/{name}")))
+            {
+                return Err(Error::Refused {
+                    problem: format!(
+                        "the table {} has a partition ({}) at {}, which is not a directory of {}",
+                        self.table.name(),
+                        found.values.join(", "),
+                        found.location,
+                        run.directory()
+                    ),
+                    remedy: "drop that partition; the next load then registers the whole run"
+                        .to_owned(),
+                });
+            }
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<String> = missing.values().map(|name| (*name).clone()).collect();
+        let partition = |(values, name)| Partition {
+            values,
+            location: format!("{root}/{name}"),
+        };
+        let partitions: Vec<_> = missing.into_iter().map(partition).collect();
+        failpoint!("hive.before_add");
+        self.metastore
+            .add_partitions(&self.table, &partitions)
+            .await?;
+        failpoint!("hive.added");
+        self.changes.added += names.len();
+        self.names.entry(run).or_default().extend(names);
+        if is_removed(place, run).await? {
+            self.remove(place, run).await?;
+        }
+        Ok(())
+    }
+
+    /// Drops the partitions of a pruned or rewound run, and the directories that the Metastore made for them.
+    async fn remove(&mut self, place: &DatasetLocation, run: RunNumber) -> Result<(), Error> {
+        self.hide(run).await?;
+        if is_removed(place, run).await? {
+            old_run::clear_empty(place, run).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs with the directories of their rows.
+type Due = BTreeMap<RunNumber, BTreeSet<String>>;
+
+/// Returns the directories with a run's rows, relative to the dataset. They are also the names of its partitions.
+fn directories(manifest: &Manifest) -> BTreeSet<String> {
+    let run = manifest.number.directory();
+    let data = manifest
+        .files
+        .iter()
+        .filter(|file| file.kind == FileKind::Data);
+    data.map(|file| match file.path.rsplit_once('/') {
+        Some((directory, _)) => format!("{run}/{directory}"),
+        None => run.clone(),
+    })
+    .collect()
+}

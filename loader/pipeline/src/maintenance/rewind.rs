@@ -1,0 +1,211 @@
+//! `logferry rewind`: undoes runs, so that the next load reads their offsets again.
+//!
+//! ```text
+//! history (manifests back to the target) ─► sources still hold it all? ─► publish a run without data ─► remove
+//! ```
+//! docs/commit-protocol.md explains how each step survives kills and concurrent runs.
+
+pub(crate) mod history;
+mod source;
+
+use futures::future::BoxFuture;
+use loader_dataset::commit::assemble::CompletedTasks;
+use loader_dataset::commit::dataset::{Dataset, make_directories};
+use loader_dataset::commit::latest::{latest_number, latest_run};
+use loader_dataset::commit::prune::Catalog as _;
+use loader_dataset::commit::publish::publish_as;
+use loader_dataset::commit::rewind_cleanup;
+use loader_dataset::commit::staging::Staging;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{Manifest, PartitionKey, Rewound, RunRef};
+use loader_dataset::{DatasetLocation, failpoint};
+use serde::Serialize;
+use uuid::Uuid;
+
+use self::history::History;
+use self::source::Source;
+use crate::error::Error;
+use crate::followers::hive::ShownRuns;
+use crate::job::JobConfig;
+use crate::run::load::{export_offsets, lease_timeout};
+use crate::run::session::Session;
+
+/// One rewind of one dataset.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Rewind {
+    /// The dataset's job.
+    pub job: JobConfig,
+    /// Jobs that reach the other clusters from which the runs were loaded.
+    pub other_jobs: Vec<JobConfig>,
+    /// The last run to keep; 0 rewinds all runs.
+    pub to: RunNumber,
+    /// Forget the partitions that appear only in the rewound runs.
+    pub forget: bool,
+    /// Check everything and change nothing.
+    pub dry_run: bool,
+    /// The time, milliseconds since the epoch.
+    pub now_ms: i64,
+}
+
+/// The effect of a rewind.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct RewindReport {
+    /// The run that records the rewind; `None` after a dry run, or if there was nothing to rewind.
+    pub published: Option<RunNumber>,
+    /// The rewound runs, oldest first.
+    pub taken_back: Vec<RunNumber>,
+    /// Their rows.
+    pub rows: u64,
+    /// The partitions that move.
+    pub partitions: Vec<Move>,
+}
+
+/// The position change of one partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Move {
+    /// The partition.
+    #[serde(flatten)]
+    pub key: PartitionKey,
+    /// Its position before.
+    pub from: i64,
+    /// The offset at which the next load starts; none if the partition is forgotten.
+    pub to: Option<i64>,
+}
+
+impl Rewind {
+    /// Returns a rewind to run `to` of a dataset that only this job loads.
+    #[must_use]
+    pub const fn new(job: JobConfig, to: RunNumber, now_ms: i64) -> Self {
+        Self {
+            job,
+            other_jobs: Vec::new(),
+            to,
+            forget: false,
+            dry_run: false,
+            now_ms,
+        }
+    }
+
+    /// Rewinds the runs. It can be killed at any point and repeated.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the target is missing or rewound; [`Error::NotReloadable`] if the source lacks
+    /// records of these runs; [`Error::Fenced`] if another run was published meanwhile.
+    pub fn run<'a>(
+        &'a self,
+        place: &'a DatasetLocation,
+    ) -> BoxFuture<'a, Result<RewindReport, Error>> {
+        Box::pin(async move {
+            Dataset::require(place).await?;
+            let newest = latest_run(place).await?;
+            let last = newest.as_ref().map_or(RunNumber(0), |run| run.number);
+            let history = History::read(place, last, self.to).await?;
+            let Some(newest) = newest else {
+                return Ok(RewindReport::default());
+            };
+            if !self.dry_run {
+                make_directories(place).await?;
+                rewind_cleanup::finish(place, &newest).await?;
+            }
+            let mut manifest = self.compose(&history, &newest);
+            let mut report = report(&history, &newest, &manifest);
+            if report.partitions.is_empty()
+                && history.taken_back.iter().all(|run| run.rewind.is_some())
+            {
+                return Ok(RewindReport::default());
+            }
+            let own = Source::connect(&self.job).await?;
+            let mut sources = vec![own.clone()];
+            for job in &self.other_jobs {
+                sources.push(Source::connect(job).await?);
+            }
+            source::prove_reloadable(&sources, &history, &newest).await?;
+            if self.dry_run {
+                return Ok(report);
+            }
+            failpoint!("rewind.checked");
+            let session = Session::new(&self.job, place.store.patience());
+            if let Some(mut table) = ShownRuns::of_existing(&session, place, &newest).await? {
+                for run in report.taken_back.iter().rev() {
+                    table.hide(*run).await?;
+                }
+            }
+            manifest.cluster_id.clone_from(&own.cluster_id);
+            let manifest = self.publish(place, manifest).await?;
+            rewind_cleanup::finish(place, &manifest).await?;
+            export_offsets(
+                &own.client,
+                &self.job,
+                &own.topics(&manifest.partitions),
+                &manifest,
+            )
+            .await;
+            report.published = Some(manifest.number);
+            Ok(report)
+        })
+    }
+
+    /// Builds the manifest of the rewind, a run without data. Publishing assigns its uuid.
+    fn compose(&self, history: &History, newest: &Manifest) -> Manifest {
+        let target = history.target.as_ref();
+        let pins = target.unwrap_or(newest);
+        let run = RunRef {
+            number: newest.number.next(),
+            uuid: Uuid::nil(),
+        };
+        let mut manifest = Manifest::new(run, pins.schema.clone(), pins.grouping.clone());
+        manifest.previous = Some(newest.run_ref());
+        manifest.job.clone_from(&self.job.name);
+        manifest.planned_at_ms = self.now_ms;
+        manifest.partitions = history.positions(self.forget);
+        manifest.cluster_id.clone_from(&newest.cluster_id);
+        manifest.complete_before_ms = target.and_then(|run| run.complete_before_ms);
+        manifest.file_format = pins.file_format;
+        manifest.rewind = Some(Rewound {
+            to: target.map_or(RunNumber(0), |run| run.number),
+            taken_back: history.runs(),
+        });
+        manifest
+    }
+
+    async fn publish(
+        &self,
+        place: &DatasetLocation,
+        mut manifest: Manifest,
+    ) -> Result<Manifest, Error> {
+        let mut staging = Staging::create(place, &self.job.name, lease_timeout(&self.job)).await?;
+        drop(staging.keep_lease());
+        manifest.uuid = staging.run();
+        let published = async {
+            if latest_number(place).await? != manifest.previous.map(|run| run.number) {
+                return Ok(None);
+            }
+            publish_as(place, &staging, &CompletedTasks::default(), manifest).await
+        };
+        let published = match published.await {
+            Err(loader_dataset::Error::Store(error)) if staging.was_taken_over(&error).await => {
+                Err(staging.gone())
+            }
+            outcome => outcome,
+        };
+        staging.discard().await;
+        published?.ok_or_else(|| Error::Fenced {
+            what: "it was published first, and nothing was rewound".to_owned(),
+        })
+    }
+}
+
+fn report(history: &History, before: &Manifest, after: &Manifest) -> RewindReport {
+    let moves = before.partitions.iter().map(|state| Move {
+        key: state.key.clone(),
+        from: state.end,
+        to: after.partition(&state.key).map(|state| state.end),
+    });
+    RewindReport {
+        published: None,
+        taken_back: history.taken_back.iter().map(|run| run.number).collect(),
+        rows: history.taken_back.iter().map(|run| run.counts().rows).sum(),
+        partitions: moves.filter(|moved| moved.to != Some(moved.from)).collect(),
+    }
+}

@@ -1,0 +1,98 @@
+//! The runs between a rewind's target and the newest run, and the positions without them.
+
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{Manifest, PartitionState, RunRef};
+
+use crate::error::Error;
+
+/// The part of a dataset's history that a rewind concerns.
+#[derive(Debug)]
+pub(crate) struct History {
+    /// The last run to keep; never a rewind.
+    pub(crate) target: Option<Manifest>,
+    /// The runs after it that still count, oldest first, without their lists of files.
+    pub(crate) taken_back: Vec<Manifest>,
+}
+
+impl History {
+    /// Reads the manifests from `newest` back to `to`, skipping runs that were already rewound.
+    pub(crate) async fn read(
+        place: &DatasetLocation,
+        newest: RunNumber,
+        mut to: RunNumber,
+    ) -> Result<Self, Error> {
+        let mut history = Self {
+            target: None,
+            taken_back: Vec::new(),
+        };
+        let mut number = newest;
+        while number >= to && number > RunNumber(0) {
+            let mut run = read_manifest(place, number).await?;
+            run.files = Vec::new();
+            let previous = RunNumber(number.0 - 1);
+            let before = run
+                .rewind
+                .as_ref()
+                .map_or(previous, |rewind| rewind.to.min(previous));
+            if number == to {
+                if run.rewind.is_none() {
+                    history.target = Some(run);
+                    break;
+                }
+                // A rewind stands for the run that it went back to.
+                to = before;
+            }
+            history.taken_back.push(run);
+            number = before;
+        }
+        if number != to {
+            let problem = match history.taken_back.last() {
+                Some(rewind) => format!("it was rewound by {}", rewind.number.directory()),
+                None => "there is no such run".to_owned(),
+            };
+            return Err(Error::Refused {
+                problem: format!("cannot rewind to {}: {problem}", to.directory()),
+                remedy: format!(
+                    "specify the last run to keep; the nearest earlier one is --to {}",
+                    number.0
+                ),
+            });
+        }
+        history.taken_back.reverse();
+        Ok(history)
+    }
+
+    /// The runs that a rewind lists.
+    pub(crate) fn runs(&self) -> Vec<RunRef> {
+        self.taken_back.iter().map(Manifest::run_ref).collect()
+    }
+
+    /// The positions after the rewind. A partition that the target does not know goes back to the
+    /// offset at which it was first loaded, or is left out if `forget` is set.
+    pub(crate) fn positions(&self, forget: bool) -> Vec<PartitionState> {
+        let newest = self.taken_back.last().or(self.target.as_ref());
+        let restore = |now: &PartitionState| {
+            let state_in = |run: &Manifest| {
+                run.partitions
+                    .iter()
+                    .find(|then| then.is_same_partition(now))
+                    .cloned()
+            };
+            let (end, leader_epoch) = match self.target.as_ref().and_then(state_in) {
+                Some(then) => (then.end, then.leader_epoch),
+                None if forget => return None,
+                None => (self.taken_back.iter().find_map(state_in)?.start, -1),
+            };
+            let mut restored = now.clone();
+            (restored.start, restored.end, restored.leader_epoch) = (end, end, leader_epoch);
+            Some(restored)
+        };
+        newest
+            .iter()
+            .flat_map(|run| &run.partitions)
+            .filter_map(restore)
+            .collect()
+    }
+}

@@ -1,0 +1,368 @@
+//! `logferry status`: the state of a dataset, from its newest manifest and a snapshot of the source.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_client::Client;
+use broker_client::protocol::ids::TopicName;
+use futures::future::BoxFuture;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::commit::latest::{read_manifest, runs};
+use loader_dataset::commit::markers::read_last_checked;
+use loader_dataset::commit::prune::count_pruned;
+use loader_dataset::layout::{RunNumber, StagingLayout};
+use loader_dataset::manifest::{CompleteHour, LeftOut, OffsetCounts, PartitionState, Rewound};
+use serde::Serialize;
+
+use crate::error::Error;
+use crate::job::JobConfig;
+use crate::run::claims;
+use crate::run::planner::break_after;
+use crate::source::snapshot::{self, SourceSnapshot};
+use crate::untaken::Untaken;
+
+/// The state of a dataset.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct Status {
+    /// Its location.
+    pub location: String,
+    /// Published runs, including pruned ones.
+    pub runs: usize,
+    /// The number of pruned runs, which are always the oldest.
+    pub pruned_runs: usize,
+    /// Newest run.
+    pub newest_run: Option<RunNumber>,
+    /// Its plan time, milliseconds since the epoch.
+    pub planned_at_ms: Option<i64>,
+    /// Start of the last load that published or found nothing to do, milliseconds since the epoch.
+    pub last_load_ms: Option<i64>,
+    /// The untaken data of the newest run.
+    pub untaken: Untaken,
+    /// Set if the newest run is a rewind.
+    pub rewind: Option<Rewound>,
+    /// The offsets that the newest run loaded.
+    pub counts: OffsetCounts,
+    /// Files it published.
+    pub files: usize,
+    /// Partitions it had to leave out.
+    pub left_out: Vec<LeftOut>,
+    /// Newest hour claimed complete.
+    pub complete: Option<CompleteHour>,
+    /// Every partition that was ever loaded, and the source's partitions that were not.
+    pub partitions: Vec<PartitionStatus>,
+    /// Partitions whose logs cannot be queried, or no longer continue the dataset. Their lag means nothing.
+    pub unavailable: Vec<LeftOut>,
+    /// Runs that are active, or dead and waiting to be taken over.
+    pub staging: Vec<StagingStatus>,
+    /// The error from querying the source. If set, lags are unknown.
+    pub source_error: Option<String>,
+}
+
+/// Position of one partition.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct PartitionStatus {
+    /// The cluster that the position belongs to. Log offsets are looked up only in the job's cluster.
+    pub cluster_id: String,
+    /// Topic.
+    pub topic: String,
+    /// Partition.
+    pub partition: i32,
+    /// Loaded to this offset (exclusive); none if the next run sees the partition for the first time.
+    pub end: Option<i64>,
+    /// Log start offset at the source now.
+    pub log_start: Option<i64>,
+    /// Log end offset at the source now.
+    pub log_end: Option<i64>,
+    /// Offsets not loaded yet.
+    pub lag: Option<i64>,
+}
+
+/// A staging directory.
+#[derive(Debug, Clone, Serialize)]
+pub struct StagingStatus {
+    /// Run uuid.
+    pub run: String,
+    /// The time of the last lease renewal by the store's clock; `None` if the lease was released or never
+    /// written.
+    pub lease_renewed_ms: Option<i64>,
+}
+
+/// Reads the state of a dataset and, if possible, of its source.
+///
+/// # Errors
+/// Fails if the dataset cannot be read. An unavailable source is reported in the status.
+pub fn status<'a>(
+    place: &'a DatasetLocation,
+    job: &'a JobConfig,
+    topics: &'a [TopicName],
+    client: Result<Client, broker_client::Error>,
+) -> BoxFuture<'a, Result<Status, Error>> {
+    Box::pin(async move {
+        let location = place.store.uri(place.layout.root());
+        Dataset::require(place).await?;
+        let numbers = runs(place).await?;
+        let manifest = match numbers.last() {
+            Some(newest) => Some(read_manifest(place, *newest).await?),
+            None => None,
+        };
+        let source = match client {
+            Ok(client) => snapshot::take(&client, job, topics, manifest.as_ref(), None).await,
+            Err(error) => Err(error.into()),
+        };
+        let continued = job.source.continues_cluster.as_deref();
+        let states = manifest.as_ref().map_or(&[][..], |m| &m.partitions);
+        let partitions = partitions(states, source.as_ref().ok(), continued);
+        Ok(Status {
+            location,
+            runs: numbers.len(),
+            pruned_runs: count_pruned(place, &numbers).await?,
+            newest_run: manifest.as_ref().map(|m| m.number),
+            planned_at_ms: manifest.as_ref().map(|m| m.planned_at_ms),
+            last_load_ms: read_last_checked(place)
+                .await
+                .max(manifest.as_ref().map(|m| m.planned_at_ms)),
+            untaken: manifest
+                .as_ref()
+                .map(|m| m.untaken.clone())
+                .unwrap_or_default(),
+            rewind: manifest.as_ref().and_then(|m| m.rewind.clone()),
+            counts: manifest.as_ref().map(|m| m.counts()).unwrap_or_default(),
+            files: manifest.as_ref().map_or(0, |m| m.files.len()),
+            left_out: manifest
+                .as_ref()
+                .map(|m| m.left_out.clone())
+                .unwrap_or_default(),
+            complete: manifest.as_ref().and_then(claims::newest),
+            partitions,
+            unavailable: source
+                .iter()
+                .flat_map(|source| unavailable(states, source, continued))
+                .collect(),
+            staging: staging(place).await?,
+            source_error: source
+                .as_ref()
+                .err()
+                .map(|error| crate::error::chain(error)),
+        })
+    })
+}
+
+fn unavailable(
+    states: &[PartitionState],
+    source: &SourceSnapshot,
+    continued: Option<&str>,
+) -> Vec<LeftOut> {
+    // A position in this cluster replaces the one in the cluster that it continues.
+    let mut known = BTreeMap::new();
+    for cluster in [continued, Some(&source.cluster_id)] {
+        let states = states
+            .iter()
+            .filter(|state| Some(state.key.cluster_id.as_str()) == cluster);
+        known.extend(states.map(|state| ((&state.key.topic, state.key.partition), state)));
+    }
+    let entry = |topic: &TopicName, partition, reason: &str| LeftOut {
+        topic: topic.clone(),
+        partition,
+        reason: reason.to_owned(),
+    };
+    let mut all: Vec<LeftOut> = source.unavailable().collect();
+    let gone = known
+        .keys()
+        .filter(|(topic, _)| source.missing.contains(topic));
+    all.extend(
+        gone.map(|(topic, partition)| entry(topic, *partition, "the topic no longer exists")),
+    );
+    for (topic, partition, log) in source.logs() {
+        if known
+            .get(&(&topic.topic, partition))
+            .is_some_and(|state| break_after(state, topic, log).is_some())
+        {
+            all.push(entry(
+                &topic.topic,
+                partition,
+                "the log no longer continues the dataset",
+            ));
+        }
+    }
+    all
+}
+
+/// Returns the offsets that a first load of these topics would read.
+///
+/// # Errors
+/// Fails if the source cannot be queried.
+pub fn first_lag<'a>(
+    client: &'a Client,
+    job: &'a JobConfig,
+    topics: &'a [TopicName],
+) -> BoxFuture<'a, Result<i64, Error>> {
+    Box::pin(async move {
+        let source = snapshot::take(client, job, topics, None, None).await?;
+        Ok(partitions(&[], Some(&source), None)
+            .iter()
+            .filter_map(|partition| partition.lag)
+            .sum())
+    })
+}
+
+/// Joins the loaded positions with the source's partitions, including ones that were never loaded.
+fn partitions(
+    states: &[PartitionState],
+    source: Option<&SourceSnapshot>,
+    continued: Option<&str>,
+) -> Vec<PartitionStatus> {
+    let at = |state: &PartitionState| (state.key.topic.clone(), state.key.partition);
+    let cluster = source.map(|source| source.cluster_id.as_str());
+    let of = |cluster: Option<&str>| -> BTreeSet<_> {
+        let states = states.iter();
+        let known = states.filter(|s| Some(s.key.cluster_id.as_str()) == cluster);
+        known.map(at).collect()
+    };
+    let (ours, before) = (of(cluster), of(continued));
+    let mut logs: BTreeMap<_, _> = source
+        .into_iter()
+        .flat_map(SourceSnapshot::logs)
+        .map(|(topic, partition, log)| ((topic.topic.clone(), partition), log))
+        .collect();
+    let mut all = Vec::with_capacity(states.len());
+    for state in states {
+        let id = Some(state.key.cluster_id.as_str());
+        let is_continued = id == cluster || (id == continued && !ours.contains(&at(state)));
+        let log = is_continued.then(|| logs.remove(&at(state))).flatten();
+        all.push(PartitionStatus {
+            cluster_id: state.key.cluster_id.clone(),
+            topic: state.key.topic.to_string(),
+            partition: state.key.partition,
+            end: Some(state.end),
+            log_start: log.map(|log| log.earliest),
+            log_end: log.map(|log| log.end),
+            lag: log.map(|log| log.end - state.end),
+        });
+    }
+    for ((topic, partition), log) in logs {
+        let is_known = |known: &BTreeSet<(TopicName, i32)>| known.iter().any(|(t, _)| *t == topic);
+        let topic_is_new = !is_known(&ours) && !is_known(&before);
+        let start = log.start_at.filter(|_| topic_is_new);
+        all.push(PartitionStatus {
+            cluster_id: cluster.unwrap_or_default().to_owned(),
+            topic: topic.to_string(),
+            partition,
+            end: None,
+            log_start: Some(log.earliest),
+            log_end: Some(log.end),
+            lag: Some(log.end - start.unwrap_or(log.earliest)),
+        });
+    }
+    all
+}
+
+async fn staging(place: &DatasetLocation) -> Result<Vec<StagingStatus>, Error> {
+    let mut all = Vec::new();
+    for entry in place.store.list(&place.layout.all_staging()).await? {
+        let lease = place
+            .store
+            .stat(&StagingLayout::at(entry.path.clone()).lease())
+            .await?;
+        all.push(StagingStatus {
+            run: entry.path.name().to_owned(),
+            lease_renewed_ms: lease.map(|lease| lease.modified_ms),
+        });
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::snapshot::{LogOffsets, PartitionSnapshot, TopicSnapshot};
+    use loader_dataset::manifest::PartitionKey;
+
+    fn state(cluster: &str, topic: &str, partition: i32, end: i64) -> PartitionState {
+        let key = PartitionKey {
+            cluster_id: cluster.to_owned(),
+            topic: topic.parse().unwrap(),
+            partition,
+        };
+        PartitionState::new(key, end)
+    }
+
+    fn source(cluster: &str, partitions: i32) -> SourceSnapshot {
+        let log = LogOffsets {
+            earliest: 10,
+            end: 100,
+            leader_epoch: 0,
+            start_at: Some(60),
+            previous_epoch: None,
+            complete_until: None,
+            bytes: None,
+        };
+        let topic = |name: &str| TopicSnapshot {
+            topic: name.parse().unwrap(),
+            topic_id: None,
+            compacted: false,
+            partitions: (0..partitions)
+                .map(|partition| PartitionSnapshot {
+                    partition,
+                    offsets: Ok(log),
+                })
+                .collect(),
+        };
+        SourceSnapshot {
+            cluster_id: cluster.to_owned(),
+            topics: vec![topic("old"), topic("new")],
+            missing: Vec::new(),
+        }
+    }
+
+    /// Cluster, topic, partition, end, lag.
+    fn lines(
+        states: &[PartitionState],
+        source: &SourceSnapshot,
+        continued: Option<&str>,
+    ) -> Vec<String> {
+        partitions(states, Some(source), continued)
+            .iter()
+            .map(|p| {
+                format!(
+                    "{} {}-{} {:?} {:?}",
+                    p.cluster_id, p.topic, p.partition, p.end, p.lag
+                )
+            })
+            .collect()
+    }
+
+    #[test]
+    fn positions_of_another_cluster_have_no_lag_here_unless_it_is_continued() {
+        let states = [state("a", "old", 0, 40), state("b", "old", 0, 30)];
+        let of_b = lines(&states, &source("b", 1), None);
+        assert_eq!(
+            of_b,
+            [
+                "a old-0 Some(40) None",
+                "b old-0 Some(30) Some(70)",
+                "b new-0 None Some(40)"
+            ]
+        );
+        let of_c = lines(&states, &source("c", 1), Some("a"));
+        assert_eq!(
+            of_c[..2],
+            ["a old-0 Some(40) Some(60)", "b old-0 Some(30) None"]
+        );
+    }
+
+    #[test]
+    fn a_partition_that_appeared_later_starts_at_its_earliest_and_a_new_topic_where_the_job_says() {
+        let states = [state("a", "old", 0, 40)];
+        assert_eq!(
+            lines(&states, &source("a", 2), None),
+            [
+                "a old-0 Some(40) Some(60)",
+                "a new-0 None Some(40)",
+                "a new-1 None Some(40)",
+                "a old-1 None Some(90)",
+            ]
+        );
+    }
+}

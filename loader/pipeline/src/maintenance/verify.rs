@@ -1,0 +1,242 @@
+//! `logferry verify`: proves from the store's contents that no record is lost or duplicated.
+//!
+//! ```text
+//! names ─► every number from 1 on is there once, and nothing else that readers see
+//! manifests in a chain ─► I1: each range starts where the one before ended, or at a recorded gap
+//!    └ counts ──────────► I2: rows + rejected + skipped + aborted + control + holes = offsets
+//!    └ files ───────────► the exact set, lengths, checksums, footers        (a pruned run: none)
+//!         └ coordinates ► every offset inside its run's range, none twice
+//! ```
+//! It trusts nothing it can recompute, and reports every problem with its path.
+
+mod avro;
+mod chain;
+mod files;
+mod offsets;
+mod rewinds;
+mod run;
+
+use futures::future::BoxFuture;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::commit::latest::{RunListing, misspelt, read_last, read_manifest, vanished};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{Manifest, OffsetCounts};
+use loader_store::StorePath;
+use serde::Serialize;
+
+use self::chain::check_chain;
+use self::run::Fate;
+use crate::error::Error;
+use crate::untaken::Untaken;
+
+/// The scope of a verification.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct VerifyOptions {
+    /// Check only the newest run, and that it continues the previous one.
+    pub newest_only: bool,
+    /// Do not read data files: names and lengths only.
+    pub without_data: bool,
+    /// The number of files read concurrently.
+    pub threads: usize,
+}
+
+/// A problem found in the dataset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Problem {
+    /// The path.
+    pub path: String,
+    /// The description.
+    pub problem: String,
+}
+
+/// The result of a verification.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct VerifyReport {
+    /// Published runs.
+    pub runs: usize,
+    /// The checked runs that were pruned. Only their counts can be verified.
+    pub pruned_runs: usize,
+    /// Rewound runs. Nothing else in this report counts them.
+    pub rewound_runs: usize,
+    /// The untaken data of the checked runs.
+    pub untaken: Untaken,
+    /// The data and reject files checked.
+    pub files: usize,
+    /// The offsets of the checked runs, by outcome.
+    pub counts: OffsetCounts,
+    /// Gaps that operators accepted.
+    pub accepted_gaps: usize,
+    /// True if the offset of every unpruned row was checked. If a run has no coordinate columns or files were
+    /// not read, only counts are verified.
+    pub offsets_proved: bool,
+    /// All problems; empty for a healthy dataset.
+    pub problems: Vec<Problem>,
+}
+
+/// Verifies a dataset.
+///
+/// Memory: two manifests, one bit per offset of the current run, and 16 MiB per file being read, regardless
+/// of its size.
+///
+/// # Errors
+/// Fails only if there is no dataset or the store is unusable. Corruption goes into the report.
+pub fn verify(
+    place: &DatasetLocation,
+    options: VerifyOptions,
+) -> BoxFuture<'_, Result<VerifyReport, Error>> {
+    Box::pin(async move {
+        let mut audit = Audit {
+            place,
+            options,
+            report: VerifyReport {
+                offsets_proved: !options.without_data,
+                ..VerifyReport::default()
+            },
+        };
+        let numbers = audit.names().await?;
+        let looked_at = if options.newest_only {
+            // Include the previous run, whose end the newest run continues.
+            numbers.get(numbers.len().saturating_sub(2)..)
+        } else {
+            numbers.get(..)
+        };
+        let mut before: Option<Manifest> = None;
+        for number in looked_at.unwrap_or_default() {
+            let manifest = match read_manifest(place, *number).await {
+                Ok(manifest) => manifest,
+                Err(error) => {
+                    audit.add_error(error)?;
+                    before = None;
+                    continue;
+                }
+            };
+            if !options.newest_only || numbers.last() == Some(number) {
+                // Skip the comparison after a missing run, which is already reported.
+                let before = before.filter(|before| before.number.next() == *number);
+                audit.run(&manifest, before.as_ref()).await?;
+            }
+            before = Some(manifest);
+        }
+        Ok(audit.report)
+    })
+}
+
+/// A verification in progress.
+struct Audit<'a> {
+    place: &'a DatasetLocation,
+    options: VerifyOptions,
+    report: VerifyReport,
+}
+
+impl Audit<'_> {
+    fn add(&mut self, path: &StorePath, problem: impl Into<String>) {
+        self.report.problems.push(Problem {
+            path: self.place.store.uri(path),
+            problem: problem.into(),
+        });
+    }
+
+    /// Records corruption as a problem, but returns an unusable store as an error.
+    fn add_error(&mut self, error: impl Into<Error>) -> Result<(), Error> {
+        match error.into() {
+            Error::Damaged { path, damage } => self.add(&path, crate::error::chain(&damage)),
+            Error::Inconsistent { path, problem } => self.add(&path, problem),
+            other => return Err(other),
+        }
+        Ok(())
+    }
+
+    /// Checks the names in the dataset's directory, and returns the runs.
+    async fn names(&mut self) -> Result<Vec<RunNumber>, Error> {
+        let layout = &self.place.layout;
+        let is_there = self.dataset_document().await?;
+        // Read `last` before listing, or a run published in between would appear to be missing.
+        let last = match read_last(self.place).await {
+            Ok(last) => last,
+            Err(error) => {
+                self.add_error(error)?;
+                None
+            }
+        };
+        let listing = match RunListing::read(self.place).await {
+            Err(loader_dataset::Error::Store(loader_store::Error::NotFound { .. })) => {
+                RunListing::default()
+            }
+            listing => listing?,
+        };
+        if !is_there && listing.numbers.is_empty() {
+            let location = self.place.store.uri(layout.root());
+            return Err(Error::NoDataset { location });
+        }
+        if !is_there {
+            self.add(&layout.dataset(), "is missing");
+        }
+        for path in listing.misspelt {
+            self.add_error(misspelt(path))?;
+        }
+        for path in &listing.foreign {
+            self.add(
+                path,
+                "does not belong to the dataset, but is visible to readers",
+            );
+        }
+        if let Some(error) = vanished(self.place, &listing.numbers, last) {
+            self.add_error(error)?;
+        }
+        self.missing_numbers(&listing.numbers);
+        self.report.runs = listing.numbers.len();
+        Ok(listing.numbers)
+    }
+
+    /// Returns true if `dataset.json` exists. A corrupt one is recorded as a problem.
+    async fn dataset_document(&mut self) -> Result<bool, Error> {
+        match Dataset::read(self.place).await {
+            Ok(dataset) => Ok(dataset.is_some()),
+            Err(error) => {
+                self.add_error(error)?;
+                Ok(true)
+            }
+        }
+    }
+
+    /// Reports missing runs. Run numbers are consecutive and never freed, so all up to the newest must exist.
+    fn missing_numbers(&mut self, numbers: &[RunNumber]) {
+        let mut expected = RunNumber(1);
+        for number in numbers {
+            if *number > expected {
+                let last = RunNumber(number.0 - 1);
+                let many = match last == expected {
+                    true => "is missing".to_owned(),
+                    false => format!(
+                        "and the following runs up to {} are missing",
+                        last.directory()
+                    ),
+                };
+                let problem = format!("{many}: {} was published after it", number.directory());
+                self.add(&self.place.layout.run(expected), problem);
+            }
+            expected = RunNumber(number.0.saturating_add(1));
+        }
+    }
+
+    /// Checks one run: its place in the chain, its counts and its files.
+    async fn run(&mut self, manifest: &Manifest, before: Option<&Manifest>) -> Result<(), Error> {
+        let path = self.place.layout.manifest(manifest.number);
+        for problem in check_chain(manifest, before) {
+            self.add(&path, problem);
+        }
+        if let Err(error) = self.check_rewind(manifest).await {
+            self.add_error(error)?;
+        }
+        if self.check_run(manifest).await? == Fate::TakenBack {
+            self.report.rewound_runs += 1;
+            return Ok(());
+        }
+        self.report.counts.add(&manifest.counts());
+        self.report.accepted_gaps += manifest.accepted_gaps.len();
+        self.report.untaken.merge(&manifest.untaken);
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! I1 across a rewind: it restores the positions that the manifests give, and exactly its runs are marked.
+
+use loader_dataset::commit::rewind_cleanup::{RewoundRun, is_rewound, read_run};
+use loader_dataset::envelope;
+use loader_dataset::layout::{REWOUND, RunNumber};
+use loader_dataset::manifest::Manifest;
+
+use super::Audit;
+use crate::error::Error;
+use crate::maintenance::rewind::history::History;
+
+pub(super) const UNFINISHED: &str =
+    "was rewound but still exists; the next `logferry load` finishes the rewind";
+
+impl Audit<'_> {
+    /// Recomputes a rewind from the earlier manifests. Does nothing for other runs.
+    pub(super) async fn check_rewind(&mut self, manifest: &Manifest) -> Result<(), Error> {
+        let Some(rewind) = &manifest.rewind else {
+            return Ok(());
+        };
+        let layout = &self.place.layout;
+        let is_exact =
+            match History::read(self.place, RunNumber(manifest.number.0 - 1), rewind.to).await {
+                Ok(history) => {
+                    let restores = |forget| history.positions(forget) == manifest.partitions;
+                    history.runs() == rewind.taken_back && (restores(false) || restores(true))
+                }
+                Err(Error::Refused { .. }) => false,
+                Err(error) => return Err(error),
+            };
+        if !is_exact {
+            self.add(
+                &layout.manifest(manifest.number),
+                format!(
+                    "does not restore the state after {} (I1)",
+                    rewind.to.directory()
+                ),
+            );
+        }
+        for run in &rewind.taken_back {
+            if !is_rewound(self.place, run.number).await? {
+                self.add(&layout.run(run.number), UNFINISHED);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the rewind named by a run's marker lists the run.
+    pub(super) async fn check_rewound_marker(&self, manifest: &Manifest) -> Result<(), Error> {
+        let path = self.place.layout.run(manifest.number).join(REWOUND);
+        if let Some(RewoundRun { run, by, .. }) = envelope::read(&*self.place.store, &path).await?
+            && run == manifest.run_ref()
+            && let Some(rewind) = read_run(self.place, by).await?.rewind
+            && rewind.taken_back.contains(&run)
+        {
+            return Ok(());
+        }
+        Err(Error::Inconsistent {
+            path,
+            problem: "no rewind lists this run (I1)".to_owned(),
+        })
+    }
+}

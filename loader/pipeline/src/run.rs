@@ -1,0 +1,16 @@
+//! One run of a job: its plan, its tasks and its publication.
+//!
+//! [`targets`] finds a job's datasets, and a [`session`] holds the connections and threads that their [`load`]s share.
+
+pub mod bench;
+pub(crate) mod claims;
+pub(crate) mod engine;
+pub(crate) mod limits;
+pub mod load;
+pub(crate) mod memory;
+pub(crate) mod planner;
+pub mod progress;
+pub mod session;
+pub mod targets;
+pub(crate) mod task;
+mod yarn;

@@ -1,0 +1,239 @@
+//! Hour completeness: finds the hours that expect no more records.
+//!
+//! The job assumes that a record reaches the log at most `grace` after its event time. An hour is therefore
+//! complete once every partition is loaded past the first record stamped `hour end + grace`.
+//!
+//! An hour is one directory: an hour on the clock of the grouping's zone. It ends when that clock leaves it for the
+//! last time, so the hour that occurs twice in autumn is one hour of 120 minutes.
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use loader_dataset::manifest::{CompleteHour, Manifest};
+use loader_dataset::plan::PlannedPartition;
+
+use crate::job::JobConfig;
+use crate::partitioner::Grouping;
+use crate::run::planner::PlanRequest;
+
+const HOUR_MS: i64 = 3_600_000;
+/// All current zone offsets and transitions are multiples of this.
+const QUARTER_MS: i64 = HOUR_MS / 4;
+/// The quarter hours searched for a backward transition. No zone sets its clock back by more than three
+/// hours.
+const QUARTERS_AROUND: i64 = 16;
+/// The maximum number of hours that one run claims. The next run claims the rest.
+const MAX_CLAIMS: i64 = 24 * 31;
+
+/// The claims of a plan.
+#[derive(Debug, Default)]
+pub(crate) struct Claims {
+    pub(crate) hours: Vec<CompleteHour>,
+    /// The time at which the next run's claims start.
+    pub(crate) complete_before_ms: Option<i64>,
+}
+
+/// Returns the record timestamp up to which every log must be loaded to claim hours at `now_ms`: the end of
+/// the last full hour plus the grace period. `None` if the job makes no claims.
+pub(crate) fn boundary_ms(job: &JobConfig, now_ms: i64) -> Option<i64> {
+    let grace = job.completeness.as_ref()?.grace.as_ms();
+    Some(Hours::of(&job.grouping)?.last_end(now_ms - grace)? + grace)
+}
+
+/// Decides which hours become complete.
+pub(crate) fn claim(
+    request: &PlanRequest<'_>,
+    partitions: &[PlannedPartition],
+    nothing_left_out: bool,
+) -> Claims {
+    let before = request
+        .newest
+        .and_then(|manifest| manifest.complete_before_ms);
+    let unchanged = Claims {
+        hours: Vec::new(),
+        complete_before_ms: before,
+    };
+    let Some(completeness) = &request.job.completeness else {
+        return unchanged;
+    };
+    if !nothing_left_out || !all_loaded(request, partitions) {
+        return unchanged;
+    }
+    let settled_ms = request.now_ms - completeness.grace.as_ms();
+    Hours::of(&request.job.grouping)
+        .and_then(|hours| hours.claim(before, settled_ms))
+        .unwrap_or(unchanged)
+}
+
+/// Returns true if every partition of the dataset is in this plan and is loaded past the boundary.
+fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> bool {
+    let logs = request.source.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(move |p| (&topic.topic, p.partition, p.offsets.as_ref().ok()))
+    });
+    let loaded = logs.into_iter().all(|(topic, partition, log)| {
+        let until = log.and_then(|log| log.complete_until);
+        let planned = partitions
+            .iter()
+            .find(|p| p.topic == *topic && p.partition == partition);
+        matches!((until, planned), (Some(until), Some(planned)) if until <= planned.end)
+    });
+    let others = request.newest.is_some_and(|manifest| {
+        manifest.partitions.iter().any(|state| {
+            let planned = partitions.iter().any(|planned| {
+                planned.topic == state.key.topic && planned.partition == state.key.partition
+            });
+            state.key.cluster_id != request.source.cluster_id || !planned
+        })
+    });
+    loaded && !others
+}
+
+/// Returns true if the grouping has exactly one directory per hour, which a claim needs to name its hour.
+pub(crate) fn is_hourly(grouping: &Grouping) -> bool {
+    let (first, last, next) = (
+        directory(grouping, 0),
+        directory(grouping, HOUR_MS - 1),
+        directory(grouping, HOUR_MS),
+    );
+    first.is_some() && first == last && first != next
+}
+
+/// Returns the newest hour claimed by this or an earlier run.
+pub(crate) fn newest(manifest: &Manifest) -> Option<CompleteHour> {
+    let hours = Hours::of(&manifest.grouping)?;
+    hours.claim(None, manifest.complete_before_ms?)?.hours.pop()
+}
+
+/// The hours of a grouping in real time. Its methods return None for times beyond the calendar.
+struct Hours<'a> {
+    grouping: &'a Grouping,
+    zone: TimeZone,
+}
+
+impl<'a> Hours<'a> {
+    fn of(grouping: &'a Grouping) -> Option<Self> {
+        let zone = grouping.time_zone()?;
+        Some(Self { grouping, zone })
+    }
+
+    /// Claims the hours from `before` on that have ended at `settled_ms`.
+    fn claim(&self, before: Option<i64>, settled_ms: i64) -> Option<Claims> {
+        let until = self.last_end(settled_ms)?;
+        // Earlier hours are unknown, so the first claim covers only the last full hour.
+        let from = before.or_else(|| self.last_end(until - 1))?;
+        let until = until.min(self.last_end(from + MAX_CLAIMS * HOUR_MS)?);
+        let mut hours = Vec::new();
+        let mut latest = i64::MIN;
+        for quarter in 0..(until - from) / QUARTER_MS {
+            let hour_start_ms = from + quarter * QUARTER_MS;
+            let shown = self.shown(hour_start_ms)?;
+            if shown > latest {
+                latest = shown;
+                let directory = directory(self.grouping, shown)?;
+                hours.push(CompleteHour {
+                    directory,
+                    hour_start_ms,
+                });
+            }
+        }
+        let complete_before_ms = Some(until.max(from));
+        Some(Claims {
+            hours,
+            complete_before_ms,
+        })
+    }
+
+    /// Returns the latest instant up to `ms` after which the local clock never returns to an earlier hour.
+    fn last_end(&self, ms: i64) -> Option<i64> {
+        let mut end = ms - ms.rem_euclid(QUARTER_MS);
+        loop {
+            let shown = |quarter| self.shown(end + quarter * QUARTER_MS);
+            let before = (-QUARTERS_AROUND..0).filter_map(shown).max()?;
+            let after = (0..QUARTERS_AROUND).filter_map(shown).min()?;
+            if before < after {
+                return Some(end);
+            }
+            end -= QUARTER_MS;
+        }
+    }
+
+    /// The full hour that the zone's clock shows at an instant, in milliseconds since 1970 on that clock.
+    fn shown(&self, ms: i64) -> Option<i64> {
+        let offset = self.zone.to_offset(Timestamp::from_millisecond(ms).ok()?);
+        let clock_ms = ms + i64::from(offset.seconds()) * 1_000;
+        Some(clock_ms - clock_ms.rem_euclid(HOUR_MS))
+    }
+}
+
+/// Returns the directory of a local time, or `None` if the grouping has no keys or a key that is not a time.
+fn directory(grouping: &Grouping, clock_ms: i64) -> Option<String> {
+    let time = Timestamp::from_millisecond(clock_ms)
+        .ok()?
+        .to_zoned_datetime(TimeZone::UTC);
+    let mut levels = Vec::new();
+    for key in &grouping.keys {
+        let value = jiff::fmt::strtime::format(key.time.as_deref()?, &time).ok()?;
+        levels.push(format!("{}={value}", key.name));
+    }
+    (!levels.is_empty()).then(|| levels.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    /// Claims every five minutes for two days, and compares with the directories that rows of those times get.
+    #[test]
+    fn every_directory_is_claimed_once_and_only_after_its_last_row() {
+        for (zone, day) in [
+            ("UTC", "2026-10-24"),
+            ("Europe/Berlin", "2026-10-24"),
+            ("Europe/Berlin", "2026-03-28"),
+            ("Asia/Singapore", "2026-10-24"),
+            ("Asia/Kolkata", "2026-10-24"),
+            ("Asia/Kathmandu", "2026-10-24"),
+            ("America/St_Johns", "2025-11-01"),
+            ("Australia/Lord_Howe", "2026-04-04"),
+            ("Australia/Lord_Howe", "2026-10-03"),
+            ("Pacific/Chatham", "2026-04-04"),
+            ("Antarctica/Troll", "2026-10-24"),
+        ] {
+            let grouping = Grouping {
+                zone: zone.to_owned(),
+                ..Grouping::default()
+            };
+            assert!(is_hourly(&grouping), "{zone}");
+            let hours = Hours::of(&grouping).unwrap();
+            let start: Timestamp = format!("{day}T00:00:00Z").parse().unwrap();
+            let start = hours.last_end(start.as_millisecond()).unwrap();
+            let (mut claimed, mut filled) = (BTreeMap::new(), BTreeMap::new());
+            let mut before = Some(start);
+            for now in (start..start + 48 * HOUR_MS).step_by(300_000) {
+                let claims = hours.claim(before, now).unwrap();
+                before = claims.complete_before_ms;
+                for hour in claims.hours {
+                    assert_eq!(
+                        claimed.insert(hour.directory, hour.hour_start_ms),
+                        None,
+                        "{zone}"
+                    );
+                }
+                let clock = hours
+                    .zone
+                    .to_datetime(Timestamp::from_millisecond(now).unwrap());
+                let filling = clock.strftime("dt=%Y-%m-%d/hour=%H").to_string();
+                assert!(
+                    !claimed.contains_key(&filling),
+                    "{zone}: {filling} still fills"
+                );
+                filled.entry(filling).or_insert(now);
+            }
+            filled.pop_last();
+            assert_eq!(claimed, filled, "{zone}");
+        }
+    }
+}

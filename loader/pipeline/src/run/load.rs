@@ -1,0 +1,470 @@
+//! `logferry load`: one run of one dataset, from snapshot to publish.
+//!
+//! ```text
+//! dataset.json ─► staging ─► (take over a dead run | plan, write, read again) ─► tasks ─► assemble ─► publish
+//! ```
+
+pub(crate) mod planning;
+mod single_task;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_client::protocol::ids::TopicName;
+use broker_client::{Client, ClientConfig};
+use futures::future::BoxFuture;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::assemble::{CompletedTasks, finished};
+use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::commit::latest::latest_run;
+use loader_dataset::commit::publish::publish;
+use loader_dataset::commit::staging::{Staging, TakenOver};
+use loader_dataset::commit::{markers, rewind_cleanup};
+use loader_dataset::manifest::{LeftOut, Manifest};
+use loader_dataset::plan::Plan;
+use loader_dataset::skip::Skip;
+use loader_store::{Patience, StoreConfig};
+use tokio_util::sync::CancellationToken;
+
+pub use self::single_task::SingleTask;
+use crate::columns::check_change;
+use crate::error::Error;
+use crate::job::{EngineConfig, JobConfig};
+use crate::quantity::in_bytes;
+use crate::run::engine::Engine;
+use crate::run::limits::{check_rejected, check_untaken};
+use crate::run::planner::fingerprint;
+use crate::run::progress::{Progress, Quiet};
+use crate::run::session::Session;
+use crate::run::targets::Target;
+use crate::run::task::TaskContext;
+
+/// One load of one dataset.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Load {
+    /// The job.
+    pub job: JobConfig,
+    /// Topics of this dataset.
+    pub topics: Vec<TopicName>,
+    /// The dataset's location, with `{topic}` substituted.
+    pub location: String,
+    /// Create the dataset if it does not exist.
+    pub create: bool,
+    /// Accept gaps and record them (I6).
+    pub accept_gap: bool,
+    /// Allows the job to add another cluster to its dataset.
+    pub accept_cluster: bool,
+    /// Offsets that are not read.
+    pub skips: Vec<Skip>,
+    /// The receiver of progress reports.
+    pub progress: Arc<dyn Progress>,
+    /// Cancelled by SIGTERM.
+    pub stop: CancellationToken,
+    /// Plan time, milliseconds since the epoch.
+    pub now_ms: i64,
+}
+
+/// The outcome of a load that did not fail.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// A run was published.
+    Published(Box<Manifest>),
+    /// There was nothing to do; partitions left out are listed.
+    Nothing(Vec<LeftOut>),
+    /// The time budget ended before anything could be published.
+    OutOfTime,
+}
+
+impl Outcome {
+    /// Returns the exit status, or `None` for 0.
+    #[must_use]
+    pub fn exit(&self) -> Option<crate::error::Exit> {
+        let partial = match self {
+            Self::Published(manifest) => manifest.partial || !manifest.left_out.is_empty(),
+            Self::Nothing(left_out) => !left_out.is_empty(),
+            Self::OutOfTime => true,
+        };
+        partial.then_some(crate::error::Exit::Partial)
+    }
+}
+
+impl Load {
+    /// Returns a silent load of an existing dataset, without overrides.
+    #[must_use]
+    pub fn new(job: &JobConfig, target: &Target, now_ms: i64) -> Self {
+        Self {
+            job: job.clone(),
+            topics: target.topics.clone(),
+            location: target.location.clone(),
+            create: false,
+            accept_gap: false,
+            accept_cluster: false,
+            skips: Vec::new(),
+            progress: Arc::new(Quiet),
+            stop: CancellationToken::new(),
+            now_ms,
+        }
+    }
+
+    /// Opens the dataset's store, with retries for transient errors.
+    async fn open(&self, session: &Session) -> Result<DatasetLocation, Error> {
+        let spill = &self.job.engine.spill_dir;
+        if let Some(missing) = spill.as_ref().filter(|directory| !directory.is_dir()) {
+            let missing = missing.display();
+            return Err(config(format!(
+                "`engine.spill_dir` is not a directory: {missing}"
+            )));
+        }
+        session.place(&self.location).await
+    }
+
+    /// Performs one run on the connections and threads of a session of the same job.
+    ///
+    /// Cancel safety: dropping the future at any point publishes either nothing or one whole run. The next
+    /// run takes over or removes the staging directory.
+    ///
+    /// # Errors
+    /// See [`Error::exit`]; nothing was published then, unless the error says otherwise.
+    pub fn run<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<Outcome, Error>> {
+        Box::pin(async move {
+            let run = async {
+                let (driver, staging) = self.begin(session).await?;
+                Box::pin(self.drive(driver, staging)).await
+            };
+            match run.await {
+                Err(Error::NoRecords { .. }) => Ok(Outcome::Nothing(Vec::new())),
+                outcome => outcome.map_err(|error| self.or_stopped(error)),
+            }
+        })
+    }
+
+    /// Connects, creates the dataset if necessary, and creates this run's staging directory.
+    async fn begin(&self, session: &Session) -> Result<(Driver, Staging), Error> {
+        let place = self.open(session).await?;
+        let client = session.client().await?;
+        let dataset = self.dataset(&place, &client).await?;
+        let staging = Staging::create(&place, &self.job.name, lease_timeout(&self.job)).await?;
+        Ok((
+            Driver {
+                place,
+                client,
+                dataset,
+                session: session.clone(),
+            },
+            staging,
+        ))
+    }
+
+    /// Reports a transient store error as a stop if the stop ended its retries.
+    fn or_stopped(&self, error: Error) -> Error {
+        match error {
+            Error::Store(trouble) if self.stop.is_cancelled() && trouble.may_pass() => {
+                tracing::warn!(error = %trouble, "stopped while the store was failing");
+                Error::Stopped
+            }
+            error => error,
+        }
+    }
+
+    /// Returns the plan that [`Load::run`] would make now; nothing is written.
+    ///
+    /// # Errors
+    /// Same as [`Load::run`], up to planning.
+    pub fn dry_run<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<Plan, Error>> {
+        Box::pin(async move {
+            let place = self.open(session).await?;
+            let client = session.client().await?;
+            let (dataset, newest) = match Dataset::read(&place).await? {
+                Some(dataset) => (dataset, latest_run(&place).await?),
+                None => (self.new_dataset(&client).await?, None),
+            };
+            let driver = Driver {
+                place,
+                client,
+                dataset,
+                session: session.clone(),
+            };
+            self.plan(&driver, None, newest.as_ref()).await
+        })
+    }
+
+    /// Creates and stores a plan for `load task`, and leaves it for the next `load` to assemble.
+    ///
+    /// # Errors
+    /// Same as [`Load::run`], up to planning.
+    pub fn plan_only<'a>(
+        &'a self,
+        session: &'a Session,
+    ) -> BoxFuture<'a, Result<Option<(Plan, String)>, Error>> {
+        Box::pin(async move {
+            let (driver, mut staging) = match self.begin(session).await {
+                Err(Error::NoRecords { .. }) => return Ok(None),
+                begun => begun?,
+            };
+            drop(staging.keep_lease());
+            match self.stored_plan(&driver, &staging).await {
+                Ok((plan, _)) if plan.is_worth_publishing() => {
+                    let uri = driver.place.store.uri(&staging.paths().plan());
+                    staging.leave_for_next().await;
+                    Ok(Some((plan, uri)))
+                }
+                Ok(_) => {
+                    staging.discard().await;
+                    Ok(None)
+                }
+                Err(error) => {
+                    staging.discard().await;
+                    Err(error)
+                }
+            }
+        })
+    }
+
+    async fn drive(&self, driver: Driver, staging: Staging) -> Result<Outcome, Error> {
+        let started = tokio::time::Instant::now();
+        let fingerprint = fingerprint(&self.job)?;
+        let (mut staging, taken) = staging.resume(&fingerprint).await?;
+        let lost = staging.keep_lease();
+        let planned = tokio::select! {
+            planned = self.planned(&driver, &staging, taken) => planned,
+            () = self.stop.cancelled() => Err(Error::Stopped),
+            () = lost.cancelled() => Err(staging.gone().into()),
+        };
+        let outcome = match planned {
+            Ok((plan, _)) if !plan.is_worth_publishing() => {
+                markers::write_last_checked(&driver.place, self.now_ms).await;
+                Ok(Outcome::Nothing(plan.left_out))
+            }
+            Ok((plan, newest)) => {
+                let budget = self
+                    .job
+                    .limits
+                    .time_budget
+                    .map(|budget| budget.as_duration());
+                let engine = Engine {
+                    threads: threads(&self.job),
+                    attempts: self.job.engine.attempts,
+                    deadline: budget.map(|budget| started + budget),
+                };
+                let planned = Planned {
+                    plan: Arc::new(plan),
+                    newest,
+                };
+                self.finish(&driver, &staging, planned, &engine, &lost)
+                    .await
+            }
+            Err(error) => Err(error),
+        };
+        let outcome = match outcome {
+            Err(Error::Store(error)) if staging.was_taken_over(&error).await => {
+                Err(staging.gone().into())
+            }
+            outcome => outcome,
+        };
+        match &outcome {
+            Err(error) if error.leaves_work() => staging.leave_for_next().await,
+            Ok(Outcome::OutOfTime) => staging.leave_for_next().await,
+            _ => staging.discard().await,
+        }
+        outcome
+    }
+
+    /// Cleans up dead runs, and returns the plan to execute with its base manifest.
+    async fn planned(
+        &self,
+        driver: &Driver,
+        staging: &Staging,
+        taken: Option<TakenOver>,
+    ) -> Result<(Plan, Option<Manifest>), Error> {
+        staging.clean_up(&self.job.name).await?;
+        if let Some(TakenOver { plan, newest, .. }) = taken {
+            // The claim served as the acknowledged write between the two reads of the newest run.
+            let now = self
+                .plan(driver, Some(staging.paths()), newest.as_ref())
+                .await?;
+            if plan.still_fits(&now) {
+                return Ok((plan, newest));
+            }
+            tracing::info!("the source has changed since the dead run was planned, replanning");
+            staging.drop_plan().await?;
+        }
+        let (plan, newest) = self.stored_plan(driver, staging).await?;
+        if let Some(manifest) = &newest {
+            // A kill right after the rename may have left these undone.
+            markers::write_claims(&driver.place, manifest).await;
+            rewind_cleanup::finish(&driver.place, manifest).await?;
+        }
+        Ok((plan, newest))
+    }
+
+    /// Executes a stored plan and publishes the run.
+    async fn finish(
+        &self,
+        driver: &Driver,
+        staging: &Staging,
+        planned: Planned,
+        engine: &Engine,
+        lost: &CancellationToken,
+    ) -> Result<Outcome, Error> {
+        let Planned { plan, newest } = planned;
+        let done = finished(&driver.place, staging, &plan).await?;
+        self.progress.planned(&plan, done.len());
+        for range in done.values().flat_map(|report| &report.ranges) {
+            self.progress.advanced(range.counts.total(), 0);
+        }
+        let context = TaskContext {
+            place: driver.place.clone(),
+            staging: staging.paths().clone(),
+            plan: Arc::clone(&plan),
+            client: driver.client.clone(),
+            registry: self.job.source.registry.clone(),
+            memory: driver.session.memory(),
+            progress: Arc::clone(&self.progress),
+        };
+        let waiting = plan
+            .tasks
+            .iter()
+            .filter(|t| !done.contains_key(&t.task))
+            .cloned()
+            .collect();
+        driver
+            .session
+            .run_tasks(engine, &context, waiting, &self.stop, lost)
+            .await?;
+        // From here on a lost lease is not an error; it stops the tasks only to save work. Each later step
+        // detects fencing itself, and after the rename the run is published even if the staging directory is
+        // gone.
+        let selection =
+            CompletedTasks::choose(&plan, finished(&driver.place, staging, &plan).await?);
+        if selection.reports.is_empty() && !plan.tasks.is_empty() {
+            // Either no task finished in time, or another driver has taken the directory over.
+            return match staging.exists().await? {
+                true => Ok(Outcome::OutOfTime),
+                false => Err(staging.gone().into()),
+            };
+        }
+        check_rejected(&selection, &plan)?;
+        check_untaken(&selection, &plan)?;
+        self.progress.assembling();
+        confirm_topics(&driver.client, &plan).await?;
+        let pins = newest.as_ref().filter(|run| run.pins());
+        let changes = pins.and_then(|run| check_change(&run.schema, &plan.schema).ok());
+        let manifest = publish(&driver.place, staging, &plan, &selection, newest).await?;
+        self.progress.published(&manifest);
+        for change in changes.iter().flatten() {
+            self.progress.column_changed(change);
+        }
+        export_offsets(&driver.client, &self.job, &self.topics, &manifest).await;
+        Ok(Outcome::Published(Box::new(manifest)))
+    }
+}
+
+/// Checks that the topic ids still match the plan (I6). A topic recreated since would mix two logs.
+async fn confirm_topics(client: &Client, plan: &Plan) -> Result<(), Error> {
+    if plan.tasks.is_empty() {
+        return Ok(());
+    }
+    let mut topics: Vec<TopicName> = plan.partitions.iter().map(|p| p.topic.clone()).collect();
+    topics.dedup();
+    let now = client.topics(Some(&topics)).await?;
+    for planned in plan.partitions.iter().filter(|p| p.topic_id.is_some()) {
+        let found = now.iter().find(|topic| topic.name == planned.topic);
+        if found.is_some_and(|topic| topic.error.is_none() && topic.topic_id != planned.topic_id) {
+            let topic = planned.topic.clone();
+            return Err(broker_client::Error::TopicReplaced { topic }.into());
+        }
+    }
+    Ok(())
+}
+
+/// Commits consumer group offsets for lag tools. They are never read back, and errors are only logged.
+pub(crate) async fn export_offsets(
+    client: &Client,
+    job: &JobConfig,
+    topics: &[TopicName],
+    manifest: &Manifest,
+) {
+    let Some(group) = &job.source.lag_group else {
+        return;
+    };
+    for topic in topics {
+        let ends = manifest
+            .partitions
+            .iter()
+            .filter(|s| s.key.topic == *topic && s.key.cluster_id == manifest.cluster_id)
+            .map(|s| (s.key.partition, s.end))
+            .collect();
+        if let Err(error) = client.commit_offsets(group, topic, &ends).await {
+            tracing::warn!(%error, group, %topic, "cannot commit the offsets of the lag group");
+        }
+    }
+}
+
+/// A stored plan and its base manifest.
+struct Planned {
+    plan: Arc<Plan>,
+    newest: Option<Manifest>,
+}
+
+struct Driver {
+    place: DatasetLocation,
+    client: Client,
+    dataset: Dataset,
+    session: Session,
+}
+
+pub(crate) fn config(problem: String) -> Error {
+    Error::Config {
+        problems: vec![problem],
+    }
+}
+
+/// Opens the store of a dataset.
+///
+/// # Errors
+/// Any store error.
+pub async fn open_place(job: &JobConfig, location: &str) -> Result<DatasetLocation, Error> {
+    Session::new(job, Patience::default()).place(location).await
+}
+
+/// Returns a job's retry budget for store errors. Cancelling `stop` ends it.
+#[must_use]
+pub fn store_patience(engine: &EngineConfig, stop: &CancellationToken) -> Patience {
+    Patience::until(engine.store_patience.as_duration(), stop)
+}
+
+/// Returns a job's store settings.
+#[must_use]
+pub fn store_config(job: &JobConfig) -> StoreConfig {
+    StoreConfig {
+        operation_timeout: job.engine.store_timeout.as_duration(),
+        login: job.hadoop.clone(),
+        ..StoreConfig::default()
+    }
+}
+
+/// Returns the settings of the client of a job's source.
+#[must_use]
+pub fn client_config(job: &JobConfig) -> ClientConfig {
+    ClientConfig {
+        bootstrap: job.source.brokers.clone(),
+        tls: job.source.tls.clone(),
+        sasl: job.source.sasl.clone(),
+        client_id: format!("logferry-load-{}", job.name),
+        request_timeout: job.source.request_timeout.as_duration(),
+        retry_deadline: job.source.retry_deadline.as_duration(),
+        max_batch_bytes: in_bytes(job.source.max_batch_bytes),
+        ..ClientConfig::default()
+    }
+}
+
+pub(crate) fn lease_timeout(job: &JobConfig) -> Duration {
+    job.engine.lease_timeout.as_duration()
+}
+
+pub(crate) fn threads(job: &JobConfig) -> usize {
+    let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    job.engine.threads.unwrap_or_else(cores).max(1)
+}

@@ -1,0 +1,130 @@
+//! Planning: turns the newest manifest and a snapshot of the source into fixed ranges and tasks.
+//!
+//! [`plan`] is a pure function. Its result fixes everything the output depends on: ranges, tasks, schema,
+//! grouping, policies and the plan time. Nothing is decided later.
+
+mod positions;
+mod tasks;
+#[cfg(test)]
+mod tests;
+
+use loader_dataset::envelope;
+use loader_dataset::manifest::{FileFormat, Manifest};
+use loader_dataset::plan::{Plan, PlannedPartition};
+use loader_dataset::skip::Skip;
+
+pub(crate) use self::positions::break_after;
+use crate::columns::TableSchema;
+use crate::error::Error;
+use crate::job::JobConfig;
+use crate::run::claims;
+use crate::source::connection::planned_source;
+use crate::source::snapshot::SourceSnapshot;
+
+/// The inputs of [`plan`].
+#[derive(Debug)]
+pub(crate) struct PlanRequest<'a> {
+    /// The job.
+    pub(crate) job: &'a JobConfig,
+    /// Columns of the output.
+    pub(crate) schema: &'a TableSchema,
+    /// The newest run's manifest.
+    pub(crate) newest: Option<&'a Manifest>,
+    /// The source.
+    pub(crate) source: &'a SourceSnapshot,
+    /// True if gaps are accepted (`--accept-gap`).
+    pub(crate) accept_gap: bool,
+    /// Plan time, milliseconds since the epoch.
+    pub(crate) now_ms: i64,
+}
+
+/// Plans one run.
+///
+/// # Errors
+/// [`Error::OffsetsGone`] lists every partition that cannot continue (I6), unless gaps are accepted;
+/// [`Error::UnknownTopics`] for topics unknown to both source and dataset; [`Error::Config`] for a dataset
+/// that was loaded from another cluster.
+pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
+    let job = request.job;
+    let positions = positions::decide(request)?;
+    let bytes_per_offset = tasks::BytesPerOffset::new(request.source);
+    let tasks = tasks::cut(
+        &positions.partitions,
+        job.limits.task_bytes.as_u64(),
+        &bytes_per_offset,
+    );
+    let claims = claims::claim(
+        request,
+        &positions.partitions,
+        positions.left_out.is_empty(),
+    );
+    let source = planned_source(&job.source, &request.source.cluster_id)?;
+    let mut plan = Plan::new(&job.name, source, request.now_ms);
+    plan.base = request.newest.map(Manifest::run_ref);
+    plan.fingerprint = fingerprint(job)?;
+    plan.schema = request.schema.clone();
+    plan.grouping = job.grouping.clone();
+    plan.policy = job.records.policy();
+    plan.parquet = job.output.parquet.clone();
+    plan.avro_files = (job.output.format == FileFormat::Avro).then_some(job.output.avro);
+    plan.limits.max_groups = job.limits.max_groups;
+    plan.limits.max_rejected = job.limits.max_rejected;
+    plan.limits.max_rejected_percent = job.limits.max_rejected_percent;
+    plan.limits.max_untaken = job.limits.max_untaken.clone();
+    plan.partitions = positions.partitions;
+    plan.tasks = tasks;
+    plan.accepted_gaps = positions.accepted_gaps;
+    plan.left_out = positions.left_out;
+    plan.complete_hours = claims.hours;
+    plan.complete_before_ms = claims.complete_before_ms;
+    Ok(plan)
+}
+
+/// Returns a checksum of the whole job file except the tables that do not affect the output. If it missed
+/// a key that does, a resumed run could mix two kinds of files.
+///
+/// # Errors
+/// Fails if the job cannot be serialized as JSON.
+pub(crate) fn fingerprint(job: &JobConfig) -> Result<String, Error> {
+    let shape = JobConfig {
+        engine: crate::job::EngineConfig::default(),
+        hadoop: loader_store::Login::default(),
+        yarn: None,
+        hive: None,
+        hooks: None,
+        metrics: None,
+        audit: None,
+        ..job.clone()
+    };
+    let text = serde_json::to_vec(&shape).map_err(|source| Error::Internal {
+        what: "cannot serialize the job as JSON".to_owned(),
+        source: Some(Box::new(source)),
+    })?;
+    Ok(envelope::checksum(&text))
+}
+
+/// Returns the skips sorted, after checking that each is within its partition's range, so that a mistyped
+/// offset cannot skip records by accident.
+pub(crate) fn checked_skips(
+    skips: &[Skip],
+    partitions: &[PlannedPartition],
+) -> Result<Vec<Skip>, Error> {
+    for skip in skips {
+        let range = partitions
+            .iter()
+            .find(|p| p.topic == skip.topic && p.partition == skip.partition);
+        let loads = match range {
+            Some(p) if p.start <= skip.start && skip.end <= p.end => continue,
+            Some(p) if p.start < p.end => format!("offsets {}..{}", p.start, p.end),
+            _ => "nothing".to_owned(),
+        };
+        return Err(Error::Refused {
+            problem: format!("cannot skip {skip}: this run loads {loads} of that partition"),
+            remedy: "specify offsets that are not loaded yet; `--dry-run` prints the ranges"
+                .to_owned(),
+        });
+    }
+    let mut sorted = skips.to_vec();
+    sorted.sort();
+    Ok(sorted)
+}

@@ -1,0 +1,174 @@
+//! The connections, threads and memory that the datasets of one job share.
+
+use std::sync::Arc;
+
+use broker_client::Client;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::staging::taken_over;
+use loader_dataset::layout::Layout;
+use loader_dataset::plan::Task;
+use loader_hive::Metastore;
+use loader_store::{Patience, StoreConfig, Stores};
+use tokio::sync::{OnceCell, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+use crate::error::Error;
+use crate::followers::hive;
+use crate::job::JobConfig;
+use crate::quantity::in_bytes;
+use crate::run::engine::Engine;
+use crate::run::load::{client_config, config, store_config, threads};
+use crate::run::memory::TaskMemory;
+use crate::run::task::TaskContext;
+use crate::run::yarn;
+
+/// The most memory that a dataset takes outside its tasks, for samples, plan and manifest.
+const MEMORY_OF_DRIVER: usize = 64 << 20;
+/// Each application has a Java client on this machine.
+const MOST_APPLICATIONS: usize = 4;
+
+/// The shared resources of one job. Clones share them too.
+#[derive(Debug, Clone)]
+pub struct Session {
+    shared: Arc<Shared>,
+    is_on_yarn: bool,
+}
+
+#[derive(Debug)]
+struct Shared {
+    job: JobConfig,
+    stores: Stores,
+    /// A failure is kept too, so that a thousand datasets do not wait for a dead cluster one after another.
+    client: OnceCell<Result<Client, broker_client::Error>>,
+    /// One permit for each task that may run on this machine.
+    slots: Arc<Semaphore>,
+    memory: TaskMemory,
+    metastore: Option<Metastore>,
+}
+
+impl Session {
+    /// Creates a session, which connects on first use.
+    #[must_use]
+    pub fn new(job: &JobConfig, patience: Patience) -> Self {
+        let memory = TaskMemory::for_tasks(
+            &job.engine,
+            threads(job),
+            job.output.parquet.row_group_bytes,
+        );
+        let shared = Shared {
+            job: job.clone(),
+            stores: Stores::new(StoreConfig {
+                patience,
+                ..store_config(job)
+            }),
+            client: OnceCell::new(),
+            slots: Arc::new(Semaphore::new(threads(job).min(memory.most_tasks))),
+            memory,
+            metastore: hive::metastore(job),
+        };
+        Self {
+            shared: Arc::new(shared),
+            is_on_yarn: false,
+        }
+    }
+
+    /// Sends the tasks of this session's loads to YARN.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if containers cannot run the job's tasks.
+    pub fn on_yarn(self) -> Result<Self, Error> {
+        yarn::check(self.job())?;
+        Ok(Self {
+            is_on_yarn: true,
+            ..self
+        })
+    }
+
+    /// The job.
+    #[must_use]
+    pub fn job(&self) -> &JobConfig {
+        &self.shared.job
+    }
+
+    /// The number of datasets to load side by side. It exceeds the threads, because a load also waits.
+    #[must_use]
+    pub fn datasets_at_once(&self) -> usize {
+        let job = self.job();
+        // Each of a few named datasets has the whole machine for its budget.
+        if job.limits.time_budget.is_some() && !job.source.has_patterns() {
+            return 1;
+        }
+        if self.is_on_yarn {
+            return MOST_APPLICATIONS;
+        }
+        (4 * threads(job))
+            .min(in_bytes(job.engine.memory) / MEMORY_OF_DRIVER)
+            .max(1)
+    }
+
+    /// Returns the client of the source.
+    ///
+    /// # Errors
+    /// The error of the session's only attempt to connect.
+    pub async fn client(&self) -> Result<Client, broker_client::Error> {
+        let connect = || Client::connect(client_config(self.job()));
+        self.shared.client.get_or_init(connect).await.clone()
+    }
+
+    /// The stores.
+    #[must_use]
+    pub fn stores(&self) -> &Stores {
+        &self.shared.stores
+    }
+
+    /// Opens the store of a dataset.
+    ///
+    /// # Errors
+    /// Any store error; [`Error::Config`] for a location that cannot hold a dataset.
+    pub async fn place(&self, location: &str) -> Result<DatasetLocation, Error> {
+        let (store, root) = self.stores().open(location).await?;
+        let text = root.to_string();
+        let inside = |part: &str| part.starts_with("run=") || part == ".logferry";
+        if text == "/" || text.split('/').any(inside) {
+            return Err(config(format!(
+                "{location} cannot hold a dataset: it is the root of a store, or inside another dataset"
+            )));
+        }
+        Ok(DatasetLocation {
+            store,
+            layout: Layout::new(root),
+        })
+    }
+
+    pub(crate) fn metastore(&self) -> Option<&Metastore> {
+        self.shared.metastore.as_ref()
+    }
+
+    pub(crate) fn memory(&self) -> TaskMemory {
+        self.shared.memory.clone()
+    }
+
+    /// Runs tasks here or on YARN, until they end, `stop` is cancelled or the lease is `lost`.
+    pub(crate) async fn run_tasks(
+        &self,
+        engine: &Engine,
+        context: &TaskContext,
+        tasks: Vec<Task>,
+        stop: &CancellationToken,
+        lost: &CancellationToken,
+    ) -> Result<(), Error> {
+        let interrupted = async {
+            tokio::select! {
+                () = stop.cancelled(), if self.is_on_yarn => Error::Stopped,
+                () = lost.cancelled() => taken_over(&context.staging).into(),
+            }
+        };
+        if self.is_on_yarn {
+            return Box::pin(yarn::run(self.job(), engine, context, tasks, interrupted)).await;
+        }
+        tokio::select! {
+            done = engine.run_in(&self.shared.slots, context, tasks, stop) => done,
+            error = interrupted => Err(error),
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! One attempt of one task: reads ranges and atomically produces files and a report.
+//!
+//! ```text
+//! fetch range ─► record batches ─► RecordTransform ─► per directory: encoder ─► attempt/00000.part …
+//!                     └ counts by batch headers                                 attempt/attempt.json
+//!                                                                               rename to done
+//! ```
+//! An attempt reads exactly its ranges from their stored starts. It deletes only its own abandoned files, and
+//! its only rename is to `done`. A later attempt finds that name taken and changes nothing.
+
+mod encoder;
+mod explain;
+mod files;
+mod held;
+mod range;
+mod row_group;
+mod sink;
+mod spill;
+pub(crate) mod spool;
+
+use std::sync::Arc;
+
+use broker_client::Client;
+use broker_registry::client::RegistryConfig;
+use loader_dataset::commit::staging::{fenced_if_gone, taken_over};
+use loader_dataset::commit::steps;
+use loader_dataset::layout::StagingLayout;
+use loader_dataset::plan::{Plan, Task};
+use loader_dataset::report::{AttemptReport, REPORT};
+use loader_dataset::{DatasetLocation, envelope, failpoint};
+use loader_store::StorePath;
+use uuid::Uuid;
+
+use self::files::TaskFiles;
+use self::range::RangeReader;
+pub(crate) use self::range::{count_in, decompressed_cap, records_of};
+use crate::error::Error;
+use crate::run::memory::TaskMemory;
+use crate::run::progress::{Progress, Stage, StageClock};
+use crate::source::schemas::Schemas;
+use crate::transform::{Counts, RecordTransform};
+
+/// The number of decoded rows that triggers a sort, unless the byte limit comes first. Sized to stay in the
+/// CPU caches.
+const DRAIN_ROWS: usize = 16 * 1024;
+
+/// The context shared by all attempts of a plan.
+#[derive(Debug, Clone)]
+pub(crate) struct TaskContext {
+    /// The dataset.
+    pub(crate) place: DatasetLocation,
+    /// The run's staging directory.
+    pub(crate) staging: StagingLayout,
+    /// The plan.
+    pub(crate) plan: Arc<Plan>,
+    /// The source.
+    pub(crate) client: Client,
+    /// The source of Avro schemas. Unlike the plan's copy, it may hold a password.
+    pub(crate) registry: Option<RegistryConfig>,
+    /// The task's part of the memory.
+    pub(crate) memory: TaskMemory,
+    /// The receiver of progress reports.
+    pub(crate) progress: Arc<dyn Progress>,
+}
+
+/// Runs one attempt and makes it the task's result, unless another attempt was first.
+///
+/// CPU work happens on the caller's thread, so run it where blocking is allowed. Cancel safety: dropping the
+/// future leaves an unfinished attempt directory, which is never read.
+///
+/// # Errors
+/// Fails if a range cannot be read and written completely.
+pub(crate) async fn run_attempt(context: &TaskContext, task: &Task) -> Result<(), Error> {
+    let attempt = Uuid::new_v4();
+    let directory = context.staging.attempt(task.task, attempt);
+    let store = &context.place.store;
+    let gone = |error| fenced_if_gone(&context.staging, error);
+    for made in [&context.staging.task(task.task), &directory] {
+        steps::make_directory(&**store, made).await.map_err(gone)?;
+    }
+    failpoint!("task.started");
+
+    let report = match write_files(context, task, &directory).await {
+        Ok(report) => report,
+        Err(error) => return Err(explain::explained(context, error).await),
+    };
+    failpoint!("task.files_closed");
+    let bytes = envelope::encode(&report)?;
+    let beside = steps::write_temp(&**store, &directory, REPORT, &bytes)
+        .await
+        .map_err(gone)?;
+    failpoint!("task.report_beside");
+    steps::rename_idempotent(&**store, &beside, &directory.join(REPORT))
+        .await
+        .map_err(gone)?;
+    failpoint!("task.reported");
+    win(context, task.task, &directory).await?;
+    failpoint!("task.done");
+    Ok(())
+}
+
+/// Renames the attempt to `done`. If that exists, another attempt finished first.
+async fn win(context: &TaskContext, task: u32, directory: &StorePath) -> Result<(), Error> {
+    let store = &context.place.store;
+    let done = context.staging.done(task);
+    let mut last = None;
+    for _ in 0..3 {
+        let refused = match steps::rename_idempotent(&**store, directory, &done).await {
+            Ok(()) | Err(loader_store::Error::AlreadyExists { .. }) => return Ok(()),
+            Err(error) => error,
+        };
+        match refused {
+            loader_store::Error::NotFound { .. } => {}
+            ref error if error.kind() == loader_store::ErrorKind::Ambiguous => {}
+            other => return Err(fenced_if_gone(&context.staging, other).into()),
+        }
+        // The source is gone or the outcome is unknown. Any attempt in `done` is as good as this one.
+        if store.stat(&done).await?.is_some() {
+            return Ok(());
+        }
+        if store.stat(directory).await?.is_none() {
+            return Err(taken_over(&context.staging).into());
+        }
+        last = Some(refused);
+    }
+    Err(last.map_or_else(|| taken_over(&context.staging).into(), Error::Store))
+}
+
+async fn write_files(
+    context: &TaskContext,
+    task: &Task,
+    directory: &StorePath,
+) -> Result<AttemptReport, Error> {
+    let plan = &context.plan;
+    let memory = &context.memory;
+    let mut transform =
+        RecordTransform::with_settings(Arc::new(plan.transform_settings()), &plan.format)?
+            .with_guessed(&plan.guessed_columns)
+            .with_max_pending(2 * memory.pending_bytes);
+    let mut files = TaskFiles::new(context, task, directory.clone(), &transform);
+    let schemas = Schemas::new(
+        &plan.source,
+        context.registry.as_ref(),
+        Some(&context.place),
+        Some(&context.staging),
+    );
+    let mut ranges = Vec::with_capacity(task.ranges.len());
+    let mut clock = StageClock::start(&*context.progress);
+    for range in &task.ranges {
+        let mut reader = RangeReader::new(context, range);
+        while let Some(records) = reader.next().await? {
+            clock.lap(Stage::Unpack);
+            let size = records.records.size_in_bytes();
+            let oversize = memory.admit(size).await;
+            if oversize.is_some() {
+                files.make_room(size)?;
+            }
+            let mut wanted = records.wanted;
+            while let Some(left) = transform.push(
+                range.topic.as_str(),
+                range.partition,
+                &records.records,
+                wanted.clone(),
+            )? {
+                clock.lap(Stage::Decode);
+                match transform.needed_schema() {
+                    Some(id) => transform.learn(id, schemas.writer(&plan.format, id).await?),
+                    None => drain(&mut transform, &mut files, &mut clock).await?,
+                }
+                wanted.start = left;
+            }
+            // A large batch is not kept while its rows are written.
+            drop(records.records);
+            clock.lap(Stage::Decode);
+            if transform.rows_pending() >= DRAIN_ROWS
+                || transform.bytes_pending() >= memory.pending_bytes
+            {
+                drain(&mut transform, &mut files, &mut clock).await?;
+            }
+        }
+        ranges.push(reader.finish()?);
+    }
+    drain(&mut transform, &mut files, &mut clock).await?;
+    failpoint!("task.written");
+    let written = files.close().await?;
+    clock.lap(Stage::Encode);
+    let mut untaken = transform.untaken();
+    for range in &mut ranges {
+        untaken.merge(&range.untaken);
+        let nothing = Counts::default();
+        let counts = written
+            .counts
+            .get(&(range.loaded.topic.clone(), range.loaded.partition));
+        range.take_counts(counts.unwrap_or(&nothing));
+    }
+    let mut report = AttemptReport::default();
+    report.task = task.task;
+    report.ranges = range::settle(ranges)?;
+    report.files = written.files;
+    report.rejected_samples = written.samples;
+    report.unknown_fields = written.counts.values().map(|c| c.unknown_fields).sum();
+    report.event_time_from = written.event_time_from;
+    report.untaken = untaken;
+    Ok(report)
+}
+
+/// Sorts the decoded rows and passes them to the files.
+async fn drain(
+    transform: &mut RecordTransform,
+    files: &mut TaskFiles<'_>,
+    clock: &mut StageClock<'_>,
+) -> Result<(), Error> {
+    let chunk = transform.drain()?;
+    clock.lap(Stage::Group);
+    files.write(chunk).await?;
+    clock.lap(Stage::Encode);
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! The encoder of one file, for either format.
+
+use std::sync::Arc;
+
+use arrow_schema::SchemaRef;
+use broker_avro::container::Marker;
+use loader_dataset::manifest::FileKind;
+use loader_dataset::plan::Plan;
+use parquet::arrow::arrow_writer::PageStoreFactory;
+
+use super::held::{HeldRows, WaitingRows};
+use super::spool::{Limit, Spool};
+use crate::encode::EncodeError;
+use crate::encode::avro::AvroEncoder;
+use crate::encode::parquet::ParquetEncoder;
+use crate::run::memory::TaskMemory;
+
+pub(super) enum Encoder {
+    Parquet(Box<ParquetEncoder<Spool>>),
+    Avro(AvroEncoder),
+}
+
+impl Encoder {
+    pub(super) fn new(
+        plan: &Plan,
+        kind: FileKind,
+        schema: &SchemaRef,
+    ) -> Result<Self, EncodeError> {
+        Ok(match (plan.avro_files, kind) {
+            (Some(options), FileKind::Data) => {
+                Self::Avro(AvroEncoder::with_settings(schema, options, marker(plan)))
+            }
+            _ => Self::Parquet(Box::new(ParquetEncoder::with_settings(
+                Arc::clone(schema),
+                &plan.parquet,
+            )?)),
+        })
+    }
+
+    pub(super) const fn extension(&self) -> &'static str {
+        match self {
+            Self::Parquet(_) => "parquet",
+            Self::Avro(_) => "avro",
+        }
+    }
+
+    /// Encodes one row group. Blocks.
+    pub(super) fn write(
+        &mut self,
+        rows: WaitingRows,
+        schema: &SchemaRef,
+        held: &mut HeldRows,
+        memory: &TaskMemory,
+    ) -> Result<Spool, EncodeError> {
+        let limit = |read_bytes| Limit {
+            bytes: memory.most_encoded(read_bytes),
+            directory: memory.spill_dir.clone(),
+        };
+        match self {
+            Self::Parquet(encoder) => {
+                let mut rows = held.take(rows, schema, memory)?;
+                let limit = limit(rows.read_bytes());
+                let pages: Arc<dyn PageStoreFactory> = Arc::new(limit.clone());
+                encoder.write_leaves(&mut rows, &pages, Spool::new(limit))
+            }
+            Self::Avro(encoder) => {
+                let mut output = Spool::new(limit(0));
+                for batch in held.batches(rows, schema) {
+                    encoder.write(&batch?, &mut output)?;
+                }
+                encoder.flush(&mut output)?;
+                Ok(output)
+            }
+        }
+    }
+
+    /// Ends the file. Returns its last bytes and the number of its rows.
+    pub(super) fn finish(self) -> Result<(Spool, u64), EncodeError> {
+        match self {
+            Self::Parquet(encoder) => encoder.finish(),
+            Self::Avro(mut encoder) => {
+                let mut tail = Spool::default();
+                encoder.flush(&mut tail)?;
+                Ok((tail, encoder.rows()))
+            }
+        }
+    }
+}
+
+/// Derives the marker of Avro files from the plan (I5). Its time is later than any record of the run.
+fn marker(plan: &Plan) -> Marker {
+    let mut marker = Marker::default();
+    let mut sum = crc32c::crc32c(plan.fingerprint.as_bytes());
+    for part in marker.as_chunks_mut().0 {
+        sum = crc32c::crc32c_append(sum, &plan.planned_at_ms.to_le_bytes());
+        *part = sum.to_le_bytes();
+    }
+    marker
+}

@@ -1,0 +1,254 @@
+//! Runs the tasks of a plan on YARN, as a streaming job that the cluster's own `mapred` submits.
+//!
+//! ```text
+//! .logferry/yarn-<run>/{logferry, tasks} ─► mapred streaming ─► per container: logferry load task
+//!                                                │                    │
+//!                        the load watches:  its output      staging/<run>/{tasks/N/done, failures/}
+//! ```
+//! Only the `done` directories decide the result. The job's own status merely explains why some are missing, so
+//! retries, speculative twins and a lost application need no rules beyond those of the commit protocol.
+
+pub(crate) mod failures;
+mod output;
+mod submit;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use loader_dataset::commit::staging::fenced_if_gone;
+use loader_dataset::commit::steps;
+use loader_dataset::commit::trash::delete_or_leave;
+use loader_dataset::plan::Task;
+use loader_store::StorePath;
+use tokio::io::AsyncReadExt as _;
+use tokio::time::Instant;
+
+use self::failures::FailureNote;
+use self::output::Event;
+use self::submit::Application;
+use crate::error::{Error, Exit};
+use crate::job::JobConfig;
+use crate::run::engine::{Engine, in_turn};
+use crate::run::task::TaskContext;
+
+/// The interval between two looks at the staging directory.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The time that a job gets to end by itself after its last task, which keeps its status and history.
+const WIND_DOWN: Duration = Duration::from_secs(30);
+
+/// Refuses a job whose tasks cannot run in containers.
+pub(crate) fn check(job: &JobConfig) -> Result<(), Error> {
+    let refuse = |problem: &str, remedy: &str| {
+        Err(Error::Refused {
+            problem: format!("cannot load on YARN: {problem}"),
+            remedy: remedy.to_owned(),
+        })
+    };
+    if !job.output.dataset.to_ascii_lowercase().starts_with("hdfs:") {
+        return refuse(
+            "containers cannot reach a local dataset",
+            "put `output.dataset` on HDFS, or leave out --on",
+        );
+    }
+    if job
+        .source
+        .sasl
+        .as_ref()
+        .is_some_and(|sasl| sasl.password.is_some())
+    {
+        return refuse(
+            "a plan never contains `source.sasl.password`",
+            "use `password_file`, and list the file in `yarn.files`",
+        );
+    }
+    if job
+        .source
+        .sasl
+        .as_ref()
+        .is_some_and(|sasl| sasl.token_command.is_some())
+    {
+        return refuse(
+            "a plan never contains `source.sasl.token_command`",
+            "use `token_file`, and list the file in `yarn.files`",
+        );
+    }
+    Ok(())
+}
+
+/// Runs `tasks` until all are done, or those that began before the engine's deadline. No application is left
+/// running, unless the future is dropped or the cluster does not respond.
+pub(crate) async fn run(
+    job: &JobConfig,
+    engine: &Engine,
+    context: &TaskContext,
+    tasks: Vec<Task>,
+    interrupted: impl Future<Output = Error> + Send,
+) -> Result<(), Error> {
+    if tasks.is_empty() || is_past(engine.deadline) {
+        return Ok(());
+    }
+    let tasks = in_turn(tasks);
+    let scratch = context.place.layout.yarn(&context.staging);
+    let mut interrupted = std::pin::pin!(interrupted);
+    let result = async {
+        tokio::select! {
+            prepared = prepare(context, &scratch, &tasks) => prepared?,
+            error = &mut interrupted => return Err(error),
+        }
+        let mut application = Application::submit(job, engine, &context.place.store.uri(&scratch))?;
+        let mut watch = Watch {
+            context,
+            open: tasks.into_iter().map(|task| (task.task, task)).collect(),
+            last_note: None,
+        };
+        let result = tokio::select! {
+            followed = watch.follow(&mut application, engine.deadline) => followed,
+            error = &mut interrupted => Err(error),
+        };
+        // MapReduce leaves its own files, with the copies of `yarn.files`, if its master was killed.
+        if let Some(files) = application.end().await {
+            delete_or_leave(&context.place, &files).await;
+        }
+        result
+    }
+    .await;
+    delete_or_leave(&context.place, &scratch).await;
+    result
+}
+
+fn is_past(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|deadline| Instant::now() >= deadline)
+}
+
+/// Stores the job's input: one line per task, and this very build, because another one might write other bytes.
+async fn prepare(context: &TaskContext, scratch: &StorePath, tasks: &[Task]) -> Result<(), Error> {
+    let store = &*context.place.store;
+    steps::make_directory(store, &context.staging.failures())
+        .await
+        .map_err(|e| fenced_if_gone(&context.staging, e))?;
+    steps::make_directory(store, scratch).await?;
+    let plan = store.uri(&context.staging.plan()).replace('\'', r"'\''");
+    let lines: String = tasks
+        .iter()
+        .map(|task| format!("--plan '{plan}' --task {}\n", task.task))
+        .collect();
+    steps::overwrite(store, &scratch.join(submit::TASKS), lines.into()).await?;
+
+    let unreadable = |source: std::io::Error| Error::Internal {
+        what: "cannot read this program's own file".to_owned(),
+        source: Some(Box::new(source)),
+    };
+    // This path still leads to the running build after a package upgrade has replaced the file.
+    let mut program = tokio::fs::File::open("/proc/self/exe")
+        .await
+        .map_err(unreadable)?;
+    let mut copy = store.create(&scratch.join(submit::PROGRAM)).await?;
+    loop {
+        let mut piece = BytesMut::with_capacity(1 << 20);
+        if program.read_buf(&mut piece).await.map_err(unreadable)? == 0 {
+            break;
+        }
+        copy.write(piece.freeze()).await?;
+    }
+    copy.close().await?;
+    Ok(())
+}
+
+/// The load's view of its tasks.
+struct Watch<'a> {
+    context: &'a TaskContext,
+    /// The tasks that are not done, by number.
+    open: BTreeMap<u32, Task>,
+    /// The newest reason that an attempt gave for its failure.
+    last_note: Option<FailureNote>,
+}
+
+impl Watch<'_> {
+    async fn follow(
+        &mut self,
+        application: &mut Application,
+        deadline: Option<Instant>,
+    ) -> Result<(), Error> {
+        let progress = &self.context.progress;
+        let mut looks = tokio::time::interval(LOOK_EVERY);
+        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut begun_in_time = None;
+        while !self.open.is_empty() {
+            tokio::select! {
+                event = application.next() => match event {
+                    Some(Event::Running(application)) => progress.submitted(&application),
+                    Some(Event::AttemptFailed(reason)) => progress.attempt_failed(&reason),
+                    None => {
+                        self.look().await?;
+                        return if self.open.is_empty() { Ok(()) } else { Err(self.failure(application)) };
+                    }
+                },
+                _ = looks.tick() => {
+                    let running = self.look().await?;
+                    if is_past(deadline) && begun_in_time.get_or_insert_with(|| running.clone()).is_disjoint(&running) {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+        let ended = async { while application.next().await.is_some() {} };
+        // The tasks are done either way.
+        let _in_time = tokio::time::timeout(WIND_DOWN, ended).await;
+        Ok(())
+    }
+
+    /// Reports finished tasks and failed attempts. Returns the tasks that have begun and are not done.
+    /// Fails if an attempt met a fault that no retry can mend.
+    async fn look(&mut self) -> Result<BTreeSet<u32>, Error> {
+        let TaskContext {
+            place,
+            staging,
+            progress,
+            ..
+        } = self.context;
+        let mut running = BTreeSet::new();
+        for begun in place.store.list(&staging.tasks()).await? {
+            let Some(number) = begun
+                .name()
+                .parse()
+                .ok()
+                .filter(|number| self.open.contains_key(number))
+            else {
+                continue;
+            };
+            if place.store.stat(&staging.done(number)).await?.is_none() {
+                running.insert(number);
+            } else if let Some(task) = self.open.remove(&number) {
+                progress.advanced(
+                    task.ranges
+                        .iter()
+                        .map(|r| (r.end - r.start).unsigned_abs())
+                        .sum(),
+                    0,
+                );
+                progress.task_done(number);
+            }
+        }
+        for note in failures::collect(place, staging).await? {
+            if matches!(note.exit, Exit::Data | Exit::OffsetsGone)
+                && self.open.contains_key(&note.task)
+            {
+                return Err(note.into());
+            }
+            progress.attempt_failed(&note.to_string());
+            self.last_note = Some(note);
+        }
+        Ok(running)
+    }
+
+    /// Explains why the job ended with tasks undone.
+    fn failure(&mut self, application: &Application) -> Error {
+        let output = application.output();
+        let note = self.last_note.take();
+        match note.filter(|note| output.has_failed_task() && self.open.contains_key(&note.task)) {
+            Some(note) => note.into(),
+            None => output.failure(),
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Determines the format and the columns of a run: from the job, the newest run, and samples of the records.
+
+mod avro;
+mod json;
+mod sample;
+
+use std::collections::BTreeSet;
+
+use broker_client::Client;
+use broker_client::protocol::ids::TopicName;
+use futures::future::BoxFuture;
+use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::plan::PlannedPartition;
+
+use self::sample::Stretch;
+use crate::columns::{REST, TableSchema};
+use crate::decode::ValueFormat;
+use crate::error::Error;
+use crate::job::{JobConfig, RecordFormat};
+use crate::source::connection::planned_source;
+use crate::source::schemas::Schemas;
+use crate::source::snapshot::{self, SourceSnapshot};
+
+/// The inputs for describing the records of one dataset.
+pub(crate) struct Survey<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) job: &'a JobConfig,
+    pub(crate) topics: &'a [TopicName],
+    pub(crate) source: &'a SourceSnapshot,
+    pub(crate) schemas: Schemas<'a>,
+    /// `None` until a run has pinned columns.
+    pub(crate) pinned: Option<Pinned<'a>>,
+}
+
+/// The state that a later run grows from.
+#[derive(Clone, Copy)]
+pub(crate) struct Pinned<'a> {
+    pub(crate) dataset: &'a Dataset,
+    /// The columns of the newest run.
+    pub(crate) schema: &'a TableSchema,
+    /// The ranges of the new run.
+    pub(crate) partitions: &'a [PlannedPartition],
+}
+
+/// The way in which a run turns records into rows.
+pub(crate) struct Description {
+    pub(crate) format: ValueFormat,
+    pub(crate) schema: TableSchema,
+    /// The columns that pass values they cannot hold to the rest column.
+    pub(crate) guessed: BTreeSet<String>,
+}
+
+/// Infers the columns that the first run of `job` would have if it declared none.
+///
+/// # Errors
+/// A topic does not exist, the source or the registry cannot be read, or no record has the job's format.
+pub fn columns<'a>(
+    client: &'a Client,
+    job: &'a JobConfig,
+    topics: &'a [TopicName],
+) -> BoxFuture<'a, Result<TableSchema, Error>> {
+    Box::pin(async move {
+        let source = snapshot::take(client, job, topics, None, None).await?;
+        let job = JobConfig {
+            schema: None,
+            ..job.clone()
+        };
+        first_columns(client, &job, topics, &source.without_missing()?).await
+    })
+}
+
+/// Returns the columns for a dataset that does not exist yet.
+pub(crate) async fn first_columns(
+    client: &Client,
+    job: &JobConfig,
+    topics: &[TopicName],
+    source: &SourceSnapshot,
+) -> Result<TableSchema, Error> {
+    let survey = Survey {
+        client,
+        job,
+        topics,
+        source,
+        schemas: Schemas::new(
+            &planned_source(&job.source, &source.cluster_id)?,
+            job.source.registry.as_ref(),
+            None,
+            None,
+        ),
+        pinned: None,
+    };
+    Ok(survey.describe().await?.schema)
+}
+
+impl Survey<'_> {
+    pub(crate) async fn describe(&self) -> Result<Description, Error> {
+        let Some(format) = self.job.records.whole_format() else {
+            return match self.job.records.format {
+                RecordFormat::Avro => self.avro().await,
+                _ => self.json().await,
+            };
+        };
+        let mut schema = self.base();
+        if schema.columns.is_empty() {
+            schema.columns.extend(format.only_column());
+        }
+        Ok(Description::exact(format, schema))
+    }
+
+    /// Returns the declared schema, or else the pinned one, or else one without columns.
+    fn base(&self) -> TableSchema {
+        let declared = self.job.schema.as_ref();
+        let known = declared.or_else(|| self.pinned.map(|pinned| pinned.schema));
+        let mut base = known.cloned().unwrap_or_default();
+        if self.job.records.headers.is_some() || !base.headers {
+            base.headers = self.job.records.has_headers();
+        }
+        base
+    }
+
+    /// Returns true if samples may add columns: neither this job nor another one has declared them.
+    fn may_grow(&self) -> bool {
+        let is_inferred = |pinned: Pinned<'_>| {
+            pinned.dataset.schema_inferred || pinned.schema.rest_column.as_deref() == Some(REST)
+        };
+        self.job.schema.is_none() && self.pinned.is_none_or(is_inferred)
+    }
+
+    /// Samples the new run's ranges, or for a first run the whole logs.
+    async fn sample(&self, sampler: &mut sample::Sampler<'_>) -> Result<(), Error> {
+        let whole = self.source.logs().map(|(topic, partition, log)| {
+            // A job that starts at the end of a log can only learn from older records.
+            let start = log
+                .start_at
+                .filter(|start| (log.earliest..log.end).contains(start));
+            (
+                &topic.topic,
+                partition,
+                start.unwrap_or(log.earliest)..log.end,
+            )
+        });
+        let stretches: Vec<Stretch<'_>> = match self.pinned {
+            Some(pinned) => pinned
+                .partitions
+                .iter()
+                .map(|p| (&p.topic, p.partition, p.start..p.end))
+                .collect(),
+            None => whole.collect(),
+        };
+        sample::sample(self.client, self.job, stretches, sampler).await
+    }
+
+    /// Samples; after the first run a failure only delays new columns, because the rest column keeps their fields.
+    async fn try_to_sample(&self, sampler: &mut sample::Sampler<'_>) -> Result<(), Error> {
+        match self.sample(sampler).await {
+            Err(error) if self.pinned.is_some() => {
+                let error = crate::error::chain(&error);
+                tracing::warn!(%error, "cannot sample for new fields; the rest column keeps them");
+                Ok(())
+            }
+            sampled => sampled,
+        }
+    }
+}
+
+impl Description {
+    const fn exact(format: ValueFormat, schema: TableSchema) -> Self {
+        Self {
+            format,
+            schema,
+            guessed: BTreeSet::new(),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Samples the first and the newest records of every partition.
+
+use std::ops::Range;
+
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::record::Headers;
+use broker_client::{BatchKind, Client, FetchOptions};
+
+use crate::error::{Error, Exit};
+use crate::job::JobConfig;
+use crate::quantity::in_bytes;
+use crate::run::task::decompressed_cap;
+use crate::source::snapshot::isolation;
+
+/// Records sampled at each end, shared among the partitions.
+const RECORDS: usize = 10_000;
+/// Records sampled at each end of a partition, however many partitions there are.
+const LEAST_RECORDS: usize = 100;
+/// Bytes sampled at each end, shared among the partitions; each gets one batch at least.
+const BYTES: usize = 32 << 20;
+/// The last offsets of a partition, which are sampled even if the ones before them were large.
+const TIP: i64 = 3;
+
+/// An offset range of a partition to sample.
+pub(super) type Stretch<'a> = (&'a TopicName, i32, Range<i64>);
+
+/// Receives the value and the headers of each sampled record.
+pub(super) type Sampler<'a> = dyn FnMut(&[u8], Headers<'_>) + Send + 'a;
+
+pub(super) async fn sample(
+    client: &Client,
+    job: &JobConfig,
+    mut stretches: Vec<Stretch<'_>>,
+    sampler: &mut Sampler<'_>,
+) -> Result<(), Error> {
+    stretches.retain(|(.., offsets)| !offsets.is_empty());
+    let shares = stretches.len().max(1);
+    let reader = SampleReader {
+        client,
+        job,
+        records: (RECORDS / shares).max(LEAST_RECORDS),
+        bytes: BYTES / shares,
+    };
+    let newest = i64::try_from(reader.records).unwrap_or(TIP);
+    for (topic, partition, Range { start, end }) in stretches {
+        let mut position = start;
+        for from in [start, end - newest, end - TIP] {
+            match reader
+                .read((topic, partition, position.max(from)..end), sampler)
+                .await
+            {
+                Ok(reached) => position = reached,
+                // The task that reads the corrupt data reports it, unless the operator skips it.
+                Err(error) if error.exit() == Exit::Data => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reads a bounded sample.
+struct SampleReader<'a> {
+    client: &'a Client,
+    job: &'a JobConfig,
+    records: usize,
+    bytes: usize,
+}
+
+impl SampleReader<'_> {
+    /// Feeds the first batches of a stretch to `sampler`, and returns the offset after them.
+    async fn read(
+        &self,
+        (topic, partition, offsets): Stretch<'_>,
+        sampler: &mut Sampler<'_>,
+    ) -> Result<i64, Error> {
+        let source = &self.job.source;
+        let options = FetchOptions {
+            isolation: isolation(source.isolation),
+            prefetch_bytes: Some(512 << 10),
+        };
+        let cap = decompressed_cap(in_bytes(source.max_batch_bytes));
+        let mut fetch = self
+            .client
+            .fetch_range(topic.clone(), partition, offsets.clone(), options);
+        let (mut count, mut bytes) = (0, 0);
+        while count < self.records
+            && bytes <= self.bytes
+            && let Some(fetched) = fetch.next().await?
+        {
+            if fetched.kind == BatchKind::Data
+                && let Ok(records) = fetched.batch.records(cap)
+            {
+                bytes += records.size_in_bytes();
+                let wanted = records
+                    .iter()
+                    .map_while(Result::ok)
+                    .filter(|record| offsets.contains(&record.offset));
+                for (value, headers) in
+                    wanted.filter_map(|record| Some((record.value?, record.headers)))
+                {
+                    sampler(value, headers);
+                    count += 1;
+                }
+            }
+        }
+        Ok(fetch.position())
+    }
+}

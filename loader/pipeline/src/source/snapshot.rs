@@ -1,0 +1,491 @@
+//! A snapshot of the source for planning: partition leaders, and the start and end of each log.
+//!
+//! This module only queries; [`crate::run::planner`] decides. An unavailable partition is recorded as such, and its
+//! offsets are never guessed.
+
+use std::collections::BTreeMap;
+
+use broker_client::protocol::error_code::ErrorCode;
+use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::topic_settings::MIRROR_LAST_EPOCH;
+use broker_client::{Client, EpochEnd, IsolationLevel, ListedOffset, OffsetSpec, TopicMetadata};
+use futures::StreamExt as _;
+use loader_dataset::manifest::{LeftOut, Manifest, PartitionKey};
+use loader_dataset::plan::Isolation;
+
+use crate::error::Error;
+use crate::job::{JobConfig, StartAt};
+use crate::source::takeover;
+
+/// The state of the source.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct SourceSnapshot {
+    /// Cluster id.
+    pub cluster_id: String,
+    /// The job's topics that exist, in the job's order.
+    pub topics: Vec<TopicSnapshot>,
+    /// The job's topics that do not exist.
+    pub missing: Vec<TopicName>,
+}
+
+impl SourceSnapshot {
+    /// Refuses a source that lacks one of the job's topics.
+    pub(crate) fn without_missing(self) -> Result<Self, Error> {
+        if self.missing.is_empty() {
+            Ok(self)
+        } else {
+            Err(Error::UnknownTopics {
+                topics: self.missing,
+            })
+        }
+    }
+
+    /// Returns the partitions whose logs could not be queried.
+    pub(crate) fn unavailable(&self) -> impl Iterator<Item = LeftOut> {
+        self.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().filter_map(|p| {
+                let reason = p.offsets.clone().err()?;
+                Some(LeftOut {
+                    topic: topic.topic.clone(),
+                    partition: p.partition,
+                    reason,
+                })
+            })
+        })
+    }
+
+    /// Returns every available log with its topic and partition.
+    pub(crate) fn logs(&self) -> impl Iterator<Item = (&TopicSnapshot, i32, &LogOffsets)> {
+        self.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions.filter_map(move |p| Some((topic, p.partition, p.offsets.as_ref().ok()?)))
+        })
+    }
+}
+
+/// One topic.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct TopicSnapshot {
+    /// Name.
+    pub topic: TopicName,
+    /// Topic id, if the cluster supports them.
+    pub topic_id: Option<TopicId>,
+    /// True if `cleanup.policy` is known to contain `compact`, so that offsets may lack records.
+    pub compacted: bool,
+    /// Partitions by number.
+    pub partitions: Vec<PartitionSnapshot>,
+}
+
+/// One partition.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct PartitionSnapshot {
+    /// Partition.
+    pub partition: i32,
+    /// Its offsets, or the reason that they are unavailable (no leader).
+    pub offsets: Result<LogOffsets, String>,
+}
+
+/// The offsets of one log at the time of the snapshot.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct LogOffsets {
+    /// Log start offset.
+    pub earliest: i64,
+    /// Last stable offset or high watermark, by the job's isolation.
+    pub end: i64,
+    /// Leader epoch that goes with `end`; −1 when unknown.
+    pub leader_epoch: i32,
+    /// The offset of the job's `start` in this log. Queried only for topics new to the dataset.
+    pub start_at: Option<i64>,
+    /// The log's end for the leader epoch at which the dataset's range ended.
+    pub previous_epoch: Option<EpochEnd>,
+    /// First offset stamped at or after the completeness boundary; `end` when there is none.
+    pub complete_until: Option<i64>,
+    /// Size of the log in bytes, if the broker reports it.
+    pub bytes: Option<u64>,
+}
+
+/// Takes a snapshot of the source.
+///
+/// # Errors
+/// Fails if the cluster as a whole cannot be queried. A partition without a leader is not an error.
+pub async fn take(
+    client: &Client,
+    job: &JobConfig,
+    topics: &[TopicName],
+    previous: Option<&Manifest>,
+    complete_at_ms: Option<i64>,
+) -> Result<SourceSnapshot, Error> {
+    let Some(cluster_id) = client.cluster().await?.cluster_id else {
+        return Err(Error::Config {
+            problems: vec![
+                "the brokers report no cluster id, which is required to track positions".to_owned(),
+            ],
+        });
+    };
+    let mut snapshot = SourceSnapshot {
+        cluster_id,
+        topics: Vec::new(),
+        missing: Vec::new(),
+    };
+    for metadata in client.topics(Some(topics)).await? {
+        match metadata.error {
+            Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
+                snapshot.missing.push(metadata.name);
+            }
+            Some(code) => {
+                return Err(Error::Source(broker_client::Error::Kafka {
+                    operation: "Metadata",
+                    code,
+                    topic: Some(metadata.name),
+                    partition: None,
+                    message: None,
+                }));
+            }
+            None => {
+                let asker = Asker {
+                    client,
+                    job,
+                    cluster_id: &snapshot.cluster_id,
+                    previous,
+                    complete_at_ms,
+                };
+                let topic = asker.topic(&metadata).await?;
+                snapshot.topics.push(topic);
+            }
+        }
+    }
+    Ok(snapshot)
+}
+
+struct Asker<'a> {
+    client: &'a Client,
+    job: &'a JobConfig,
+    cluster_id: &'a str,
+    previous: Option<&'a Manifest>,
+    complete_at_ms: Option<i64>,
+}
+
+/// The maximum number of leader epoch requests in flight.
+const EPOCHS_AT_ONCE: usize = 32;
+
+type Epochs = BTreeMap<i32, Result<Option<EpochEnd>, broker_client::Error>>;
+type Answers = BTreeMap<i32, Result<ListedOffset, broker_client::Error>>;
+
+impl Asker<'_> {
+    async fn topic(&self, metadata: &TopicMetadata) -> Result<TopicSnapshot, Error> {
+        let topic = &metadata.name;
+        let all: Vec<i32> = metadata.partitions.iter().map(|p| p.partition).collect();
+        let led: Vec<i32> = metadata
+            .partitions
+            .iter()
+            .filter(|p| p.leader.is_some())
+            .map(|p| p.partition)
+            .collect();
+        let is_new = all.iter().all(|p| self.known(topic, *p).is_none());
+        let new: &[i32] = if is_new { &led } else { &[] };
+
+        // Query starts before ends, or a deletion in between could put a start after its end. `log_ranges` is
+        // not used because the epochs are needed.
+        let mut earliest = self.list(topic, &led, OffsetSpec::Earliest).await?;
+        let mut ends = self.list(topic, &led, OffsetSpec::Latest).await?;
+        let mut starts = self.starts(topic, new, &all).await?;
+        let mut complete = match self.complete_at_ms {
+            Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
+            None => Answers::new(),
+        };
+        let mut epochs = self.previous_epochs(topic, &led).await?;
+        let sizes = self.sizes(topic).await;
+        let compacted = is_compacted(self.client, topic).await?;
+
+        let mut partitions = Vec::with_capacity(all.len());
+        for &partition in &all {
+            let offsets = match (ends.remove(&partition), earliest.remove(&partition)) {
+                (Some(end), Some(first)) => {
+                    let answers = LogAnswers {
+                        first,
+                        end,
+                        previous_epoch: epochs.remove(&partition).transpose().map(Option::flatten),
+                        start_at: starts.remove(&partition).transpose(),
+                        complete_until: complete.remove(&partition).transpose(),
+                    };
+                    match answers.offsets(sizes.get(&partition).copied()) {
+                        Ok(offsets) => Ok(offsets),
+                        Err(error) => Err(unplannable(error)?),
+                    }
+                }
+                (None, _) | (_, None) => Err("the partition has no leader".to_owned()),
+            };
+            partitions.push(PartitionSnapshot { partition, offsets });
+        }
+        self.warn_if_held_back(topic, &partitions).await;
+        if is_new && self.job.source.start.is_takeover() {
+            all_or_none(&mut partitions);
+        }
+        Ok(TopicSnapshot {
+            topic: topic.clone(),
+            topic_id: metadata.topic_id,
+            compacted: compacted.unwrap_or(false),
+            partitions,
+        })
+    }
+
+    /// Warns if a partition has nothing to load only because a transaction is open.
+    async fn warn_if_held_back(&self, topic: &TopicName, partitions: &[PartitionSnapshot]) {
+        if self.job.source.isolation != Isolation::ReadCommitted {
+            return;
+        }
+        let idle = partitions.iter().filter_map(|p| {
+            let log = p.offsets.as_ref().ok()?;
+            let loaded = self
+                .known(topic, p.partition)
+                .map_or(log.earliest, |state| state.end);
+            (loaded == log.end).then_some((p.partition, log.end))
+        });
+        self.client
+            .warn_of_open_transactions(topic, &idle.collect())
+            .await;
+    }
+
+    /// Returns the log sizes. They only affect task sizes, so a broker that does not report them is not an
+    /// error.
+    async fn sizes(&self, topic: &TopicName) -> BTreeMap<i32, u64> {
+        match self.client.partition_sizes(topic).await {
+            Ok(sizes) => sizes,
+            Err(error) if is_denied(&error) => BTreeMap::new(),
+            Err(error) => {
+                tracing::warn!(%topic, %error, "log sizes are unknown, so task sizes are estimated");
+                BTreeMap::new()
+            }
+        }
+    }
+
+    fn known(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+    ) -> Option<&loader_dataset::manifest::PartitionState> {
+        let manifest = self.previous?;
+        let ours = |cluster: &str| PartitionKey {
+            cluster_id: cluster.to_owned(),
+            topic: topic.clone(),
+            partition,
+        };
+        manifest.partition(&ours(self.cluster_id)).or_else(|| {
+            let continued = self.job.source.continues_cluster.as_deref()?;
+            manifest.partition(&ours(continued))
+        })
+    }
+
+    async fn list(
+        &self,
+        topic: &TopicName,
+        partitions: &[i32],
+        at: OffsetSpec,
+    ) -> Result<Answers, Error> {
+        if partitions.is_empty() {
+            return Ok(Answers::new());
+        }
+        let isolation = isolation(self.job.source.isolation);
+        Ok(self
+            .client
+            .list_offsets(topic, partitions, at, isolation)
+            .await?)
+    }
+
+    /// Resolves the job's `start` for a topic that is new to the dataset. An inner `None` means the log end.
+    async fn starts(
+        &self,
+        topic: &TopicName,
+        partitions: &[i32],
+        all: &[i32],
+    ) -> Result<BTreeMap<i32, Result<Option<i64>, broker_client::Error>>, Error> {
+        let spec = match &self.job.source.start {
+            _ if partitions.is_empty() => return Ok(BTreeMap::new()),
+            StartAt::Earliest => OffsetSpec::Earliest,
+            StartAt::Latest => OffsetSpec::Latest,
+            StartAt::Time(time) => OffsetSpec::Timestamp(time.as_millisecond()),
+            StartAt::Group(_) | StartAt::Connect(_) | StartAt::Offsets(_) => {
+                let offsets = takeover::offsets(self.client, self.job, topic, all).await?;
+                return Ok(offsets
+                    .into_iter()
+                    .map(|(p, offset)| (p, Ok(Some(offset))))
+                    .collect());
+            }
+        };
+        let listed = self.list(topic, partitions, spec).await?;
+        Ok(listed
+            .into_iter()
+            .map(|(p, answer)| (p, answer.map(|at| (at.offset >= 0).then_some(at.offset))))
+            .collect())
+    }
+
+    /// Queries the epochs concurrently, so that a thousand partitions do not take a thousand sequential round
+    /// trips.
+    async fn previous_epochs(
+        &self,
+        topic: &TopicName,
+        partitions: &[i32],
+    ) -> Result<Epochs, Error> {
+        let copied = self.last_copied_epoch(topic).await?;
+        let asked = partitions.iter().copied();
+        let answers =
+            asked.map(move |p| async move { (p, self.previous_epoch(topic, p, copied).await) });
+        Ok(futures::stream::iter(answers)
+            .buffer_unordered(EPOCHS_AT_ONCE)
+            .collect()
+            .await)
+    }
+
+    /// Returns the epoch that stands for all epochs of the continued cluster, if the topic is a copy with epochs of its
+    /// own. The records up to its end are the continued cluster's; -1 means that all are.
+    async fn last_copied_epoch(&self, topic: &TopicName) -> Result<Option<i32>, Error> {
+        if self.job.source.continues_cluster.is_none() {
+            return Ok(None);
+        }
+        match self.client.topic_config(topic, MIRROR_LAST_EPOCH).await {
+            Ok(value) => Ok(value.and_then(|value| value.parse().ok())),
+            Err(error) if is_denied(&error) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn previous_epoch(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        copied: Option<i32>,
+    ) -> Result<Option<EpochEnd>, broker_client::Error> {
+        let epoch = self.known(topic, partition).map(|state| {
+            let copied = copied.filter(|_| state.key.cluster_id != self.cluster_id);
+            copied.unwrap_or(state.leader_epoch)
+        });
+        match epoch {
+            Some(epoch) if epoch >= 0 => self
+                .client
+                .offset_for_leader_epoch(topic, partition, epoch)
+                .await
+                .map(Some),
+            _ => Ok(None),
+        }
+    }
+}
+
+/// The source's answers on one log.
+struct LogAnswers {
+    first: broker_client::Result<ListedOffset>,
+    end: broker_client::Result<ListedOffset>,
+    previous_epoch: broker_client::Result<Option<EpochEnd>>,
+    start_at: broker_client::Result<Option<Option<i64>>>,
+    complete_until: broker_client::Result<Option<ListedOffset>>,
+}
+
+impl LogAnswers {
+    fn offsets(self, bytes: Option<u64>) -> broker_client::Result<LogOffsets> {
+        let end = self.end?;
+        let or_end = |at: ListedOffset| {
+            if at.offset == -1 {
+                end.offset
+            } else {
+                at.offset
+            }
+        };
+        Ok(LogOffsets {
+            earliest: self.first?.offset,
+            end: end.offset,
+            leader_epoch: end.leader_epoch.unwrap_or(-1),
+            previous_epoch: self.previous_epoch?,
+            start_at: self.start_at?.map(|at| at.unwrap_or(end.offset)),
+            complete_until: self.complete_until?.map(or_end),
+            bytes,
+        })
+    }
+}
+
+/// Leaves every partition out if one is unavailable. A partition that missed its topic's takeover would later start
+/// at its earliest offset.
+fn all_or_none(partitions: &mut [PartitionSnapshot]) {
+    if partitions
+        .iter()
+        .any(|partition| partition.offsets.is_err())
+    {
+        for available in partitions
+            .iter_mut()
+            .filter(|partition| partition.offsets.is_ok())
+        {
+            available.offsets =
+                Err("the takeover waits until every partition has a leader".to_owned());
+        }
+    }
+}
+
+/// Asks whether a topic is compacted; `None` if the principal may not read its settings.
+pub(crate) async fn is_compacted(
+    client: &Client,
+    topic: &TopicName,
+) -> Result<Option<bool>, Error> {
+    match client.topic_config(topic, "cleanup.policy").await {
+        Ok(policy) => Ok(Some(
+            policy.is_some_and(|policy| policy.contains("compact")),
+        )),
+        Err(error) if is_denied(&error) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn is_denied(error: &broker_client::Error) -> bool {
+    matches!(
+        error.code(),
+        Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)
+    )
+}
+
+/// A partition that has no leader now is left out with its reason; anything else is an error.
+fn unplannable(error: broker_client::Error) -> Result<String, Error> {
+    match error {
+        broker_client::Error::NoLeader { .. } => Ok(error.to_string()),
+        other => Err(other.into()),
+    }
+}
+
+/// Converts the job's isolation level to the client's.
+#[must_use]
+pub const fn isolation(isolation: Isolation) -> IsolationLevel {
+    match isolation {
+        Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
+        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_takeover_has_all_partitions_or_none() {
+        let log = LogOffsets {
+            earliest: 0,
+            end: 9,
+            leader_epoch: 0,
+            start_at: Some(5),
+            previous_epoch: None,
+            complete_until: None,
+            bytes: None,
+        };
+        for (second, available) in [(Ok(log), 2), (Err("no leader".to_owned()), 0)] {
+            let mut partitions = [(0, Ok(log)), (1, second)]
+                .map(|(partition, offsets)| PartitionSnapshot { partition, offsets });
+            all_or_none(&mut partitions);
+            assert_eq!(
+                partitions
+                    .iter()
+                    .filter(|partition| partition.offsets.is_ok())
+                    .count(),
+                available
+            );
+        }
+    }
+}

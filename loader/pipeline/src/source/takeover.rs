@@ -1,0 +1,66 @@
+//! Finds the offsets at which another loader stopped: in a consumer group, in the file names of Kafka Connect's
+//! HDFS sink, or in a file.
+//!
+//! A topic without any position is refused, because a misspelled name would otherwise load everything again.
+
+mod connect;
+mod file;
+
+use std::collections::BTreeMap;
+
+use broker_client::Client;
+use broker_client::protocol::ids::TopicName;
+
+use crate::error::Error;
+use crate::job::{JobConfig, StartAt};
+
+/// The next offset to load, by partition.
+type Offsets = BTreeMap<i32, i64>;
+
+const NEW_TOPIC: &str = "if the takeover is done and the topic is new, remove `source.start`";
+
+/// Returns the first offset of each of `partitions`, which are all of the topic's. A partition that is left
+/// out starts at its earliest offset.
+pub(crate) async fn offsets(
+    client: &Client,
+    job: &JobConfig,
+    topic: &TopicName,
+    partitions: &[i32],
+) -> Result<Offsets, Error> {
+    let offsets = match &job.source.start {
+        StartAt::Group(group) => of_group(client, group, topic, partitions).await?,
+        StartAt::Connect(location) => connect::offsets(job, location, topic).await?,
+        StartAt::Offsets(path) => file::offsets(path, topic, partitions).await?,
+        StartAt::Earliest | StartAt::Latest | StartAt::Time(_) => Offsets::new(),
+    };
+    match offsets
+        .keys()
+        .find(|partition| !partitions.contains(partition))
+    {
+        Some(unknown) => Err(Error::Refused {
+            problem: format!(
+                "`source.start` has a position for {topic}-{unknown}, but the source has no such partition"
+            ),
+            remedy: "check that `source.start` belongs to this cluster".to_owned(),
+        }),
+        None => Ok(offsets),
+    }
+}
+
+async fn of_group(
+    client: &Client,
+    group: &str,
+    topic: &TopicName,
+    partitions: &[i32],
+) -> Result<Offsets, Error> {
+    let committed = client.committed_offsets(group, topic, partitions).await?;
+    let of = |partition: &i32| match committed.get(partition).copied().flatten() {
+        Some(offset) => Ok((*partition, offset)),
+        None => Err(Error::NoCommittedOffset {
+            group: group.to_owned(),
+            topic: topic.clone(),
+            partition: *partition,
+        }),
+    };
+    partitions.iter().map(of).collect()
+}

@@ -1,0 +1,295 @@
+//! Column types from samples of JSON objects.
+
+use std::collections::{HashMap, HashSet};
+
+use super::{Column, ColumnType, ELEMENT};
+use crate::decode::{Cursor, Fault, FaultKind, parse_decimal};
+
+/// An object with more fields is treated as a map with data as keys, and becomes `json`.
+const MAX_FIELDS: usize = 1_000;
+/// Structs nested deeper than this are `json`.
+const MAX_STRUCT_DEPTH: usize = 8;
+/// The maximum total of nested fields tracked, which limits the memory of a [`Sampler`].
+const MAX_NESTED_FIELDS: usize = 30_000;
+/// A longer key gets no column.
+const MAX_KEY_BYTES: usize = 255;
+/// Digits after the point of the decimal that also holds every `int64`.
+const SCALE: u8 = 18;
+
+/// The result of [`infer`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Inferred {
+    /// All nullable, in order of first appearance.
+    pub columns: Vec<Column>,
+    /// Samples that were one JSON object each.
+    pub used: u64,
+    /// The other samples, which are ignored.
+    pub unusable: u64,
+}
+
+/// Infers a column for every field of the samples, named as the field. A field whose type the
+/// samples do not show is `json`. Datasets use [`TableSchema::grown`](super::TableSchema::grown),
+/// which leaves such a field to the rest column.
+pub fn infer<'s>(samples: impl IntoIterator<Item = &'s [u8]>) -> Inferred {
+    let mut sampler = Sampler::default();
+    let unusable = samples
+        .into_iter()
+        .map(|sample| u64::from(!sampler.add(sample)))
+        .sum();
+    Inferred {
+        columns: sampler.fields.columns(Some(&ColumnType::Json)),
+        used: sampler.used,
+        unusable,
+    }
+}
+
+/// Learns the types of fields from one record after another, in bounded memory.
+///
+/// Integers are `int64`, or `float64` if mixed with fractions, or a decimal if a double would round one of
+/// them. Text is always `string`. Arrays and objects are lists and structs. Everything else is `json`, which
+/// holds any value verbatim.
+#[derive(Debug, Default)]
+pub struct Sampler {
+    /// Keys that have a column already.
+    known: HashSet<String>,
+    fields: Fields,
+    nested_fields: usize,
+    used: u64,
+}
+
+/// The values of one field so far.
+#[derive(Debug)]
+enum Seen {
+    Null,
+    Boolean,
+    Number(Numbers),
+    Text,
+    Array(Box<Self>),
+    Object(Fields),
+    /// A mix of values that only `json` can hold.
+    Any,
+}
+
+#[derive(Debug, Default)]
+struct Numbers {
+    fraction: bool,
+    beyond_double: bool,
+    beyond_decimal: bool,
+    beyond_all: bool,
+}
+
+#[derive(Debug, Default)]
+struct Fields {
+    seen: Vec<(String, Seen)>,
+    index: HashMap<String, usize>,
+}
+
+impl Sampler {
+    /// A sampler that looks only at fields that none of `columns` reads.
+    #[must_use]
+    pub fn beside(columns: &[Column]) -> Self {
+        let known = columns
+            .iter()
+            .map(|column| column.json_key().to_owned())
+            .collect();
+        Self {
+            known,
+            ..Self::default()
+        }
+    }
+
+    /// Learns from one record. Returns false, and learns nothing, unless it is one JSON object.
+    pub fn add(&mut self, record: &[u8]) -> bool {
+        let Ok(members) = self.new_members(record) else {
+            return false;
+        };
+        self.used += 1;
+        members.into_iter().all(|(key, mut cursor)| {
+            let seen = self.fields.entry(&key, &mut 0);
+            seen.is_none_or(|seen| seen.add(&mut cursor, 1, &mut self.nested_fields).is_ok())
+        })
+    }
+
+    /// The number of records that were JSON objects.
+    #[must_use]
+    pub const fn used(&self) -> u64 {
+        self.used
+    }
+
+    /// The fields whose type was seen, in order of first appearance.
+    pub(super) fn columns(&self) -> Vec<Column> {
+        self.fields.columns(None)
+    }
+
+    /// Checks a whole record, and returns the keys without a column, each with a cursor at its value.
+    fn new_members<'r>(&self, record: &'r [u8]) -> Result<Vec<(String, Cursor<'r>)>, Fault> {
+        let mut cursor = Cursor::new(record)?;
+        cursor.skip_space();
+        if cursor.peek() != Some(b'{') {
+            return Err(cursor.fault(FaultKind::NotAnObject));
+        }
+        let mut members = Vec::new();
+        each_member(&mut cursor, 0, |key, cursor| {
+            if !self.known.contains(key) && members.len() <= MAX_FIELDS {
+                members.push((key.to_owned(), cursor.clone()));
+            }
+            cursor.skip_value(1)
+        })?;
+        let distinct: HashSet<_> = members.iter().map(|(key, _)| key).collect();
+        cursor.skip_space();
+        match cursor.peek() {
+            Some(_) => Err(cursor.fault(FaultKind::Trailing)),
+            None if distinct.len() < members.len() => Err(cursor.fault(FaultKind::DuplicateKey)),
+            None => Ok(members),
+        }
+    }
+}
+
+/// Walks an object; `read` consumes each value.
+fn each_member<'r>(
+    cursor: &mut Cursor<'r>,
+    depth: usize,
+    mut read: impl FnMut(&str, &mut Cursor<'r>) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    cursor.enter(depth)?;
+    cursor.skip_space();
+    let mut unescaped = String::new();
+    let mut more = !cursor.accept(b'}');
+    while more {
+        let key = cursor.string(&mut unescaped)?.unwrap_or(&unescaped);
+        cursor.skip_space();
+        cursor.expect(b':', "`:`")?;
+        cursor.skip_space();
+        read(key, cursor)?;
+        more = cursor.more(b'}', "`,` or `}`")?;
+    }
+    Ok(())
+}
+
+impl Fields {
+    /// Finds a field or adds it, counting it in `remembered`. Returns None beyond a limit.
+    fn entry(&mut self, key: &str, remembered: &mut usize) -> Option<&mut Seen> {
+        let index = self.index.get(key).copied().unwrap_or(self.seen.len());
+        let has_room = index <= MAX_FIELDS && *remembered < MAX_NESTED_FIELDS;
+        if index == self.seen.len() && has_room && key.len() <= MAX_KEY_BYTES {
+            *remembered += 1;
+            self.index.insert(key.to_owned(), index);
+            self.seen.push((key.to_owned(), Seen::Null));
+        }
+        self.seen.get_mut(index).map(|(_, seen)| seen)
+    }
+
+    /// Builds the columns. A field of unknown type gets the type `unseen`.
+    fn columns(&self, unseen: Option<&ColumnType>) -> Vec<Column> {
+        let column =
+            |(name, seen): &(String, Seen)| Some(Column::new(name, seen.column_type(unseen)?));
+        self.seen.iter().filter_map(column).collect()
+    }
+
+    /// Returns true if the keys can be the names of a struct's fields, whose case readers ignore.
+    fn fit_a_struct(&self) -> bool {
+        let names: HashSet<_> = self.index.keys().map(|key| key.to_lowercase()).collect();
+        names.len() == self.seen.len() && names.len() <= MAX_FIELDS && !names.contains("")
+    }
+}
+
+impl Seen {
+    /// Learns from the value at the cursor.
+    fn add(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        depth: usize,
+        remembered: &mut usize,
+    ) -> Result<(), Fault> {
+        let found = match cursor.peek() {
+            Some(b'n') => return cursor.skip_value(depth),
+            Some(b'"') => Self::Text,
+            Some(b't' | b'f') => Self::Boolean,
+            Some(b'-' | b'0'..=b'9') => Self::Number(Numbers::default()),
+            Some(b'{') if depth <= MAX_STRUCT_DEPTH => Self::Object(Fields::default()),
+            Some(b'[') if depth <= MAX_STRUCT_DEPTH => Self::Array(Box::new(Self::Null)),
+            _ => Self::Any,
+        };
+        if matches!(self, Self::Null) {
+            *self = found;
+        } else if std::mem::discriminant(self) != std::mem::discriminant(&found) {
+            *self = Self::Any;
+        }
+        match self {
+            Self::Number(numbers) => numbers.add(cursor),
+            Self::Object(fields) => each_member(cursor, depth, |key, cursor| {
+                match fields.entry(key, remembered) {
+                    Some(seen) => seen.add(cursor, depth + 1, remembered),
+                    None => cursor.skip_value(depth + 1),
+                }
+            }),
+            Self::Array(element) => {
+                cursor.enter(depth)?;
+                cursor.skip_space();
+                let mut more = !cursor.accept(b']');
+                while more {
+                    element.add(cursor, depth + 1, remembered)?;
+                    more = cursor.more(b']', "`,` or `]`")?;
+                }
+                Ok(())
+            }
+            _ => cursor.skip_value(depth),
+        }
+    }
+
+    fn column_type(&self, unseen: Option<&ColumnType>) -> Option<ColumnType> {
+        Some(match self {
+            Self::Null => unseen?.clone(),
+            Self::Boolean => ColumnType::Boolean,
+            Self::Number(numbers) => numbers.column_type(),
+            Self::Text => ColumnType::String,
+            Self::Array(element) => {
+                ColumnType::List(Box::new(Column::new(ELEMENT, element.column_type(unseen)?)))
+            }
+            Self::Object(fields) if fields.fit_a_struct() => match fields.columns(unseen) {
+                none if none.is_empty() => unseen?.clone(),
+                columns => ColumnType::Struct(columns),
+            },
+            Self::Object(_) | Self::Any => ColumnType::Json,
+        })
+    }
+}
+
+impl Numbers {
+    fn add(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Fault> {
+        let number = cursor.number()?;
+        if number.integer {
+            self.beyond_all |= number.text.parse::<i64>().is_err();
+            self.beyond_double = self.beyond_double || number.is_rounded_as_double();
+        } else {
+            self.fraction = true;
+            self.beyond_all |= !number.text.parse().is_ok_and(f64::is_finite);
+            self.beyond_decimal |= parse_decimal(number.text, 38, SCALE).is_err();
+        }
+        Ok(())
+    }
+
+    const fn column_type(&self) -> ColumnType {
+        match self {
+            Self {
+                beyond_all: true, ..
+            } => ColumnType::Json,
+            Self {
+                fraction: false, ..
+            } => ColumnType::Int64,
+            Self {
+                beyond_double: false,
+                ..
+            } => ColumnType::Float64,
+            Self {
+                beyond_decimal: false,
+                ..
+            } => ColumnType::Decimal {
+                precision: 38,
+                scale: SCALE,
+            },
+            _ => ColumnType::Json,
+        }
+    }
+}
