@@ -121,6 +121,10 @@ impl Encoder {
             }
             _ => (read_schema_file(path).await?.1, None),
         };
+        schema
+            .ignored_logical_types()
+            .iter()
+            .for_each(|note| super::warn(note));
         Self::new(schema, framing, id)
     }
 

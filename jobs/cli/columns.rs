@@ -28,6 +28,9 @@ pub(super) fn as_toml(schema: &TableSchema) -> String {
     if !schema.coordinates {
         text += "\ncoordinates = false";
     }
+    if !schema.key {
+        text += "\nkey = false";
+    }
     if schema.headers {
         text += "\nheaders = true";
     }

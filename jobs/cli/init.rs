@@ -1,5 +1,7 @@
 //! `logferry init`
 
+mod policies;
+
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -12,9 +14,10 @@ use loader_pipeline::job::{JobConfig, RecordFormat};
 use loader_pipeline::source::infer;
 use serde_json::{Value, json};
 
+use self::policies::Policies;
 use super::avro::registry_config;
 use super::columns::{as_toml, quoted};
-use super::{Brokers, out};
+use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
 use crate::words::{counted, shell_quoted};
 
@@ -70,8 +73,11 @@ impl Init {
         }))?;
         job.source.registry = registry;
         let client = Client::connect(config.clone()).await?;
-        let schema = infer::columns(&client, &job, std::slice::from_ref(&self.topic)).await?;
-        let text = job_text(&config, &job, format, &schema);
+        let found = infer::propose(&client, &job, std::slice::from_ref(&self.topic)).await?;
+        let policies = Policies::of(&found, jiff::Timestamp::now().as_millisecond());
+        policies.warnings.iter().for_each(|warning| warn(warning));
+        let schema = found.schema;
+        let text = job_text(&config, &job, format, &schema, &policies);
 
         let file = self
             .output
@@ -95,7 +101,13 @@ impl Init {
     }
 }
 
-fn job_text(config: &ClientConfig, job: &JobConfig, format: &str, schema: &TableSchema) -> String {
+fn job_text(
+    config: &ClientConfig,
+    job: &JobConfig,
+    format: &str,
+    schema: &TableSchema,
+    policies: &Policies,
+) -> String {
     let brokers: Vec<_> = config
         .bootstrap
         .iter()
@@ -126,6 +138,10 @@ fn job_text(config: &ClientConfig, job: &JobConfig, format: &str, schema: &Table
         dataset = quoted(&job.output.dataset),
         schema = schema_text(job.records.format, schema),
         format = quoted(format),
+        window = policies.window,
+        records = policies.records,
+        bad_records = policies.bad_records,
+        limits = policies.limits,
     )
     .trim_end()
     .to_owned()

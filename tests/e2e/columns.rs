@@ -6,6 +6,9 @@ use serde_json::{Value, json};
 
 use crate::harness::{Job, Loaded, OurBroker, assert_has, logferry};
 
+mod layout;
+mod webhooks;
+
 fn smallest(records: &[impl ToString]) -> (OurBroker, Job) {
     let broker = OurBroker::holding(records);
     let job = Job::smallest(&broker.address, "t");
@@ -79,13 +82,108 @@ fn a_column_that_a_later_run_guessed_never_stops_a_load() {
         r#"{"geo":{"y":1,"x":"far"},"id":3}"#,
         r#"{"id":4,"geo":{"x":4}}"#,
     ]);
-    let account = json!({"misfit_values": {"geo": {"count": 1, "sample": "t-0@2"}}});
+    let once = json!({"count": 1, "sample": "t-0@2"});
+    let account = json!({"rest_fields": {"geo.y": once}, "misfit_values": {"geo.x": once}});
     assert_eq!(job.load().expect(0).manifest()["untaken"], account);
     let rest = r#"{"geo":{"y":1,"x":"far"}}"#;
     assert_eq!(
         job.select("id, geo.x, _rest"),
         json!([[1, null, null], [2, 1, null], [3, null, rest], [4, 4, null]])
     );
+}
+
+#[test]
+fn a_value_of_another_type_at_any_depth_goes_to_the_rest_alone_and_each_run_warns() {
+    let (broker, job) = smallest(&[r#"{"amount":10,"repo":{"id":1,"at":"x"},"l":[[1]]}"#]);
+    assert!(!job.load().expect(0).stderr.contains("WARN"));
+    let changed = r#"{"amount":12.5,"repo":{"id":2,"at":5},"l":[[1,"b",3],7,[4]]}"#;
+    for _ in 0..2 {
+        broker.add(&[changed]);
+        let loaded = job.load().expect(0);
+        for part in [
+            "WARN",
+            "`amount` (1)",
+            "`repo.at` (1)",
+            "`l[]` (1)",
+            "`l[][]` (1)",
+            "max_untaken",
+        ] {
+            assert_has(&loaded.stderr, part);
+        }
+    }
+    let rest = r#"{"amount":12.5,"repo":{"at":5},"l":[[null,"b"],7]}"#;
+    let row = json!([null, {"id": 2, "at": null}, [[1, null, 3], null, [4]], rest]);
+    assert_eq!(job.select("amount, repo, l, _rest")[2], row);
+    broker.add(&[changed]);
+    job.edit(
+        "# inferred",
+        "[limits]\nmax_untaken = { misfit_values = 0 }",
+    );
+    job.load().expect(65).says(&["max_untaken", "`amount` (1)"]);
+}
+
+#[test]
+fn a_job_that_rejects_bad_records_rejects_another_type_and_malformed_json_stays_bad() {
+    let (broker, rejecting) = smallest(&[r#"{"o":{"amount":10}}"#]);
+    rejecting.edit(
+        "# inferred",
+        "[records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100",
+    );
+    let failing = Job::smallest(&broker.address, "t");
+    rejecting.load().expect(0);
+    failing.load().expect(0);
+    broker.add(&[r#"{"o":{"amount":12.5}}"#, r#"{"o":{"amount":12.}}"#]);
+    rejecting.load().expect(0);
+    assert_eq!(rejecting.verify()["counts"]["rejected"], 2);
+    failing
+        .load()
+        .expect(65)
+        .says(&["offset 2", "malformed JSON"]);
+}
+
+#[test]
+fn connects_envelope_loads_after_its_table_gains_a_default_of_another_type() {
+    let envelope = |columns: Value, after: Value| {
+        let schema = json!({"type": "struct", "fields": [{"type": "struct", "field": "after", "fields": columns}]});
+        json!({"schema": schema, "payload": {"after": after}})
+    };
+    let name = json!({"type": "string", "field": "name", "default": "none"});
+    let (broker, job) = smallest(&[envelope(json!([name]), json!({"name": "a"}))]);
+    job.load().expect(0);
+    let count = json!({"type": "int32", "field": "n", "default": 0});
+    broker.add(&[envelope(json!([name, count]), json!({"name": "b", "n": 1}))]);
+    job.load().expect(0);
+    let rest =
+        r#"{"schema":{"fields":[{"fields":[null,{"default":0}]}]},"payload":{"after":{"n":1}}}"#;
+    assert_eq!(
+        job.select("payload.after.name, _rest"),
+        json!([["a", null], ["b", rest]])
+    );
+}
+
+#[test]
+fn a_lone_surrogate_is_bad_only_in_the_text_of_a_declared_column() {
+    let cut = r#"{"n":1,"text":"cut \ud83d","\ude00":["\ud83d\ud83d\ude00"]}"#;
+    let (broker, inferred) = smallest(&[cut]);
+    inferred.load().expect(0);
+    assert_eq!(
+        inferred.select("n, text, _rest"),
+        json!([[1, null, cut.replace(r#""n":1,"#, "")]])
+    );
+    let declared = Job::smallest(&broker.address, "t");
+    declare(
+        &declared,
+        "{name='n', type='int64'}, {name='text', type='string'}",
+    );
+    declared.load().expect(65).says(&["`text`", "surrogate"]);
+    declared.edit(", {name='text', type='string'}", "");
+    assert_eq!(declared.load().expect(0).rows(), 1);
+}
+
+#[test]
+fn json_that_is_nested_too_deeply_is_told_the_limit() {
+    let (_broker, job) = smallest(&[format!(r#"{{"v":{}{}}}"#, "[".repeat(128), "]".repeat(128))]);
+    job.load().expect(2).says(&["128 deep", "the limit"]);
 }
 
 #[test]
@@ -136,11 +234,12 @@ fn a_first_run_that_fails_pins_neither_columns_nor_grouping() {
 #[test]
 fn a_field_that_changes_its_type_has_a_way_out_in_the_message() {
     let (broker, job) = smallest(&[r#"{"price":10}"#]);
+    declare(&job, "{name='price', type='int64'}");
     job.load().expect(0);
     broker.add(&[r#"{"price":12.5}"#]);
     let way = r#"name = "price_v2", field = "price""#;
     job.load().expect(65).says(&[way]);
-    declare(&job, "{name='price', type='float64'}");
+    job.edit("int64", "float64");
     job.load().expect(2).says(&[way]);
     job.edit("float64", "decimal(21,2)");
     job.load().expect(0);

@@ -131,6 +131,40 @@ fn records_of_fifty_megabytes() {
     assert_bounded(&job, 6);
 }
 
+/// A null in a list of structs of 1,000 decimals takes 16 KB: 1,000 of them are within the limit of a row.
+#[test]
+fn small_records_that_decode_to_large_rows() {
+    let records = [16_000, 1_000, 16_000, 1_000];
+    let broker = OurBroker::start();
+    broker.create_topic("t", 2, &[]);
+    let line = |nulls: &usize| serde_json::json!({"l": vec![(); *nulls]}).to_string();
+    for partition in 0..2 {
+        broker.produce(
+            "t",
+            partition,
+            &records.iter().map(line).collect::<Vec<_>>(),
+        );
+    }
+    let fields: Vec<_> = (0..1_000).map(|n| format!("f{n}: decimal(38,2)")).collect();
+    let tables = format!(
+        "[schema]\ncolumns = [{{name = 'l', type = 'list<struct<{}>>'}}]\n[grouping]\n\
+         [engine]\nmemory = '64MiB'\nthreads = 2\n[records]\nbad_records = 'reject'\n\
+         [limits]\nmax_rejected_percent = 100\ntask_bytes = '1KiB'\n",
+        fields.join(", ")
+    );
+    let job = Job::new(&broker.address, "t", &tables);
+    let (loaded, peak) = load_measured(&job, job.load_command(&[]));
+    loaded.expect(0);
+    assert!(
+        (10 * MIB..164 * MIB).contains(&peak),
+        "{} MiB resident",
+        peak / MIB
+    );
+    println!("{records:?} nulls: {} MiB resident at most", peak / MIB);
+    let counts = &job.verify()["counts"];
+    assert_eq!([&counts["rows"], &counts["rejected"]], [4, 4]);
+}
+
 #[test]
 fn a_full_spill_disk_is_named_and_the_next_run_continues() {
     let broker = OurBroker::start();

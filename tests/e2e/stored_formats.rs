@@ -28,13 +28,14 @@ fn manifest(job: &Job, run: u8) -> Value {
 
 #[test]
 fn a_dataset_of_version_1_gains_the_rest_column_and_keeps_its_version_while_it_can() {
-    let broker = OurBroker::holding(&[r#"{"id":3,"user":{"name":"c"},"coupon":"X"}"#]);
+    let broker = OurBroker::holding(&[r#"{"id":3,"user":{"name":"c"}}"#]);
     let job = copy_of("dataset-1", &broker);
     assert_eq!((job.rows(), &job.verify()["pruned_runs"]), (2, &json!(1)));
     assert_eq!(job.select("id, user.name"), json!([[2, "b"]]));
+    let declared = "[schema]\ncolumns = [{name='id', type='int64'}, {name='user', type='struct<name: string>'}]";
+    job.edit("# inferred", declared);
     job.load().expect(0);
     let (old, new) = (manifest(&job, 2), manifest(&job, 3));
-    assert_eq!(new["body"]["schema"]["rest_column"], "_rest");
     assert_eq!(new["version"], 1);
     for part in ["/body", "/body/ranges/0/counts"] {
         let keys = |of: &Value| {
@@ -51,7 +52,12 @@ fn a_dataset_of_version_1_gains_the_rest_column_and_keeps_its_version_while_it_c
     broker.add(&[r#"{"id":4,"user":{"age":1},"coupon":"Y"}"#]);
     job.load().expect(0);
     assert_eq!(manifest(&job, 4)["version"], 2);
-    assert_eq!(job.rows(), 4);
+    job.edit(declared, "");
+    broker.add(&[r#"{"id":5}"#]);
+    job.load().expect(0);
+    let grown = manifest(&job, 5);
+    assert_eq!(grown["body"]["schema"]["rest_column"], "_rest");
+    assert_eq!((job.rows(), &grown["version"]), (5, &json!(4)));
 }
 
 #[test]
@@ -70,13 +76,13 @@ fn a_dataset_of_version_2_opens_and_a_newer_one_is_refused_by_name() {
     assert_eq!(report["untaken"]["dropped_fields"]["user"]["count"], 1);
     assert_eq!(job.load().expect(0).rows(), 1);
     let mut newer = manifest(&job, 4);
-    newer["version"] = json!(4);
+    newer["version"] = json!(5);
     fs::write(
         format!("{}/run=000004/_manifest.json", job.dataset),
         newer.to_string(),
     )
     .unwrap();
-    job.load().expect(1).says(&["has version 4", "upgrade"]);
+    job.load().expect(1).says(&["has version 5", "upgrade"]);
 }
 
 #[test]

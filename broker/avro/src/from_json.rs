@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::MAX_DEPTH;
 use crate::binary::{put_bytes, put_count, put_items, put_long};
-use crate::logical::{DURATION_PARTS, Logical};
+use crate::logical::{AnyDecimal, DURATION_PARTS, Logical};
 use crate::schema::{Field, Kind, Schema, Type, TypeId};
 
 /// The values that one text may try beyond one for each of its bytes. Nested unions and defaults multiply them.
@@ -95,12 +95,13 @@ impl<'a> Encoder<'a> {
             return Err(Misfit::new("is nested too deeply"));
         }
         (self.depth, self.tries) = (self.depth + 1, self.tries - 1);
-        let encoded = self.of_type(self.schema.get(id), json, out);
+        let encoded = self.of_type(id, json, out);
         self.depth -= 1;
         encoded
     }
 
-    fn of_type(&mut self, wanted: &Type, json: &str, out: &mut Vec<u8>) -> Result<(), Misfit> {
+    fn of_type(&mut self, id: TypeId, json: &str, out: &mut Vec<u8>) -> Result<(), Misfit> {
+        let wanted = self.schema.get(id);
         let misfit = || Misfit::not(wanted, json);
         match &wanted.kind {
             Kind::Union(branches) => self.union(branches, json, out),
@@ -122,7 +123,7 @@ impl<'a> Encoder<'a> {
                     encoded.map_err(|misfit| misfit.inside(key))
                 })
             }
-            _ => self.scalar(wanted, json, out).ok_or_else(misfit),
+            _ => self.scalar(id, json, out).ok_or_else(misfit),
         }
     }
 
@@ -211,13 +212,12 @@ impl<'a> Encoder<'a> {
         Ok(())
     }
 
-    fn scalar(&self, wanted: &Type, json: &str, out: &mut Vec<u8>) -> Option<()> {
+    fn scalar(&self, id: TypeId, json: &str, out: &mut Vec<u8>) -> Option<()> {
+        let wanted = self.schema.get(id);
         let logical = wanted.logical.filter(|_| !self.in_default);
-        let integer = || {
-            json.parse()
-                .ok()
-                .or_else(|| logical?.parse_time(&text(json)?))
-        };
+        let time = self.schema.time_of(id).filter(|_| !self.in_default);
+        let decimal = self.schema.decimal_of(id).filter(|_| !self.in_default);
+        let integer = || json.parse().ok().or_else(|| time?.parse_time(&text(json)?));
         if let Some(Logical::Time(unit)) = logical {
             integer().filter(|ticks| (0..unit.per_day()).contains(ticks))?;
         }
@@ -233,12 +233,11 @@ impl<'a> Encoder<'a> {
                 let symbol = text(json)?;
                 put_count(out, symbols.all.iter().position(|known| *known == symbol)?);
             }
-            Kind::Bytes => put_bytes(out, &self.bytes(json, logical)?),
+            Kind::Bytes => put_bytes(out, &self.bytes(json, logical, decimal)?),
             Kind::Fixed(_, size) => {
-                let bytes = self.bytes(json, logical)?;
+                let bytes = self.bytes(json, logical, decimal)?;
                 let missing = size.checked_sub(bytes.len())?;
-                let is_decimal = matches!(logical, Some(Logical::Decimal(_)));
-                if missing > 0 && (!is_decimal || missing > usize::from(u16::MAX)) {
+                if missing > 0 && (decimal.is_none() || missing > usize::from(u16::MAX)) {
                     return None;
                 }
                 let is_negative = bytes.first().is_some_and(|byte| *byte >= 0x80);
@@ -250,9 +249,21 @@ impl<'a> Encoder<'a> {
         Some(())
     }
 
-    fn bytes(&self, json: &str, logical: Option<Logical>) -> Option<Vec<u8>> {
+    fn bytes(
+        &self,
+        json: &str,
+        logical: Option<Logical>,
+        decimal: Option<AnyDecimal>,
+    ) -> Option<Vec<u8>> {
+        if let Some(decimal) = decimal {
+            let quoted = text(json);
+            let number = quoted.as_deref().unwrap_or(json);
+            // Connect's own JSON has its decimals in base64.
+            if logical.is_some() || number.parse::<f64>().is_ok() {
+                return decimal.parse(number);
+            }
+        }
         match logical {
-            Some(Logical::Decimal(decimal)) => decimal.parse(text(json).as_deref().unwrap_or(json)),
             Some(Logical::Uuid) => Some(Uuid::parse_str(&text(json)?).ok()?.into()),
             Some(Logical::Duration) => {
                 let mut parts: HashMap<String, u32> = serde_json::from_str(json).ok()?;

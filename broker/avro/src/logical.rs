@@ -1,5 +1,7 @@
 //! Logical types, and their values as text.
 
+mod extension;
+
 use std::fmt;
 
 use jiff::civil::{Date, DateTime, Time};
@@ -8,6 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use num_bigint::BigInt;
 use serde_json::{Map, Value};
 
+pub use self::extension::Extension;
 use crate::schema::Kind;
 
 /// The precision above which a decimal counts as plain bytes. Printing a number takes quadratic time.
@@ -41,6 +44,19 @@ pub struct Decimal {
     pub precision: u32,
     /// The digits after the point.
     pub scale: u32,
+}
+
+/// The digits of a decimal as Kafka Connect allows them, which include the specification's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AnyDecimal {
+    /// The digits of the unscaled value, as the schema states them.
+    pub precision: u32,
+    /// The digits after the point; if negative, the zeros before it.
+    pub scale: i32,
+    /// The digits that an unscaled value may have. Connect does not keep to `precision`: with a scale of 127 and its
+    /// default precision of 64, the number 1 has 128.
+    pub max_digits: u32,
 }
 
 /// The resolution of a time.
@@ -194,21 +210,47 @@ impl Decimal {
         bits < (bytes as u64).saturating_mul(8)
     }
 
+    /// See [`AnyDecimal::text`].
+    #[must_use]
+    pub fn text(self, unscaled: &[u8]) -> Option<String> {
+        AnyDecimal::from(self).text(unscaled)
+    }
+
+    /// See [`AnyDecimal::parse`].
+    #[must_use]
+    pub fn parse(self, text: &str) -> Option<Vec<u8>> {
+        AnyDecimal::from(self).parse(text)
+    }
+}
+
+impl From<Decimal> for AnyDecimal {
+    fn from(Decimal { precision, scale }: Decimal) -> Self {
+        Self {
+            precision,
+            scale: scale.try_into().unwrap_or(i32::MAX),
+            max_digits: precision,
+        }
+    }
+}
+
+impl AnyDecimal {
     /// Formats an unscaled value exactly. Returns `None` if it is empty or has too many digits.
     #[must_use]
     pub fn text(self, unscaled: &[u8]) -> Option<String> {
         let value = BigInt::from_signed_bytes_be(unscaled);
-        if unscaled.is_empty() || value.bits() > u64::from(self.precision) * 4 {
+        if unscaled.is_empty() || value.bits() > u64::from(self.max_digits) * 4 {
             return None;
         }
         let digits = value.magnitude().to_string();
-        if digits.len() > self.precision as usize {
+        if digits.len() > self.max_digits as usize {
             return None;
         }
-        let scale = self.scale as usize;
+        let scale = usize::try_from(self.scale).unwrap_or(0);
         let mut text = format!("{digits:0>width$}", width = scale + 1);
         if scale > 0 {
             text.insert(text.len() - scale, '.');
+        } else if value != BigInt::ZERO {
+            text.push_str(&"0".repeat(self.scale.unsigned_abs() as usize));
         }
         if value < BigInt::ZERO {
             text.insert(0, '-');
@@ -237,7 +279,7 @@ impl Decimal {
         }
         let point = i64::try_from(whole.len()).ok()? + exponent + i64::from(self.scale);
         let zeros = usize::try_from(point).ok()?.checked_sub(leading.len())?;
-        if digits.len() + zeros > self.precision as usize {
+        if digits.len() + zeros > self.max_digits as usize {
             return None;
         }
         let value: BigInt = [sign, digits, &"0".repeat(zeros)].concat().parse().ok()?;

@@ -3,13 +3,15 @@
 mod canonical;
 mod parse;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
 
 pub use self::canonical::normalised;
 use crate::binary::Reader;
-use crate::logical::Logical;
+use crate::logical::{Extension, Logical};
 use crate::{from_json, to_json};
 
 /// The size limit of a schema's text, together with its references.
@@ -36,6 +38,7 @@ pub struct InvalidSchema(String);
 pub struct Schema {
     types: Vec<Type>,
     root: TypeId,
+    extensions: BTreeMap<usize, Extension>,
 }
 
 /// The number of a type within its schema.
@@ -140,6 +143,12 @@ impl Schema {
     pub fn get(&self, id: TypeId) -> &Type {
         static NULL: Type = Type::plain(Kind::Null);
         self.types.get(id.0).unwrap_or(&NULL)
+    }
+
+    /// Returns the meaning of a type that has no valid logical type.
+    #[must_use]
+    pub fn extension(&self, id: TypeId) -> Option<&Extension> {
+        self.extensions.get(&id.0)
     }
 
     /// Returns the branches of a union; any other type is its own only branch.

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::MAX_DEPTH;
 use crate::binary::{Malformed, Reader};
 use crate::logical::{DURATION_PARTS, Logical, duration_parts};
-use crate::schema::{Kind, Schema, Type, TypeId};
+use crate::schema::{Kind, Schema, TypeId};
 
 /// The text that a datum may expand to, beyond [`TEXT_PER_BYTE`]. Field names are repeated for every item.
 const FREE_TEXT_BYTES: usize = 8 << 20;
@@ -112,16 +112,15 @@ impl Printer<'_> {
         if self.out.len() > self.limit {
             return Err(Malformed::TooMany);
         }
-        let Type { kind, logical } = self.schema.get(id);
-        match kind {
+        match &self.schema.get(id).kind {
             Kind::Null => self.out.push_str("null"),
             Kind::Boolean => self.plain(from.boolean()?),
-            Kind::Int => self.integer(from.int()?.into(), *logical),
-            Kind::Long => self.integer(from.long()?, *logical),
+            Kind::Int => self.integer(from.int()?.into(), id),
+            Kind::Long => self.integer(from.long()?, id),
             Kind::Float => self.float(from.float()?),
             Kind::Double => self.float(from.double()?),
-            Kind::Bytes => self.bytes(from.bytes()?, *logical)?,
-            Kind::Fixed(_, size) => self.bytes(from.fixed(*size)?, *logical)?,
+            Kind::Bytes => self.bytes(from.bytes()?, id)?,
+            Kind::Fixed(_, size) => self.bytes(from.fixed(*size)?, id)?,
             Kind::String => quote(from.string()?, self.out),
             Kind::Enum(_, symbols) => quote(from.choice(&symbols.all)?.as_str(), self.out),
             Kind::Union(branches) => self.union(branches, from, depth)?,
@@ -198,8 +197,12 @@ impl Printer<'_> {
         let _infallible = write!(self.out, "{value:?}");
     }
 
-    fn integer(&mut self, value: i64, logical: Option<Logical>) {
-        match logical.and_then(|logical| logical.time_text(value)) {
+    fn integer(&mut self, value: i64, id: TypeId) {
+        match self
+            .schema
+            .time_of(id)
+            .and_then(|time| time.time_text(value))
+        {
             Some(text) => quote(&text, self.out),
             None => self.plain(value),
         }
@@ -214,11 +217,12 @@ impl Printer<'_> {
         }
     }
 
-    fn bytes(&mut self, bytes: &[u8], logical: Option<Logical>) -> Result<(), Malformed> {
-        let text = match (logical, Uuid::from_slice(bytes)) {
-            (Some(Logical::Decimal(decimal)), _) => {
-                decimal.text(bytes).ok_or(Malformed::Decimal)?
-            }
+    fn bytes(&mut self, bytes: &[u8], id: TypeId) -> Result<(), Malformed> {
+        if let Some(decimal) = self.schema.decimal_of(id) {
+            quote(&decimal.text(bytes).ok_or(Malformed::Decimal)?, self.out);
+            return Ok(());
+        }
+        let text = match (self.schema.get(id).logical, Uuid::from_slice(bytes)) {
             (Some(Logical::Uuid), Ok(uuid)) => uuid.to_string(),
             (Some(Logical::Duration), _) => {
                 self.out.push('{');

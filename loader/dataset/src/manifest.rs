@@ -390,7 +390,7 @@ pub struct Manifest {
 
 impl Document for Manifest {
     const FORMAT: &'static str = "logferry-manifest";
-    const VERSION: u32 = 3;
+    const VERSION: u32 = 4;
 
     fn version(&self) -> u32 {
         let own = match self.file_format {

@@ -76,7 +76,7 @@ pub struct Plan {
 
 impl Document for Plan {
     const FORMAT: &'static str = "logferry-plan";
-    const VERSION: u32 = 3;
+    const VERSION: u32 = 4;
 
     fn version(&self) -> u32 {
         let own = if !self.format.is_json() || self.avro_files.is_some() {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use arrow_array::builder::StringBuilder;
 use arrow_array::{ArrayRef, Int32Array, Int64Array, RecordBatch, TimestampMillisecondArray};
 use arrow_buffer::ScalarBuffer;
-use arrow_schema::{ArrowError, SchemaRef};
+use arrow_schema::{ArrowError, Schema, SchemaRef};
 use broker_avro::framing::SchemaId;
 use broker_protocol::record::{Record, Records};
 use serde::{Deserialize, Serialize};
@@ -169,8 +169,12 @@ impl Chunk {
 pub struct RecordTransform {
     spec: Arc<TransformSettings>,
     schema: SchemaRef,
+    /// The same fields in the order in which they are built, and the positions there of a file's columns.
+    decoded_schema: SchemaRef,
+    file_positions: Vec<usize>,
     decoder: Decoder,
     needed: Option<SchemaId>,
+    needs_memory: bool,
     partitioner: Partitioner,
     max_pending_bytes: usize,
     sources: usize,
@@ -238,12 +242,15 @@ impl RecordTransform {
         let partitioner = Partitioner::new(&spec.grouping, &spec.schema, spec.plan_time_ms)?;
         let keys = spec
             .schema
-            .coordinates
+            .stores_key()
             .then(|| ColumnBuilder::new(&ColumnType::Binary));
         Ok(Self {
             schema: spec.schema.to_arrow(),
+            decoded_schema: Arc::new(Schema::new(spec.schema.decoded_fields())),
+            file_positions: spec.schema.file_positions(),
             decoder: Decoder::for_format(format, &spec.schema)?.in_zone(partitioner.zone.clone()),
             needed: None,
+            needs_memory: false,
             partitioner,
             max_pending_bytes: MAX_PENDING_BYTES,
             sources: spec.grouping.event_time.len(),
@@ -272,7 +279,7 @@ impl RecordTransform {
         }
     }
 
-    /// Names the columns whose type is only a guess. A value that such a column cannot hold goes
+    /// Names the columns whose type is only a guess. A value at any depth that such a column cannot hold goes
     /// to the rest column and does not make its record bad.
     #[must_use]
     pub fn with_guessed(mut self, names: &BTreeSet<String>) -> Self {
@@ -304,6 +311,18 @@ impl RecordTransform {
     pub fn learn(&mut self, id: SchemaId, writer: WriterSchema) {
         self.decoder.learn(id, writer);
         self.needed = None;
+    }
+
+    /// Makes [`Self::push`] stop at a record whose row exceeds it by more than `bytes`. By default it never does.
+    pub const fn reserve_for_row(&mut self, bytes: usize) {
+        self.decoder.reserve(bytes);
+        self.needs_memory = false;
+    }
+
+    /// Returns true if a [`Self::push`] stopped at such a record since the last [`Self::reserve_for_row`].
+    #[must_use]
+    pub const fn needs_memory(&self) -> bool {
+        self.needs_memory
     }
 
     /// Takes the records of one batch whose offsets are in `wanted` (half open). Returns None when
@@ -350,7 +369,7 @@ impl RecordTransform {
                 break;
             }
             self.take(&record, partition, &mut counts)?;
-            if self.needed.is_some() {
+            if self.needed.is_some() || self.needs_memory {
                 left_from = Some(record.offset);
                 break;
             }
@@ -404,6 +423,10 @@ impl RecordTransform {
                 self.needed = Some(id);
                 Ok(())
             }
+            Err(Refusal::Bad(_)) if self.decoder.exceeds_reserved() => {
+                self.needs_memory = true;
+                Ok(())
+            }
             Err(Refusal::Bad(reject)) => match self.spec.policy.bad_records {
                 BadRecordPolicy::Reject => {
                     counts.rejected += 1;
@@ -444,7 +467,7 @@ impl RecordTransform {
             TombstonePolicy::Write => {
                 counts.tombstones_written += 1;
                 self.decoder.push_nulls();
-                self.count_bytes(0);
+                self.count_bytes(self.decoder.expansion());
                 self.end_row(record);
             }
         }
@@ -533,17 +556,18 @@ impl RecordTransform {
                 offsets: &offsets,
             });
         }
-        if let Some(keys) = &mut self.rows.keys {
-            let keys = keys.finish()?;
+        if self.spec.schema.coordinates {
             let runs = pieces.iter().map(Piece::run).collect::<Vec<_>>();
             columns.extend(coordinates(&runs, offsets.clone(), timestamps)?);
-            columns.push(keys);
+        }
+        if let Some(keys) = &mut self.rows.keys {
+            columns.push(keys.finish()?);
         }
         if let Some(headers) = &mut self.rows.headers {
             columns.push(headers.finish()?);
         }
         let batch = RecordBatch::try_new_with_options(
-            Arc::clone(&self.schema),
+            Arc::clone(&self.decoded_schema),
             columns,
             &arrow_array::RecordBatchOptions::new().with_row_count(Some(offsets.len())),
         )?;
@@ -552,7 +576,7 @@ impl RecordTransform {
         self.audit.note_filled(rows.columns());
         let (rejected, samples) = rejected(&pieces, rejects)?;
         Ok(Chunk {
-            rows,
+            rows: rows.project(&self.file_positions)?,
             groups,
             rejected,
             samples,

@@ -184,7 +184,12 @@ fn fields_that_the_columns_cannot_take_are_kept_in_the_rest_column() {
     assert_eq!(untaken["misfit_values"]["n"]["sample"], "t-0@1");
     let rows = json!([
         [1, 9, "a", null],
-        [null, null, "b", r#"{"n":0.5,"user":{"age":7}}"#]
+        [
+            null,
+            null,
+            "b",
+            r#"{"@type":"moved.Event","n":0.5,"user":{"age":7}}"#
+        ]
     ]);
     assert_eq!(job.select("n, hour_2, user.name, _rest"), rows);
 }
@@ -379,7 +384,7 @@ fn a_union_of_100_branches_and_a_decimal_of_40_digits_load() {
 }
 
 #[test]
-fn recursion_is_refused_by_name_and_a_json_column_holds_it() {
+fn the_place_at_which_a_record_contains_itself_is_a_json_column() {
     let world = Governed::start();
     let write = world.writer(
         "t-value",
@@ -389,18 +394,30 @@ fn recursion_is_refused_by_name_and_a_json_column_holds_it() {
         &world.broker,
         &[write(json!({"n": 1, "next": {"n": 2, "next": null}}))],
     );
-    world
-        .job("")
-        .load()
-        .expect(2)
-        .says(&["`tree.Node` contains itself", "\"json\""]);
-    let job = world
-        .job("[schema]\ncolumns = [{name = 'n', type = 'int32'}, {name = 'next', type = 'json'}]");
+    let declared =
+        "[schema]\ncolumns = [{name = 'n', type = 'int32'}, {name = 'next', type = 'json'}]";
+    for columns in ["", "subject = 't-value'", declared] {
+        let job = world.job(columns);
+        job.load().expect(0);
+        assert_eq!(
+            job.select("n, next"),
+            json!([[1, r#"{"n":2,"next":null}"#]])
+        );
+    }
+}
+
+#[test]
+fn a_schema_table_without_columns_adds_its_keys_to_the_columns_of_a_subject() {
+    let world = Governed::start();
+    let wider = world.writer("t-value", &event());
+    let _narrower = world.writer("t-value", &record("Event", &json!({"n": "long"})));
+    send(&world.broker, &[wider(json!({"n": 1, "name": "a"}))]);
+    let job = world.job("subject = 't-value'\n[schema]\nrest_column = '_rest'");
     job.load().expect(0);
-    assert_eq!(
-        job.select("n, next"),
-        json!([[1, r#"{"n":2,"next":null}"#]])
-    );
+    assert_eq!(job.select("n, _rest"), json!([[1, r#"{"name":"a"}"#]]));
+    let job = world.job("subject = 't-value'\n[schema]\nheaders = true");
+    job.load().expect(0);
+    assert_eq!(job.select("n, _headers"), json!([[1, []]]));
 }
 
 #[test]

@@ -5,14 +5,18 @@
 //! | `java` | every pair of writer and reader types, compatibility verdicts and container files, against Java Avro |
 //! | `clients` | Confluent's Python and Java clients and franz-go against our registry; three versions in one table |
 //! | `loading` | framings, columns from schemas, bad records, text and raw values, the commands |
+//! | `types` | Connect's and Debezium's types, changes of unit, ignored logical types, the type of each row |
+//! | `init` | `init` writes a job that loads the records that it saw |
 //! | `lookups` | registries that are down, slow, secured, rebuilt or not registries at all |
 //! | `server` | the registry's topic: takeover, restarts, and two registries at once |
 
 mod clients;
+mod init;
 mod java;
 mod loading;
 mod lookups;
 mod server;
+mod types;
 
 use std::fs;
 use std::io::{Read as _, Write as _};

@@ -6,13 +6,13 @@ use serde_json::{Map, Value, json};
 
 use super::parse::{self, primitive};
 use super::{InvalidSchema, Kind, Schema, TypeId};
-use crate::logical::Logical;
+use crate::logical::{AnyDecimal, Logical};
 
 /// The types that a walk through a schema has met.
 #[derive(Default)]
 struct Walk {
     seen: HashSet<TypeId>,
-    logical_types: Vec<Option<Logical>>,
+    logical_types: Vec<(Option<Logical>, Option<Logical>, Option<AnyDecimal>)>,
 }
 
 impl Schema {
@@ -45,7 +45,8 @@ impl Schema {
         if !walk.seen.insert(id) {
             return kind.label().into();
         }
-        walk.logical_types.push(self.get(id).logical);
+        walk.logical_types
+            .push((self.get(id).logical, self.time_of(id), self.decimal_of(id)));
         let mut inner = |id: TypeId| self.canonical(id, walk);
         match kind {
             Kind::Array(items) => json!({ "type": "array", "items": inner(*items) }),

@@ -1,6 +1,6 @@
 //! Parses the JSON of a schema.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
@@ -8,7 +8,7 @@ use super::{
     Field, InvalidSchema, Kind, MAX_SCHEMA_BYTES, Name, Schema, SchemaText, Symbols, Type, TypeId,
 };
 use crate::MAX_DEPTH;
-use crate::logical::Logical;
+use crate::logical::{Extension, Logical};
 
 /// The length limit of a name with its namespace, and of a symbol.
 const MAX_NAME_BYTES: usize = 1_024;
@@ -30,8 +30,11 @@ pub(super) fn parse(source: &SchemaText) -> Result<Schema, InvalidSchema> {
         parsed.map_err(|why| InvalidSchema(format!("in a referenced schema: {why}")))?;
     }
     let root = parser.document(&source.text).map_err(InvalidSchema)?;
-    let types = parser.types;
-    let schema = Schema { types, root };
+    let schema = Schema {
+        types: parser.types,
+        root,
+        extensions: parser.extensions,
+    };
     if is_too_deep(&schema, root, 0, &mut HashSet::new()) {
         let problem = format!("the schema is nested more than {MAX_DEPTH} deep");
         return Err(InvalidSchema(problem));
@@ -62,6 +65,7 @@ fn is_too_deep(schema: &Schema, id: TypeId, depth: usize, seen: &mut HashSet<Typ
 #[derive(Default)]
 struct Parser {
     types: Vec<Type>,
+    extensions: BTreeMap<usize, Extension>,
     /// The named types, each with the number of the document that defined it last.
     named: HashMap<String, (TypeId, usize)>,
     document: usize,
@@ -76,6 +80,11 @@ impl Parser {
 
     fn add(&mut self, kind: Kind, object: Option<&Object>) -> TypeId {
         let logical = object.and_then(|object| Logical::of(&kind, object));
+        let extension = object
+            .filter(|_| logical.is_none())
+            .and_then(|object| Extension::of(&kind, object));
+        self.extensions
+            .extend(extension.map(|extension| (self.types.len(), extension)));
         self.types.push(Type { kind, logical });
         TypeId(self.types.len() - 1)
     }
@@ -157,6 +166,25 @@ impl Parser {
         })
     }
 
+    /// Notes a field's own `logicalType`, unless its type has one too or other fields may share that type.
+    fn note_misplaced_logical_type(&mut self, field: &Object, id: TypeId) {
+        let Some(note) = Extension::of_field(field) else {
+            return;
+        };
+        let is_plain = |id: &TypeId| {
+            self.types
+                .get(id.0)
+                .is_some_and(|found| found.logical.is_none() && found.kind.name().is_none())
+        };
+        let is_ignored = match self.types.get(id.0).map(|found| &found.kind) {
+            Some(Kind::Union(branches)) => branches.iter().all(is_plain),
+            _ => is_plain(&id),
+        };
+        if is_ignored {
+            self.extensions.entry(id.0).or_insert(note);
+        }
+    }
+
     fn record(&mut self, object: &Object, space: &str) -> Result<TypeId, String> {
         let name = self.define(object, space)?;
         // The fields may refer to the record, so it gets its number first.
@@ -173,6 +201,7 @@ impl Parser {
             let type_id = required(field, "type")
                 .and_then(|value| self.any(value, namespace(&name.full)))
                 .map_err(|why| format!("field `{own}`: {why}"))?;
+            self.note_misplaced_logical_type(field, type_id);
             fields.push(Field {
                 name: own.to_owned(),
                 aliases: texts(field, "aliases")?,

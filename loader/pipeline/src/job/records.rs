@@ -25,6 +25,9 @@ pub struct RecordsConfig {
     pub format: RecordFormat,
     /// Adds the column `_headers`. Default: true for `text` and `raw`.
     pub headers: Option<bool>,
+    /// Stores the record's key in the column `_key`. Default: true, or as in the newest run if the job has no `[schema]`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<bool>,
     /// The way in which an Avro record names its schema. Default `registry`.
     pub framing: Option<RecordFraming>,
     /// A file with the reader schema. With the framing `bare` it is the writer schema too.
@@ -124,6 +127,10 @@ impl RecordsConfig {
     pub(crate) fn has_headers(&self) -> bool {
         self.headers
             .unwrap_or_else(|| self.whole_format().is_some())
+    }
+
+    pub(crate) const fn has_reader_schema(&self) -> bool {
+        self.schema_file.is_some() || self.subject.is_some() || self.subject_strategy.is_some()
     }
 
     /// The subjects that hold the reader schema.

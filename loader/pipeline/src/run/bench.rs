@@ -194,7 +194,8 @@ fn decode_all(
     sample: &Sample,
 ) -> Result<Vec<RecordBatch>, Error> {
     let mut spec = plan.transform_settings();
-    spec.schema.headers = false;
+    (spec.schema.headers, spec.schema.key) = (false, true);
+    spec.schema.file_order.clear();
     let (mut offsets, mut timestamps) = (Vec::new(), Vec::new());
     let mut batches = Vec::new();
     let mut end = |decoder: &mut Decoder, offsets: &mut Vec<i64>, timestamps: &mut Vec<i64>| {

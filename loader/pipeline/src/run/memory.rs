@@ -6,7 +6,7 @@
 //!                                 └─ the rest of 1/2, less 6 MiB: rows buffered for a row group; then local disk
 //! among all tasks: 3/8 of the memory for encoders: rows read back, pages, output; beyond it: local disk
 //!                  1/8 for encoded bytes until the store has acknowledged them
-//!                  batches larger than their part: one at a time
+//!                  batches that are, or decode to, more than their part: one at a time
 //! ```
 //! Concurrency is capped so that each task gets at least 32 MiB. Nothing here affects the output.
 
@@ -149,7 +149,12 @@ impl TaskMemory {
         if bytes <= self.pending_bytes {
             return None;
         }
-        Some(Arc::clone(&self.oversize).lock_owned().await)
+        Some(self.admit_oversize().await)
+    }
+
+    /// Waits until no other task works on data that is larger than its part.
+    pub(crate) async fn admit_oversize(&self) -> OwnedMutexGuard<()> {
+        Arc::clone(&self.oversize).lock_owned().await
     }
 }
 

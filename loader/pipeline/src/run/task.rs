@@ -151,9 +151,12 @@ async fn write_files(
         while let Some(records) = reader.next().await? {
             clock.lap(Stage::Unpack);
             let size = records.records.size_in_bytes();
-            let oversize = memory.admit(size).await;
+            let mut oversize = memory.admit(size).await;
             if oversize.is_some() {
                 files.make_room(size)?;
+                transform.reserve_for_row(usize::MAX);
+            } else {
+                transform.reserve_for_row(memory.pending_bytes);
             }
             let mut wanted = records.wanted;
             while let Some(left) = transform.push(
@@ -167,12 +170,17 @@ async fn write_files(
                     Some(id) => transform.learn(id, schemas.writer(&plan.format, id).await?),
                     None => drain(&mut transform, &mut files, &mut clock).await?,
                 }
+                if transform.needs_memory() {
+                    oversize = Some(memory.admit_oversize().await);
+                    transform.reserve_for_row(usize::MAX);
+                }
                 wanted.start = left;
             }
             // A large batch is not kept while its rows are written.
             drop(records.records);
             clock.lap(Stage::Decode);
-            if transform.rows_pending() >= DRAIN_ROWS
+            if oversize.is_some()
+                || transform.rows_pending() >= DRAIN_ROWS
                 || transform.bytes_pending() >= memory.pending_bytes
             {
                 drain(&mut transform, &mut files, &mut clock).await?;

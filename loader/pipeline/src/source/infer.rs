@@ -2,7 +2,10 @@
 
 mod avro;
 mod json;
+mod proposal;
 mod sample;
+mod units;
+mod warnings;
 
 use std::collections::BTreeSet;
 
@@ -12,7 +15,9 @@ use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::plan::PlannedPartition;
 
+pub use self::proposal::{JobProposal, propose};
 use self::sample::Stretch;
+pub(crate) use self::warnings::warnings_of_run;
 use crate::columns::{REST, TableSchema};
 use crate::decode::ValueFormat;
 use crate::error::Error;
@@ -48,6 +53,8 @@ pub(crate) struct Description {
     pub(crate) schema: TableSchema,
     /// The columns that pass values they cannot hold to the rest column.
     pub(crate) guessed: BTreeSet<String>,
+    /// What the operator should know about the schemas.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Infers the columns that the first run of `job` would have if it declared none.
@@ -76,24 +83,38 @@ pub(crate) async fn first_columns(
     topics: &[TopicName],
     source: &SourceSnapshot,
 ) -> Result<TableSchema, Error> {
-    let survey = Survey {
-        client,
-        job,
-        topics,
-        source,
-        schemas: Schemas::new(
-            &planned_source(&job.source, &source.cluster_id)?,
-            job.source.registry.as_ref(),
-            None,
-            None,
-        ),
-        pinned: None,
-    };
+    let survey = Survey::of_new_dataset(client, job, topics, source);
     Ok(survey.describe().await?.schema)
 }
 
-impl Survey<'_> {
+impl<'a> Survey<'a> {
+    fn of_new_dataset(
+        client: &'a Client,
+        job: &'a JobConfig,
+        topics: &'a [TopicName],
+        source: &'a SourceSnapshot,
+    ) -> Self {
+        Self {
+            client,
+            job,
+            topics,
+            source,
+            schemas: Schemas::new(&PlannedSource::of(job, &source.cluster_id), None, None),
+            pinned: None,
+        }
+    }
+
     pub(crate) async fn describe(&self) -> Result<Description, Error> {
+        let mut found = self.describe_unordered().await?;
+        found.schema.file_order.clear();
+        if let Some(pinned) = self.pinned {
+            found.schema.adopt_units(&pinned.schema.units);
+            found.schema = found.schema.ordered_after(pinned.schema);
+        }
+        Ok(found)
+    }
+
+    async fn describe_unordered(&self) -> Result<Description, Error> {
         let Some(format) = self.job.records.whole_format() else {
             return match self.job.records.format {
                 RecordFormat::Avro => self.avro().await,
@@ -114,6 +135,11 @@ impl Survey<'_> {
         let mut base = known.cloned().unwrap_or_default();
         if self.job.records.headers.is_some() || !base.headers {
             base.headers = self.job.records.has_headers();
+        }
+        base.key = self.job.records.key.unwrap_or(base.key);
+        // Only the job states units here; the newest run's follow once the columns are known.
+        if declared.is_none() {
+            base.units.clear();
         }
         base
     }
@@ -169,6 +195,7 @@ impl Description {
             format,
             schema,
             guessed: BTreeSet::new(),
+            warnings: Vec::new(),
         }
     }
 }

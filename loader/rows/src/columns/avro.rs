@@ -4,14 +4,15 @@
 
 use std::collections::{HashMap, HashSet};
 
-use broker_avro::logical::{DURATION_PARTS, Decimal, Logical, Unit};
+use broker_avro::logical::{AnyDecimal, DURATION_PARTS, Logical, Unit};
 use broker_avro::schema::{Field, Kind, Schema, Type, TypeId, short_name};
 use thiserror::Error;
 
 use super::check::{MAX_COLUMNS, widens};
 use super::grow::Names;
 use super::text::MAX_TYPE_DEPTH;
-use super::{Column, ColumnType, ELEMENT, TableSchema, VALUE};
+use super::units::visit_leaves;
+use super::{Column, ColumnType, ELEMENT, NumberUnit, TableSchema, VALUE};
 
 /// The column that holds each record's type, if there are several.
 pub const TYPE: &str = "_type";
@@ -22,7 +23,7 @@ pub const TYPE_FIELD: &str = "@type";
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NoColumns {
-    /// A record contains itself.
+    /// Not returned: the place at which a record contains itself becomes `json`.
     #[error("the record `{0}` contains itself, which columns cannot do")]
     Recursive(String),
     /// The schema expands to too many fields.
@@ -70,17 +71,43 @@ pub(crate) fn duration_type() -> ColumnType {
 pub struct AvroColumns {
     columns: Vec<Column>,
     merger: Merger,
+    /// The columns of the newest run.
+    published: Vec<Column>,
+    has_type_column: bool,
 }
 
 impl AvroColumns {
+    /// Starts without fields, for a dataset whose newest run has these columns. Where it holds one of Connect's times
+    /// or decimals as a plain number or as bytes, the field keeps that type.
+    #[must_use]
+    pub fn after(published: &TableSchema) -> Self {
+        Self {
+            published: published.columns.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Adds the column [`TYPE`] even if the run has only one record type.
+    pub const fn add_type_column(&mut self) {
+        self.has_type_column = true;
+    }
+
     /// Adds the fields of the schema's records that are among `types`. If a field's types conflict, this schema's
     /// wins, so add the newest schema last.
     ///
     /// # Errors
     /// See [`NoColumns`]; nothing is added then.
     pub fn add(&mut self, schema: &Schema, types: &[String]) -> Result<(), NoColumns> {
+        let mut plain_types = HashSet::new();
+        visit_leaves(schema, &self.published, types, &mut |_, id, column_type| {
+            let has_unit = NumberUnit::of_column(schema, id, column_type).is_some();
+            if has_unit && schema.get(id).logical.is_none() {
+                plain_types.insert(id);
+            }
+        });
         let mut mapper = Mapper {
             schema,
+            plain_types,
             open: Vec::new(),
             room: MAX_COLUMNS,
         };
@@ -116,7 +143,7 @@ impl AvroColumns {
     }
 
     fn with_type_column(mut self, base: &TableSchema) -> Vec<Column> {
-        if base.record_types.len() > 1 {
+        if self.has_type_column || base.record_types.len() > 1 {
             let mut column = Column::new(TYPE, ColumnType::String);
             column.field = Some(TYPE_FIELD.to_owned());
             self.columns.insert(0, column);
@@ -240,6 +267,8 @@ fn or_json(column_type: ColumnType) -> ColumnType {
 
 struct Mapper<'a> {
     schema: &'a Schema,
+    /// The types whose names in Connect do not count.
+    plain_types: HashSet<TypeId>,
     /// The records around the current type.
     open: Vec<TypeId>,
     room: usize,
@@ -247,15 +276,9 @@ struct Mapper<'a> {
 
 impl Mapper<'_> {
     fn fields(&mut self, record: TypeId, depth: usize) -> Result<Vec<Column>, NoColumns> {
-        let Kind::Record(name, fields) = &self.schema.get(record).kind else {
-            return Ok(Vec::new());
-        };
-        if self.open.contains(&record) {
-            return Err(NoColumns::Recursive(name.full.clone()));
-        }
         self.open.push(record);
         let mut columns = Vec::new();
-        for Field { name, type_id, .. } in fields {
+        for Field { name, type_id, .. } in self.schema.get(record).kind.fields() {
             columns.extend(self.column(name, *type_id, depth)?);
         }
         self.open.pop();
@@ -299,6 +322,9 @@ impl Mapper<'_> {
         if let Some(logical) = logical {
             return Ok(logical_type(*logical));
         }
+        if let Some(named) = self.connect_type(id) {
+            return Ok(named);
+        }
         let mut item = |name, id: &TypeId| Ok(self.column(name, *id, depth)?.map(Box::new));
         Ok(match kind {
             Kind::Boolean => ColumnType::Boolean,
@@ -310,21 +336,40 @@ impl Mapper<'_> {
             Kind::Bytes | Kind::Fixed(..) => ColumnType::Binary,
             Kind::Array(items) => item(ELEMENT, items)?.map_or(ColumnType::Json, ColumnType::List),
             Kind::Map(values) => item(VALUE, values)?.map_or(ColumnType::Json, ColumnType::Map),
+            Kind::Record(..) if self.open.contains(&id) => ColumnType::Json,
             Kind::Record(..) => or_json(ColumnType::Struct(self.fields(id, depth)?)),
             Kind::Null | Kind::Union(_) => ColumnType::Json,
         })
+    }
+
+    /// Returns the column for one of Connect's types. A time of day stays a number, because it may lie outside the day.
+    fn connect_type(&self, id: TypeId) -> Option<ColumnType> {
+        let time = self
+            .schema
+            .time_of(id)
+            .filter(|time| !matches!(time, Logical::Time(_)));
+        let decimal = || self.schema.decimal_of(id).map(decimal_type);
+        let named = time.map(logical_type).or_else(decimal);
+        named.filter(|_| !self.plain_types.contains(&id))
+    }
+}
+
+fn decimal_type(decimal: AnyDecimal) -> ColumnType {
+    let places = decimal.scale.unsigned_abs();
+    let (precision, scale) = match decimal.scale {
+        ..0 => (decimal.precision + places, 0),
+        _ => (decimal.precision.max(places), places),
+    };
+    match (precision.try_into(), scale.try_into()) {
+        (Ok(precision @ ..=38), Ok(scale)) => ColumnType::Decimal { precision, scale },
+        // Hive and Spark have no wider decimal; text keeps every digit.
+        _ => ColumnType::String,
     }
 }
 
 fn logical_type(logical: Logical) -> ColumnType {
     match logical {
-        Logical::Decimal(Decimal { precision, scale }) => {
-            match (precision.try_into(), scale.try_into()) {
-                (Ok(precision @ ..=38), Ok(scale)) => ColumnType::Decimal { precision, scale },
-                // Hive and Spark have no wider decimal; text keeps every digit.
-                _ => ColumnType::String,
-            }
-        }
+        Logical::Decimal(decimal) => decimal_type(decimal.into()),
         Logical::Uuid => ColumnType::String,
         Logical::Date => ColumnType::Date,
         Logical::Time(Unit::Millis) => ColumnType::TimeMs,

@@ -6,7 +6,7 @@ use std::fmt;
 use thiserror::Error;
 
 use super::text::MAX_TYPE_DEPTH;
-use super::{COORDINATES, Column, ColumnType, HEADERS, TableSchema};
+use super::{COORDINATES, Column, ColumnType, HEADERS, KEY, NumberUnit, TableSchema};
 use crate::ReportedType;
 
 /// The maximum number of columns in a schema, including struct fields.
@@ -88,6 +88,26 @@ pub enum SchemaProblem {
     TooDeep {
         /// The column.
         column: String,
+    },
+    /// A unit for something that cannot have it.
+    #[error(
+        "`units` names `{column}`, which is not the path of a column that can hold such numbers"
+    )]
+    StrayUnit {
+        /// The path.
+        column: String,
+    },
+    /// A unit other than that of earlier runs.
+    #[error(
+        "column `{column}` holds {from} in earlier runs: to load the field as {to}, give its column another name"
+    )]
+    ChangedUnit {
+        /// The path.
+        column: String,
+        /// The unit before.
+        from: NumberUnit,
+        /// The unit now.
+        to: NumberUnit,
     },
     /// A new column that old rows cannot have.
     #[error("new column `{column}` must be nullable: earlier runs do not have it")]
@@ -232,6 +252,8 @@ pub(super) fn validate<'k>(
         }
         validate_type(&column.name, &column.column_type, 0, &mut problems);
     }
+    let stray = schema.stray_units().into_iter();
+    problems.extend(stray.map(|column| SchemaProblem::StrayUnit { column }));
     all_or_nothing(problems)
 }
 
@@ -311,12 +333,21 @@ pub fn check_change(
         };
         names
             .iter()
+            .filter(|name| schema.key || **name != KEY)
             .chain(schema.headers.then_some(&HEADERS))
             .map(|name| (*name).to_owned())
             .collect::<Vec<_>>()
     };
     comparison.names(old.rest_column.as_slice(), new.rest_column.as_slice());
     comparison.names(&coordinates(old), &coordinates(new));
+    for (column, &to) in &new.units {
+        if let Some(&from) = old.units.get(column).filter(|from| **from != to) {
+            let column = column.clone();
+            comparison
+                .problems
+                .push(SchemaProblem::ChangedUnit { column, from, to });
+        }
+    }
     all_or_nothing(comparison.problems)?;
     Ok(comparison.changes)
 }

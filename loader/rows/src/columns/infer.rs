@@ -157,7 +157,7 @@ fn each_member<'r>(
     let mut unescaped = String::new();
     let mut more = !cursor.accept(b'}');
     while more {
-        let key = cursor.string(&mut unescaped)?.unwrap_or(&unescaped);
+        let key = cursor.lossy_string(&mut unescaped)?.unwrap_or(&unescaped);
         cursor.skip_space();
         cursor.expect(b':', "`:`")?;
         cursor.skip_space();
@@ -172,7 +172,9 @@ impl Fields {
     fn entry(&mut self, key: &str, remembered: &mut usize) -> Option<&mut Seen> {
         let index = self.index.get(key).copied().unwrap_or(self.seen.len());
         let has_room = index <= MAX_FIELDS && *remembered < MAX_NESTED_FIELDS;
-        if index == self.seen.len() && has_room && key.len() <= MAX_KEY_BYTES {
+        // The replacement character may stand for a lone surrogate, which no name can hold.
+        let is_name = || key.len() <= MAX_KEY_BYTES && !key.contains(char::REPLACEMENT_CHARACTER);
+        if index == self.seen.len() && has_room && is_name() {
             *remembered += 1;
             self.index.insert(key.to_owned(), index);
             self.seen.push((key.to_owned(), Seen::Null));

@@ -11,8 +11,11 @@ pub mod avro;
 mod check;
 mod grow;
 mod infer;
+mod order;
 mod text;
+mod units;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
@@ -22,6 +25,7 @@ pub use check::{SchemaChange, SchemaProblem, SchemaProblems, check_change};
 pub use grow::{MAX_INFERRED_COLUMNS, REST};
 pub use infer::{Inferred, Sampler, infer};
 pub use text::InvalidColumnType;
+pub use units::NumberUnit;
 
 /// The topic's name, a string.
 pub const TOPIC: &str = "_topic";
@@ -45,7 +49,7 @@ pub const COORDINATES: [&str; 5] = [TOPIC, PARTITION, OFFSET, TIMESTAMP, KEY];
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct TableSchema {
-    /// Columns filled from the record's value, in file order.
+    /// Columns filled from the record's value.
     #[serde(default)]
     pub columns: Vec<Column>,
     /// Name of a nullable string column that keeps the fields no column takes, as the text of one
@@ -62,6 +66,16 @@ pub struct TableSchema {
     /// The Avro record types that become rows; a record of another type is bad. Empty means any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub record_types: Vec<String>,
+    /// Include [`KEY`] among the coordinates. Default true. Since version 4.
+    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
+    pub key: bool,
+    /// The units of the columns whose type has none, by path. Since version 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub units: BTreeMap<String, NumberUnit>,
+    /// The names of a file's columns, unless their order is: columns, rest column, coordinates, headers. Since
+    /// version 4.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub file_order: Vec<String>,
 }
 
 /// One column.
@@ -157,6 +171,9 @@ impl Default for TableSchema {
             coordinates: true,
             headers: false,
             record_types: Vec::new(),
+            key: true,
+            units: BTreeMap::new(),
+            file_order: Vec::new(),
         }
     }
 }
@@ -171,9 +188,24 @@ impl TableSchema {
         }
     }
 
-    /// The Arrow schema of data batches and files: columns, rest column, coordinates, headers.
+    /// The Arrow schema of data batches and files.
     #[must_use]
     pub fn to_arrow(&self) -> SchemaRef {
+        let (fields, positions) = (self.decoded_fields(), self.file_positions());
+        let in_file = positions
+            .into_iter()
+            .filter_map(|at| fields.get(at).cloned());
+        Arc::new(Schema::new(in_file.collect::<Fields>()))
+    }
+
+    /// Returns true if the files have the column [`KEY`].
+    #[must_use]
+    pub const fn stores_key(&self) -> bool {
+        self.coordinates && self.key
+    }
+
+    /// The fields in the order in which a transform builds them: columns, rest column, coordinates, headers.
+    pub(crate) fn decoded_fields(&self) -> Vec<Field> {
         let mut fields: Vec<Field> = self.columns.iter().map(Column::to_arrow).collect();
         if let Some(rest) = &self.rest_column {
             fields.push(Field::new(rest, DataType::Utf8, true));
@@ -187,12 +219,14 @@ impl TableSchema {
                 timestamp(TimeUnit::Millisecond),
                 true,
             ));
+        }
+        if self.stores_key() {
             fields.push(Field::new(KEY, DataType::Binary, true));
         }
         if self.headers {
             fields.push(crate::headers::field(HEADERS));
         }
-        Arc::new(Schema::new(fields))
+        fields
     }
 
     /// The number of columns that a file stores for `columns`: each field of a struct counts.

@@ -12,6 +12,7 @@
 mod compile;
 mod program;
 mod run;
+mod scalar;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +27,7 @@ use broker_protocol::record::Headers;
 use self::compile::Compiler;
 use self::program::Program;
 use self::run::Problem;
+use super::expansion::BEYOND_LIMIT;
 use super::json::path_text;
 use super::object::Scratch;
 use super::rows::RowBuilder;
@@ -81,7 +83,7 @@ impl AvroDecoder {
         let (id, datum) = self.framing.split(value, headers).map_err(bad)?;
         let program = self.programs.get(&id).ok_or(Refusal::Needs(id))?;
         let program = program.as_ref().map_err(|reason| bad(reason.clone()))?;
-        rows.append(|columns, scratch| {
+        rows.append(value.len(), |columns, scratch| {
             let mut from = Reader::new(datum);
             run::row(program, columns, &mut from, scratch).map_err(|problem| {
                 let at = value.len() - from.rest().len();
@@ -101,5 +103,6 @@ fn describe(id: SchemaId, problem: &Problem, at: usize, path: &[String]) -> Stri
         }
         (Problem::Misfit(why), "") => format!("{id}: {why}"),
         (Problem::Misfit(why), field) => format!("{id}, field {field}: {why}"),
+        (Problem::RowTooLarge, field) => format!("{id}: field {field} {BEYOND_LIMIT}"),
     }
 }

@@ -16,18 +16,28 @@ use arrow_buffer::{BooleanBufferBuilder, Buffer, NullBuffer, OffsetBuffer, Scala
 use arrow_schema::{ArrowError, Field, Fields};
 use broker_avro::logical::Unit;
 
-use super::object::ObjectBuilder;
+use super::object::{Mark, ObjectBuilder, Scratch};
 use super::{Fault, FaultKind};
 use crate::columns::{Column, ColumnType, map_entries, struct_fields};
+use crate::untaken::Kind;
 
 /// The maximum bytes that a column preallocates for its next chunk.
 const MOST_ROOM: usize = 4 << 20;
+
+/// The bytes of the offset that ends a string or a list.
+pub(super) const OFFSET_BYTES: usize = size_of::<i32>();
 
 /// The values of one column, one per row, including nulls.
 #[derive(Debug)]
 pub(crate) struct ColumnBuilder {
     validity: Validity,
     pub(super) values: Values,
+    /// The path of the field, under which its leftovers are counted.
+    pub(super) path: Box<str>,
+    /// True if a value that the column cannot hold goes to the rest column.
+    pub(super) is_guessed: bool,
+    /// The number of the counter of such values, from the first one on.
+    misfit_counter: Option<usize>,
 }
 
 /// The values by type. A null occupies a slot here too.
@@ -63,8 +73,8 @@ pub(crate) enum Values {
 pub(crate) struct ListBuilder {
     offsets: Vec<i32>,
     field: Arc<Field>,
-    /// The primitive cells per element, used to limit a record's decoded size.
-    pub(super) cells: usize,
+    /// The bytes that each element takes, even a null.
+    pub(super) element_bytes: usize,
     pub(super) nullable: bool,
     pub(super) element: ColumnBuilder,
 }
@@ -226,7 +236,7 @@ impl ListBuilder {
         Self {
             offsets: vec![0],
             field: Arc::new(field),
-            cells: cells(&element.column_type),
+            element_bytes: slot_bytes(&element.column_type),
             nullable: element.nullable,
             element: ColumnBuilder::at(&element.column_type, &format!("{path}[]")),
         }
@@ -310,14 +320,20 @@ pub(crate) fn map_array(
     )?))
 }
 
-fn cells(column_type: &ColumnType) -> usize {
-    if let ColumnType::Struct(fields) | ColumnType::Union(fields) = column_type {
-        return 1 + fields
-            .iter()
-            .map(|field| cells(&field.column_type))
-            .sum::<usize>();
+/// Returns the bytes that a value of this type takes without its text and its elements. A boolean counts as the levels
+/// that Parquet gives it.
+pub(super) fn slot_bytes(column_type: &ColumnType) -> usize {
+    use ColumnType as C;
+    match column_type {
+        C::Struct(fields) | C::Union(fields) => {
+            let of_field = |field: &Column| slot_bytes(&field.column_type);
+            fields.iter().map(of_field).sum()
+        }
+        C::Decimal { .. } => 16,
+        C::Boolean | C::Int32 | C::Float32 | C::Date | C::TimeMs => 4,
+        C::String | C::Binary | C::Json | C::List(_) | C::Map(_) => OFFSET_BYTES,
+        _ => 8,
     }
-    1
 }
 
 impl ColumnBuilder {
@@ -365,7 +381,40 @@ impl ColumnBuilder {
         Self {
             validity: Validity::default(),
             values,
+            path: path.into(),
+            is_guessed: false,
+            misfit_counter: None,
         }
+    }
+
+    /// Lets this column, if it is nullable, and the nullable ones inside it pass values that they cannot hold to the
+    /// rest column. The innermost one does, so that the fields around a value keep theirs.
+    pub(super) fn mark_guessed(&mut self, nullable: bool) {
+        self.is_guessed = nullable;
+        match &mut self.values {
+            Values::List(list) => list.element.mark_guessed(list.nullable),
+            Values::Map(map) => map.list.element.mark_guessed(map.list.nullable),
+            Values::Struct(nested) => {
+                for field in &mut nested.object.fields {
+                    field.column.mark_guessed(field.nullable);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Replaces the unfinished row with null and counts its value as a misfit. The caller appends the value to the
+    /// rest.
+    #[cold]
+    pub(super) fn discard_misfit(&mut self, mark: Mark, scratch: &mut Scratch) {
+        self.truncate(self.len());
+        self.push_null();
+        scratch.rewind_to(mark);
+        scratch.unknown_fields += 1;
+        let counters = &mut scratch.counters;
+        let number = || counters.number(Kind::MisfitValues, self.path.to_string());
+        let counter = *self.misfit_counter.get_or_insert_with(number);
+        counters.hits.push(counter);
     }
 
     /// Rows finished; a row is finished once it is marked valid or null.

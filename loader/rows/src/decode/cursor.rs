@@ -38,6 +38,8 @@ pub(crate) enum FaultKind {
     Inexact(&'static str),
     /// More bytes than one Arrow array may hold.
     TooLarge,
+    /// More decoded bytes than one row may have.
+    RowTooLarge,
 }
 
 /// A [`FaultKind`] and the byte of the record where it was seen.
@@ -92,6 +94,11 @@ impl<'a> Cursor<'a> {
     #[inline]
     pub(crate) const fn at(&self) -> usize {
         self.at
+    }
+
+    /// Goes back to an earlier position.
+    pub(crate) const fn rewind_to(&mut self, at: usize) {
+        self.at = at;
     }
 
     /// The text from `start` to here.
@@ -165,6 +172,25 @@ impl<'a> Cursor<'a> {
     /// `unescaped` with the content.
     #[inline]
     pub(crate) fn string(&mut self, unescaped: &mut String) -> Result<Option<&'a str>, Fault> {
+        self.string_with(unescaped, None)
+    }
+
+    /// Like [`Self::string`], but replaces a lone surrogate, which the grammar allows and UTF-8 cannot hold. It is for
+    /// text that is only compared or copied as written.
+    #[inline]
+    pub(crate) fn lossy_string(
+        &mut self,
+        unescaped: &mut String,
+    ) -> Result<Option<&'a str>, Fault> {
+        self.string_with(unescaped, Some(char::REPLACEMENT_CHARACTER))
+    }
+
+    #[inline]
+    fn string_with(
+        &mut self,
+        unescaped: &mut String,
+        replacement: Option<char>,
+    ) -> Result<Option<&'a str>, Fault> {
         self.expect(b'"', "a string")?;
         let start = self.at;
         self.at = plain_end(self.bytes, self.at);
@@ -175,12 +201,12 @@ impl<'a> Cursor<'a> {
         }
         unescaped.clear();
         unescaped.push_str(self.since(start));
-        self.escaped_rest(unescaped)?;
+        self.escaped_rest(unescaped, replacement)?;
         Ok(None)
     }
 
     #[cold]
-    fn escaped_rest(&mut self, out: &mut String) -> Result<(), Fault> {
+    fn escaped_rest(&mut self, out: &mut String, replacement: Option<char>) -> Result<(), Fault> {
         loop {
             let start = self.at;
             self.at = plain_end(self.bytes, self.at);
@@ -206,7 +232,10 @@ impl<'a> Cursor<'a> {
                 b'n' => '\n',
                 b'r' => '\r',
                 b't' => '\t',
-                b'u' => self.unicode_escape(escape_at)?,
+                b'u' => self.unicode_escape()?.or(replacement).ok_or(Fault {
+                    at: escape_at,
+                    kind: FaultKind::NotA("text with surrogates in pairs"),
+                })?,
                 _ => {
                     self.at = escape_at;
                     return Err(self.fault(FaultKind::Expected("a known escape")));
@@ -216,29 +245,20 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Reads the four digits after `\u`, and a second escape if the first is a high surrogate.
-    fn unicode_escape(&mut self, escape_at: usize) -> Result<char, Fault> {
-        const LONE: FaultKind = FaultKind::Expected("a pair of surrogates");
+    /// Reads the four digits after `\u`, and a second escape if the two are a pair of surrogates. Returns `None` for a
+    /// lone surrogate.
+    fn unicode_escape(&mut self) -> Result<Option<char>, Fault> {
         let first = self.four_hex_digits()?;
-        let code = if (0xD800..0xDC00).contains(&first) {
-            if !self.accept_all(b"\\u") {
-                return Err(self.fault(LONE));
-            }
+        let after_first = self.at;
+        if (0xD800..0xDC00).contains(&first) && self.accept_all(b"\\u") {
             let second = self.four_hex_digits()?;
-            if !(0xDC00..0xE000).contains(&second) {
-                return Err(Fault {
-                    at: escape_at,
-                    kind: LONE,
-                });
+            if (0xDC00..0xE000).contains(&second) {
+                let code = 0x1_0000 + ((first - 0xD800) << 10) + (second - 0xDC00);
+                return Ok(char::from_u32(code));
             }
-            0x1_0000 + ((first - 0xD800) << 10) + (second - 0xDC00)
-        } else {
-            first
-        };
-        char::from_u32(code).ok_or(Fault {
-            at: escape_at,
-            kind: LONE,
-        })
+            self.at = after_first;
+        }
+        Ok(char::from_u32(first))
     }
 
     fn four_hex_digits(&mut self) -> Result<u32, Fault> {
@@ -403,7 +423,7 @@ impl<'a> Cursor<'a> {
     fn skip_string(&mut self) -> Result<(), Fault> {
         // An empty String does not allocate, and grows only for strings with escapes.
         let mut unescaped = String::new();
-        self.string(&mut unescaped).map(drop)
+        self.lossy_string(&mut unescaped).map(drop)
     }
 
     fn literal(&mut self) -> Result<(), Fault> {

@@ -1,14 +1,15 @@
 //! Decodes one JSON object per record value, strictly according to the target schema.
 //!
 //! The decoder rejects, each with its own reason: empty or blank values, anything but exactly one object,
-//! invalid UTF-8, lone surrogates, nesting beyond 128, a duplicate among a schema's keys (or among the
-//! top-level keys that the rest column keeps, compared as written), a null or missing required column, a
+//! invalid UTF-8, a lone surrogate in a column's text, nesting beyond 128, a duplicate among a schema's keys (or
+//! among the top-level keys that the rest column keeps, compared as written), a null or missing required column, a
 //! value of the wrong type, and a number that the column cannot hold exactly. Unknown keys are counted, and
-//! dropped or kept. Dropped values are checked only for grammar.
+//! dropped or kept. Their values are checked only for grammar.
 
 use arrow_array::ArrayRef;
 use arrow_schema::ArrowError;
 
+use super::expansion::BEYOND_LIMIT;
 use super::object::{ObjectBuilder, Scratch};
 use super::rows::RowBuilder;
 use super::{Cursor, Fault, FaultKind, MAX_DEPTH, Reject};
@@ -66,7 +67,7 @@ impl JsonDecoder {
 
 /// See [`JsonDecoder::decode`].
 pub(super) fn decode(rows: &mut RowBuilder, value: &[u8]) -> Result<u64, Reject> {
-    rows.append(|columns, scratch| {
+    rows.append(value.len(), |columns, scratch| {
         let read = read_object(columns, scratch, value);
         read.map_err(|fault| describe(fault, value, &scratch.path))
     })
@@ -120,7 +121,9 @@ fn describe(fault: Fault, value: &[u8], path: &[String]) -> String {
                 excerpt(value, at)
             )
         }
-        FaultKind::TooDeep => format!("nested more than {MAX_DEPTH} deep at byte {at}"),
+        FaultKind::TooDeep => format!(
+            "nested more than {MAX_DEPTH} deep at byte {at}, which is the limit for a record"
+        ),
         FaultKind::DuplicateKey if column.is_empty() => {
             format!("key `{}` appears twice", excerpt(value, at))
         }
@@ -151,6 +154,7 @@ fn describe(fault: Fault, value: &[u8], path: &[String]) -> String {
             )
         }
         FaultKind::TooLarge => format!("column {column}would grow beyond what one array may hold"),
+        FaultKind::RowTooLarge => format!("column {column}{BEYOND_LIMIT}"),
     }
 }
 

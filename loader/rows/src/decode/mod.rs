@@ -12,6 +12,7 @@ mod avro;
 pub(crate) mod builder;
 mod cursor;
 mod decimal;
+mod expansion;
 mod format;
 pub mod json;
 mod leftovers;
@@ -104,7 +105,7 @@ impl Decoder {
     }
 
     /// Lets these columns pass values that they cannot hold to the rest column, if there is one.
-    pub(crate) fn mark_guessed(&mut self, schema: &TableSchema, names: &BTreeSet<String>) {
+    pub fn mark_guessed(&mut self, schema: &TableSchema, names: &BTreeSet<String>) {
         for (index, column) in schema.columns.iter().enumerate() {
             if names.contains(&column.name) {
                 self.rows.mark_guessed(index);
@@ -149,7 +150,17 @@ impl Decoder {
     /// Estimates the bytes by which the row just decoded may exceed its record.
     #[inline]
     pub(crate) const fn expansion(&self) -> usize {
-        self.rows.scratch.list_cells * object::CELL_BYTES + self.rows.scratch.rest.len()
+        self.rows.row_bytes + self.rows.expansion()
+    }
+
+    /// Refuses records that expand by more than `bytes` from now on.
+    pub(crate) const fn reserve(&mut self, bytes: usize) {
+        self.rows.scratch.expansion.reserved = bytes;
+    }
+
+    /// Returns true if that was the reason for the last refusal.
+    pub(crate) const fn exceeds_reserved(&self) -> bool {
+        self.rows.exceeds_reserved()
     }
 
     /// Adds all leftovers counted so far to an account.

@@ -7,18 +7,12 @@ use arrow_schema::ArrowError;
 use jiff::tz::TimeZone;
 
 use super::builder::ColumnBuilder;
+use super::expansion::Expansion;
 use super::leftovers::{Counters, Rest, leftover_kind};
 use super::value::decode_value;
 use super::{Cursor, Fault, FaultKind};
 use crate::columns::Column;
 use crate::untaken::Kind;
-
-/// The maximum total cells in the lists of one record. It limits the expansion of a small record such as
-/// `[{},{},…]` in a wide struct: 16 Mi cells are at most 256 MiB.
-const MAX_LIST_CELLS: usize = 16 << 20;
-
-/// The size of the largest cell.
-pub(super) const CELL_BYTES: usize = 16;
 
 /// The columns of one object, at the top or inside a struct.
 #[derive(Debug)]
@@ -38,9 +32,7 @@ pub(super) struct FieldBuilder {
     pub(super) key: Box<str>,
     /// The quoted key, as it appears in a record without escapes.
     quoted: Box<[u8]>,
-    path: String,
-    nullable: bool,
-    pub(super) is_guessed: bool,
+    pub(super) nullable: bool,
     pub(super) column: ColumnBuilder,
 }
 
@@ -60,7 +52,7 @@ pub(super) struct Scratch {
     /// Keys from the fault outwards; filled only on a fault.
     pub(super) path: Vec<String>,
     pub(super) unknown_fields: u64,
-    pub(super) list_cells: usize,
+    pub(super) expansion: Expansion,
     /// Integers rounded in the field being read.
     pub(super) rounded: usize,
     pub(super) rest: Rest,
@@ -75,6 +67,7 @@ pub(super) struct Mark {
     rest: usize,
     hits: usize,
     unknown_fields: u64,
+    rounded: usize,
 }
 
 /// Unknown keys of one object, to find duplicates without allocating while they are few.
@@ -90,7 +83,7 @@ impl Scratch {
             unescaped: String::new(),
             path: Vec::new(),
             unknown_fields: 0,
-            list_cells: 0,
+            expansion: Expansion::default(),
             rounded: 0,
             rest: Rest {
                 is_kept: keeps_rest,
@@ -101,19 +94,13 @@ impl Scratch {
         }
     }
 
-    /// Counts cells that the record's own size does not account for. Returns false if there are too many.
-    #[inline]
-    pub(super) const fn add_cells(&mut self, cells: usize) -> bool {
-        self.list_cells += cells;
-        self.list_cells <= MAX_LIST_CELLS
-    }
-
     #[inline]
     pub(super) const fn mark(&self) -> Mark {
         Mark {
             rest: self.rest.len(),
             hits: self.counters.hits.len(),
             unknown_fields: self.unknown_fields,
+            rounded: self.rounded,
         }
     }
 
@@ -123,13 +110,13 @@ impl Scratch {
         self.rest.text.truncate(mark.rest);
         self.counters.hits.truncate(mark.hits);
         self.unknown_fields = mark.unknown_fields;
-        self.rounded = 0;
+        self.rounded = mark.rounded;
     }
 
-    pub(super) fn start_record(&mut self) {
+    pub(super) fn start_record(&mut self, record_bytes: usize) {
         self.path.clear();
         self.unknown_fields = 0;
-        self.list_cells = 0;
+        self.expansion.start_record(record_bytes);
         self.rounded = 0;
         self.rest.text.clear();
         self.counters.hits.clear();
@@ -256,7 +243,7 @@ impl ObjectBuilder {
         if cursor.peek() != Some(b'"') {
             return Err(cursor.fault(FaultKind::Expected("a key in quotes")));
         }
-        let plain = cursor.string(&mut scratch.unescaped)?;
+        let plain = cursor.lossy_string(&mut scratch.unescaped)?;
         let key = plain.unwrap_or(&scratch.unescaped);
         let Some(found) = self.lookup.get(key).copied() else {
             return Ok(self.new_key(key, scratch.rest.is_kept, &mut scratch.counters));
@@ -281,8 +268,8 @@ impl ObjectBuilder {
 
     /// Lets the column at `index` pass values that it cannot hold to the rest column.
     pub(super) fn mark_guessed(&mut self, index: usize) {
-        if let Some(field) = self.fields.get_mut(index) {
-            field.is_guessed = field.nullable;
+        if let Some(field) = self.fields.get_mut(index).filter(|field| field.nullable) {
+            field.column.mark_guessed(true);
         }
     }
 
@@ -304,17 +291,13 @@ impl ObjectBuilder {
                 kind: FaultKind::DuplicateKey,
             });
         }
-        let decoded = if field.is_guessed {
-            field.decode_guessed(cursor, scratch, depth + 1)
-        } else {
-            decode_value(
-                &mut field.column,
-                field.nullable,
-                cursor,
-                scratch,
-                depth + 1,
-            )
-        };
+        let decoded = decode_value(
+            &mut field.column,
+            field.nullable,
+            cursor,
+            scratch,
+            depth + 1,
+        );
         if scratch.rounded > 0 {
             let rounded = std::mem::take(&mut scratch.rounded);
             field.count(Kind::RoundedIntegers, rounded, &mut scratch.counters);
@@ -396,39 +379,13 @@ impl FieldBuilder {
             key,
             quoted: quoted.into(),
             nullable: column.nullable,
-            is_guessed: false,
             column: ColumnBuilder::at(&column.column_type, &path),
-            path,
         }
-    }
-
-    /// Reads a value into the column or, if the column cannot hold it, into the rest.
-    #[inline(never)]
-    fn decode_guessed(
-        &mut self,
-        cursor: &mut Cursor<'_>,
-        scratch: &mut Scratch,
-        depth: usize,
-    ) -> Result<(), Fault> {
-        let (start, rows) = (cursor.clone(), self.column.len());
-        let mark = scratch.mark();
-        if decode_value(&mut self.column, true, cursor, scratch, depth).is_ok() {
-            return Ok(());
-        }
-        scratch.rewind_to(mark);
-        scratch.unknown_fields += 1;
-        self.column.truncate(rows);
-        self.column.push_null();
-        *cursor = start;
-        // Malformed JSON fails here again, and makes the record bad.
-        scratch.rest.push(cursor.value_text(depth)?);
-        self.count(Kind::MisfitValues, 1, &mut scratch.counters);
-        Ok(())
     }
 
     #[cold]
     pub(super) fn count(&self, kind: Kind, times: usize, counters: &mut Counters) {
-        let counter = counters.number(kind, self.path.clone());
+        let counter = counters.number(kind, self.column.path.to_string());
         counters.hits.extend(std::iter::repeat_n(counter, times));
     }
 }

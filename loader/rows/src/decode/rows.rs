@@ -4,22 +4,29 @@ use arrow_array::ArrayRef;
 use arrow_schema::ArrowError;
 
 use super::Reject;
-use super::builder::{ColumnBuilder, Values};
+use super::builder::{ColumnBuilder, Values, slot_bytes};
 use super::object::{ObjectBuilder, Scratch};
 use crate::columns::{ColumnType, TableSchema};
+
+/// The capacity that the text buffers keep after a large record.
+const KEPT_TEXT_BYTES: usize = 1 << 20;
 
 /// The builders of a schema's columns and of its rest column.
 #[derive(Debug)]
 pub(super) struct RowBuilder {
     columns: ObjectBuilder,
     rest: Option<ColumnBuilder>,
+    /// The bytes that each row takes, even one of nulls.
+    pub(super) row_bytes: usize,
     pub(super) scratch: Scratch,
 }
 
 impl RowBuilder {
     pub(super) fn new(schema: &TableSchema) -> Self {
         let rest = schema.rest_column.as_ref();
+        let types = schema.columns.iter().map(|column| &column.column_type);
         Self {
+            row_bytes: types.map(slot_bytes).sum(),
             columns: ObjectBuilder::new(&schema.columns, String::new()),
             rest: rest.map(|_| ColumnBuilder::new(&ColumnType::String)),
             scratch: Scratch::new(rest.is_some()),
@@ -34,14 +41,15 @@ impl RowBuilder {
     }
 
     /// Appends the row that `read` fills, and returns its number of unknown fields. If `read` gives a reason
-    /// instead, removes whatever it has filled.
+    /// instead, or the row [exceeds the reserved memory](Self::exceeds_reserved), removes whatever it has filled.
     #[inline]
     pub(super) fn append(
         &mut self,
+        record_bytes: usize,
         read: impl FnOnce(&mut ObjectBuilder, &mut Scratch) -> Result<(), String>,
     ) -> Result<u64, Reject> {
         let rows = self.len();
-        self.scratch.start_record();
+        self.scratch.start_record(record_bytes);
         match read(&mut self.columns, &mut self.scratch).and_then(|()| self.push_rest()) {
             Ok(()) => Ok(self.scratch.unknown_fields),
             Err(reason) => {
@@ -54,8 +62,26 @@ impl RowBuilder {
         }
     }
 
+    /// Returns the bytes by which the last record's row exceeds the record and [`Self::row_bytes`], at most.
+    #[inline]
+    pub(super) const fn expansion(&self) -> usize {
+        self.scratch
+            .expansion
+            .bytes()
+            .saturating_add(self.scratch.rest.len())
+    }
+
+    /// Returns true if the last record was refused for lack of reserved memory, whether or not it is bad.
+    #[inline]
+    pub(super) const fn exceeds_reserved(&self) -> bool {
+        self.expansion() > self.scratch.expansion.reserved
+    }
+
     #[inline]
     fn push_rest(&mut self) -> Result<(), String> {
+        if self.exceeds_reserved() {
+            return Err("the row exceeds the reserved memory".to_owned());
+        }
         let text = &self.scratch.rest.text;
         match &mut self.rest {
             Some(column) if text.is_empty() => column.push_null(),
@@ -74,7 +100,7 @@ impl RowBuilder {
 
     /// Appends a row whose only column, if it has one, holds `value`.
     pub(super) fn append_whole(&mut self, value: &[u8]) -> Result<u64, Reject> {
-        self.append(|columns, _| {
+        self.append(value.len(), |columns, _| {
             for field in &mut columns.fields {
                 field.column.push_bytes(Some(value));
             }
@@ -84,6 +110,7 @@ impl RowBuilder {
     }
 
     pub(super) fn push_nulls(&mut self) {
+        self.scratch.start_record(0);
         self.columns.push_nulls();
         if let Some(column) = &mut self.rest {
             column.push_null();
@@ -100,6 +127,10 @@ impl RowBuilder {
 
     /// Returns one array per column, with the rest column last, and resets the builders.
     pub(super) fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
+        self.scratch.start_record(0);
+        self.scratch.unescaped.clear();
+        self.scratch.unescaped.shrink_to(KEPT_TEXT_BYTES);
+        self.scratch.rest.text.shrink_to(KEPT_TEXT_BYTES);
         let mut arrays = self.columns.finish()?;
         if let Some(column) = &mut self.rest {
             arrays.push(column.finish()?);

@@ -5,15 +5,47 @@ use base64::engine::general_purpose::STANDARD;
 
 use broker_avro::logical::{Logical, Unit};
 
-use super::builder::{ColumnBuilder, ListBuilder, MapBuilder, Values, Variable};
+use super::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values, Variable};
 use super::decimal::{DecimalFault, parse_decimal};
-use super::object::Scratch;
+use super::object::{Mark, Scratch};
 use super::time::{Instant, parse_date, parse_time};
 use super::{Cursor, Fault, FaultKind};
 
-/// Reads one value into a column. `depth` is the depth of the enclosing value.
+/// Reads one value into a column or, if a guessed column cannot hold it, into the rest. `depth` is the depth of the
+/// enclosing value.
 #[inline(always)]
 pub(super) fn decode_value(
+    column: &mut ColumnBuilder,
+    nullable: bool,
+    cursor: &mut Cursor<'_>,
+    scratch: &mut Scratch,
+    depth: usize,
+) -> Result<(), Fault> {
+    let start = (cursor.at(), scratch.mark());
+    match decode_strictly(column, nullable, cursor, scratch, depth) {
+        Err(_) if column.is_guessed => keep_misfit(column, start, cursor, scratch, depth),
+        decoded => decoded,
+    }
+}
+
+#[cold]
+fn keep_misfit(
+    column: &mut ColumnBuilder,
+    (at, mark): (usize, Mark),
+    cursor: &mut Cursor<'_>,
+    scratch: &mut Scratch,
+    depth: usize,
+) -> Result<(), Fault> {
+    column.discard_misfit(mark, scratch);
+    cursor.rewind_to(at);
+    // Malformed JSON fails here again, and makes the record bad.
+    let text = cursor.value_text(depth)?;
+    scratch.rest.push(text);
+    Ok(())
+}
+
+#[inline(always)]
+fn decode_strictly(
     column: &mut ColumnBuilder,
     nullable: bool,
     cursor: &mut Cursor<'_>,
@@ -98,8 +130,8 @@ fn decode_list(
     if !cursor.accept(b']') {
         let mut passed = 0;
         loop {
-            if !scratch.add_cells(list.cells) {
-                return Err(cursor.fault(FaultKind::TooLarge));
+            if !scratch.expansion.add(list.element_bytes) {
+                return Err(cursor.fault(FaultKind::RowTooLarge));
             }
             let leftover = scratch.rest.len();
             decode_value(&mut list.element, list.nullable, cursor, scratch, depth + 1)
@@ -134,8 +166,8 @@ fn decode_map(
     let rest_start = scratch.rest.len();
     let mut has_more = !cursor.accept(b'}');
     while has_more {
-        if !scratch.add_cells(map.list.cells + 1) {
-            return Err(cursor.fault(FaultKind::TooLarge));
+        if !scratch.expansion.add(map.list.element_bytes + OFFSET_BYTES) {
+            return Err(cursor.fault(FaultKind::RowTooLarge));
         }
         if cursor.peek() != Some(b'"') {
             return Err(cursor.fault(FaultKind::Expected("a key in quotes")));

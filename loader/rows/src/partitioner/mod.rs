@@ -339,7 +339,16 @@ impl EventTimeSource {
             .columns
             .iter()
             .find(|declared| declared.name == *column);
-        let takes_unit = found.is_none_or(|declared| number(&declared.column_type));
+        // A job may state the unit of a field that its schema turns into a timestamp, as Debezium's does.
+        let takes_unit = found.is_none_or(|declared| match declared.column_type {
+            ColumnType::TimestampUs | ColumnType::LocalTimestampUs => {
+                *unit == TimeUnit::Microseconds
+            }
+            ColumnType::TimestampNs | ColumnType::LocalTimestampNs => {
+                *unit == TimeUnit::Nanoseconds
+            }
+            ref other => number(other),
+        });
         if *unit != TimeUnit::Milliseconds && !takes_unit {
             problems.push(GroupingProblem::Unit {
                 column: column.clone(),

@@ -52,7 +52,7 @@ pub enum PolicyProblem {
         column: String,
     },
     /// A row of nulls is meaningless without its key.
-    #[error("tombstones = \"write\" needs the coordinate columns, which hold the key")]
+    #[error("tombstones = \"write\" needs the coordinate columns with `_key`")]
     NoCoordinates,
 }
 
@@ -65,7 +65,7 @@ impl RecordPolicy {
         if self.tombstones != TombstonePolicy::Write {
             return Ok(());
         }
-        if !schema.coordinates {
+        if !schema.stores_key() {
             return Err(PolicyProblem::NoCoordinates);
         }
         match schema.columns.iter().find(|column| !column.nullable) {

@@ -155,6 +155,9 @@ impl Load {
             }),
         };
         let found = survey.describe().await?;
+        for warning in &found.warnings {
+            tracing::warn!(dataset = self.location, "{warning}");
+        }
         (plan.format, plan.schema, plan.guessed_columns) =
             (found.format, found.schema, found.guessed);
         if let Some(run) = pins {

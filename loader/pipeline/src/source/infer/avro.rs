@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use broker_avro::framing::{Framing, SchemaId};
 use broker_avro::schema::{Schema, SchemaText, short_name};
+use broker_client::protocol::record::Record;
 use broker_registry::client::read_schema_file;
 
-use super::{Description, Survey};
+use super::{Description, Pinned, Survey};
 use crate::columns::TableSchema;
 use crate::columns::avro::{AvroColumns, is_among, record_types};
 use crate::decode::ValueFormat;
@@ -18,61 +19,141 @@ const MAX_SAMPLED_IDS: usize = 1_000;
 
 /// The writer schemas in the samples.
 #[derive(Default)]
-struct Writers {
+pub(super) struct Writers {
     /// In the order of their ids, which is the order of their registration.
-    schemas: Vec<(SchemaId, Arc<Schema>)>,
-    /// The reason that the first record without a schema has none.
+    pub(super) schemas: Vec<(SchemaId, Arc<Schema>)>,
+    /// The ids without a schema, each with the reason.
+    pub(super) unusable: Vec<(SchemaId, String)>,
+    /// The reason that the first record without an id has none.
     obstacle: Option<String>,
+}
+
+impl Writers {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Schema> {
+        self.schemas.iter().map(|(_, schema)| &**schema)
+    }
+
+    /// The full names of the record types, sorted by their short names.
+    pub(super) fn record_types(&self) -> Vec<String> {
+        let mut found: Vec<_> = self.iter().flat_map(record_types).collect();
+        found.sort_by(|one, other| (short_name(one), one).cmp(&(short_name(other), other)));
+        found.dedup();
+        found
+    }
+}
+
+/// The schema ids in the samples.
+pub(super) struct SampledIds {
+    framing: Framing,
+    ids: BTreeSet<SchemaId>,
+    obstacle: Option<String>,
+}
+
+impl SampledIds {
+    pub(super) const fn new(framing: Framing) -> Self {
+        Self {
+            framing,
+            ids: BTreeSet::new(),
+            obstacle: None,
+        }
+    }
+
+    pub(super) fn add(&mut self, record: &Record<'_>) {
+        match record
+            .value
+            .map(|value| self.framing.split(value, record.headers))
+        {
+            Some(Ok((id, _))) if self.ids.len() < MAX_SAMPLED_IDS => drop(self.ids.insert(id)),
+            Some(Err(reason)) => drop(self.obstacle.get_or_insert(reason)),
+            Some(Ok(_)) | None => {}
+        }
+    }
 }
 
 impl Survey<'_> {
     pub(super) async fn avro(&self) -> Result<Description, Error> {
-        let records = &self.job.records;
-        let framing = records
-            .framing
-            .unwrap_or_default()
-            .with(self.job.source.registry.as_ref());
-        let mut base = self.base();
-        let is_idle = self
-            .pinned
-            .is_some_and(|pinned| pinned.partitions.iter().all(|p| p.start == p.end));
-        let reader = if is_idle { None } else { self.reader().await? };
+        let framing = self.framing();
+        let reader = if self.is_idle() {
+            None
+        } else {
+            self.reader().await?
+        };
         let format = ValueFormat::Avro { framing, reader };
         let reader = format.reader().map_err(|problem| Error::Refused {
             problem: problem.to_string(),
             remedy: "correct the schema, or name another one in `records`".to_owned(),
         })?;
         let writers = self.writers(&format, framing).await?;
-        base.record_types = self.types(&base, reader.as_ref(), &writers)?;
+        let mut found = self.avro_columns(format, reader.as_ref(), &writers)?;
+        self.add_units(&mut found, framing, reader.as_ref(), &writers)
+            .await?;
+        let ignored = writers
+            .iter()
+            .chain(&reader)
+            .flat_map(Schema::ignored_logical_types);
+        found.warnings.extend(ignored.collect::<BTreeSet<_>>());
+        Ok(found)
+    }
+
+    pub(super) fn framing(&self) -> Framing {
+        let framing = self.job.records.framing.unwrap_or_default();
+        framing.with(self.job.source.registry.as_ref())
+    }
+
+    fn is_idle(&self) -> bool {
+        self.pinned
+            .is_some_and(|pinned| pinned.partitions.iter().all(|p| p.start == p.end))
+    }
+
+    fn avro_columns(
+        &self,
+        format: ValueFormat,
+        reader: Option<&Schema>,
+        writers: &Writers,
+    ) -> Result<Description, Error> {
+        let (mut base, declared) = (self.base(), self.job.schema.as_ref());
+        base.record_types = self.types(&base, reader, writers)?;
+        let follows_reader = self.job.records.has_reader_schema()
+            && declared.is_none_or(|schema| schema.columns.is_empty());
         let mut columns = AvroColumns::default();
+        if let Some(pinned) = self.pinned {
+            columns = AvroColumns::after(pinned.schema);
+            if follows_reader {
+                base.columns.clone_from(&pinned.schema.columns);
+            }
+        }
         match reader {
-            Some(reader) if self.job.schema.is_none() => {
+            Some(reader) if follows_reader => {
                 columns
-                    .add(&reader, &base.record_types)
+                    .add(reader, &base.record_types)
                     .map_err(no_columns)?;
                 if let Some(field) = columns.conflict() {
                     return Err(no_columns(format!(
                         "its record types give the field `{field}` different types"
                     )));
                 }
-                Ok(Description::exact(
-                    format,
-                    columns.replacing(&base, self.job.path_keys()),
-                ))
+                let mut schema = columns.replacing(&base, self.job.path_keys());
+                schema.rest_column = declared.and_then(|declared| declared.rest_column.clone());
+                Ok(Description::exact(format, schema))
             }
-            None if self.may_grow() && !is_idle => {
-                self.unite(&writers, &base, &mut columns)?;
-                let schema = columns.growing(&base, self.job.path_keys());
-                let guessed = schema
+            None if self.may_grow() && !self.is_idle() => {
+                self.unite(writers, &base, &mut columns)?;
+                let is_new = |pinned: Pinned<'_>| {
+                    let mut types = base.record_types.iter();
+                    types.any(|name| !is_among(&pinned.schema.record_types, name))
+                };
+                if self.pinned.is_some_and(is_new) {
+                    columns.add_type_column();
+                }
+                let mut found =
+                    Description::exact(format, columns.growing(&base, self.job.path_keys()));
+                found.guessed = found
+                    .schema
                     .columns
                     .iter()
                     .map(|column| column.name.clone())
                     .collect();
-                Ok(Description {
-                    format,
-                    schema,
-                    guessed,
-                })
+                Ok(found)
             }
             _ => Ok(Description::exact(format, base)),
         }
@@ -113,19 +194,31 @@ impl Survey<'_> {
         Ok(Some(SchemaText { text, references }))
     }
 
-    async fn writers(&self, format: &ValueFormat, framing: Framing) -> Result<Writers, Error> {
-        let (mut ids, mut writers) = (BTreeSet::new(), Writers::default());
-        self.try_to_sample(&mut |value, headers| match framing.split(value, headers) {
-            Ok((id, _)) => ids.extend(Some(id).filter(|_| ids.len() < MAX_SAMPLED_IDS)),
-            Err(reason) => drop(writers.obstacle.get_or_insert(reason)),
-        })
-        .await?;
-        let ids: Vec<_> = ids.into_iter().collect();
+    pub(super) async fn writers(
+        &self,
+        format: &ValueFormat,
+        framing: Framing,
+    ) -> Result<Writers, Error> {
+        let mut ids = SampledIds::new(framing);
+        self.try_to_sample(&mut |record| ids.add(record)).await?;
+        self.look_up(format, ids).await
+    }
+
+    pub(super) async fn look_up(
+        &self,
+        format: &ValueFormat,
+        sampled: SampledIds,
+    ) -> Result<Writers, Error> {
+        let mut writers = Writers {
+            obstacle: sampled.obstacle,
+            ..Writers::default()
+        };
+        let ids: Vec<_> = sampled.ids.into_iter().collect();
         self.schemas.refuse_reused_ids(&ids).await?;
         for id in ids {
             match self.schemas.writer(format, id).await? {
                 Ok(schema) => writers.schemas.push((id, schema)),
-                Err(reason) => drop(writers.obstacle.get_or_insert(reason)),
+                Err(reason) => writers.unusable.push((id, reason)),
             }
         }
         Ok(writers)
@@ -147,21 +240,21 @@ impl Survey<'_> {
                 )],
             });
         }
-        let pinned = self.pinned.map(|pinned| &pinned.schema.record_types);
-        let mut choices = [listed, &offered, &base.record_types]
-            .into_iter()
-            .chain(pinned);
-        if let Some(known) = choices.find(|types| !types.is_empty()) {
-            return Ok(known.clone());
+        let pinned = self
+            .pinned
+            .map_or(&[][..], |pinned| &pinned.schema.record_types);
+        let found = writers.record_types();
+        if reader.is_none() && !listed.is_empty() {
+            return Ok(listed
+                .iter()
+                .flat_map(|name| full_names(name, [pinned, &found]))
+                .collect());
         }
-        let mut found: Vec<_> = writers
-            .schemas
-            .iter()
-            .flat_map(|(_, schema)| record_types(schema))
-            .collect();
-        found.sort_by(|one, other| short_name(one).cmp(short_name(other)));
-        found.dedup_by(|one, other| short_name(one) == short_name(other));
-        if found.len() < 2 {
+        let choices: [&[String]; 4] = [listed, &offered, &base.record_types, pinned];
+        if let Some(known) = choices.into_iter().find(|types| !types.is_empty()) {
+            return Ok(known.to_vec());
+        }
+        if found.first().map(|name| short_name(name)) == found.last().map(|name| short_name(name)) {
             return Ok(found);
         }
         Err(Error::Refused {
@@ -191,7 +284,8 @@ impl Survey<'_> {
                 .flat_map(|(_, schema)| record_types(schema))
                 .next();
             let other = other.map(|name| format!("the type `{name}` is not in `records.types`"));
-            let reason = other.or_else(|| writers.obstacle.clone());
+            let unusable = writers.unusable.first().map(|(_, reason)| reason);
+            let reason = other.or_else(|| writers.obstacle.as_ref().or(unusable).cloned());
             return Err(Error::Refused {
                 problem: format!(
                     "the columns cannot be determined from the first and newest records: {}",
@@ -212,6 +306,25 @@ impl Survey<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the full names for which a listed name without a namespace stands in the first of `known` that has any.
+fn full_names(listed: &str, known: [&[String]; 2]) -> Vec<String> {
+    let among = |types: &[String]| {
+        let matching: Vec<_> = types
+            .iter()
+            .filter(|name| short_name(name) == listed)
+            .cloned()
+            .collect();
+        matching
+            .iter()
+            .any(|name| name != listed)
+            .then_some(matching)
+    };
+    known
+        .into_iter()
+        .find_map(among)
+        .unwrap_or_else(|| vec![listed.to_owned()])
 }
 
 fn no_columns(why: impl std::fmt::Display) -> Error {

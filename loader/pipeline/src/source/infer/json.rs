@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use super::{Description, Survey};
 use crate::columns::{Column, ColumnType, Sampler, TableSchema};
 use crate::decode::ValueFormat;
+use crate::decode::json::JsonDecoder;
 use crate::error::Error;
+use crate::transform::BadRecordPolicy;
 
 impl Survey<'_> {
     pub(super) async fn json(&self) -> Result<Description, Error> {
@@ -13,32 +15,52 @@ impl Survey<'_> {
         if !self.may_grow() {
             return Ok(Description::exact(ValueFormat::Json, base));
         }
-        let mut sampler = Sampler::beside(&base.columns);
-        self.try_to_sample(&mut |value, _| {
-            sampler.add(value);
+        let (mut sampler, mut obstacle) = (Sampler::beside(&base.columns), None);
+        self.try_to_sample(&mut |record| {
+            if let Some(value) = record.value
+                && !sampler.add(value)
+                && obstacle.is_none()
+            {
+                obstacle = JsonDecoder::for_columns(&TableSchema::default())
+                    .decode(value)
+                    .err();
+            }
         })
         .await?;
         if self.pinned.is_none() && sampler.used() == 0 {
+            let first =
+                obstacle.map(|reject| format!(" that can be loaded; the first: {}", reject.reason));
             return Err(Error::Refused {
-                problem: "the columns cannot be inferred: the first and newest records contain no JSON object".to_owned(),
+                problem: format!(
+                    "the columns cannot be inferred: the first and newest records contain no JSON object{}",
+                    first.unwrap_or_default()
+                ),
                 remedy: "inspect the records with `logferry cat`; if they are Avro or text, set `records.format`, or \
                          --format for `init`; if there are none yet, produce some, or declare the columns in `[schema]`".to_owned(),
             });
         }
         let schema = base.grown(&sampler, self.job.path_keys());
-        let first = self.pinned.map_or(&schema, |pinned| &pinned.dataset.schema);
+        // A job that sets bad records aside goes on anyway, and keeps the first columns free of other types.
+        let strict = match self.job.records.bad_records {
+            BadRecordPolicy::Reject => {
+                let first = self.pinned.map_or(&schema, |pinned| &pinned.dataset.schema);
+                first.columns.as_slice()
+            }
+            BadRecordPolicy::Fail => &[],
+        };
         Ok(Description {
             format: ValueFormat::Json,
-            guessed: guessed(&schema, first),
+            guessed: guessed(&schema, strict),
             schema,
+            warnings: Vec::new(),
         })
     }
 }
 
-/// Returns the inferred columns that never make a record bad: columns added after `first`, and decimals,
+/// Returns the inferred columns that never make a record bad: those that are not `strict`, and decimals,
 /// whose scale may be too small for a later value.
-fn guessed(schema: &TableSchema, first: &TableSchema) -> BTreeSet<String> {
-    let first: BTreeSet<_> = first.columns.iter().map(|column| &column.name).collect();
+fn guessed(schema: &TableSchema, strict: &[Column]) -> BTreeSet<String> {
+    let strict: BTreeSet<_> = strict.iter().map(|column| &column.name).collect();
     let has_decimal = |column: &Column| {
         column
             .column_type
@@ -49,6 +71,6 @@ fn guessed(schema: &TableSchema, first: &TableSchema) -> BTreeSet<String> {
     let guessed = schema
         .columns
         .iter()
-        .filter(|column| !first.contains(&column.name) || has_decimal(column));
+        .filter(|column| !strict.contains(&column.name) || has_decimal(column));
     guessed.map(|column| column.name.clone()).collect()
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::record::Headers;
+use broker_client::protocol::record::Record;
 use broker_client::{BatchKind, Client, FetchOptions};
 
 use crate::error::{Error, Exit};
@@ -24,8 +24,8 @@ const TIP: i64 = 3;
 /// An offset range of a partition to sample.
 pub(super) type Stretch<'a> = (&'a TopicName, i32, Range<i64>);
 
-/// Receives the value and the headers of each sampled record.
-pub(super) type Sampler<'a> = dyn FnMut(&[u8], Headers<'_>) + Send + 'a;
+/// Receives each sampled record, including tombstones.
+pub(super) type Sampler<'a> = dyn FnMut(&Record<'_>) + Send + 'a;
 
 pub(super) async fn sample(
     client: &Client,
@@ -96,11 +96,9 @@ impl SampleReader<'_> {
                     .iter()
                     .map_while(Result::ok)
                     .filter(|record| offsets.contains(&record.offset));
-                for (value, headers) in
-                    wanted.filter_map(|record| Some((record.value?, record.headers)))
-                {
-                    sampler(value, headers);
-                    count += 1;
+                for record in wanted {
+                    sampler(&record);
+                    count += usize::from(record.value.is_some());
                 }
             }
         }

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use broker_avro::binary::put_bytes;
 use broker_avro::compatibility::{choose, pair_fields};
-use broker_avro::logical::{Logical, Unit};
+use broker_avro::logical::Logical;
 use broker_avro::schema::{Field, Kind, Schema, Symbols, Type, TypeId};
 use broker_avro::to_json::quote;
 
-use super::program::{Destination, Fill, Op, Program, RecordOp, Rescale, Step, Target, Written};
-use crate::columns::avro::{TYPE_FIELD, duration_type, is_among, member_names, root_records};
-use crate::columns::{Column, ColumnType, TableSchema, VALUE};
+use super::program::{Destination, Fill, Items, Op, Program, RecordOp, Step, Target, Written};
+use super::scalar::{Meaning, scalar};
+use crate::columns::avro::{TYPE_FIELD, is_among, member_names, root_records};
+use crate::columns::{Column, ColumnType, NumberUnit, TableSchema, VALUE};
 use crate::decode::leftovers::leftover_kind;
 use crate::decode::object::Scratch;
 
@@ -26,6 +27,8 @@ pub(super) struct Compiler<'a> {
     reader: Option<Arc<Schema>>,
     scratch: &'a mut Scratch,
     ops: usize,
+    /// The units of the columns that have one, by the path of their field.
+    units: HashMap<String, NumberUnit>,
 }
 
 /// The writer's type of a value, and the reader's if there is a reader.
@@ -36,7 +39,7 @@ struct Pair {
 }
 
 impl<'a> Compiler<'a> {
-    pub(super) const fn new(
+    pub(super) fn new(
         writer: Arc<Schema>,
         reader: Option<Arc<Schema>>,
         scratch: &'a mut Scratch,
@@ -46,6 +49,7 @@ impl<'a> Compiler<'a> {
             reader,
             scratch,
             ops: 0,
+            units: HashMap::new(),
         }
     }
 
@@ -58,6 +62,7 @@ impl<'a> Compiler<'a> {
     pub(super) fn program(&mut self, table: &TableSchema) -> Result<Program, String> {
         let writer = Arc::clone(&self.writer);
         let root = writer.root();
+        self.units = table.units_by_field();
         let program = match (root_records(&writer), &writer.get(root).kind) {
             (None, _) => Program::Record(self.whole_value(table)?),
             (Some(_), Kind::Union(branches)) => {
@@ -75,8 +80,35 @@ impl<'a> Compiler<'a> {
     fn row(&mut self, written: TypeId, table: &TableSchema) -> Result<RecordOp, String> {
         let read = self.reader.as_ref().map(|reader| reader.root());
         let pair = self.resolve(Pair { written, read })?;
-        check_type(self.seen(pair).kind.label(), table)?;
-        self.record(pair, &table.columns, "")
+        let label = self.seen(pair).kind.label().to_owned();
+        check_type(&label, table)?;
+        let op = self.record(pair, &table.columns, "")?;
+        Ok(self.with_type_name(op, &label, table))
+    }
+
+    /// Gives the rest column the type of a row if neither a column nor the dataset's only type tells it.
+    fn with_type_name(&mut self, mut op: RecordOp, label: &str, table: &TableSchema) -> RecordOp {
+        let is_evident = match table.record_types.as_slice() {
+            [] => true,
+            [only] => only == label || self.reader.is_some(),
+            _ => false,
+        };
+        let has_column = || {
+            table
+                .columns
+                .iter()
+                .any(|column| column.json_key() == TYPE_FIELD)
+        };
+        if self.scratch.rest.is_kept && !is_evident && !has_column() {
+            let mut quoted = String::new();
+            quote(label, &mut quoted);
+            let counter = self
+                .scratch
+                .counters
+                .number(leftover_kind(true), TYPE_FIELD.to_owned());
+            op.type_name = Some((quoted.into(), counter));
+        }
+        op
     }
 
     /// Treats a value that is not a record as a record with the one field `value`.
@@ -95,7 +127,8 @@ impl<'a> Compiler<'a> {
         }
         check_type(VALUE, table)?;
         let read = read.as_ref().map(<[Field; 1]>::as_slice);
-        self.fields(VALUE, &only(&self.writer), read, &table.columns, "")
+        let op = self.fields(VALUE, &only(&self.writer), read, &table.columns, "")?;
+        Ok(self.with_type_name(op, VALUE, table))
     }
 
     /// Narrows the reader's type to the branch that takes the writer's, which is not a union.
@@ -181,11 +214,11 @@ impl<'a> Compiler<'a> {
             (_, ColumnType::Union(members)) => self.member(pair, members, path)?,
             (Kind::Array(items), ColumnType::List(element)) => {
                 let items = inner(items, self.read(pair));
-                Op::Array(Box::new(self.value(items, element, &format!("{path}[]"))))
+                Op::Array(self.items(items, element, path))
             }
             (Kind::Map(values), ColumnType::Map(value)) => {
                 let values = inner(values, self.read(pair));
-                Op::Map(Box::new(self.value(values, value, &format!("{path}[]"))))
+                Op::Map(self.items(values, value, path))
             }
             (Kind::Record(..), ColumnType::Struct(fields)) => {
                 Op::Record(self.record(pair, fields, &format!("{path}."))?)
@@ -196,12 +229,23 @@ impl<'a> Compiler<'a> {
                 return Err("a binary column would lose the scale of a decimal".to_owned());
             }
             (Kind::Enum(_, symbols), ColumnType::String) => self.symbols(symbols, pair),
-            (kind, wanted) => scalar(
-                kind,
-                written.logical.or_else(|| self.seen(pair).logical),
-                wanted,
-            )
-            .ok_or_else(|| format!("a column of type {wanted} cannot hold {written}"))?,
+            (_, wanted) => {
+                let unit = self.units.get(path).copied();
+                scalar(written, self.meaning(pair), wanted, unit)?
+            }
+        })
+    }
+
+    /// The meaning of a value as its writer states it, or else as its reader does.
+    fn meaning(&self, pair: Pair) -> Option<Meaning> {
+        Meaning::of(&self.writer, pair.written)
+            .or_else(|| Meaning::of(self.reader.as_ref()?, pair.read?))
+    }
+
+    fn items(&mut self, pair: Pair, column: &Column, path: &str) -> Box<Items> {
+        Box::new(Items {
+            op: self.value(pair, column, &format!("{path}[]")),
+            written: self.written(pair.written),
         })
     }
 
@@ -361,7 +405,11 @@ impl<'a> Compiler<'a> {
         }
         let step = |(position, field)| self.step(field, destinations.remove(&position), prefix);
         let steps = written.iter().enumerate().map(step).collect();
-        Ok(RecordOp { steps, absent })
+        Ok(RecordOp {
+            steps,
+            absent,
+            type_name: None,
+        })
     }
 
     fn step(&mut self, field: &Field, destination: Option<Destination>, prefix: &str) -> Step {
@@ -395,9 +443,10 @@ impl<'a> Compiler<'a> {
             .map_err(|invalid| invalid.to_string())?;
         let mut compiler = Compiler::new(reader, None, self.scratch);
         compiler.ops = self.ops + bytes.as_ref().map_or(0, Vec::len) / 64;
+        compiler.units = std::mem::take(&mut self.units);
         let (written, read) = (field.type_id, None);
         let op = compiler.value(Pair { written, read }, column, path);
-        self.ops = compiler.ops;
+        (self.ops, self.units) = (compiler.ops, compiler.units);
         Ok(Fill::Constant(bytes.unwrap_or_default().into(), op))
     }
 }
@@ -415,71 +464,4 @@ fn check_type(label: &str, table: &TableSchema) -> Result<(), String> {
     Err(format!(
         "the record's type is `{label}`, but the dataset holds `{known}` (see `records.types`)"
     ))
-}
-
-/// Returns the operation for a type without types inside it, if the column can hold its values.
-fn scalar(kind: &Kind, logical: Option<Logical>, column: &ColumnType) -> Option<Op> {
-    use ColumnType as C;
-    let length = match kind {
-        Kind::Fixed(_, size) => Some(*size),
-        _ => None,
-    };
-    Some(match (kind, logical, column) {
-        (Kind::Boolean, _, C::Boolean) => Op::Boolean,
-        (Kind::Int | Kind::Long, _, _) => Op::Integer {
-            is_int: matches!(kind, Kind::Int),
-            rescale: rescale(logical, column)?,
-        },
-        (Kind::Float, _, C::Float32 | C::Float64) => Op::Float,
-        (Kind::Double, _, C::Float32 | C::Float64) => Op::Double,
-        (
-            Kind::Bytes | Kind::Fixed(..),
-            Some(Logical::Decimal(digits)),
-            C::Decimal { .. } | C::String,
-        ) => Op::Decimal(length, digits),
-        (Kind::Fixed(..), Some(Logical::Uuid), C::String) => Op::Uuid,
-        (_, Some(Logical::Duration), C::Struct(_)) if *column == duration_type() => Op::Duration,
-        (Kind::String, Some(Logical::Decimal(_)), _) => return None,
-        (Kind::String, _, C::String | C::Binary) => Op::String,
-        (Kind::Bytes, _, C::String) | (Kind::Bytes | Kind::Fixed(..), _, C::Binary) => {
-            Op::Bytes(length)
-        }
-        _ => return None,
-    })
-}
-
-/// Returns the conversion of an integer with this meaning for a column. A plain integer counts in the column's unit.
-fn rescale(logical: Option<Logical>, column: &ColumnType) -> Option<Rescale> {
-    use ColumnType as C;
-    use Logical::{LocalTimestamp, Time, Timestamp};
-    let wanted = match column {
-        C::Int32 | C::Int64 => return Some(Rescale::None),
-        C::Float32 | C::Float64 | C::Decimal { .. } => None,
-        C::Date => Some(Logical::Date),
-        C::TimeMs => Some(Time(Unit::Millis)),
-        C::TimeUs => Some(Time(Unit::Micros)),
-        C::TimestampMs => Some(Timestamp(Unit::Millis)),
-        C::TimestampUs => Some(Timestamp(Unit::Micros)),
-        C::TimestampNs => Some(Timestamp(Unit::Nanos)),
-        C::LocalTimestampMs => Some(LocalTimestamp(Unit::Millis)),
-        C::LocalTimestampUs => Some(LocalTimestamp(Unit::Micros)),
-        C::LocalTimestampNs => Some(LocalTimestamp(Unit::Nanos)),
-        _ => return None,
-    };
-    if logical.is_none() || wanted.is_none() || logical == wanted {
-        return Some(Rescale::None);
-    }
-    match (logical?, wanted?) {
-        (Time(from), Time(to))
-        | (Timestamp(from), Timestamp(to))
-        | (LocalTimestamp(from), LocalTimestamp(to)) => {
-            let (from, to) = (from.per_second(), to.per_second());
-            Some(if to > from {
-                Rescale::Multiply(to / from)
-            } else {
-                Rescale::Divide(from / to)
-            })
-        }
-        _ => None,
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_avro::logical::Decimal;
+use broker_avro::logical::AnyDecimal;
 use broker_avro::schema::{Schema, TypeId};
 
 /// Reads one datum into one row.
@@ -26,7 +26,7 @@ pub(super) enum Op {
     Double,
     String,
     Bytes(Length),
-    Decimal(Length, Decimal),
+    Decimal(Length, AnyDecimal),
     Uuid,
     Duration,
     /// The text of each symbol, or the reason that it has none.
@@ -34,8 +34,8 @@ pub(super) enum Op {
     Union(Vec<Self>),
     /// Fills one field of a union column.
     Member(Box<Target>),
-    Array(Box<Self>),
-    Map(Box<Self>),
+    Array(Box<Items>),
+    Map(Box<Items>),
     Record(RecordOp),
     Json(Written),
     /// The column cannot hold a value of this type, for this reason.
@@ -60,6 +60,13 @@ pub(super) struct Written {
     pub(super) id: TypeId,
 }
 
+/// Reads the items of an array, or the values of a map.
+#[derive(Debug)]
+pub(super) struct Items {
+    pub(super) op: Op,
+    pub(super) written: Written,
+}
+
 /// Reads the fields of a record into the columns of a struct or a row.
 #[derive(Debug, Default)]
 pub(super) struct RecordOp {
@@ -67,6 +74,8 @@ pub(super) struct RecordOp {
     pub(super) steps: Vec<Step>,
     /// The positions of the columns that no step fills, and their values.
     pub(super) absent: Vec<(usize, Fill)>,
+    /// The row's type as a JSON string and the number of its counter, if only the rest column can tell it.
+    pub(super) type_name: Option<(Box<str>, usize)>,
 }
 
 #[derive(Debug)]

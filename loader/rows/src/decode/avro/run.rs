@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use broker_avro::binary::{Malformed, Reader};
-use broker_avro::logical::{Decimal, Unit, duration_parts};
+use broker_avro::logical::{AnyDecimal, Unit, duration_parts};
 use broker_avro::schema::Kind as AvroKind;
 use broker_avro::to_json;
 use uuid::Uuid;
 
-use super::program::{Destination, Fill, Length, Op, Program, RecordOp, Rescale, Target, Written};
-use crate::decode::Fault;
-use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, Values};
-use crate::decode::object::{CELL_BYTES, FieldBuilder, ObjectBuilder, Scratch};
+use super::program::{
+    Destination, Fill, Items, Length, Op, Program, RecordOp, Rescale, Target, Written,
+};
+use crate::columns::avro::TYPE_FIELD;
+use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values};
+use crate::decode::object::{FieldBuilder, ObjectBuilder, Scratch};
+use crate::decode::{Fault, parse_decimal};
 use crate::untaken::Kind;
 
 /// The reason that a datum does not become a row.
@@ -21,6 +24,8 @@ pub(super) enum Problem {
     Malformed(Malformed),
     /// The value is sound, but its column cannot hold it.
     Misfit(Arc<str>),
+    /// The row would exceed the limit of its size.
+    RowTooLarge,
 }
 
 type Done = Result<(), Problem>;
@@ -78,6 +83,12 @@ fn record(
     scratch: &mut Scratch,
 ) -> Done {
     let rest_start = scratch.rest.len();
+    if let Some((quoted, counter)) = &op.type_name {
+        scratch.unknown_fields += 1;
+        scratch.counters.hits.push(*counter);
+        scratch.rest.push(quoted);
+        name_leftover(rest_start, rest_start, TYPE_FIELD, scratch);
+    }
     for step in &op.steps {
         let leftover = scratch.rest.len();
         let done = match &step.destination {
@@ -107,7 +118,7 @@ fn record(
     Ok(())
 }
 
-/// Reads a field into its column. A guessed column passes a value that it cannot hold to the rest.
+/// Reads a field into its column.
 #[inline(always)]
 fn member(
     op: &Op,
@@ -116,26 +127,37 @@ fn member(
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
 ) -> Done {
-    let (left, rows) = (from.rest().len(), field.column.len());
-    let mark = scratch.mark();
-    match value(op, &mut field.column, from, scratch) {
-        Ok(()) if scratch.rounded == 0 => {}
-        Ok(()) => {
-            let rounded = std::mem::take(&mut scratch.rounded);
-            field.count(Kind::RoundedIntegers, rounded, &mut scratch.counters);
-        }
-        Err(Problem::Misfit(_)) if field.is_guessed => {
-            scratch.rewind_to(mark);
-            scratch.unknown_fields += 1;
-            field.column.truncate(rows);
-            field.column.push_null();
-            field.count(Kind::MisfitValues, 1, &mut scratch.counters);
-            from.rewind_to(left);
-            to_json::print(&written.schema, written.id, from, &mut scratch.rest.text)?;
-        }
-        Err(problem) => return Err(problem),
+    value_or_rest(op, written, &mut field.column, from, scratch)?;
+    if scratch.rounded > 0 {
+        let rounded = std::mem::take(&mut scratch.rounded);
+        field.count(Kind::RoundedIntegers, rounded, &mut scratch.counters);
     }
     Ok(())
+}
+
+/// Reads a value into its column or, if a guessed column cannot hold it, into the rest.
+#[inline(always)]
+fn value_or_rest(
+    op: &Op,
+    written: &Written,
+    column: &mut ColumnBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
+    let (left, mark) = (from.rest().len(), scratch.mark());
+    match value(op, column, from, scratch) {
+        Err(Problem::Misfit(_)) if column.is_guessed => {
+            column.discard_misfit(mark, scratch);
+            from.rewind_to(left);
+            Ok(to_json::print(
+                &written.schema,
+                written.id,
+                from,
+                &mut scratch.rest.text,
+            )?)
+        }
+        done => done,
+    }
 }
 
 /// Reads a field that no column takes. A null carries no information, and is neither kept nor counted.
@@ -168,22 +190,22 @@ fn took_null(Written { schema, id }: &Written, from: &mut Reader<'_>) -> Result<
 }
 
 fn constant(bytes: &[u8], op: &Op, column: &mut ColumnBuilder, scratch: &mut Scratch) -> Done {
-    add_cells(bytes.len() / CELL_BYTES, scratch)?;
+    expand(bytes.len(), scratch)?;
     // The record never held this value, so nothing of it is left over.
     let mark = scratch.mark();
     nested(op, column, &mut Reader::new(bytes), scratch).map_err(|problem| match problem {
         Problem::Malformed(why) => misfit(&format!("the reader's default: {why}")),
         Problem::Misfit(why) => misfit(&format!("the reader's default: {why}")),
+        Problem::RowTooLarge => Problem::RowTooLarge,
     })?;
     scratch.rewind_to(mark);
     Ok(())
 }
 
-fn add_cells(cells: usize, scratch: &mut Scratch) -> Result<(), Malformed> {
-    scratch
-        .add_cells(cells)
-        .then_some(())
-        .ok_or(Malformed::TooMany)
+#[inline]
+fn expand(bytes: usize, scratch: &mut Scratch) -> Done {
+    let is_within = scratch.expansion.add(bytes);
+    is_within.then_some(()).ok_or(Problem::RowTooLarge)
 }
 
 /// [`value`] as a call, for recursion.
@@ -248,7 +270,7 @@ fn uncommon(op: &Op, values: &mut Values, from: &mut Reader<'_>, scratch: &mut S
         (Op::Map(op), Values::Map(entries)) => map(op, entries, from, scratch)?,
         (Op::Enum(symbols), Values::String(values)) => {
             let symbol = chosen(symbols, from)?;
-            add_cells(symbol.len() / CELL_BYTES, scratch)?;
+            expand(symbol.len(), scratch)?;
             values.push(symbol.as_bytes())?;
         }
         (Op::Float, Values::Float32(values)) => values.push(from.float()?),
@@ -270,14 +292,17 @@ fn uncommon(op: &Op, values: &mut Values, from: &mut Reader<'_>, scratch: &mut S
                 scale,
             },
         ) => {
-            let unscaled = unscaled(bytes(*length, from)?, *written)?;
-            values.push(decimal(unscaled, written.scale, (*precision, *scale))?);
+            values.push(any_decimal(
+                bytes(*length, from)?,
+                *written,
+                (*precision, *scale),
+            )?);
         }
         (Op::Decimal(length, written), Values::String(values)) => {
             let text = written
                 .text(bytes(*length, from)?)
                 .ok_or(Malformed::Decimal)?;
-            add_cells(text.len() / CELL_BYTES, scratch)?;
+            expand(text.len(), scratch)?;
             values.push(text.as_bytes())?;
         }
         (Op::Uuid, Values::String(values)) => {
@@ -318,7 +343,7 @@ fn json(
     let mut text = std::mem::take(&mut scratch.unescaped);
     text.clear();
     to_json::print(&written.schema, written.id, from, &mut text)?;
-    add_cells(text.len() / CELL_BYTES, scratch)?;
+    expand(text.len(), scratch)?;
     let Values::Json(values) = &mut column.values else {
         return Err(other_column());
     };
@@ -362,12 +387,17 @@ fn name_leftover(object: usize, value: usize, key: &str, scratch: &mut Scratch) 
     }
 }
 
-fn array(op: &Op, list: &mut ListBuilder, from: &mut Reader<'_>, scratch: &mut Scratch) -> Done {
+fn array(
+    items: &Items,
+    list: &mut ListBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
     let (rest_start, mut passed) = (scratch.rest.len(), 0);
     from.items(|from| {
-        add_cells(list.cells, scratch)?;
+        expand(list.element_bytes, scratch)?;
         let leftover = scratch.rest.len();
-        value(op, &mut list.element, from, scratch)
+        value_or_rest(&items.op, &items.written, &mut list.element, from, scratch)
             .inspect_err(|_| scratch.path.push("[]".to_owned()))?;
         if scratch.rest.len() > leftover {
             scratch
@@ -382,14 +412,25 @@ fn array(op: &Op, list: &mut ListBuilder, from: &mut Reader<'_>, scratch: &mut S
     Ok(list.close_list()?)
 }
 
-fn map(op: &Op, entries: &mut MapBuilder, from: &mut Reader<'_>, scratch: &mut Scratch) -> Done {
+fn map(
+    items: &Items,
+    entries: &mut MapBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Done {
     let rest_start = scratch.rest.len();
     from.items(|from| {
-        add_cells(entries.list.cells + 1, scratch)?;
+        expand(entries.list.element_bytes + OFFSET_BYTES, scratch)?;
         let (key, leftover) = (from.string()?, scratch.rest.len());
         entries.keys.push(key.as_bytes())?;
-        nested(op, &mut entries.list.element, from, scratch)
-            .inspect_err(|_| scratch.path.push("[]".to_owned()))?;
+        value_or_rest(
+            &items.op,
+            &items.written,
+            &mut entries.list.element,
+            from,
+            scratch,
+        )
+        .inspect_err(|_| scratch.path.push("[]".to_owned()))?;
         name_leftover(rest_start, leftover, key, scratch);
         Done::Ok(())
     })?;
@@ -471,18 +512,26 @@ fn narrowed(wide: f64) -> Result<f32, Problem> {
     Err(misfit(&format!("a float32 cannot hold {wide:?} exactly")))
 }
 
-/// Reads a two's complement of any length, and checks it against the writer's precision.
-fn unscaled(bytes: &[u8], written: Decimal) -> Result<i128, Problem> {
+/// Converts a two's complement of any length exactly to a column's precision and scale.
+fn any_decimal(bytes: &[u8], written: AnyDecimal, column: (u8, u8)) -> Result<i128, Problem> {
     let sign = bytes.first().ok_or(Malformed::Decimal)?.cast_signed() >> 7;
     let push = |value: i128, byte: &u8| Some(value.checked_mul(256)? | i128::from(*byte));
-    match (
-        bytes.iter().try_fold(i128::from(sign), push),
-        10_u128.checked_pow(written.precision),
-    ) {
-        (Some(value), limit) if limit.is_none_or(|limit| value.unsigned_abs() < limit) => Ok(value),
-        (None, None) => Err(misfit("the decimal has more than 38 digits")),
-        _ => Err(Malformed::Decimal.into()),
+    let unscaled = bytes.iter().try_fold(i128::from(sign), push);
+    let (Some(unscaled), Ok(scale)) = (unscaled, u32::try_from(written.scale)) else {
+        let text = written.text(bytes).ok_or(Malformed::Decimal)?;
+        return parse_decimal(&text, column.0, column.1).map_err(|_| inexact(column));
+    };
+    match 10_u128.checked_pow(written.max_digits) {
+        Some(limit) if unscaled.unsigned_abs() >= limit => Err(Malformed::Decimal.into()),
+        _ => decimal(unscaled, scale, column),
     }
+}
+
+#[cold]
+fn inexact((precision, scale): (u8, u8)) -> Problem {
+    misfit(&format!(
+        "the value does not fit a decimal({precision},{scale}) exactly"
+    ))
 }
 
 /// Converts an unscaled value exactly to a column's precision and scale.
@@ -500,9 +549,5 @@ fn decimal(
     };
     value
         .filter(|value| value.unsigned_abs() < 10_u128.saturating_pow(precision.into()))
-        .ok_or_else(|| {
-            misfit(&format!(
-                "the value does not fit a decimal({precision},{scale}) exactly"
-            ))
-        })
+        .ok_or_else(|| inexact((precision, scale)))
 }

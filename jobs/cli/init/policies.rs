@@ -1,0 +1,100 @@
+//! The policies that a new job needs in order to load the records that `init` saw.
+
+use loader_pipeline::source::infer::JobProposal;
+
+use crate::cli::columns::quoted;
+use crate::words::counted;
+
+const HOUR_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 24 * HOUR_MS;
+/// The defaults of the job file.
+const MAX_PAST_DAYS: i64 = 30;
+const MAX_FUTURE_DAYS: i64 = 1;
+const MAX_GROUPS: i64 = 2_000;
+/// The days for which a widened window still includes the oldest record.
+const SPARE_DAYS: i64 = 7;
+
+/// Lines of the job file, and a warning for each that differs from the default.
+#[derive(Debug, Default)]
+pub(super) struct Policies {
+    /// The keys of `[grouping]` that bound the event time.
+    pub(super) window: String,
+    /// More keys of `[records]`.
+    pub(super) records: String,
+    pub(super) bad_records: &'static str,
+    /// The table `[limits]`, as a comment unless the records need it.
+    pub(super) limits: String,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Policies {
+    pub(super) fn of(found: &JobProposal, now_ms: i64) -> Self {
+        let mut policies = Self {
+            window: format!("max_past = \"{MAX_PAST_DAYS}d\""),
+            bad_records: "fail",
+            warnings: found.warnings.clone(),
+            ..Self::default()
+        };
+        policies.choose_for_records(found);
+        let percent = (found.bad_records * 100)
+            .div_ceil(found.records.max(1))
+            .max(1);
+        let mut limits = format!("max_rejected_percent = {percent}");
+        let mut needs_limits = percent > 1;
+        if let Some(times) = &found.timestamps_ms {
+            policies.widen_window(now_ms - times.start(), times.end() - now_ms);
+            let hours = (times.end() - times.start()) / HOUR_MS + 2;
+            if hours > MAX_GROUPS {
+                limits += &format!(
+                    "\n# The records span this many hours, and each has a directory.\nmax_groups = {hours}"
+                );
+                needs_limits = true;
+            }
+        }
+        let off = if needs_limits { "" } else { "# " };
+        policies.limits = format!(
+            "{off}[limits]\n# A run still fails if it rejects more than this share of its records.\n{off}{limits}"
+        );
+        policies
+    }
+
+    fn choose_for_records(&mut self, found: &JobProposal) {
+        if !found.types.is_empty() {
+            let types: Vec<_> = found.types.iter().map(|name| quoted(name)).collect();
+            self.records +=
+                "# The column _type holds each row's type. A record of another type is bad.\n";
+            self.records += &format!("types = [{}]\n", types.join(", "));
+        }
+        if found.tombstones > 0 {
+            self.records += "# \"skip\" counts the records without a value; \"write\" stores their keys in rows of nulls.\n";
+            self.records += "tombstones = \"skip\"\n";
+            let tombstones = counted(found.tombstones, "tombstone");
+            self.warnings.push(format!(
+                "the samples have {tombstones}; the job skips them: see `records.tombstones`"
+            ));
+        }
+        if let Some(reason) = &found.first_reason {
+            self.bad_records = "reject";
+            let bad = counted(found.bad_records, "bad record");
+            self.warnings.push(format!(
+                "the samples have {bad}; the job stores them in _rejected. The first: {reason}"
+            ));
+        }
+    }
+
+    fn widen_window(&mut self, past_ms: i64, future_ms: i64) {
+        let (past, future) = (past_ms / DAY_MS + 1, future_ms / DAY_MS + 1);
+        if past >= MAX_PAST_DAYS {
+            self.window = format!("max_past = \"{}d\"", past + SPARE_DAYS);
+            self.warnings.push(format!(
+                "the samples reach back up to {past} days; the job raises `grouping.max_past`"
+            ));
+        }
+        if future > MAX_FUTURE_DAYS {
+            self.window += &format!("\nmax_future = \"{future}d\"");
+            self.warnings.push(format!(
+                "the samples reach ahead up to {future} days; the job raises `grouping.max_future`"
+            ));
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Finds out what a new job needs in order to load the sampled records.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use broker_avro::schema::short_name;
+use broker_client::Client;
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::record::Record;
+use futures::future::BoxFuture;
+
+use super::avro::Writers;
+use super::{Description, Survey};
+use crate::columns::TableSchema;
+use crate::decode::{Decoder, Refusal, ValueFormat};
+use crate::error::Error;
+use crate::job::{JobConfig, RecordFormat};
+use crate::source::snapshot;
+use crate::transform::TransformError;
+
+/// The decoded bytes at which the trial discards its rows.
+const TRIAL_BYTES: usize = 4 << 20;
+
+/// The columns for a new job, and what the sampled records need of its policies.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobProposal {
+    /// The inferred columns.
+    pub schema: TableSchema,
+    /// The Avro record types that the job must list; empty if there is only one.
+    pub types: Vec<String>,
+    /// The sampled records, including tombstones.
+    pub records: u64,
+    /// The records without a value.
+    pub tombstones: u64,
+    /// The records that cannot become rows. JSON columns count as declared here.
+    pub bad_records: u64,
+    /// The reason for the first of them.
+    pub first_reason: Option<String>,
+    /// The least and the greatest record timestamp, in milliseconds since 1970.
+    pub timestamps_ms: Option<RangeInclusive<i64>>,
+    /// What the operator should know about the schemas.
+    pub warnings: Vec<String>,
+}
+
+/// Infers the columns of `job` as if it declared none and took every record type, and tries them on the samples.
+///
+/// # Errors
+/// A topic does not exist, the source or the registry cannot be read, or no record has the job's format.
+pub fn propose<'a>(
+    client: &'a Client,
+    job: &'a JobConfig,
+    topics: &'a [TopicName],
+) -> BoxFuture<'a, Result<JobProposal, Error>> {
+    Box::pin(async move {
+        let source = snapshot::take(client, job, topics, None, None)
+            .await?
+            .without_missing()?;
+        let mut job = job.clone();
+        job.schema = None;
+        let mut writers = Writers::default();
+        if job.records.format == RecordFormat::Avro {
+            let survey = Survey::of_new_dataset(client, &job, topics, &source);
+            let framing = survey.framing();
+            writers = survey
+                .writers(
+                    &ValueFormat::Avro {
+                        framing,
+                        reader: None,
+                    },
+                    framing,
+                )
+                .await?;
+            let types = writers.record_types();
+            if types
+                .iter()
+                .map(|name| short_name(name))
+                .collect::<BTreeSet<_>>()
+                .len()
+                > 1
+            {
+                job.records.types = types;
+            }
+        }
+        let survey = Survey::of_new_dataset(client, &job, topics, &source);
+        let found = survey.describe().await?;
+        let mut decoder = trial_decoder(&found, &writers)?;
+        let mut proposal = JobProposal {
+            schema: found.schema,
+            types: job.records.types.clone(),
+            warnings: found.warnings,
+            ..JobProposal::default()
+        };
+        survey
+            .sample(&mut |record| proposal.add(record, &mut decoder))
+            .await?;
+        Ok(proposal)
+    })
+}
+
+fn trial_decoder(found: &Description, writers: &Writers) -> Result<Decoder, Error> {
+    let mut decoder =
+        Decoder::for_format(&found.format, &found.schema).map_err(TransformError::from)?;
+    if !found.format.is_json() {
+        decoder.mark_guessed(&found.schema, &found.guessed);
+    }
+    for (id, schema) in &writers.schemas {
+        decoder.learn(*id, Ok(Arc::clone(schema)));
+    }
+    for (id, reason) in &writers.unusable {
+        decoder.learn(*id, Err(reason.clone()));
+    }
+    Ok(decoder)
+}
+
+impl JobProposal {
+    fn add(&mut self, record: &Record<'_>, decoder: &mut Decoder) {
+        self.records += 1;
+        let time = record.timestamp;
+        if time > 0 {
+            let (least, greatest) = self
+                .timestamps_ms
+                .take()
+                .map_or((time, time), RangeInclusive::into_inner);
+            self.timestamps_ms = Some(least.min(time)..=greatest.max(time));
+        }
+        match record
+            .value
+            .map(|value| decoder.decode(value, record.headers))
+        {
+            None => self.tombstones += 1,
+            Some(Err(Refusal::Bad(reject))) => {
+                self.bad_records += 1;
+                self.first_reason.get_or_insert(reject.reason);
+            }
+            Some(Ok(_) | Err(Refusal::Needs(_))) => {}
+        }
+        if decoder.bytes() > TRIAL_BYTES {
+            drop(decoder.finish());
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Finds the units of the columns whose type has none.
+
+use broker_avro::framing::Framing;
+use broker_avro::schema::Schema;
+
+use super::avro::{SampledIds, Writers};
+use super::{Description, Pinned, Survey, sample};
+use crate::decode::ValueFormat;
+use crate::error::Error;
+
+/// The offsets before a run's start in which it looks for the last records that were loaded.
+const LAST_OFFSETS: i64 = 10;
+
+impl Survey<'_> {
+    /// Gives a unit to each column that needs one for the values of these schemas.
+    pub(super) async fn add_units(
+        &self,
+        found: &mut Description,
+        framing: Framing,
+        reader: Option<&Schema>,
+        writers: &Writers,
+    ) -> Result<(), Error> {
+        let all = || writers.iter().chain(reader);
+        if let Some(pinned) = self.pinned {
+            let earlier = pinned.schema;
+            found.schema.adopt_units(&earlier.units);
+            let mut unknown = earlier.units_in(all());
+            unknown.retain(|path, _| {
+                !earlier.units.contains_key(path) && !found.schema.units.contains_key(path)
+            });
+            if !unknown.is_empty() {
+                // Earlier runs have filled these columns, so the schemas nearest to them decide.
+                let loaded = self.last_writers(pinned, &found.format, framing).await?;
+                found.schema.adopt_units(&earlier.units_in(loaded.iter()));
+                for schema in all() {
+                    found.schema.adopt_units(&earlier.units_in([schema]));
+                }
+            }
+            for (path, unit) in found
+                .schema
+                .units
+                .iter()
+                .filter(|(path, _)| unknown.contains_key(*path))
+            {
+                found.warnings.push(format!(
+                    "column `{}` keeps its type and holds {unit}, also if the schema changes; to load its field as a time \
+                     or a decimal, declare a column with another name and the same `field`",
+                    path.escape_debug()
+                ));
+            }
+        }
+        let units = found.schema.units_in(all());
+        found.schema.adopt_units(&units);
+        Ok(())
+    }
+
+    /// Returns the schemas of the last records that earlier runs loaded, as far as the source still has them.
+    async fn last_writers(
+        &self,
+        pinned: Pinned<'_>,
+        format: &ValueFormat,
+        framing: Framing,
+    ) -> Result<Writers, Error> {
+        let logs = self.source.logs();
+        let earliest: std::collections::HashMap<_, _> = logs
+            .map(|(topic, partition, log)| ((&topic.topic, partition), log.earliest))
+            .collect();
+        let loaded = pinned
+            .partitions
+            .iter()
+            .filter(|planned| planned.previous.is_some());
+        let stretches = loaded.filter_map(|planned| {
+            let earliest = *earliest.get(&(&planned.topic, planned.partition))?;
+            let offsets = earliest.max(planned.start - LAST_OFFSETS)..planned.start;
+            Some((&planned.topic, planned.partition, offsets))
+        });
+        let stretches: Vec<_> = stretches.collect();
+        let mut ids = SampledIds::new(framing);
+        sample::sample(self.client, self.job, stretches, &mut |record| {
+            ids.add(record);
+        })
+        .await?;
+        self.look_up(format, ids).await
+    }
+}
