@@ -123,6 +123,7 @@ impl From<broker_client::Error> for Failure {
     fn from(error: broker_client::Error) -> Self {
         let exit = match error.root() {
             broker_client::Error::InvalidConfig { .. }
+            | broker_client::Error::BrokerTooOld { .. }
             | broker_client::Error::UnknownTopic { .. }
             | broker_client::Error::UnknownPartition { .. } => Exit::Usage,
             broker_client::Error::CorruptBatch { .. }

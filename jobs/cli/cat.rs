@@ -42,7 +42,7 @@ pub(super) struct Cat {
     #[arg(required_unless_present = "split")]
     topic: Option<String>,
     /// Read the ranges that `logferry splits` prints from standard input, as the mapper of a streaming job does.
-    #[arg(long, conflicts_with_all = ["topic", "partition", "from", "to", "follow"])]
+    #[arg(long, conflicts_with_all = ["topic", "partition", "follow"])]
     split: bool,
     #[command(flatten)]
     ranges: Ranges,
@@ -75,6 +75,10 @@ enum Output {
 
 impl Cat {
     pub(super) async fn run(self) -> Outcome {
+        let record_times = self.ranges.record_times()?;
+        if self.split {
+            self.ranges.check_for_splits()?;
+        }
         let client = self.brokers.connect().await?;
         let topic = self.topic.as_deref().map(topic_name).transpose()?;
         let mut decoder = None;
@@ -86,6 +90,8 @@ impl Cat {
             out: Out::new(),
             output: self.output,
             is_terminal: std::io::stdout().is_terminal(),
+            record_times,
+            passed_over: 0,
             left: self.count,
             decoder,
             undecodable: 0,
@@ -102,7 +108,13 @@ impl Cat {
                 let printed = stop
                     .run_until_cancelled(self.print(&client, &topic, ranges, &mut printer))
                     .await;
-                printed.transpose()?;
+                let is_whole = printed.transpose()? == Some(true);
+                if is_whole && printer.passed_over > 0 && printer.printed_end == 0 {
+                    warn(&format!(
+                        "nothing is selected in {topic}: --from and --to exclude the times of the {} read",
+                        counted(printer.passed_over, "record")
+                    ));
+                }
             }
         } else {
             // A signal ends the process, because a part of a split must not pass for all of it.
@@ -190,6 +202,10 @@ struct Printer {
     out: Out,
     output: Output,
     is_terminal: bool,
+    /// The timestamps to print, if they matter.
+    record_times: Option<Range<i64>>,
+    /// The records with other timestamps.
+    passed_over: u64,
     left: Option<u64>,
     decoder: Option<Decoder>,
     undecodable: u64,
@@ -217,6 +233,12 @@ impl Printer {
         for record in &records {
             let record = record.map_err(damaged)?;
             if !part.range.contains(&record.offset) {
+                continue;
+            }
+            if let Some(times) = &self.record_times
+                && !times.contains(&record.timestamp)
+            {
+                self.passed_over += 1;
                 continue;
             }
             match &mut self.left {

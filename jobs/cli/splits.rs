@@ -6,10 +6,10 @@ use clap::Args;
 use loader_dataset::skip::Skip;
 use loader_pipeline::error::Exit;
 
-use super::Brokers;
 use super::out::Out;
 use super::ranges::Ranges;
 use super::topics::topic_name;
+use super::{Brokers, say};
 use crate::failure::{Failure, Outcome};
 
 /// A range of one partition. It has the text form of `load --skip`.
@@ -34,6 +34,11 @@ impl Splits {
         let client = self.brokers.connect().await?;
         let topic = topic_name(&self.topic)?;
         let ranges = self.ranges.resolve(&client, &topic, false).await?;
+        if self.ranges.record_times()?.is_some() {
+            say(
+                "note: the ranges also hold records of other times; give `cat --split` the same times and --by-record-time\n",
+            );
+        }
         let mut out = Out::new();
         for (partition, mut range) in ranges {
             while !range.is_empty() {

@@ -49,11 +49,10 @@ impl Wait {
                 )
                 .try_this("run `logferry audit` regularly, so that each audit has little to read")
             })??;
-            let is_mistake = |error: &_| matches!(error, loader_audit::Error::Usage { .. });
             let mut findings = incomplete.iter().flat_map(|topic| &topic.findings);
             if summary.verdict == Verdict::Complete
                 || findings.any(|finding| finding.cause == Cause::Forgotten)
-                || summary.errors.iter().any(is_mistake)
+                || summary.errors.iter().any(loader_audit::Error::is_mistake)
                 || Instant::now() >= deadline
             {
                 incomplete.iter().try_for_each(print_findings)?;

@@ -5,6 +5,7 @@
     reason = "a test fails by panicking, in its helpers too"
 )]
 
+mod cat;
 mod cluster;
 mod config;
 mod output;

@@ -33,6 +33,7 @@
 //! | `mirror_load` | a load job moves from a live cluster to its mirror |
 //! | `mirror_kills` | kills, stops and cuts of mirror, source and network under load |
 //! | `old_formats` | pre-0.11 Kafka messages are read, loaded and copied |
+//! | `old_kafka` | every command with Apache Kafka 2.0 to 2.5; older ones are refused |
 //! | `offline_cluster` | three datacentres mirrored into one cluster, and loaded from there into HDFS, all live |
 //! | `mirrored_transactions` | transactions of Apache Kafka read the same in their mirror, across a kill and a promotion |
 //! | `mirror_control` | copying starts, stops and resumes when sources, copies and settings change |
@@ -107,6 +108,7 @@ mod mirror_versions;
 mod mirrored_transactions;
 mod offline_cluster;
 mod old_formats;
+mod old_kafka;
 mod operation;
 mod packages;
 mod prune;

@@ -1,6 +1,7 @@
 //! Topic administration: creation, deletion, partition counts, settings and sizes.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ use crate::pool::Purpose;
 use crate::versions::ANY;
 
 /// Kafka's resource type for a topic in config requests.
-const TOPIC_RESOURCE: i8 = 2;
+pub(crate) const TOPIC_RESOURCE: i8 = 2;
 
 /// Kafka's config source for a topic-level override.
 const SET_BY_TOPIC: i8 = 1;
@@ -50,6 +51,9 @@ pub struct TopicSetting {
     pub set: bool,
 }
 
+/// The versions of `CreateTopics` in which −1 stands for the broker's default.
+const WITH_DEFAULTS: RangeInclusive<i16> = 4..=i16::MAX;
+
 /// First version of `DeleteTopics` with a struct per topic.
 const DELETE_BY_STATE: i16 = 6;
 
@@ -58,7 +62,7 @@ fn millis(duration: Duration) -> i32 {
 }
 
 /// Converts a topic's error code to a result. An unknown topic has its own error variant.
-fn check(
+pub(crate) fn check(
     operation: &'static str,
     code: i16,
     topic: &TopicName,
@@ -80,13 +84,13 @@ fn check(
 }
 
 /// Unwraps the response entry for the single requested item.
-fn only<T>(found: Option<T>, what: &'static str) -> Result<T> {
+pub(crate) fn only<T>(found: Option<T>, what: &'static str) -> Result<T> {
     found.ok_or_else(|| FrameFault::Incomplete(what).at(&Arc::from("the broker")))
 }
 
 impl Client {
     /// Creates a topic with the given Kafka settings. The topic may take a moment to reach every broker; this
-    /// client's calls wait for it.
+    /// client's calls wait for it. For `partitions` and `replication`, −1 is the cluster's default.
     ///
     /// Cancel safe, but the topic may or may not have been created. The same applies to a lost response: the
     /// retry may report `TOPIC_ALREADY_EXISTS` for the topic it just created.
@@ -98,6 +102,34 @@ impl Client {
         topic: &TopicName,
         partitions: i32,
         replication: i16,
+        configs: &[(&str, &str)],
+    ) -> Result<()> {
+        let created =
+            self.create_topic_in(&WITH_DEFAULTS, topic, (partitions, replication), configs);
+        match created.await {
+            Err(Error::UnsupportedApi { .. }) => {}
+            created => return created,
+        }
+        let mut size = (partitions, replication);
+        if partitions == -1 {
+            let refusal = ErrorCode::InvalidPartitions;
+            size.0 = self.topic_default(topic, "num.partitions", refusal).await?;
+        }
+        if replication == -1 {
+            let (key, refusal) = (
+                "default.replication.factor",
+                ErrorCode::InvalidReplicationFactor,
+            );
+            size.1 = self.topic_default(topic, key, refusal).await?;
+        }
+        self.create_topic_in(&ANY, topic, size, configs).await
+    }
+
+    async fn create_topic_in(
+        &self,
+        versions: &RangeInclusive<i16>,
+        topic: &TopicName,
+        (partitions, replication): (i32, i16),
         configs: &[(&str, &str)],
     ) -> Result<()> {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
@@ -120,7 +152,7 @@ impl Client {
             let message = result.error_message.as_ref();
             check(CreateTopicsRequest::NAME, result.error_code, topic, message)
         };
-        self.on_controller(topic, &ANY, request, read).await
+        self.on_controller(topic, versions, request, read).await
     }
 
     /// Raises the number of partitions of a topic to `total`. As cancel safe as
@@ -315,6 +347,8 @@ impl Client {
     /// Atomically changes topic settings by their Kafka names; `None` restores the default. Idempotent.
     /// Cancel safe, but the change may or may not have been applied.
     ///
+    /// Before Kafka 2.3 it reads all settings and writes them back, which undoes a concurrent change.
+    ///
     /// # Errors
     /// [`Error::UnknownTopic`]; [`Error::Kafka`], such as `INVALID_CONFIG`; [`Error::Timeout`].
     pub async fn alter_topic_config(
@@ -345,7 +379,10 @@ impl Client {
                 message,
             )
         };
-        self.on_controller(topic, &ANY, request, read).await
+        match self.on_controller(topic, &ANY, request, read).await {
+            Err(Error::UnsupportedApi { .. }) => self.replace_topic_config(topic, changes).await,
+            changed => changed,
+        }
     }
 
     /// Returns each partition's size in bytes on its leader's disk. Leaderless partitions are omitted. Cancel

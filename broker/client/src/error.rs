@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
+use broker_protocol::messages::{Message as _, ProduceRequest};
 use broker_protocol::record;
 use broker_protocol::sasl;
 
+use crate::old_brokers::PRODUCE_WITH_ZSTD;
 use crate::remedy;
 use crate::sasl::SaslMechanism;
 use crate::tls::TlsFault;
@@ -270,6 +272,12 @@ pub enum Error {
         /// Lowest and highest version this client can use.
         usable: (i16, i16),
     },
+    /// The broker is older than any supported Apache Kafka.
+    #[error("{address} is older than Apache Kafka 2.0, the oldest supported version")]
+    BrokerTooOld {
+        /// The broker.
+        address: Arc<str>,
+    },
     /// A response exceeds the client's size limit.
     #[error("{address} sent a response of {size} bytes, exceeding the limit of {cap}")]
     ResponseTooLarge {
@@ -365,6 +373,7 @@ impl Error {
             | Self::UnknownPartition { .. }
             | Self::RecordTooLarge { .. }
             | Self::UnsupportedApi { .. }
+            | Self::BrokerTooOld { .. }
             | Self::Unencodable { .. }
             | Self::Closed => ErrorKind::Caller,
             Self::TopicReplaced { .. }
@@ -449,9 +458,16 @@ impl Error {
                 "look for the records at the end of the partition, and resend any that are missing"
             }
             Self::Unencodable { .. } => "send smaller records, or check the compression codec",
+            Self::UnsupportedApi {
+                api: ProduceRequest::NAME,
+                offered: Some(_),
+                usable: (PRODUCE_WITH_ZSTD, _),
+                ..
+            } => "choose another compression: zstd needs Apache Kafka 2.1 or later",
             Self::UnsupportedApi { .. } => {
                 "use a broker that supports this API; check that the port is not a KRaft controller's"
             }
+            Self::BrokerTooOld { .. } => "upgrade the cluster to Apache Kafka 2.0 or later",
             Self::Protocol { .. } => "check that the address belongs to a Kafka broker",
             Self::Closed => "flush before dropping the producer",
         }

@@ -1,4 +1,4 @@
-//! A single-partition fetch: its request, response and batches. No I/O.
+//! A single-partition fetch: its request, response and batches.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use broker_protocol::record::{self, Batches, RecordBatch};
 
 use crate::aborted::{AbortedTransactions, BatchKind};
 use crate::client::Answer;
-use crate::connection::FrameFault;
+use crate::connection::{Connection, FrameFault};
 use crate::error::{BatchFault, Error, Result};
 use crate::metadata::Leader;
 use crate::offsets::IsolationLevel;
 
 /// Versions that identify topics by name.
-pub(crate) const BY_NAME: RangeInclusive<i16> = 4..=12;
+const BY_NAME: RangeInclusive<i16> = 4..=12;
 /// Versions that identify topics by id.
 pub(crate) const BY_ID: RangeInclusive<i16> = 13..=i16::MAX;
 
@@ -48,8 +48,23 @@ pub(crate) fn size(bytes: usize) -> i32 {
 }
 
 impl Question<'_> {
+    /// Fetches once from the leader, and waits `limit` for the response.
+    pub(crate) async fn ask(
+        &self,
+        connection: &Connection,
+        leader: &Leader,
+        limit: Duration,
+    ) -> Result<Answered> {
+        let wanted = match connection.versions().choose::<FetchRequest>(&BY_NAME) {
+            Err(_) if leader.topic_id.is_some() => BY_ID,
+            _ => BY_NAME,
+        };
+        let call = connection.call(&wanted, limit, |version| self.request(leader, version));
+        self.read(call.await?, &leader.address)
+    }
+
     /// A sessionless request for this one partition.
-    pub(crate) fn request(&self, leader: &Leader, version: i16) -> FetchRequest {
+    fn request(&self, leader: &Leader, version: i16) -> FetchRequest {
         let by_id = BY_ID.contains(&version);
         let partition = FetchPartition {
             partition: self.partition,
@@ -84,7 +99,7 @@ impl Question<'_> {
     }
 
     /// Extracts the partition's data from the response.
-    pub(crate) fn read(&self, response: FetchResponse, address: &Arc<str>) -> Result<Answered> {
+    fn read(&self, response: FetchResponse, address: &Arc<str>) -> Result<Answered> {
         let throttle = u64::try_from(response.throttle_time_ms).unwrap_or(0);
         self.check(response.error_code)?;
         let found = response
@@ -92,6 +107,8 @@ impl Question<'_> {
             .into_iter()
             .flat_map(|topic| topic.partitions)
             .find(|found| found.partition_index == self.partition)
+            // Apache Kafka lists no partition in its response to a client above its quota.
+            .or_else(|| (throttle > 0).then(PartitionData::default))
             .ok_or_else(|| FrameFault::Incomplete("fetched partition").at(address))?;
         self.check(found.error_code)?;
         Ok(Answered {

@@ -6,6 +6,7 @@
 //!    ├─ list_offsets, admin, group ─► pool ─► connection (pipelined) ─► broker
 //!    ├─ fetch_range ─► RangeFetch: a task that prefetches on a dedicated connection
 //!    │                 └─► Stream: a blocking iterator over the records of several partitions
+//!    ├─ match_record ─► one batch, to see whether the log still holds a record that was read earlier
 //!    ├─ fetch_from ─► LeaderFetch: many partitions of one broker at once, as a follower reads them
 //!    ├─ mirror_append ─► a mirror's batches at their own offsets, many partitions at once, into a logferry broker
 //!    ├─ producer ─► Producer: a task per partition that batches, sends and retries
@@ -35,12 +36,14 @@ mod config;
 mod connection;
 mod error;
 mod fetch;
+mod fingerprint;
 mod group;
 mod handshake;
 mod leader;
 mod metadata;
 mod mirror;
 mod offsets;
+mod old_brokers;
 mod peer;
 mod pool;
 mod producer;
@@ -69,6 +72,7 @@ pub use client::Client;
 pub use config::{Acks, ClientConfig, Clock, ProducerConfig, SystemClock};
 pub use error::{BatchFault, Cause, Error, ErrorKind, Result};
 pub use fetch::FetchedBatch;
+pub use fingerprint::RecordMatch;
 pub use group::CommittedOffset;
 pub use leader::{FetchLimits, FetchPosition, FetchedPartition, LeaderFetch};
 pub use metadata::{Broker, Cluster, PartitionMetadata, TopicMetadata};

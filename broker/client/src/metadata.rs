@@ -2,6 +2,7 @@
 //! error shows that it is stale.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use broker_protocol::error_code::ErrorCode;
@@ -16,6 +17,10 @@ use crate::client::Client;
 use crate::config::join_address;
 use crate::error::{Error, Result};
 use crate::turns::Turns;
+
+/// The first version of `Metadata` (Kafka 2.4) whose leader epochs are right during a reassignment. A leader refuses
+/// requests with an outdated one.
+const RELIABLE_EPOCHS: i16 = 9;
 
 /// A description of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -288,9 +293,18 @@ impl Client {
     ) -> BoxFuture<'a, Result<Vec<TopicMetadata>>> {
         Box::pin(async move {
             // Below version 4, the request would auto-create the topic.
-            let response = self
-                .on_any(&(4..=i16::MAX), |_| metadata_request(names))
-                .await?;
+            let version = AtomicI16::new(0);
+            let request = |chosen| {
+                version.store(chosen, Ordering::Relaxed);
+                metadata_request(names)
+            };
+            let mut response = self.on_any(&(4..=i16::MAX), request).await?;
+            if version.into_inner() < RELIABLE_EPOCHS {
+                let topics = response.topics.iter_mut();
+                for partition in topics.flat_map(|topic| &mut topic.partitions) {
+                    partition.leader_epoch = -1;
+                }
+            }
             if let Some(code) = error_of(response.error_code) {
                 let operation = "Metadata";
                 return Err(Error::Kafka {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_protocol::causes::in_full;
+use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use broker_protocol::messages::offset_for_leader_epoch::{
@@ -376,6 +377,32 @@ impl Client {
             request
         })
         .await
+    }
+
+    /// Like [`Self::offset_for_leader_epoch`], but returns `None` if the broker tells only other brokers, as the
+    /// earliest versions of Kafka 2 do. That proves nothing about the log, unlike an [`EpochEnd`] of −1. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::NoLeader`], [`Error::Timeout`].
+    pub async fn epoch_end_if_offered(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        leader_epoch: i32,
+    ) -> Result<Option<EpochEnd>> {
+        match self
+            .offset_for_leader_epoch(topic, partition, leader_epoch)
+            .await
+        {
+            Err(
+                Error::UnsupportedApi { .. }
+                | Error::Kafka {
+                    code: ErrorCode::ClusterAuthorizationFailed,
+                    ..
+                },
+            ) => Ok(None),
+            end => end.map(Some),
+        }
     }
 
     /// Fetches the end of a leader epoch from the partition's leader. A reader uses it to detect that offsets

@@ -17,7 +17,6 @@ use std::time::Duration;
 use broker_protocol::causes::in_full;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::{TopicId, TopicName};
-use broker_protocol::messages::FetchRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -27,7 +26,7 @@ use crate::backoff::{Delays, Subject, WarnThrottle, worth_retrying};
 use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
-use crate::fetch::{Answered, BY_ID, BY_NAME, FetchedBatch, Place, Question};
+use crate::fetch::{Answered, FetchedBatch, Place, Question};
 use crate::metadata::Leader;
 use crate::offsets::IsolationLevel;
 
@@ -297,16 +296,8 @@ impl Fetcher {
             max_bytes: config.fetch_max_bytes,
             partition_max_bytes: asked,
         };
-        let by_name = connection.versions().choose::<FetchRequest>(&BY_NAME);
-        let wanted = match by_name {
-            Err(_) if leader.topic_id.is_some() => BY_ID,
-            _ => BY_NAME,
-        };
         let limit = config.request_timeout + config.fetch_max_wait;
-        let response = connection
-            .call(&wanted, limit, |version| question.request(&leader, version))
-            .await
-            .and_then(|response| question.read(response, &leader.address));
+        let response = question.ask(&connection, &leader, limit).await;
         if connection.is_healthy() {
             self.connection = Some(connection);
         }

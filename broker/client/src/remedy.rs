@@ -16,7 +16,8 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
     (
         &[ErrorCode::ClusterAuthorizationFailed],
         "grant this client's user the permission that the broker's message names, or else use `kafka-acls`: a producer \
-         gets this error if it may write to no topic; `logferry docs access-control` lists each command's rights",
+         gets this error if it may write to no topic, or before Kafka 2.8 without IdempotentWrite on the cluster; \
+         `logferry docs access-control` lists each command's rights",
     ),
     (
         &[ErrorCode::InvalidConfig],
@@ -63,7 +64,8 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
     ),
     (
         &[ErrorCode::InvalidReplicationFactor],
-        "use a replication factor between 1 and the number of brokers",
+        "create the topic with a replication factor between 1 and the number of brokers (`logferry topics create \
+         --replication-factor`)",
     ),
     (
         &[ErrorCode::TopicDeletionDisabled],

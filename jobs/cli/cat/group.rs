@@ -18,7 +18,7 @@ use crate::failure::Failure;
 pub(super) struct Membership {
     /// Share the topic with the other consumers of this group, and continue at the group's offsets. --from applies
     /// only to a new group.
-    #[arg(long, value_name = "NAME", requires = "zookeeper", conflicts_with_all = ["partition", "split"])]
+    #[arg(long, value_name = "NAME", requires = "zookeeper", conflicts_with_all = ["partition", "split", "by_record_time"])]
     group: Option<String>,
     /// The ZooKeeper servers that coordinate the group: `zk1:2181,zk2:2181/chroot`. For TLS, put a table
     /// `[zookeeper_tls]` into the file of --client-config.

@@ -1,35 +1,42 @@
 //! Reads the producers' counts, and sorts them by topic.
 
+mod parse;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use broker_client::audit::{Count, MAX_SERVER_BYTES};
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::record::TimestampType;
-use broker_client::protocol::saved_text::bytes_without_bom;
+use broker_client::protocol::record::{self, Record, RecordFingerprint, TimestampType};
 use broker_client::{BatchKind, FetchedBatch};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::clusters::{Cluster, MAX_DECOMPRESSED, Source};
+use self::parse::{Invalid, Subject, parse};
+use crate::clusters::{Cluster, MAX_DECOMPRESSED, Source, has_holes, last_record};
 use crate::error::Error;
 use crate::ledger::{Arrival, Ledger, Unread};
 use crate::rules::Rules;
 use crate::scope::{ClusterScope, Scope};
 use crate::state::{Name, State};
-use crate::{DAY_MS, HOUR_MS, floor, unsigned};
+use crate::{DAY_MS, HOUR_MS, unsigned};
 
 /// The counts that are held in memory before they go into the ledgers.
 const MOST_HELD: usize = 500_000;
-/// The size limit of a count.
-const MOST_COUNT_BYTES: usize = 64 << 10;
 
 /// Counts on their way into a ledger.
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
     /// The generation that the ledger has unless it lost an earlier delivery.
     generation: u64,
-    counts: Vec<Arrival>,
+    counts: Vec<Held>,
+}
+
+/// A count of one topic.
+#[derive(Debug)]
+enum Held {
+    Valid(Arrival),
+    /// The time that it may be about.
+    Invalid(Range<i64>),
 }
 
 /// The state that belongs to no single topic.
@@ -39,11 +46,14 @@ pub(crate) struct Head {
     fingerprint: u32,
     /// By cluster.
     positions: BTreeMap<String, Position>,
-    /// The counts that were deleted before a pass read them, with their cluster.
+    /// The counts that were deleted before a pass read them, or were unreadable, with their cluster.
     pub(crate) unread: Vec<(String, Unread)>,
     /// The topics that have a ledger, with its generation.
     pub(crate) generations: BTreeMap<String, u64>,
     ignored: Option<Ignored>,
+    /// The last record before each position, by cluster and partition. It shows whether the log was rewritten.
+    #[serde(deserialize_with = "crate::state::appended")]
+    last_records: BTreeMap<String, BTreeMap<i32, RecordFingerprint>>,
 }
 
 /// The audit's position in one cluster's counts topic.
@@ -71,7 +81,9 @@ pub(crate) struct Inbox<'a> {
     rules: &'a Rules,
     state: &'a State,
     pub(crate) head: Head,
-    held: BTreeMap<TopicName, Vec<Arrival>>,
+    /// The time since which an open transaction hides counts.
+    pub(crate) held_back_ms: Option<i64>,
+    held: BTreeMap<TopicName, Vec<Held>>,
     size: usize,
 }
 
@@ -79,6 +91,7 @@ impl Head {
     /// Makes the next pass read all counts again.
     pub(crate) fn start_over(&mut self) {
         self.positions.clear();
+        self.last_records.clear();
         self.generations
             .values_mut()
             .for_each(|generation| *generation = 0);
@@ -109,7 +122,7 @@ impl Delivery {
         ledger.generation = self.generation + u64::from(!self.counts.is_empty());
         ledger.check_clock(rules);
         ledger.expire(rules.since_ms);
-        for arrival in self.counts {
+        for count in self.counts {
             if ledger.make_room(topic).is_err() {
                 ledger.unread = vec![Unread {
                     from_ms: Some(rules.since_ms),
@@ -117,7 +130,10 @@ impl Delivery {
                 }];
                 break;
             }
-            ledger.add_count(&arrival, rules);
+            match count {
+                Held::Valid(arrival) => ledger.add_count(&arrival, rules),
+                Held::Invalid(time) => ledger.add_invalid(time, rules),
+            }
         }
         Ok(ledger)
     }
@@ -147,6 +163,7 @@ impl<'a> Inbox<'a> {
             rules,
             state,
             head,
+            held_back_ms: None,
             held: BTreeMap::new(),
             size: 0,
         })
@@ -177,64 +194,108 @@ impl<'a> Inbox<'a> {
         cluster: &Cluster,
         chosen: &ClusterScope,
     ) -> Result<(), Error> {
-        let mut topics = cluster.topics.iter();
-        let found = topics.find(|(name, _)| name.as_str() == self.scope.config.counts_topic);
-        if let Some((topic, _)) = found {
-            cluster.check(topic)?;
-        }
+        let topic = &self.scope.counts_topic;
+        let logs = cluster.logs(topic).await?;
+        let listed = cluster.topics.get(topic);
+        let is_deleted = |old: &mut Position| {
+            listed.is_none_or(|listed| listed.id != old.topic_id)
+                || old.offsets.keys().any(|known| !logs.contains_key(known))
+        };
         let mut position = self.head.positions.get(&cluster.name).cloned();
-        if let Some(old) =
-            position.take_if(|old| found.is_none_or(|(_, listed)| listed.id != old.topic_id))
-        {
-            // The topic was deleted, with any counts that came after the last pass.
-            self.note_unread(cluster, Some(self.since(&old)));
+        if let Some(old) = position.take_if(is_deleted) {
+            // Any counts that came after the last pass went with the topic.
+            self.note_unread(cluster, self.since(&old));
             self.head.positions.remove(&cluster.name);
+            self.head.last_records.remove(&cluster.name);
         }
-        let Some((topic, listed)) = found else {
+        let Some(listed) = listed else {
             return Ok(());
         };
         let mut position = position.unwrap_or_default();
-        for (partition, log) in cluster.logs(topic).await? {
+        let known = self.head.last_records.get(&cluster.name).cloned();
+        let (known, mut last_records) = (known.unwrap_or_default(), BTreeMap::new());
+        for (&partition, log) in &logs {
             let source = Source {
                 cluster,
                 topic,
                 partition,
             };
-            let offsets = self.start(&source, &log, &position).await?..log.end;
-            let mut fetch = source.fetch(offsets.clone());
-            while let Some(fetched) = fetch.next().await.map_err(|error| source.failure(error))? {
-                self.add_batch(&source, &fetched, &offsets, chosen);
-                if self.size >= MOST_HELD {
-                    self.spill();
-                }
-            }
+            let last = known.get(&partition).copied();
+            let (start, last) = self.start(&source, log, &position, last).await?;
+            let last = self
+                .read_log(&source, start..log.end, chosen)
+                .await?
+                .or(last);
+            last_records.extend(last.map(|last| (partition, last)));
             position.offsets.insert(partition, log.end);
         }
         (position.topic_id, position.read_ms) = (listed.id, self.rules.now_ms);
         self.head.positions.insert(cluster.name.clone(), position);
+        self.head
+            .last_records
+            .insert(cluster.name.clone(), last_records);
+        let held_back_ms = cluster.held_back_ms(topic, &logs).await?;
+        self.held_back_ms = self.held_back_ms.into_iter().chain(held_back_ms).min();
         Ok(())
     }
 
-    /// Returns the offset at which to continue, and notes any counts that were deleted before it.
+    /// Returns the offset at which to continue, and the `last` record if it still precedes that offset. Notes any counts
+    /// that were deleted unread. A count that is read twice counts once.
     async fn start(
         &mut self,
         source: &Source<'_>,
         log: &Range<u64>,
         position: &Position,
-    ) -> Result<u64, Error> {
+        last: Option<RecordFingerprint>,
+    ) -> Result<(u64, Option<RecordFingerprint>), Error> {
         let rules = self.rules;
-        let (start, unread) = match position.offsets.get(&source.partition) {
-            Some(next) if *next < log.start => (log.start, Some(self.since(position))),
-            Some(next) if *next <= log.end => (*next, None),
-            known => {
-                // A log that ends before the position has lost its end.
-                self.note_unread(source.cluster, known.map(|_| self.since(position)));
-                // The counts of a clock that is ahead arrive before their window.
-                source.begin(rules.since_ms - DAY_MS, log, rules).await?
+        // The counts of a clock that is ahead arrive before their window.
+        let begin = source.begin(rules.since_ms - DAY_MS, log, rules);
+        let next = position.offsets.get(&source.partition).copied();
+        if let Some(next) = next.filter(|next| *next >= log.start) {
+            match last {
+                _ if next > log.end => {}
+                Some(last) if source.is_rewritten((last, next), log).await? => {}
+                Some(_) => return Ok((next, last)),
+                // Nothing shows that the log is still the same.
+                None => return Ok((begin.await?.0.min(next), None)),
             }
-        };
-        self.note_unread(source.cluster, unread);
-        Ok(start)
+            self.note_unread(source.cluster, self.since(position));
+        }
+        let (start, unread) = begin.await?;
+        if let Some(unread) = unread {
+            self.note_unread(source.cluster, unread);
+        }
+        Ok((start, None))
+    }
+
+    /// Reads the counts at these offsets, and returns the last record.
+    async fn read_log(
+        &mut self,
+        source: &Source<'_>,
+        offsets: Range<u64>,
+        chosen: &ClusterScope,
+    ) -> Result<Option<RecordFingerprint>, Error> {
+        let (mut fetch, mut next, mut last) = (source.fetch(offsets.clone()), offsets.start, None);
+        while let Some(fetched) = fetch.next().await.map_err(|error| source.failure(error))? {
+            let header = fetched.batch.header();
+            if has_holes(&fetched, next) {
+                self.note_unreadable(source.cluster, header.max_timestamp);
+            }
+            if let Err(error) = self.add_batch(source, &fetched, &offsets, chosen) {
+                self.ignore(source, header.base_offset, &error.to_string());
+                self.note_unreadable(source.cluster, header.max_timestamp);
+            }
+            next = unsigned(header.next_offset());
+            last = last_record(&fetched.batch, offsets.end).or(last);
+            if self.size >= MOST_HELD {
+                self.spill();
+            }
+        }
+        if next < offsets.end {
+            self.note_unreadable(source.cluster, self.rules.now_ms);
+        }
+        Ok(last)
     }
 
     /// Returns the windows whose counts may have arrived since the last pass.
@@ -245,10 +306,26 @@ impl<'a> Inbox<'a> {
         }
     }
 
-    fn note_unread(&mut self, cluster: &Cluster, unread: Option<Unread>) {
-        self.head
-            .unread
-            .extend(unread.map(|unread| (cluster.name.clone(), unread)));
+    fn note_unread(&mut self, cluster: &Cluster, new: Unread) {
+        let mut known = self.head.unread.iter_mut();
+        match known.find(|(name, known)| *name == cluster.name && known.from_ms == new.from_ms) {
+            Some((_, known)) => known.to_ms = known.to_ms.max(new.to_ms),
+            None => self.head.unread.push((cluster.name.clone(), new)),
+        }
+    }
+
+    /// Notes a count that may be about any topic, and any window up to its timestamp.
+    fn note_unreadable(&mut self, cluster: &Cluster, timestamp_ms: i64) {
+        let (from_ms, to_ms) = (None, self.arrived_by(timestamp_ms));
+        self.note_unread(cluster, Unread { from_ms, to_ms });
+    }
+
+    /// Returns the time by which a record had arrived. It may have no timestamp, or one in the future.
+    fn arrived_by(&self, timestamp_ms: i64) -> i64 {
+        match timestamp_ms {
+            ..0 => self.rules.now_ms,
+            _ => timestamp_ms.min(self.rules.now_ms),
+        }
     }
 
     fn add_batch(
@@ -257,44 +334,55 @@ impl<'a> Inbox<'a> {
         fetched: &FetchedBatch,
         offsets: &Range<u64>,
         chosen: &ClusterScope,
-    ) {
-        let (scope, rules) = (self.scope, self.rules);
-        let is_wanted = |topic: &TopicName| scope.takes(topic) && chosen.takes(topic);
-        let header = fetched.batch.header();
-        let records = match fetched.batch.records(MAX_DECOMPRESSED) {
-            _ if fetched.kind != BatchKind::Data => return,
-            Ok(records) => records,
-            Err(error) => {
-                return self.ignore(source, header.base_offset, &error.to_string());
-            }
-        };
-        for record in &records {
-            let record = match record {
-                Ok(record) if offsets.contains(&unsigned(record.offset)) => record,
-                Ok(_) => continue,
-                Err(error) => {
-                    return self.ignore(source, header.base_offset, &error.to_string());
-                }
-            };
-            match parse(record.value.unwrap_or_default(), is_wanted) {
-                Err(fault) => self.ignore(source, record.offset, &fault),
-                Ok(None) => {}
-                Ok(Some((topic, count))) => {
-                    let fault = fault_of(&count, rules);
-                    if let Some(fault) = fault {
-                        self.ignore(source, record.offset, fault);
-                    }
-                    self.size += 1;
-                    self.held.entry(topic).or_default().push(Arrival {
-                        count,
-                        timestamp_ms: record.timestamp,
-                        is_valid: fault.is_none(),
-                        is_stamped_by_broker: header.timestamp_type()
-                            == TimestampType::LogAppendTime,
-                    });
-                }
+    ) -> Result<(), record::Error> {
+        if fetched.kind != BatchKind::Data {
+            return Ok(());
+        }
+        let stamped = fetched.batch.header().timestamp_type();
+        for record in &fetched.batch.records(MAX_DECOMPRESSED)? {
+            let record = record?;
+            if offsets.contains(&unsigned(record.offset)) {
+                self.add_record(source, &record, stamped, chosen);
             }
         }
+        Ok(())
+    }
+
+    fn add_record(
+        &mut self,
+        source: &Source<'_>,
+        record: &Record<'_>,
+        stamped: TimestampType,
+        chosen: &ClusterScope,
+    ) {
+        let scope = self.scope;
+        let is_wanted = |topic: &TopicName| scope.takes(topic) && chosen.takes(topic);
+        let (topic, held) = match parse(record.value.unwrap_or_default(), is_wanted, self.rules) {
+            Ok(None) => return,
+            Ok(Some((topic, count))) => {
+                let arrival = Arrival {
+                    count,
+                    timestamp_ms: record.timestamp,
+                    is_stamped_by_broker: stamped == TimestampType::LogAppendTime,
+                };
+                (topic, Held::Valid(arrival))
+            }
+            Err(Invalid { fault, subject }) => {
+                self.ignore(source, record.offset, &fault);
+                let earlier = 0..self.arrived_by(record.timestamp) + 1;
+                match subject {
+                    Subject::Other => return,
+                    Subject::Unknown => {
+                        return self.note_unreadable(source.cluster, record.timestamp);
+                    }
+                    Subject::Topic(topic, window) => {
+                        (topic, Held::Invalid(window.unwrap_or(earlier)))
+                    }
+                }
+            }
+        };
+        self.size += 1;
+        self.held.entry(topic).or_default().push(held);
     }
 
     fn ignore(&mut self, source: &Source<'_>, offset: i64, fault: &str) {
@@ -327,40 +415,4 @@ impl<'a> Inbox<'a> {
         }
         self.size = 0;
     }
-}
-
-/// Returns a count with its topic, `None` if the topic is not wanted, or the fault.
-fn parse(
-    json: &[u8],
-    is_wanted: impl Fn(&TopicName) -> bool,
-) -> Result<Option<(TopicName, Count)>, String> {
-    if json.len() > MOST_COUNT_BYTES {
-        return Err("it is larger than 64 KiB".to_owned());
-    }
-    let count = serde_json::from_slice::<Count>(bytes_without_bom(json));
-    let mut count = count.map_err(|error| error.to_string())?;
-    let topic =
-        TopicName::new(std::mem::take(&mut count.topic)).map_err(|error| error.to_string())?;
-    Ok(is_wanted(&topic).then_some((topic, count)))
-}
-
-fn fault_of(count: &Count, rules: &Rules) -> Option<&'static str> {
-    let (start, end) = (count.window_start_ms, count.window_end_ms);
-    let span = i128::from(count.last_sequence) - i128::from(count.first_sequence) + 1;
-    let fault = if count.version != 1 {
-        "its version is not 1"
-    } else if !(1..=MAX_SERVER_BYTES).contains(&count.server.len()) {
-        "its server is empty or longer than 255 bytes"
-    } else if start >= end || floor(start, rules.window_ms) != floor(end - 1, rules.window_ms) {
-        "its window does not lie within one window of the audit; see `audit.window`"
-    } else if end < 100_000_000_000 {
-        "its window is before 1974, so its times are probably not milliseconds"
-    } else if count.sent_ms.unwrap_or(end) > rules.until_ms() {
-        "it was sent more than a day in the future, or its times are not milliseconds"
-    } else if count.first_sequence < 0 || span < count.count.into() {
-        "its sequences are negative, or fewer than its count"
-    } else {
-        return None;
-    };
-    Some(fault)
 }

@@ -74,14 +74,14 @@ pub enum Error {
         /// The servers in its ledger.
         servers: usize,
     },
-    /// Two tiers hold different batches at one offset.
+    /// Two tiers hold different records at one offset.
     #[error("the tiers hold different records before offset {offset} of {topic}-{partition}")]
     Diverged {
         /// The topic.
         topic: String,
         /// The partition.
         partition: i32,
-        /// The offset after the batch.
+        /// The offset up to which one of them was read.
         offset: u64,
     },
     /// The caller could not take a topic's report.
@@ -90,6 +90,20 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns true if another audit cannot succeed until somebody changes a setting or grants a right.
+    #[must_use]
+    pub fn is_mistake(&self) -> bool {
+        use broker_client::protocol::ErrorCode::TopicAuthorizationFailed;
+        matches!(self, Self::Usage { .. })
+            || matches!(self, Self::Cluster { source, .. } if source.code() == Some(TopicAuthorizationFailed))
+    }
+
+    /// Returns true if reading the same batch again would fail again.
+    pub(crate) fn is_damage(&self) -> bool {
+        use broker_client::Error::{BatchTooLarge, CorruptBatch};
+        matches!(self, Self::Cluster { source, .. } if matches!(source.root(), CorruptBatch { .. } | BatchTooLarge { .. }))
+    }
+
     pub(crate) fn usage(problem: String, remedy: &str) -> Self {
         Self::Usage {
             problem,

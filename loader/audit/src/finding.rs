@@ -288,10 +288,10 @@ impl Finding {
                     .to_owned()
             }
             Cause::Unread => {
-                "records or counts were deleted or skipped before the audit read them".to_owned()
+                "records or counts were deleted or skipped before the audit read them, or are unreadable".to_owned()
             }
             Cause::Uncertain => {
-                format!("{tier} may lack {records}, because the log was compacted or truncated")
+                format!("{tier} may lack {records}, because the log was compacted, truncated or replaced")
             }
             Cause::NotACopy => format!(
                 "{tier} has another topic of this name; if that is intended, set `topics` in its `audit.upstream`"

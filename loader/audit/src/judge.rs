@@ -37,6 +37,8 @@ pub(crate) struct Case<'a> {
     pub(crate) strangers: Vec<&'a str>,
     /// The reason that this pass did not see the logs.
     pub(crate) problem: Option<String>,
+    /// The time since which an open transaction hides records or counts.
+    pub(crate) held_back_ms: Option<i64>,
     /// The counts of its clusters that were deleted unread.
     pub(crate) unread_counts: Vec<Unread>,
 }
@@ -94,9 +96,10 @@ impl Case<'_> {
         }
     }
 
-    /// The time of the newest look that the verdicts may rely on.
+    /// The time of the newest look that the verdicts may rely on: all that had arrived by then was read.
     fn looked_ms(&self) -> i64 {
-        self.ledger.looked_ms.unwrap_or(0)
+        let looked_ms = self.ledger.looked_ms.unwrap_or(0);
+        looked_ms.min(self.held_back_ms.unwrap_or(looked_ms))
     }
 
     /// The names of the producers and of the first tier.
@@ -146,7 +149,12 @@ impl Case<'_> {
         ));
         let open_ms = rules.due_before(self.looked_ms()).max(range.start);
         findings.add(match &self.problem {
-            Some(problem) => with(Cause::Unobserved, open_ms..range.end, problem.clone()),
+            Some(problem) => with(Cause::Unobserved, range.clone(), problem.clone()),
+            None if self.held_back_ms.is_some() && open_ms < rules.due_before(rules.now_ms) => {
+                let since = time(self.looked_ms());
+                let detail = format!("a transaction from {since} is open, and hides later records");
+                with(Cause::Unobserved, open_ms..range.end, detail)
+            }
             None => with(
                 Cause::Open,
                 open_ms..range.end,

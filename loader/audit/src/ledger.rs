@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use broker_client::audit::Count;
 use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::record::RecordFingerprint;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -34,8 +35,6 @@ const GROWTH_BYTES: usize = 8 << 20;
 
 /// The distance between two sequences from which a set needs a new container for the second.
 const FAR: u64 = 1 << 16;
-/// The leader epochs that a partition remembers.
-const MOST_EPOCHS: usize = 1024;
 
 /// A server's key in its ledger.
 pub(crate) type ServerId = u32;
@@ -68,6 +67,9 @@ pub(crate) struct Ledger {
     recent: Option<ServerId>,
     /// The estimated growth since the ledger was last found to fit.
     growth: usize,
+    /// The last record before each cursor, which shows whether the log was rewritten.
+    #[serde(deserialize_with = "crate::state::appended")]
+    pub(crate) last_records: BTreeMap<i32, RecordFingerprint>,
 }
 
 /// One process that writes to the topic. Times are by its own clock, except `heard_ms`.
@@ -96,10 +98,10 @@ pub(crate) struct Server {
 pub(crate) struct Cursor {
     /// The records below this offset are in the windows.
     pub(crate) next: u64,
-    /// The CRC of the batch that ends at `next`, which shows whether the log was rewritten.
+    /// The CRC of the batch that ends at `next`, which earlier builds store in place of a fingerprint.
     pub(crate) crc: Option<u32>,
-    /// The first offset that was read of each leader epoch.
-    epochs: Vec<(u64, i32)>,
+    #[serde(deserialize_with = "crate::state::unused")]
+    _epochs: Vec<(u64, i32)>,
     /// The time of the last record.
     pub(crate) time_ms: Option<i64>,
 }
@@ -118,8 +120,6 @@ pub(crate) struct Arrival {
     pub(crate) count: Count,
     pub(crate) timestamp_ms: i64,
     pub(crate) is_stamped_by_broker: bool,
-    /// False if only its topic and its window can be used.
-    pub(crate) is_valid: bool,
 }
 
 impl Arrival {
@@ -138,11 +138,6 @@ impl Ledger {
     /// Adds a count, unless it is known or its window is not kept.
     pub(crate) fn add_count(&mut self, arrival: &Arrival, rules: &Rules) {
         let count = &arrival.count;
-        if !arrival.is_valid {
-            let from = floor(count.window_start_ms.max(rules.since_ms), rules.window_ms);
-            let to = ceil(count.window_end_ms.min(rules.until_ms()), rules.window_ms);
-            return self.invalid.add(unsigned(from)..unsigned(to));
-        }
         let sent_ms = count.sent_ms.unwrap_or(count.window_end_ms);
         let id = self.server_id(&count.server, sent_ms);
         let counted = Counted {
@@ -169,6 +164,13 @@ impl Ledger {
         }
         server.is_closed = count.closing || (server.is_closed && end <= server.counted_to);
         server.counted_to = server.counted_to.max(end);
+    }
+
+    /// Notes the time that an invalid count may be about.
+    pub(crate) fn add_invalid(&mut self, time: Range<i64>, rules: &Rules) {
+        let from = floor(time.start.max(rules.since_ms), rules.window_ms);
+        let to = ceil(time.end.min(rules.until_ms()), rules.window_ms);
+        self.invalid.add(unsigned(from)..unsigned(to));
     }
 
     /// Adds the record at the cursor of a partition.
@@ -264,6 +266,7 @@ impl Ledger {
         }
         self.tiers.iter_mut().for_each(|tier| tier.logs.clear());
         self.cursors.clear();
+        self.last_records.clear();
         self.looked_ms = None;
     }
 
@@ -389,23 +392,5 @@ impl Server {
         self.name
             .rsplit_once('/')
             .map_or(&self.name, |(host, _)| host)
-    }
-}
-
-impl Cursor {
-    /// Notes the leader epoch from an offset on; -1 if it is unknown.
-    pub(crate) fn note_epoch(&mut self, offset: u64, epoch: i32) {
-        if self.epochs.last().is_none_or(|(_, last)| *last != epoch) {
-            self.epochs.push((offset, epoch));
-            self.epochs
-                .drain(..self.epochs.len().saturating_sub(MOST_EPOCHS));
-        }
-    }
-
-    /// Returns the leader epoch of an offset that was read.
-    pub(crate) fn epoch_at(&self, offset: u64) -> Option<i32> {
-        let earlier = self.epochs.iter().take_while(|(first, _)| *first <= offset);
-        let (_, epoch) = earlier.last().filter(|_| offset < self.next)?;
-        Some(*epoch).filter(|epoch| *epoch >= 0)
     }
 }

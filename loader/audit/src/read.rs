@@ -7,7 +7,9 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, RecordBatch};
 use broker_client::{BatchKind, FetchedBatch};
 
-use crate::clusters::{Cluster, MAX_DECOMPRESSED, Source};
+use crate::clusters::{
+    Cluster, LogRanges, MAX_DECOMPRESSED, Source, has_holes, has_records, last_record,
+};
 use crate::error::Error;
 use crate::ledger::{Cursor, Ledger, Unread};
 use crate::ranges::Ranges;
@@ -18,7 +20,7 @@ use crate::unsigned;
 const TURN: u64 = 1 << 22;
 
 /// The logs of a topic in one cluster.
-pub(crate) type Logs<'a> = (&'a Cluster, BTreeMap<i32, Range<u64>>);
+pub(crate) type Logs<'a> = (&'a Cluster, LogRanges);
 
 pub(crate) struct Reader<'a> {
     pub(crate) topic: &'a TopicName,
@@ -44,6 +46,7 @@ impl<'a> Reader<'a> {
     async fn read_all(&self, ledger: &mut Ledger) -> Result<(), Error> {
         let partitions = self.tiers.iter().flat_map(|(_, logs)| logs.keys());
         let mut waiting: BTreeSet<i32> = partitions.copied().collect();
+        let mut is_first_turn = true;
         while !waiting.is_empty() {
             for partition in std::mem::take(&mut waiting) {
                 let known = ledger.cursors.remove(&partition);
@@ -51,16 +54,19 @@ impl<'a> Reader<'a> {
                     Some(cursor) => cursor,
                     None => self.begin(partition, ledger).await?,
                 };
-                let turn = self.turn(partition, &mut cursor, ledger).await;
+                let turn = self
+                    .turn(partition, is_first_turn, &mut cursor, ledger)
+                    .await;
                 ledger.cursors.insert(partition, cursor);
                 waiting.extend(turn?.then_some(partition));
             }
+            is_first_turn = false;
         }
         Ok(())
     }
 
     /// The copies of a partition, the nearest first.
-    fn copies(&self, partition: i32) -> Vec<(Source<'a>, Range<u64>)> {
+    pub(crate) fn copies(&self, partition: i32) -> Vec<(Source<'a>, Range<u64>)> {
         let (topic, tiers) = (self.topic, self.tiers.iter().rev());
         let copies = tiers.filter_map(|(cluster, logs)| {
             let source = Source {
@@ -91,12 +97,18 @@ impl<'a> Reader<'a> {
     async fn turn(
         &self,
         partition: i32,
+        is_first_turn: bool,
         cursor: &mut Cursor,
         ledger: &mut Ledger,
     ) -> Result<bool, Error> {
         let copies = self.copies(partition);
         let longest = copies.iter().max_by_key(|(_, log)| log.end);
         let Some((source, log)) = longest.filter(|(_, log)| log.end != cursor.next) else {
+            // A rewritten log may have grown to the same length.
+            let nearest = copies.iter().find(|(_, log)| log.end == cursor.next);
+            if let Some((source, log)) = nearest.filter(|_| is_first_turn) {
+                check_unchanged(source, log, cursor, ledger).await?;
+            }
             return Ok(false);
         };
         if log.end < cursor.next {
@@ -114,84 +126,82 @@ impl<'a> Reader<'a> {
         let Some((source, log)) = copies.iter().find(|(_, log)| log.contains(&cursor.next)) else {
             let starts = copies.iter().map(|(_, log)| log.start);
             let start = starts.filter(|start| *start > cursor.next).min();
-            self.jump(cursor, start.unwrap_or(log.end), ledger);
+            self.jump((partition, cursor), start.unwrap_or(log.end), ledger);
             return Ok(true);
         };
+        check_unchanged(source, log, cursor, ledger).await?;
         let end = log.end.min(cursor.next + TURN);
-        if let Err(error) = self.read(source, log.start..end, cursor, ledger).await {
+        if let Err(error) = self.read(source, end, cursor, ledger).await {
             let skipped = self
                 .skipped
                 .get(&partition)
                 .into_iter()
                 .flat_map(Ranges::iter);
-            let mut skipped = skipped.filter(|_| is_damage(&error));
+            let mut skipped = skipped.filter(|_| error.is_damage());
             let skip = skipped
                 .find(|skip| skip.contains(&cursor.next))
                 .ok_or(error)?;
-            self.jump(cursor, skip.end.min(log.end), ledger);
+            self.jump((partition, cursor), skip.end.min(log.end), ledger);
         }
         Ok(true)
     }
 
     /// Moves the cursor over records that cannot be read.
-    fn jump(&self, cursor: &mut Cursor, to: u64, ledger: &mut Ledger) {
+    fn jump(&self, (partition, cursor): (i32, &mut Cursor), to: u64, ledger: &mut Ledger) {
         let from_ms = cursor.time_ms.or(ledger.looked_ms);
         ledger.note_unread(from_ms, self.rules.now_ms);
-        cursor.note_epoch(cursor.next, -1);
+        ledger.last_records.remove(&partition);
         (cursor.next, cursor.crc) = (to, None);
     }
 
-    /// Reads from the cursor to the end of `log`, after checking that the batch before it is unchanged.
+    /// Reads from the cursor to `end`. It notes the last record also after a failure.
     async fn read(
         &self,
         source: &Source<'_>,
-        log: Range<u64>,
+        end: u64,
         cursor: &mut Cursor,
         ledger: &mut Ledger,
     ) -> Result<(), Error> {
-        let mut expected = cursor.crc.filter(|_| log.start < cursor.next);
-        let mut fetch = source.fetch(cursor.next - u64::from(expected.is_some())..log.end);
-        while let Some(fetched) = fetch.next().await.map_err(|error| source.failure(error))? {
-            let header = fetched.batch.header();
-            // Compaction may have removed the batch.
-            let is_the_same_place = unsigned(header.base_offset) < cursor.next;
-            if expected
-                .take()
-                .is_some_and(|crc| is_the_same_place && crc != header.crc)
-            {
-                return Err(diverged(source, cursor.next));
-            }
-            if unsigned(header.next_offset()) > cursor.next {
+        let mut last_batch = None;
+        let reading = async {
+            let mut fetch = source.fetch(cursor.next..end);
+            while let Some(fetched) = fetch.next().await.map_err(|error| source.failure(error))? {
+                if has_records(&fetched) {
+                    last_batch = Some(fetched.batch.clone());
+                }
                 self.add_batch(source, &fetched, cursor, ledger)?;
             }
+            if cursor.next < end {
+                ledger.note_unread(None, self.rules.now_ms);
+                cursor.next = end;
+            }
+            Ok(())
+        };
+        let read = reading.await;
+        if let Some(batch) = last_batch {
+            match last_record(&batch, cursor.next) {
+                Some(last) => ledger.last_records.insert(source.partition, last),
+                None => ledger.last_records.remove(&source.partition),
+            };
         }
-        if cursor.next < log.end {
-            ledger.note_unread(None, self.rules.now_ms);
-            (cursor.next, cursor.crc) = (log.end, None);
-        }
-        Ok(())
+        read
     }
 
     fn add_batch(
         &self,
         source: &Source<'_>,
-        FetchedBatch { batch, kind }: &FetchedBatch,
+        fetched: &FetchedBatch,
         cursor: &mut Cursor,
         ledger: &mut Ledger,
     ) -> Result<(), Error> {
-        let header = batch.header();
-        cursor.note_epoch(unsigned(header.base_offset), header.partition_leader_epoch);
-        let is_thinned =
-            *kind == BatchKind::Data && header.records_count <= header.last_offset_delta;
-        if is_thinned || unsigned(header.base_offset) > cursor.next {
-            // Compaction, or a gap that a mirror accepted, has removed records.
+        let header = fetched.batch.header();
+        if has_holes(fetched, cursor.next) {
             ledger.note_unread(None, header.max_timestamp.min(self.rules.now_ms));
         }
-        cursor.crc = None;
-        if *kind == BatchKind::Data {
-            self.add_records(source, batch, cursor, ledger)?;
+        if fetched.kind == BatchKind::Data {
+            self.add_records(source, &fetched.batch, cursor, ledger)?;
         }
-        (cursor.next, cursor.crc) = (unsigned(header.next_offset()), Some(header.crc));
+        cursor.next = unsigned(header.next_offset());
         Ok(())
     }
 
@@ -236,16 +246,39 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// Fails if the log before the cursor is not the one that was read. A cursor without a last record gets one.
+async fn check_unchanged(
+    source: &Source<'_>,
+    log: &Range<u64>,
+    cursor: &mut Cursor,
+    ledger: &mut Ledger,
+) -> Result<(), Error> {
+    let next = cursor.next;
+    let is_rewritten = if let Some(last) = ledger.last_records.get(&source.partition) {
+        source.is_rewritten((*last, next), log).await?
+    } else if let Some(batch) = source.last_batch(log.start..next).await? {
+        let last = last_record(&batch, next).map(|last| (source.partition, last));
+        ledger.last_records.extend(last);
+        let header = batch.header();
+        let is_whole = header.records_count > header.last_offset_delta;
+        let is_comparable = is_whole && unsigned(header.next_offset()) >= next;
+        cursor
+            .crc
+            .is_some_and(|crc| is_comparable && crc != header.crc)
+    } else {
+        false
+    };
+    cursor.crc = None;
+    if is_rewritten {
+        return Err(diverged(source, next));
+    }
+    Ok(())
+}
+
 fn diverged(source: &Source<'_>, offset: u64) -> Error {
     Error::Diverged {
         topic: source.topic.to_string(),
         partition: source.partition,
         offset,
     }
-}
-
-/// Returns true if reading the same batch again would fail again.
-fn is_damage(error: &Error) -> bool {
-    use broker_client::Error::{BatchTooLarge, CorruptBatch};
-    matches!(error, Error::Cluster { source, .. } if matches!(source.root(), CorruptBatch { .. } | BatchTooLarge { .. }))
 }

@@ -68,8 +68,8 @@ pub(crate) struct Loaded {
 pub(crate) struct Taken {
     pub(crate) partition: i32,
     pub(crate) offsets: Range<u64>,
-    /// The leader epoch of its last offset, if known.
-    pub(crate) epoch: Option<i32>,
+    /// The leader epoch of its last offset, if known. Only earlier builds read it.
+    epoch: Option<i32>,
     /// True if compaction had removed some of its records.
     pub(crate) has_holes: bool,
 }

@@ -28,6 +28,7 @@ pub struct Scope {
     pub(crate) selection: Selection,
     /// The topics that must exist.
     pub(crate) named: Vec<TopicName>,
+    pub(crate) counts_topic: TopicName,
     pub(crate) job: Option<JobConfig>,
     /// Stands for the choice of topics and clusters. After a change, the counts are read again.
     pub(crate) fingerprint: u32,
@@ -110,8 +111,10 @@ impl Scope {
             client: source,
             topics: None,
         });
+        let counts_topic = TopicName::new(&*config.counts_topic);
         Ok(Self {
             name,
+            counts_topic: counts_topic.map_err(|bad| wrong(bad.to_string()))?,
             config,
             clusters,
             selection,
@@ -146,7 +149,7 @@ impl Scope {
     /// Returns true if the audit covers this topic. A pattern never selects the counts.
     pub(crate) fn takes(&self, topic: &TopicName) -> bool {
         self.selection.takes_name(topic)
-            && (topic.as_str() != self.config.counts_topic || self.named.contains(topic))
+            && (*topic != self.counts_topic || self.named.contains(topic))
     }
 
     /// Returns the location of a topic's dataset, and true if all topics share it.

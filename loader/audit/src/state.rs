@@ -10,6 +10,9 @@
 //! settings leaves them alone. A file is `LFA`, a version byte, a CRC-32C, and its body in postcard's encoding. The
 //! tiers can replace most of it, so a damaged file counts as absent, and no file is synced: the head notices a ledger
 //! that has lost counts.
+//!
+//! A reader ignores bytes after the fields that it knows. A file can therefore gain fields at its end within one
+//! version; see [`appended`].
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -18,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::error::Error;
 
@@ -180,6 +183,20 @@ impl postcard::ser_flavors::Flavor for Body {
     fn finalize(self) -> postcard::Result<Vec<u8>> {
         Ok(self.0)
     }
+}
+
+/// Reads a field at the end of a file, which earlier builds do not write.
+pub(crate) fn appended<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Ok(T::deserialize(deserializer).unwrap_or_default())
+}
+
+/// Reads and drops a field that only earlier builds keep up to date.
+pub(crate) fn unused<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    T::deserialize(deserializer).map(|_| T::default())
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {

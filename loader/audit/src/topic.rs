@@ -11,6 +11,7 @@ use crate::judge::{Case, Dataset};
 use crate::ledger::{Ledger, Tier};
 use crate::read::{Logs, Reader};
 use crate::report::TopicReport;
+use crate::rewrites;
 use crate::scope::SOURCE;
 use crate::state::Name;
 
@@ -38,7 +39,7 @@ enum Obstacle<'a> {
     Failed(Error),
 }
 
-/// Audits a topic. After a failure, the report rests on the passes before.
+/// Audits a topic. After a failure, the numbers rest on the passes before, and no window is complete.
 pub(crate) async fn audit_topic(
     context: &Context,
     topic: &TopicName,
@@ -54,7 +55,8 @@ pub(crate) async fn audit_topic(
     let chain = opened
         .map_err(Obstacle::Failed)
         .and_then(|()| join_chain(context, topic, &mut ledger));
-    let dataset = loads
+    let mut held_back_ms = None;
+    let mut dataset = loads
         .as_ref()
         .map(|loads| Dataset::new(loads, topic.as_str(), ledger.topic_id, context.source_id()));
     let (chain, obstacle) = match chain {
@@ -62,10 +64,11 @@ pub(crate) async fn audit_topic(
             let looked = look(
                 context,
                 (topic, &chain.clusters),
-                dataset.as_ref(),
+                dataset.as_mut(),
                 &mut ledger,
             )
-            .await;
+            .await
+            .map(|found| held_back_ms = found);
             let compacted = ledger.compact(topic);
             (chain, looked.and(compacted).err().map(Obstacle::Failed))
         }
@@ -91,6 +94,10 @@ pub(crate) async fn audit_topic(
         rules,
         strangers: chain.strangers,
         problem,
+        held_back_ms: held_back_ms
+            .into_iter()
+            .chain(context.counts_held_back_ms)
+            .min(),
         unread_counts: context.unread_counts(&ledger),
     };
     Audited {
@@ -146,13 +153,14 @@ fn join_chain<'a>(
     })
 }
 
-/// Looks at the logs from the last tier to the first, reads the new records, and measures the delays.
+/// Looks at the logs from the last tier to the first, reads the new records, and measures the delays. Returns
+/// the time since which an open transaction hides records.
 async fn look(
     context: &Context,
     (topic, chain): (&TopicName, &[&Cluster]),
-    dataset: Option<&Dataset<'_>>,
+    dataset: Option<&mut Dataset<'_>>,
     ledger: &mut Ledger,
-) -> Result<(), Error> {
+) -> Result<Option<i64>, Error> {
     let rules = &context.rules;
     if let Some(first) = chain
         .first()
@@ -171,8 +179,12 @@ async fn look(
     let reader = Reader {
         topic,
         tiers: &tiers,
-        skipped: &dataset.map(Dataset::skipped).unwrap_or_default(),
+        skipped: &dataset.as_deref().map(Dataset::skipped).unwrap_or_default(),
         rules,
+    };
+    let held_back_ms = match tiers.first() {
+        Some((first, logs)) => first.held_back_ms(topic, logs).await?,
+        None => None,
     };
     let read = reader.catch_up(ledger).await;
     let mut before: Option<&mut Tier> = None;
@@ -185,7 +197,7 @@ async fn look(
         }
         before = Some(tier);
     }
-    match (before, dataset) {
+    match (before, dataset.as_deref()) {
         (Some(last), Some(dataset)) => {
             for (run, loaded) in &dataset.runs {
                 for taken in &loaded.ranges {
@@ -197,5 +209,10 @@ async fn look(
         (Some(last), None) => last.end_here(),
         (None, _) => {}
     }
-    read.inspect(|()| ledger.looked_ms = Some(rules.now_ms))
+    read?;
+    ledger.looked_ms = Some(rules.now_ms);
+    if let Some(dataset) = dataset {
+        dataset.rewritten_from = rewrites::find(&reader, &dataset.positions, ledger).await?;
+    }
+    Ok(held_back_ms)
 }

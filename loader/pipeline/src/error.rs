@@ -573,7 +573,7 @@ fn source_exit(error: &broker_client::Error) -> Exit {
         | Source::UnknownPartition { .. }
         | Source::TopicReplaced { .. } => Exit::OffsetsGone,
         Source::CorruptBatch { .. } | Source::BatchTooLarge { .. } => Exit::Data,
-        Source::InvalidConfig { .. } => Exit::Usage,
+        Source::InvalidConfig { .. } | Source::BrokerTooOld { .. } => Exit::Usage,
         Source::Kerberos { source } if source.is_in_settings() => Exit::Usage,
         _ => Exit::Unavailable,
     }

@@ -3,20 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use super::sites::copy_directory;
 use super::*;
 use crate::harness::{assert_has, assert_success, files_below, list};
 use crate::mirror::wait_for;
-
-fn copy_directory(from: &Path, to: &Path) {
-    drop(fs::remove_dir_all(to));
-    assert_success(
-        &Command::new("cp")
-            .arg("-a")
-            .args([from, to])
-            .output()
-            .unwrap(),
-    );
-}
 
 #[test]
 fn a_log_that_lost_its_tail_and_grew_again_is_read_again() {

@@ -5,16 +5,21 @@
 //! | `datasets` | the verdict follows loads, rejects, gaps, skips, rewinds and prunes; `wait`; text and metrics |
 //! | `producers` | wrong clocks, kills, invalid counts, marks in fields, a clock change |
 //! | `faults` | logs that are rewritten, clusters that are down or unrelated, damaged state, wrong arguments |
+//! | `evidence` | counts and records that are forbidden, unreadable, late, rolled back or compacted |
+//! | `property` | seeded sequences of those: complete means loaded, and the state changes no verdict |
 //! | `datacentres` | three live clusters to HDFS, with planted loss, doubles, delays and rejects |
 //! | `examples` | the producers in Java, Python and Go |
 //! | `page` | the web page in Chromium |
 
 mod datacentres;
 mod datasets;
+mod evidence;
 mod examples;
 mod faults;
 mod page;
 mod producers;
+mod property;
+mod sites;
 
 use std::ops::RangeInclusive;
 use std::process::Command;
@@ -92,15 +97,21 @@ impl<'a> Server<'a> {
         send(self.brokers, sequences.into_iter().map(event).collect());
     }
 
-    /// Sends a closing count for the window of `time_ms`.
-    fn count(&self, time_ms: i64, sequences: RangeInclusive<u64>) {
+    /// Returns a closing count for the window of `time_ms`.
+    fn count_of(&self, time_ms: i64, sequences: RangeInclusive<u64>) -> Value {
         let start_ms = time_ms / self.window_ms * self.window_ms;
-        let count = json!({
+        json!({
             "topic": self.topic, "server": self.name, "window_start_ms": start_ms,
-            "window_end_ms": start_ms + self.window_ms, "count": sequences.clone().count(),
-            "first_sequence": sequences.start(), "last_sequence": sequences.end(), "closing": true,
-        });
-        let record = ProducerRecord::new(COUNTS_TOPIC.parse().unwrap(), count.to_string());
+            "window_end_ms": start_ms + self.window_ms, "first_sequence": sequences.start(),
+            "last_sequence": sequences.end(), "count": sequences.count(), "closing": true,
+        })
+    }
+
+    /// Sends that count.
+    fn count(&self, time_ms: i64, sequences: RangeInclusive<u64>) {
+        let count = self.count_of(time_ms, sequences).to_string();
+        let record = ProducerRecord::new(COUNTS_TOPIC.parse().unwrap(), count);
+        let record = record.with_key(self.name.to_owned());
         send(self.brokers, vec![record.with_timestamp_ms(time_ms)]);
     }
 

@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.UUID;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewPartitions;
@@ -19,6 +20,8 @@ import org.apache.kafka.clients.producer.ProducerConfig;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.TopicExistsException;
+import org.apache.kafka.common.errors.UnsupportedVersionException;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /** The Java client's admin and producer for tests; the first program argument is the bootstrap list. */
@@ -78,7 +81,20 @@ public final class KafkaHelper {
         }
         int partitions = Integer.parseInt(a.get(2));
         NewTopic topic = new NewTopic(a.get(1), partitions, Short.parseShort(a.get(3))).configs(configs);
-        admin.createTopics(List.of(topic)).all().get();
+        long deadline = System.nanoTime() + 30_000_000_000L;
+        while (true) {
+            try {
+                admin.createTopics(List.of(topic)).all().get();
+                break;
+            } catch (ExecutionException e) {
+                // With ZooKeeper, a deleted topic keeps its name for a while after it is no longer listed.
+                if (!(e.getCause() instanceof TopicExistsException) || System.nanoTime() > deadline
+                        || admin.listTopics().names().get().contains(topic.name())) {
+                    throw e;
+                }
+                Thread.sleep(50);
+            }
+        }
         awaitLeaders(a.get(1), partitions);
     }
 
@@ -134,10 +150,7 @@ public final class KafkaHelper {
      * each line of the file is a value. Prints "FIRST LAST", the first and last offset, nothing for no records.
      */
     private static void produce(List<String> a, String end) throws Exception {
-        Properties p = new Properties();
-        p.put("bootstrap.servers", bootstrap);
-        p.put(ProducerConfig.KEY_SERIALIZER_CLASS_CONFIG, ByteArraySerializer.class.getName());
-        p.put(ProducerConfig.VALUE_SERIALIZER_CLASS_CONFIG, ByteArraySerializer.class.getName());
+        Properties p = producerProperties();
         // Linger until the flush, so that the records of one call form one batch.
         p.put(ProducerConfig.LINGER_MS_CONFIG, "10000");
         String id = "test-" + UUID.randomUUID();
@@ -181,6 +194,14 @@ public final class KafkaHelper {
         }
     }
 
+    private static Properties producerProperties() {
+        Properties p = new Properties();
+        p.put("bootstrap.servers", bootstrap);
+        p.put(ProducerConfig.KEY_SERIALIZER_CLASS_CONFIG, ByteArraySerializer.class.getName());
+        p.put(ProducerConfig.VALUE_SERIALIZER_CLASS_CONFIG, ByteArraySerializer.class.getName());
+        return p;
+    }
+
     /** finish-transactions TOPIC commit|abort ends all open ones of a topic. */
     private static void finish(String topic, String end) throws Exception {
         for (Open open : OPEN) {
@@ -199,6 +220,22 @@ public final class KafkaHelper {
         } else {
             producer.abortTransaction();
         }
+        try {
+            awaitCompletion(id);
+        } catch (ExecutionException e) {
+            if (!(e.getCause() instanceof UnsupportedVersionException)) {
+                throw e;
+            }
+            // An old broker describes no transactions, but lets a successor start only after the markers.
+            Properties p = producerProperties();
+            p.put(ProducerConfig.TRANSACTIONAL_ID_CONFIG, id);
+            try (KafkaProducer<byte[], byte[]> successor = new KafkaProducer<>(p)) {
+                successor.initTransactions();
+            }
+        }
+    }
+
+    private static void awaitCompletion(String id) throws Exception {
         long deadline = System.nanoTime() + 30_000_000_000L;
         while (true) {
             TransactionState state = admin.describeTransactions(List.of(id)).description(id).get().state();

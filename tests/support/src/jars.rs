@@ -48,6 +48,25 @@ pub const KAFKA_CLIENTS: Jars = Jars {
     ],
 };
 
+/// An Apache Kafka that needs ZooKeeper. The ZooKeeper client of its time cannot resolve addresses on Java 17.
+pub const fn old_kafka(version: &'static str) -> Jars {
+    Jars {
+        name: "old-kafka",
+        version,
+        artifacts: &[
+            "org.apache.kafka:kafka_2.12:$",
+            "org.apache.zookeeper:zookeeper:3.5.10 org.slf4j",
+            "org.slf4j:slf4j-simple:1.7.36",
+        ],
+    }
+}
+
+/// A Java client that still talks to brokers before 2.1.
+pub const KAFKA_CLIENTS_3: Jars = Jars {
+    version: "3.9.1",
+    ..KAFKA_CLIENTS
+};
+
 /// Kafka Streams with its stores, and a logger for warnings.
 pub const KAFKA_STREAMS: Jars = Jars {
     name: "kafka-streams",

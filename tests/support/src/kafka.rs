@@ -1,4 +1,7 @@
-//! A real Apache Kafka: one or three KRaft nodes, each broker and controller, on the loopback address.
+//! A real Apache Kafka: one or three KRaft nodes, each broker and controller, on the loopback address. Old
+//! releases run with a ZooKeeper instead.
+
+mod properties;
 
 use std::fs;
 use std::io::Write as _;
@@ -9,10 +12,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
 
+use self::properties::{Controllers, properties};
 use crate::java::{Answer, Helper, compile, java};
 use crate::process::{Process, Scratch, tail};
 use crate::service::{LazyHelper, read_note, write_note};
-use crate::{jars, net};
+use crate::{ZooKeeper, ZooKeeperOptions, jars, net, wait_until};
 
 /// The timeout for "Kafka Server started". It takes 4.5 to 8 s on an idle two-core machine.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -21,6 +25,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 const STOP_PATIENCE: Duration = Duration::from_secs(30);
 
 const READY_LINE: &str = "Kafka Server started";
+
+/// Old releases unmap their indexes through internals that Java 17 hides.
+const OLD_JVM: &[&str] = &[
+    "--add-opens=java.base/java.nio=ALL-UNNAMED",
+    "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED",
+    "-Dorg.slf4j.simpleLogger.showDateTime=true",
+];
 
 /// Log lines to standard output with the level; the same file for the broker and its tools.
 const LOG4J: &str = "\
@@ -105,6 +116,8 @@ pub struct Kafka {
     folder: PathBuf,
     heap_mb: u32,
     jvm: Vec<String>,
+    /// Only an old release has one.
+    zookeeper: Option<ZooKeeper>,
     /// Declared after the processes so that it is dropped last.
     _scratch: Option<Scratch>,
 }
@@ -113,6 +126,7 @@ pub struct Kafka {
 struct Node {
     name: String,
     properties: PathBuf,
+    ready_line: String,
     endpoint: Option<Endpoint>,
     process: Option<Process>,
 }
@@ -124,16 +138,28 @@ impl Kafka {
     /// If the jars cannot be fetched, or a broker does not start within two minutes. The error includes its
     /// log tail.
     pub fn start(options: &KafkaOptions) -> Result<Self> {
+        Self::start_from(options, &jars::KAFKA.fetch()?, false)
+    }
+
+    /// Like [`Self::start`], for a release from 1.1 to 2.7 such as `"2.5.1"`, with a ZooKeeper of its own. It has no
+    /// topic ids, and [`Self::run_tool`] runs that release's tools.
+    ///
+    /// # Errors
+    /// See [`Self::start`].
+    pub fn start_old(version: &'static str, options: &KafkaOptions) -> Result<Self> {
+        Self::start_from(options, &jars::old_kafka(version).fetch()?, true)
+    }
+
+    fn start_from(options: &KafkaOptions, jars: &Path, is_old: bool) -> Result<Self> {
         ensure!(options.brokers > 0, "a cluster has at least one broker");
-        let jars = jars::KAFKA.fetch()?;
         for _ in 0..2 {
-            match Self::start_on_free_ports(options, &jars) {
+            match Self::start_on_free_ports(options, jars, is_old) {
                 // Another process took a port that was free a moment ago.
                 Err(error) if format!("{error:#}").contains("Address already in use") => {}
                 outcome => return outcome,
             }
         }
-        Self::start_on_free_ports(options, &jars)
+        Self::start_on_free_ports(options, jars, is_old)
     }
 
     /// Attaches to a cluster that another process started in `folder`.
@@ -146,26 +172,36 @@ impl Kafka {
             folder: folder.to_owned(),
             heap_mb: 0,
             jvm: Vec::new(),
+            zookeeper: None,
             _scratch: None,
         })
     }
 
-    fn start_on_free_ports(options: &KafkaOptions, jars: &Path) -> Result<Self> {
+    fn start_on_free_ports(options: &KafkaOptions, jars: &Path, is_old: bool) -> Result<Self> {
         let scratch = Scratch::new("logferry-kafka-")?;
         let folder = scratch.path().to_owned();
         fs::write(folder.join("log4j2.properties"), LOG4J)?;
         let ports = net::free_ports(options.brokers * 4)?;
-        let voters = joined(&ports, |node, ports| {
-            format!("{node}@127.0.0.1:{}", ports[1])
-        });
+        let zookeeper = is_old.then(|| ZooKeeper::start(&ZooKeeperOptions::default()));
+        let zookeeper = zookeeper.transpose()?;
+        let controllers = match &zookeeper {
+            Some(zookeeper) => Controllers::ZooKeeper(zookeeper.address()),
+            None => Controllers::Voters(joined(&ports, |node, ports| {
+                format!("{node}@127.0.0.1:{}", ports[1])
+            })),
+        };
         let mut nodes = Vec::new();
         for (index, ports) in ports.as_chunks().0.iter().enumerate() {
-            let properties = properties(options, &folder, index + 1, *ports, &voters);
+            let properties = properties(options, &folder, index + 1, *ports, &controllers);
             let path = folder.join(format!("node{}.properties", index + 1));
             fs::write(&path, properties)?;
             nodes.push(Node {
                 name: format!("kafka{}", index + 1),
                 properties: path,
+                ready_line: match is_old {
+                    true => format!("[KafkaServer id={}] started", index + 1),
+                    false => READY_LINE.to_owned(),
+                },
                 endpoint: options.proxied.then_some(Endpoint {
                     proxy: ports[3],
                     broker: ports[2],
@@ -185,12 +221,16 @@ impl Kafka {
             jvm: options
                 .jvm
                 .iter()
+                .chain(OLD_JVM.iter().filter(|_| is_old))
                 .map(ToString::to_string)
                 .chain(realm)
                 .collect(),
+            zookeeper,
             _scratch: Some(scratch),
         };
-        kafka.format(&options.format)?;
+        if !is_old {
+            kafka.format(&options.format)?;
+        }
         for index in 0..kafka.nodes.len() {
             kafka.launch(index)?;
         }
@@ -248,6 +288,11 @@ impl Kafka {
     /// `host:port` of every broker, separated by commas.
     pub fn bootstrap(&self) -> &str {
         &self.bootstrap
+    }
+
+    /// The ZooKeeper of an old release.
+    pub const fn zookeeper(&self) -> Option<&ZooKeeper> {
+        self.zookeeper.as_ref()
     }
 
     /// The folder with Kafka's jars.
@@ -475,8 +520,12 @@ impl Kafka {
             ("CommandLoop.java", include_str!("../java/CommandLoop.java")),
             ("KafkaHelper.java", include_str!("../java/KafkaHelper.java")),
         ];
-        let classes = compile("kafka-helper", &sources, &self.jars)?;
-        let class_path = format!("{}:{}/*", classes.display(), self.jars.display());
+        let jars = match self.zookeeper {
+            Some(_) => jars::KAFKA_CLIENTS_3.fetch()?,
+            None => self.jars.clone(),
+        };
+        let classes = compile("kafka-helper", &sources, &jars)?;
+        let class_path = format!("{}:{}/*", classes.display(), jars.display());
         let mut command = java(256, &class_path);
         command
             .arg(format!(
@@ -538,6 +587,13 @@ impl Kafka {
     /// If there is no such node.
     pub fn relaunch(&mut self, node: usize) -> Result<()> {
         self.process(node)?.terminate(STOP_PATIENCE)?;
+        if let Some(zookeeper) = &self.zookeeper {
+            // A killed broker's registration lasts until its session expires, and stops its successor.
+            let registration = format!("/brokers/ids/{}", node + 1);
+            wait_until(START_TIMEOUT, || {
+                matches!(zookeeper.has_ephemeral(&registration), Ok(false))
+            })?;
+        }
         self.launch(node)
     }
 
@@ -621,66 +677,9 @@ impl Node {
             .as_ref()
             .context("the node was never started")?;
         process.wait_ready(START_TIMEOUT, |process| {
-            Ok(process.output()?.contains(READY_LINE))
+            Ok(process.output()?.contains(&self.ready_line))
         })
     }
-}
-
-/// The ports are: client, controller, proxy upstream, proxy.
-///
-/// Time-based retention is off, so records with timestamps in 1970 are kept.
-fn properties(
-    options: &KafkaOptions,
-    folder: &Path,
-    node: usize,
-    [client, controller, behind_proxy, proxy]: [u16; 4],
-    voters: &str,
-) -> String {
-    let replication = options.brokers.min(3);
-    let (mut listener, mut advertised) = if options.proxied {
-        (
-            format!(",PROXIED://127.0.0.1:{behind_proxy}"),
-            format!(",PROXIED://127.0.0.1:{proxy}"),
-        )
-    } else {
-        (String::new(), String::new())
-    };
-    let host = options
-        .krb5_conf
-        .as_ref()
-        .map_or("127.0.0.1", |_| "localhost");
-    let mut protocols = String::new();
-    for (name, port) in &options.listeners {
-        listener.push_str(&format!(",{name}://127.0.0.1:{port}"));
-        advertised.push_str(&format!(",{name}://{host}:{port}"));
-        protocols.push_str(&format!(",{name}:{name}"));
-    }
-    let mut text = format!(
-        "process.roles=broker,controller\n\
-         node.id={node}\n\
-         controller.quorum.voters={voters}\n\
-         listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}{listener}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{client}{advertised}\n\
-         controller.listener.names=CONTROLLER\n\
-         inter.broker.listener.name=PLAINTEXT\n\
-         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PROXIED:PLAINTEXT{protocols}\n\
-         log.dirs={}/node{node}\n\
-         offsets.topic.replication.factor={replication}\n\
-         offsets.topic.num.partitions=4\n\
-         transaction.state.log.replication.factor={replication}\n\
-         transaction.state.log.num.partitions=4\n\
-         transaction.state.log.min.isr=1\n\
-         share.coordinator.state.topic.replication.factor={replication}\n\
-         share.coordinator.state.topic.min.isr=1\n\
-         auto.create.topics.enable=false\n\
-         log.retention.ms=-1\n\
-         group.initial.rebalance.delay.ms=0\n",
-        folder.display()
-    );
-    for (key, value) in &options.properties {
-        text.push_str(&format!("{key}={value}\n"));
-    }
-    text
 }
 
 /// One piece per node, from its number (from 1) and its four ports, separated by commas.

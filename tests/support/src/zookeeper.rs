@@ -39,7 +39,7 @@ syncLimit=50
 maxClientCnxns=0
 preAllocSize=1024
 admin.enableServer=false
-4lw.commands.whitelist=srvr,mntr
+4lw.commands.whitelist=srvr,mntr,dump
 clientPortAddress=127.0.0.1
 ";
 
@@ -279,6 +279,12 @@ impl ZooKeeper {
         Ok(total)
     }
 
+    /// Returns true if the first node has an ephemeral node with this path.
+    pub(crate) fn has_ephemeral(&self, path: &str) -> Result<bool> {
+        let sessions = self.node(0)?.ask(b"dump")?;
+        Ok(sessions.lines().any(|line| line.trim() == path))
+    }
+
     fn node(&self, node: usize) -> Result<&Node> {
         self.nodes.get(node).context("no such node")
     }
@@ -291,10 +297,14 @@ impl Node {
 
     /// The response to `srvr`.
     fn status(&self) -> Result<String> {
+        self.ask(b"srvr")
+    }
+
+    fn ask(&self, command: &[u8; 4]) -> Result<String> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, self.port));
         let mut stream = TcpStream::connect_timeout(&address, COMMAND_TIMEOUT)?;
         stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
-        stream.write_all(b"srvr")?;
+        stream.write_all(command)?;
         let mut status = String::new();
         stream.read_to_string(&mut status)?;
         Ok(status)

@@ -12,6 +12,7 @@ use broker_protocol::messages::produce::{PartitionProduceData, TopicProduceData}
 use broker_protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, Message, ProduceRequest, ProduceResponse,
 };
+use broker_protocol::record::Compression;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::{BoxFuture, ready};
@@ -31,6 +32,7 @@ use crate::config::{Acks, ProducerConfig};
 use crate::connection::{Connection, FrameFault};
 use crate::error::{Error, Result};
 use crate::metadata::Leader;
+use crate::old_brokers::PRODUCE_WITH_ZSTD;
 use crate::pool::Purpose;
 use crate::turns::Turns;
 
@@ -298,6 +300,13 @@ impl Sender {
         } else {
             &(3..=12)
         };
+        let is_zstd = self.config.compression == Compression::Zstd;
+        let oldest = if is_zstd {
+            PRODUCE_WITH_ZSTD
+        } else {
+            *versions.start()
+        };
+        let versions = &(oldest..=*versions.end());
         let sent = Arc::clone(connection).send(versions, limit + ANSWER_GRACE, |_| request);
         let answer = sent.await?;
         let (client, topic, partition) = (self.client.clone(), self.topic.clone(), self.partition);

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 use super::Case;
-use crate::ledger::{Ledger, Looks};
+use crate::ledger::Looks;
 use crate::ranges::{END, Ranges};
 use crate::report;
+use crate::rewrites::Position;
 use crate::rules::Rules;
-use crate::runs::{Loaded, Loads, Rejects, Run, Taken};
+use crate::runs::{Loaded, Loads, Rejects, Run};
 use crate::scope::{DATASET, PRODUCERS};
 use crate::unsigned;
 
@@ -22,8 +23,10 @@ pub(crate) struct Dataset<'a> {
     pub(super) problem: Option<&'a str>,
     /// The runs that loaded from it, oldest first.
     pub(crate) runs: Vec<(&'a Run, &'a Loaded)>,
-    /// The offset at which the next load continues, by partition.
-    ends: BTreeMap<i32, u64>,
+    /// The place at which the next load continues, by partition.
+    pub(crate) positions: BTreeMap<i32, Position<'a>>,
+    /// The offset from which the log may hold other records than were loaded, by partition.
+    pub(crate) rewritten_from: BTreeMap<i32, u64>,
 }
 
 /// The offsets of one partition in one tier. All others are lost to it.
@@ -67,20 +70,29 @@ impl<'a> Dataset<'a> {
             .runs
             .iter()
             .filter_map(|run| Some((run, run.topics.get(topic)?)));
-        let mut ends = BTreeMap::new();
-        for state in digest.positions.get(topic).into_iter().flatten() {
-            if is_it(state.topic_id.map(|id| id.0), &state.key.cluster_id) {
-                let end = ends.entry(state.key.partition).or_default();
-                *end = unsigned(state.end).max(*end);
-            }
-        }
+        let states = digest.positions.get(topic).into_iter().flatten();
+        let mut states: Vec<_> = states
+            .filter(|state| is_it(state.topic_id.map(|id| id.0), &state.key.cluster_id))
+            .collect();
+        // A dataset that has moved has a position in each cluster. The last one of a partition stays.
+        states.sort_by_key(|state| (state.end, cluster_id == Some(&*state.key.cluster_id)));
+        let positions = states.into_iter().map(|state| {
+            let position = Position {
+                end: unsigned(state.end),
+                last_record: None,
+                cluster_id: &state.key.cluster_id,
+                leader_epoch: state.leader_epoch,
+            };
+            (state.key.partition, position)
+        });
         Self {
             location,
             problem: problem.as_deref(),
             runs: runs
                 .filter(|(run, loaded)| is_it(loaded.topic_id, &run.cluster_id))
                 .collect(),
-            ends,
+            positions: positions.collect(),
+            rewritten_from: BTreeMap::new(),
         }
     }
 
@@ -105,13 +117,11 @@ impl<'a> Dataset<'a> {
     }
 
     /// Replays the runs. `coming` stays empty.
-    fn holdings(&self, ledger: &Ledger, rules: &Rules) -> BTreeMap<i32, Holding> {
+    fn holdings(&self, rules: &Rules) -> BTreeMap<i32, Holding> {
         let (mut holdings, mut ends) = (BTreeMap::<i32, Holding>::new(), BTreeMap::new());
         for (run, loaded) in &self.runs {
             for (partition, from) in &loaded.reused {
                 let holding = holdings.entry(*partition).or_default();
-                // The load has confirmed that the log kept the offsets below.
-                holding.rewritten = Ranges::default();
                 for offsets in [
                     &mut holding.held,
                     &mut holding.pruned,
@@ -131,9 +141,6 @@ impl<'a> Dataset<'a> {
                 if taken.has_holes {
                     holding.compacted.add(taken.offsets.clone());
                 }
-                if is_rewritten(taken, ledger, rules) {
-                    holding.rewritten.add(taken.offsets.clone());
-                }
                 ends.insert(taken.partition, taken.offsets.end);
             }
             for (partition, end) in &ends {
@@ -151,20 +158,12 @@ impl<'a> Dataset<'a> {
                     .remove(offsets.clone());
             }
         }
+        for (partition, from) in &self.rewritten_from {
+            let holding = holdings.entry(*partition).or_default();
+            holding.rewritten = holding.held.clone().within(*from..END);
+        }
         holdings
     }
-}
-
-/// Returns true if the log no longer has the last batch that a run loaded.
-fn is_rewritten(taken: &Taken, ledger: &Ledger, rules: &Rules) -> bool {
-    let Some(cursor) = ledger.cursors.get(&taken.partition) else {
-        return false;
-    };
-    let is_shorter = ledger.looked_ms == Some(rules.now_ms) && cursor.next < taken.offsets.end;
-    let epochs = taken
-        .epoch
-        .zip(cursor.epoch_at(taken.offsets.end.saturating_sub(1)));
-    is_shorter || epochs.is_some_and(|(loaded, read)| loaded != read)
 }
 
 impl<'a> Holdings<'a> {
@@ -177,7 +176,7 @@ impl<'a> Holdings<'a> {
             .collect();
         let mut rejects = BTreeMap::<_, Vec<_>>::new();
         if let Some(dataset) = &case.dataset {
-            tiers.push((DATASET, dataset.holdings(ledger, case.rules)));
+            tiers.push((DATASET, dataset.holdings(case.rules)));
             for (_, loaded) in dataset.runs.iter().filter(|(run, _)| !run.is_pruned) {
                 for (key, found) in &loaded.rejects {
                     rejects.entry(*key).or_default().push(found);
@@ -209,11 +208,11 @@ impl<'a> Holdings<'a> {
                 }
                 Some(None) => 0..0,
                 None => {
-                    let end = case
+                    let position = case
                         .dataset
                         .as_ref()
-                        .and_then(|dataset| dataset.ends.get(&partition));
-                    0..end.copied().unwrap_or(0)
+                        .and_then(|dataset| dataset.positions.get(&partition));
+                    0..position.map_or(0, |position| position.end)
                 }
             };
             holding.coming = available.within(offsets.end..END).without(&holding.held);

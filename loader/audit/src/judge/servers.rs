@@ -31,6 +31,12 @@ fn is_running(case: &Case<'_>, server: &Server) -> bool {
     !server.is_closed && case.looked_ms() < case.rules.deadline(server.heard_ms)
 }
 
+/// Returns true if the count of a window, or of the sequences below `end`, may still come in time.
+fn is_awaited(case: &Case<'_>, server: &Server, window_start_ms: i64, end: u64) -> bool {
+    let is_open = case.looked_ms() < case.rules.deadline(window_start_ms);
+    is_open || (is_running(case, server) && end > server.counted_to)
+}
+
 /// Finds the windows in which a server may have produced records of which the audit knows nothing.
 pub(super) fn judge_lives(case: &Case<'_>, findings: &mut Findings<'_>) {
     let (ledger, rules) = (case.ledger, case.rules);
@@ -85,6 +91,7 @@ fn judge_chain(
     findings: &mut Findings<'_>,
 ) {
     let window_ms = case.rules.window_ms;
+    let whole = || Named::new(&server.name, Vec::new(), true);
     // Records without a count are links too.
     let mut links: Vec<(i64, Range<u64>)> = Vec::new();
     for (start, share) in chain {
@@ -106,9 +113,13 @@ fn judge_chain(
         let gap = end..sequences.start;
         let absent = unseen(server, &gap);
         if absent > 0 {
-            let named = findings.name_unseen(server, &[gap], true);
             let time = before_ms.min(start)..before_ms.max(start) + window_ms;
-            findings.add_of(Cause::Gap, time, absent, named);
+            if is_awaited(case, server, before_ms.max(start), gap.end) {
+                findings.add_of(Cause::CountAwaited, time, 0, whole());
+            } else {
+                let named = findings.name_unseen(server, &[gap], true);
+                findings.add_of(Cause::Gap, time, absent, named);
+            }
             explained += absent;
         }
         if sequences.end >= end {
@@ -124,8 +135,12 @@ fn judge_chain(
         let absent = balances.clone().map(|(_, balance)| balance.absent);
         if all > absent.fold(explained, u64::saturating_add) {
             for (start, _) in balances.filter(|(_, balance)| balance.unseen > balance.absent) {
-                let named = Named::new(&server.name, Vec::new(), true);
-                findings.add_of(Cause::Gap, start..start + window_ms, 0, named);
+                // They may belong to the next window.
+                let cause = match is_awaited(case, server, start + window_ms, end) {
+                    true => Cause::CountAwaited,
+                    false => Cause::Gap,
+                };
+                findings.add_of(cause, start..start + window_ms, 0, whole());
             }
         }
     }
@@ -214,9 +229,7 @@ fn judge_surplus(
     if balance.is_contradictory {
         findings.add_of(Cause::Contradiction, time.clone(), 0, named());
     } else if balance.uncounted > 0 {
-        let is_open = case.looked_ms() < case.rules.deadline(time.start);
-        let is_awaited = is_open || (is_running(case, server) && share.end() > server.counted_to);
-        let cause = if is_awaited {
+        let cause = if is_awaited(case, server, time.start, share.end()) {
             Cause::CountAwaited
         } else {
             Cause::Uncounted

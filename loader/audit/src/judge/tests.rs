@@ -105,7 +105,6 @@ impl World {
             count: serde_json::from_value(count).unwrap(),
             timestamp_ms: ms(minute + 10),
             is_stamped_by_broker: true,
-            is_valid: true,
         };
         self.ledger.add_count(&arrival, &self.rules);
         self
@@ -128,6 +127,7 @@ impl World {
             rules: &self.rules,
             strangers: Vec::new(),
             problem: None,
+            held_back_ms: None,
             unread_counts: Vec::new(),
         };
         case.report(&Question {
@@ -253,6 +253,24 @@ fn records_that_were_lost_with_their_count_leave_a_gap() {
         .records("a", 1, [1, 3])
         .count_with("a", 0, 1..=3, 2, true);
     assert_eq!(interleaved.findings(40), ["0-10 Gap 0 a:[]"]);
+}
+
+#[test]
+fn a_gap_is_awaited_until_the_deadline_of_the_window_after_it() {
+    let mut world = World::new();
+    world.at(11).records("a", 9, 1..=2).records("a", 10, [4]);
+    assert_eq!(world.report(10).total.verdict, Verdict::NotYet);
+    world.at(12).records("a", 9, [3]).count("a", 0, 1..=3);
+    assert_eq!(world.at(15).findings(10), NONE);
+
+    // Sequence 2 has a time in the second window.
+    let mut interleaved = World::new();
+    interleaved
+        .at(16)
+        .records("a", 9, [1, 3])
+        .count_with("a", 0, 1..=3, 2, false);
+    assert_eq!(interleaved.findings(10), ["0-10 CountAwaited 0 a:[]"]);
+    assert_eq!(interleaved.at(25).findings(10), ["0-10 Gap 0 a:[]"]);
 }
 
 #[test]

@@ -119,6 +119,7 @@ pub async fn take(
     previous: Option<&Manifest>,
     complete_at_ms: Option<i64>,
 ) -> Result<SourceSnapshot, Error> {
+    client.require_supported_version().await?;
     let Some(cluster_id) = client.cluster().await?.cluster_id else {
         return Err(Error::Config {
             problems: vec![
@@ -364,11 +365,11 @@ impl Asker<'_> {
             copied.unwrap_or(state.leader_epoch)
         });
         match epoch {
-            Some(epoch) if epoch >= 0 => self
-                .client
-                .offset_for_leader_epoch(topic, partition, epoch)
-                .await
-                .map(Some),
+            Some(epoch) if epoch >= 0 => {
+                self.client
+                    .epoch_end_if_offered(topic, partition, epoch)
+                    .await
+            }
             _ => Ok(None),
         }
     }

@@ -1,0 +1,179 @@
+//! Checks whether a log still holds a record that a reader saw earlier.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_protocol::causes::in_full;
+use broker_protocol::error_code::ErrorCode;
+use broker_protocol::ids::TopicName;
+use broker_protocol::record::{RecordBatch, RecordFingerprint};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use tracing::debug;
+
+use crate::backoff::{Subject, retry};
+use crate::client::Client;
+use crate::error::{Error, Result};
+use crate::fetch::{Answered, Place, Question};
+use crate::offsets::IsolationLevel;
+
+/// Open transactions must not hide the record.
+const ISOLATION: IsolationLevel = IsolationLevel::ReadUncommitted;
+
+/// The result of comparing a [`RecordFingerprint`] with a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecordMatch {
+    /// The log has that record at that offset.
+    Same,
+    /// The log has another record there, or a control record.
+    Different,
+    /// The log has no readable record there: retention or compaction removed it, the log ends before it, or its
+    /// batch is corrupt or exceeds [`max_batch_bytes`](crate::ClientConfig::max_batch_bytes).
+    Unknown,
+}
+
+impl Client {
+    /// Compares the record at a fingerprint's offset with the fingerprint. Fetches one batch, whatever the state of its
+    /// transaction, and does not wait for the log to grow. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::NoLeader`], [`Error::Timeout`], or the
+    /// broker's refusal. Nothing in the log causes an error.
+    pub async fn match_record(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        expected: RecordFingerprint,
+    ) -> Result<RecordMatch> {
+        let found = self.batch_at(topic, partition, expected.offset).await;
+        let batch = match found {
+            Ok(Some(batch)) => batch,
+            Ok(None) => return Ok(RecordMatch::Unknown),
+            Err(error @ (Error::CorruptBatch { .. } | Error::BatchTooLarge { .. })) => {
+                debug!(error = in_full(&error), "cannot read a record to compare");
+                return Ok(RecordMatch::Unknown);
+            }
+            Err(error) => return Err(error),
+        };
+        if batch.header().is_control() {
+            return Ok(RecordMatch::Different);
+        }
+        let offsets = expected.offset..expected.offset.saturating_add(1);
+        let limit = self.inner.config.max_batch_bytes;
+        Ok(
+            match RecordFingerprint::of_last_in(&batch, offsets, limit) {
+                Ok(Some(found)) if found == expected => RecordMatch::Same,
+                Ok(Some(_)) => RecordMatch::Different,
+                Ok(None) | Err(_) => RecordMatch::Unknown,
+            },
+        )
+    }
+
+    /// Like [`Self::match_record`], for many partitions, of which it reads `concurrency` at a time. Each of those
+    /// holds one connection and one batch. Cancel safe.
+    ///
+    /// # Errors
+    /// The first error of [`Self::match_record`], so an outage takes one deadline and not one per partition.
+    pub async fn match_records(
+        &self,
+        topic: &TopicName,
+        expected: &[(i32, RecordFingerprint)],
+        concurrency: usize,
+    ) -> Result<BTreeMap<i32, RecordMatch>> {
+        stream::iter(expected.to_vec())
+            .map(|(partition, expected)| async move {
+                let found = self.match_record(topic, partition, expected).await?;
+                Ok((partition, found))
+            })
+            .buffer_unordered(concurrency.max(1))
+            .try_collect()
+            .await
+    }
+
+    /// Returns the batch that covers an offset, if the broker can send one.
+    async fn batch_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<RecordBatch>> {
+        let (config, policy) = (&self.inner.config, self.policy());
+        let subject = Subject {
+            operation: "Fetch",
+            topic: Some(topic),
+            partition: Some(partition),
+            offset: Some(offset),
+        };
+        let place = Place {
+            topic: topic.clone(),
+            partition,
+            position: offset,
+            end: offset.saturating_add(1),
+            max_batch_bytes: config.max_batch_bytes,
+        };
+        // A broker sends the first batch whole, however little is asked for.
+        let mut asked = 1;
+        loop {
+            let question = Question {
+                topic,
+                partition,
+                position: offset,
+                isolation: ISOLATION,
+                max_wait: Duration::ZERO,
+                max_bytes: asked,
+                partition_max_bytes: asked,
+            };
+            let fetch = retry(&policy, subject, || self.fetch_if_readable(question));
+            let Some(answered) = fetch.await? else {
+                return Ok(None);
+            };
+            if answered.size_in_bytes() == 0 && !answered.throttle.is_zero() {
+                tokio::time::sleep(answered.throttle.min(config.request_timeout)).await;
+                continue;
+            }
+            let mut batches = answered.batches(place.clone(), ISOLATION);
+            if let Some(fetched) = batches.next().transpose()? {
+                return Ok(Some(fetched.batch));
+            }
+            match batches.grow(asked)? {
+                Some(size) => asked = size,
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Fetches once. Returns `None` if the position is outside the log or its batch cannot be sent.
+    async fn fetch_if_readable(&self, question: Question<'_>) -> Result<Option<Answered>> {
+        let leader = self.leader(question.topic, question.partition).await?;
+        // An oversized response closes its connection, so it must not be a shared one.
+        let answered = match self.inner.pool.lease(&leader.address).await {
+            Ok(connection) => {
+                let limit = self.inner.config.request_timeout;
+                let answered = question.ask(&connection, &leader, limit).await;
+                self.inner.pool.give_back(connection);
+                answered
+            }
+            Err(error) => Err(error),
+        };
+        match answered {
+            Ok(answered) => Ok(Some(answered)),
+            Err(
+                Error::ResponseTooLarge { .. }
+                | Error::Kafka {
+                    code:
+                        ErrorCode::OffsetOutOfRange
+                        | ErrorCode::CorruptMessage
+                        | ErrorCode::UnsupportedCompressionType,
+                    ..
+                },
+            ) => Ok(None),
+            Err(error) => {
+                if error.wants_refresh() {
+                    let metadata = &self.inner.metadata;
+                    metadata.forget(question.topic, leader.generation);
+                }
+                Err(error)
+            }
+        }
+    }
+}

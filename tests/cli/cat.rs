@@ -1,0 +1,130 @@
+//! The bounds of `cat` and `splits`.
+
+use std::fs::File;
+
+use super::*;
+
+const HOUR: &str = "--from 2026-11-30T10:00Z --to 2026-11-30T11:00Z";
+
+/// Starts a broker whose records are not in the order of their times.
+fn broker() -> Broker {
+    let broker = Broker::with_topic(&["--config", "retention.ms=-1"]);
+    let lines = ["10:05", "09:55", "11:01", "10:59"]
+        .map(|time| format!("{{\"at\":\"2026-11-30T{time}:00Z\"}}\n"));
+    ends(
+        &broker.produce(lines.concat(), "--format json --timestamp at"),
+        0,
+        &[],
+    );
+    broker
+}
+
+fn run(broker: &Broker, line: &str) -> Output {
+    broker.run(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Returns the hour and minute of each printed record.
+fn times(output: &Output) -> Vec<&str> {
+    let lines = str::from_utf8(&output.stdout).unwrap().lines();
+    lines.map(|line| line.get(18..23).unwrap()).collect()
+}
+
+#[test]
+fn times_cut_by_offsets_with_a_note_or_select_each_record() {
+    let broker = broker();
+    let cut = run(&broker, &format!("cat t {HOUR}"));
+    ends(
+        &cut,
+        0,
+        &["out of order may be missing or extra; --by-record-time"],
+    );
+    assert_eq!(times(&cut), ["10:05", "09:55"]);
+    let selected = run(&broker, &format!("cat t {HOUR} --by-record-time --count 2"));
+    assert_eq!(ends(&selected, 0, &[]), "");
+    assert_eq!(times(&selected), ["10:05", "10:59"]);
+
+    ends(
+        &run(&broker, &format!("splits t {HOUR}")),
+        0,
+        &["--by-record-time"],
+    );
+    let splits = run(
+        &broker,
+        &format!("splits t {HOUR} --by-record-time --records 3"),
+    );
+    let splits = write(broker.dir.path(), "splits", splits.stdout);
+    let mut mapper = logferry();
+    mapper.args([
+        "cat",
+        "--split",
+        "--by-record-time",
+        "--brokers",
+        &broker.address,
+    ]);
+    mapper
+        .args(HOUR.split(' '))
+        .stdin(File::open(splits).unwrap());
+    assert_eq!(times(&mapper.output().unwrap()), ["10:05", "10:59"]);
+
+    for (line, mistake) in [
+        ("cat t --by-record-time", "needs a time"),
+        ("cat --split --from 2026-11-30", "need --by-record-time"),
+        (
+            "cat --split --by-record-time --from 3 --to 2026-11-30",
+            "only times",
+        ),
+        (
+            "cat t --by-record-time --group g --zookeeper 127.0.0.1:1",
+            "cannot be used with",
+        ),
+    ] {
+        ends(&run(&broker, line), 2, &[mistake]);
+    }
+}
+
+#[test]
+fn bounds_that_select_nothing_say_why() {
+    let broker = broker();
+    for (bounds, reason) in [
+        (
+            "--from 20261130",
+            "is an offset beyond the last record; partition 0 has the offsets 0..4",
+        ),
+        (
+            "--from 2026-12-01",
+            "no record has a time at or after --from 2026-12-01T00:00:00Z",
+        ),
+        ("--to 2026-11-30", "--to 2026-11-30T00:00:00Z for offset 0"),
+        ("--from 2026-11-30 --to 2026-11-30", "is not before --to"),
+        ("--from 3 --to 1", "--from 3 is not before --to 1"),
+        ("--from latest", "is the end of the log"),
+        (
+            "--to 2026-11-30 --by-record-time",
+            "exclude the times of the 4 records read",
+        ),
+    ] {
+        let output = run(&broker, &format!("cat t {bounds}"));
+        ends(&output, 0, &["nothing is selected in t", reason]);
+        assert!(output.stdout.is_empty(), "{bounds}");
+    }
+}
+
+#[test]
+fn a_start_that_retention_has_deleted_is_named() {
+    let broker = broker();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let config = broker_client::ClientConfig::new(&broker.address);
+        let client = broker_client::Client::connect(config).await.unwrap();
+        client
+            .delete_records(&"t".parse().unwrap(), 0, 3)
+            .await
+            .unwrap();
+    });
+    let output = run(&broker, "cat t --from 1");
+    ends(
+        &output,
+        0,
+        &["--from 1 is gone: t-0 now begins at offset 3"],
+    );
+    assert_eq!(times(&output), ["10:59"]);
+}
