@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{SaslConfig, TlsConfig};
-use broker_registry::client::RegistryConfig;
+use broker_registry::client::RegistrySettings;
 use broker_registry::server::{DEFAULT_LISTEN, DEFAULT_TOPIC};
+use broker_server::SecurityProtocol;
 use loader_pipeline::job::JobConfig;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,7 @@ use crate::failure::Failure;
 use crate::mirrors::{self, AdminSection, MirrorSection, TargetSection};
 
 #[expect(deprecated, reason = "the path of earlier releases")]
-pub use crate::released::{Config, read_broker, read_job};
+pub use crate::released::{Config, RegistrySection, Security, read_broker, read_client, read_job};
 
 /// The process's configuration file (`logferry broker --config`).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -35,15 +36,18 @@ pub struct BrokerFile {
     pub mirror: Vec<MirrorSection>,
     /// The schema registry that runs inside the broker. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub registry: Option<RegistrySection>,
+    pub registry: Option<RegistryTable>,
 }
 
 /// `[registry]` in a broker's file. The registry is a client of the broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct RegistrySection {
+#[non_exhaustive]
+pub struct RegistryTable {
     /// The address to listen on. Default `127.0.0.1:8081`.
     pub listen: String,
+    /// Its encryption and authentication, with the broker's certificate and users. Default `plaintext`.
+    pub protocol: SecurityProtocol,
     /// The topic that holds the schemas. Default `_schemas`.
     pub topic: String,
     /// The broker's listener to use. Default: `broker.listen`.
@@ -54,10 +58,11 @@ pub struct RegistrySection {
     pub sasl: Option<SaslConfig>,
 }
 
-impl Default for RegistrySection {
+impl Default for RegistryTable {
     fn default() -> Self {
         Self {
             listen: DEFAULT_LISTEN.to_owned(),
+            protocol: SecurityProtocol::Plaintext,
             topic: DEFAULT_TOPIC.to_owned(),
             brokers: Vec::new(),
             tls: None,
@@ -127,6 +132,7 @@ pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<Broke
         of_broker
             .chain(of_mirrors)
             .chain(of_registry)
+            .chain(wrong_in_registry(config))
             .chain(wrong_in_cluster(config))
             .collect()
     })?;
@@ -134,6 +140,32 @@ pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<Broke
         broker: with_sizes_in_range(config.broker),
         ..config
     })
+}
+
+/// Returns the tables that the registry's protocol needs and the broker lacks.
+fn wrong_in_registry(config: &BrokerFile) -> impl Iterator<Item = Wrong> {
+    let protocol = config
+        .registry
+        .as_ref()
+        .map(|registry| registry.protocol)
+        .unwrap_or_default();
+    let tables = [
+        (
+            protocol.has_tls() && config.broker.tls.is_none(),
+            "[broker.tls]",
+        ),
+        (
+            protocol.has_sasl() && config.broker.sasl.is_none(),
+            "[broker.sasl]",
+        ),
+    ];
+    tables
+        .into_iter()
+        .filter(|(is_missing, _)| *is_missing)
+        .map(|(_, table)| Wrong {
+            key: "registry.protocol".to_owned(),
+            what: format!("needs {table}, and a listener of the broker that uses it"),
+        })
 }
 
 /// Returns the tables that only a single broker can have.
@@ -270,7 +302,8 @@ pub fn is_set_empty(variable: &str) -> bool {
 /// The security settings of the small commands (`--client-config`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Security {
+#[non_exhaustive]
+pub struct ClientFile {
     /// TLS to the brokers. Without the table: plaintext.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
@@ -279,7 +312,7 @@ pub struct Security {
     pub sasl: Option<SaslConfig>,
     /// The source of Avro schemas.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub registry: Option<RegistryConfig>,
+    pub registry: Option<RegistrySettings>,
     /// TLS to the ZooKeeper of `cat --zookeeper`. Without the table: plaintext.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zookeeper_tls: Option<TlsConfig>,
@@ -289,7 +322,7 @@ pub struct Security {
 ///
 /// # Errors
 /// Names the key and the file or variable, never a secret.
-pub fn read_client(file: Option<&Path>) -> Result<Security, Failure> {
+pub fn read_client_file(file: Option<&Path>) -> Result<ClientFile, Failure> {
     let mut layers = Layers::default();
     layers.add_file(file)?;
     layers.add_variables("LOGFERRY__CLIENT__", |_| true);

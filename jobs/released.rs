@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 use broker_client::protocol::released_struct;
 use broker_client::protocol::successor::Released;
+use broker_client::{SaslConfig, TlsConfig};
+use broker_registry::client::RegistryConfig;
 use loader_pipeline::config::JobConfig;
 use loader_pipeline::progress::Progress;
 
@@ -26,10 +28,27 @@ use crate::{config, progress};
 released_struct! {
     #[derive(Debug, Clone, PartialEq)]
     Config => config::BrokerFile: [Default, Serialize, Deserialize] {
-        same { mirror: Vec<MirrorSection>, registry: Option<config::RegistrySection> }
-        converted { broker: broker_server::Config }
+        same { mirror: Vec<MirrorSection> }
+        converted { broker: broker_server::Config, registry: Option<RegistrySection> }
         blank |_| Default::default();
     }
+
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    RegistrySection => config::RegistryTable: [Default, Serialize, Deserialize] {
+        same { listen: String, topic: String, brokers: Vec<String>, tls: Option<TlsConfig>, sasl: Option<SaslConfig> }
+        blank |_| Default::default();
+    }
+
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    Security => config::ClientFile: [Default, Serialize, Deserialize] {
+        same { tls: Option<TlsConfig>, sasl: Option<SaslConfig>, zookeeper_tls: Option<TlsConfig> }
+        converted { registry: Option<RegistryConfig> }
+        blank |_| Default::default();
+    }
+}
+
+pub fn read_client(file: Option<&Path>) -> Result<Security, Failure> {
+    Released::exact(config::read_client_file(file)?).map_err(Failure::usage)
 }
 
 pub fn read_broker(file: Option<&Path>, flags: config::BrokerFlags) -> Result<Config, Failure> {

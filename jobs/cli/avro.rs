@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use broker_avro::framing::{Framing, SchemaId};
+use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::schema::Schema;
 use broker_avro::{from_json, to_json};
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{Headers, Records};
-use broker_registry::client::{Registry, RegistryConfig, Timeouts, parsed, read_schema_file};
+use broker_registry::client::{
+    RegistryClient, RegistrySettings, Timeouts, parsed, read_schema_file,
+};
 use clap::{Args, ValueEnum};
 
 use super::Brokers;
@@ -43,12 +45,12 @@ impl SchemaSource {
         self.registry.is_some() || self.framing.is_some()
     }
 
-    fn open(&self, brokers: &Brokers) -> Result<(Framing, Option<Registry>), Failure> {
+    fn open(&self, brokers: &Brokers) -> Result<(WireFormat, Option<RegistryClient>), Failure> {
         let config = registry_config(brokers, self.registry.as_deref())?;
         let framing = match (self.framing.unwrap_or(FramingArgument::Registry), &config) {
-            (FramingArgument::Bare, _) => Framing::Bare,
-            (FramingArgument::SingleObject, _) => Framing::SingleObject,
-            (FramingArgument::Registry, Some(config)) => config.kind.framing(),
+            (FramingArgument::Bare, _) => WireFormat::Bare,
+            (FramingArgument::SingleObject, _) => WireFormat::SingleObject,
+            (FramingArgument::Registry, Some(config)) => config.wire_format(),
             (FramingArgument::Registry, None) => {
                 return Err(
                     Failure::usage("Avro records need a schema registry").try_this(
@@ -64,7 +66,7 @@ impl SchemaSource {
         };
         Ok((
             framing,
-            config.map(|config| Registry::new(config, timeouts)),
+            config.map(|config| RegistryClient::new(config, timeouts)),
         ))
     }
 }
@@ -73,12 +75,12 @@ impl SchemaSource {
 pub(super) fn registry_config(
     brokers: &Brokers,
     url: Option<&str>,
-) -> Result<Option<RegistryConfig>, Failure> {
+) -> Result<Option<RegistrySettings>, Failure> {
     let mut config = brokers.security()?.registry;
     if let Some(url) = url {
         config.get_or_insert_default().url = Some(url.to_owned());
     }
-    match config.iter().flat_map(RegistryConfig::problems).next() {
+    match config.iter().flat_map(RegistrySettings::problems).next() {
         Some(problem) => Err(Failure::usage(format!("the registry {problem}"))),
         None => Ok(config),
     }
@@ -114,7 +116,7 @@ impl Encoder {
                     Some(latest.id),
                 )
             }
-            Some(registry) if !matches!(framing, Framing::Bare | Framing::SingleObject) => {
+            Some(registry) if !matches!(framing, WireFormat::Bare | WireFormat::SingleObject) => {
                 let (text, schema) = read_schema_file(path).await?;
                 let subject = subject.map_or_else(|| format!("{topic}-value"), str::to_owned);
                 (schema, Some(registry.register(&subject, &text.text).await?))
@@ -131,7 +133,7 @@ impl Encoder {
     /// `id` is the registry's, if the framing has one.
     pub(super) fn new(
         schema: Schema,
-        framing: Framing,
+        framing: WireFormat,
         id: Option<SchemaId>,
     ) -> Result<Self, Failure> {
         let own = || framing.prefix_of(SchemaId::Fingerprint(schema.fingerprint()));
@@ -151,8 +153,8 @@ impl Encoder {
 /// Decodes records to JSON, each by its own schema.
 #[derive(Debug)]
 pub(super) struct Decoder {
-    framing: Framing,
-    registry: Option<Registry>,
+    framing: WireFormat,
+    registry: Option<RegistryClient>,
     /// The schema of `--schema`, with the id that records have for it.
     file: Option<(SchemaId, Schema)>,
     known: BTreeMap<SchemaId, Result<Schema, String>>,
@@ -166,8 +168,10 @@ impl Decoder {
     ) -> Result<Self, Failure> {
         let (framing, registry) = source.open(brokers)?;
         let file = match (framing, file) {
-            (Framing::Bare, Some(path)) => Some((SchemaId::Only, read_schema_file(path).await?.1)),
-            (Framing::SingleObject, Some(path)) => {
+            (WireFormat::Bare, Some(path)) => {
+                Some((SchemaId::Only, read_schema_file(path).await?.1))
+            }
+            (WireFormat::SingleObject, Some(path)) => {
                 let (_, schema) = read_schema_file(path).await?;
                 Some((SchemaId::Fingerprint(schema.fingerprint()), schema))
             }
@@ -176,7 +180,7 @@ impl Decoder {
                     "--schema needs --framing bare or single-object",
                 ));
             }
-            (_, None) if framing == Framing::Bare || registry.is_none() => {
+            (_, None) if framing == WireFormat::Bare || registry.is_none() => {
                 return Err(Failure::usage("this --framing needs --schema FILE"));
             }
             (_, None) => None,
@@ -190,7 +194,11 @@ impl Decoder {
     }
 
     /// Looks up the schemas that the records name.
-    pub(super) async fn learn(&mut self, records: &Records) -> Result<(), Failure> {
+    pub(super) async fn learn(
+        &mut self,
+        topic: &TopicName,
+        records: &Records,
+    ) -> Result<(), Failure> {
         let Some(registry) = &self.registry else {
             return Ok(());
         };
@@ -203,8 +211,10 @@ impl Decoder {
                 .map(|value| self.framing.split(value, record.headers))
                 && !self.known.contains_key(&id)
             {
-                self.known
-                    .insert(id, parsed(id, registry.lookup(id).await?));
+                self.known.insert(
+                    id,
+                    parsed(id, registry.lookup(id, &[format!("{topic}-value")]).await?),
+                );
             }
         }
         Ok(())

@@ -10,9 +10,10 @@ use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 use tokio_util::sync::CancellationToken;
 
+use super::registry::secured;
 use super::topics::topic_name;
 use super::user::UserCommand;
-use crate::config::{self, BrokerFlags, RegistrySection};
+use crate::config::{self, BrokerFlags, RegistryTable};
 use crate::failure::{Failure, Outcome};
 use crate::mirrors::embedded;
 use crate::shutdown::{self, Hangups};
@@ -87,8 +88,12 @@ async fn serve(
         Some(section) => Some((Server::bind(&section.listen).await?, section)),
         None => None,
     };
+    let has_users = config.sasl.is_some() || config.acls.enabled;
     let broker = Broker::new(config).map_err(broker_failure)?;
+    let registry =
+        registry.map(|(server, table)| (secured(server, &table, &broker, has_users), table));
     let mut readiness = broker.readiness();
+    let mut ready_for_registry = broker.readiness();
     let reloader = broker.reloader();
     let reloading = async {
         loop {
@@ -118,8 +123,19 @@ async fn serve(
         let Some((server, section)) = registry else {
             return Ok(());
         };
+        // A member of a cluster knows its ACLs only when it is ready.
+        let is_ready = async { ready_for_registry.wait_for(|ready| *ready).await.is_ok() };
+        if stop_mirrors.run_until_cancelled(is_ready).await != Some(true) {
+            return Ok(());
+        }
         // A broker without the registry that its file asks for would fail its producers one by one.
-        let served = serve_registry(server, section, address, stop_mirrors.clone()).await;
+        let served = Box::pin(serve_registry(
+            server,
+            section,
+            address,
+            stop_mirrors.clone(),
+        ))
+        .await;
         served.inspect_err(|_| stop.cancel())
     };
     let serving = async {
@@ -136,7 +152,7 @@ async fn serve(
 /// Runs the registry as a client of the broker at `address`.
 async fn serve_registry(
     server: Server,
-    registry: RegistrySection,
+    registry: RegistryTable,
     mut address: SocketAddr,
     stop: CancellationToken,
 ) -> Result<(), Failure> {
@@ -149,7 +165,7 @@ async fn serve_registry(
         }
         _ => {}
     }
-    let RegistrySection {
+    let RegistryTable {
         topic,
         mut brokers,
         tls,

@@ -227,7 +227,7 @@ impl Printer {
         };
         let records = batch.records(MAX_DECOMPRESSED).map_err(damaged)?;
         if let Some(decoder) = &mut self.decoder {
-            decoder.learn(&records).await?;
+            decoder.learn(&part.topic, &records).await?;
         }
         let is_plain = self.output == Output::Raw && self.decoder.is_none() && !self.is_terminal;
         for record in &records {

@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use broker_avro::framing::Framing;
+use broker_avro::framing::WireFormat;
 use broker_avro::schema::SchemaText;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig, ProducerConfig, ProducerRecord};
-use broker_registry::client::{Registry, RegistryConfig, Timeouts};
+use broker_registry::client::{RegistryClient, RegistrySettings, Timeouts};
 use broker_registry::server::{DEFAULT_TOPIC, Server};
 use broker_server::Broker;
 use clap::Args;
@@ -189,9 +189,9 @@ impl Demo {
     }
 }
 
-async fn avro_encoder(config: &RegistryConfig) -> Result<Encoder, Failure> {
+async fn avro_encoder(config: &RegistrySettings) -> Result<Encoder, Failure> {
     let patience = ClientConfig::default().request_timeout;
-    let registry = Registry::new(
+    let registry = RegistryClient::new(
         config.clone(),
         Timeouts {
             request: patience,
@@ -204,7 +204,7 @@ async fn avro_encoder(config: &RegistryConfig) -> Result<Encoder, Failure> {
     let schema = SchemaText::new(AVRO_SCHEMA)
         .parse()
         .map_err(Failure::usage)?;
-    Encoder::new(schema, Framing::Confluent, Some(id))
+    Encoder::new(schema, WireFormat::Confluent, Some(id))
 }
 
 fn job_text(dir: &Path, address: &str, registry: Option<&str>) -> String {

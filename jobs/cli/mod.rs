@@ -39,7 +39,7 @@ use broker_client::{Client, ClientConfig};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
 
-use crate::config::{self, Security};
+use crate::config::{self, ClientFile};
 use crate::failure::{Failure, Outcome};
 use crate::shutdown;
 use crate::telemetry::{self, Lines};
@@ -251,9 +251,9 @@ impl Brokers {
         .await?)
     }
 
-    fn security(&self) -> Result<Security, Failure> {
+    fn security(&self) -> Result<ClientFile, Failure> {
         let file = self.client_config.as_deref();
-        config::read_client(file.filter(|file| !file.as_os_str().is_empty()))
+        config::read_client_file(file.filter(|file| !file.as_os_str().is_empty()))
     }
 
     fn config(&self) -> Result<ClientConfig, Failure> {
@@ -264,7 +264,7 @@ impl Brokers {
         } else {
             &self.brokers
         };
-        let Security { tls, sasl, .. } = self.security()?;
+        let ClientFile { tls, sasl, .. } = self.security()?;
         Ok(ClientConfig {
             tls,
             sasl,

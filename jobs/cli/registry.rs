@@ -1,17 +1,22 @@
-//! `logferry registry`
+//! `logferry registry`, and the security of a registry inside a broker.
 
 use broker_client::protocol::ids::TopicName;
-use broker_registry::server::{DEFAULT_LISTEN, DEFAULT_TOPIC, Server};
+use broker_registry::server::{
+    AccessControl, Caller, DEFAULT_LISTEN, DEFAULT_TOPIC, Denial, Server, TlsAcceptor,
+};
+use broker_server::{Broker, HttpAccess, SecurityProtocol};
 use clap::Args;
+use futures::future::BoxFuture;
 
 use super::Brokers;
+use crate::config::RegistryTable;
 use crate::failure::Outcome;
 use crate::shutdown;
 
 /// Run a schema registry that Confluent's clients can use.
 ///
 /// The registry stores everything in one topic, in Confluent's format. It checks the compatibility of Avro schemas;
-/// JSON Schema and Protobuf are stored and served, and compared only for equality. It has no authentication. See
+/// JSON Schema and Protobuf are stored and served, and compared only for equality. Only a registry inside a broker has users. See
 /// `logferry docs registry`.
 #[derive(Debug, Args)]
 pub(super) struct RegistryCommand {
@@ -34,5 +39,62 @@ impl RegistryCommand {
             .serve(brokers, self.topic, stop)
             .await?;
         Ok(None)
+    }
+}
+
+/// Gives the registry the broker's certificate, users and ACLs, if its protocol asks for them.
+pub(super) fn secured(
+    server: Server,
+    table: &RegistryTable,
+    broker: &Broker,
+    has_users: bool,
+) -> Server {
+    if table.protocol != SecurityProtocol::Plaintext {
+        return server.with_access_control(BrokerAccess {
+            access: broker.http_access("registry", table.protocol),
+            topic: table.topic.clone(),
+        });
+    }
+    if has_users {
+        tracing::warn!(
+            address = %server.address(),
+            "the registry ignores the broker's users and ACLs, so anybody who reaches it can change it; set `registry.protocol`"
+        );
+    }
+    server
+}
+
+#[derive(Debug)]
+struct BrokerAccess {
+    access: HttpAccess,
+    /// Whoever may write to this topic can change the registry anyway, so that is the right for a change.
+    topic: String,
+}
+
+impl AccessControl for BrokerAccess {
+    fn tls_acceptor(&self) -> Option<TlsAcceptor> {
+        self.access.tls_acceptor()
+    }
+
+    fn authorize<'a>(
+        &'a self,
+        caller: &'a Caller,
+        is_change: bool,
+    ) -> BoxFuture<'a, Result<(), Denial>> {
+        Box::pin(async move {
+            let (certificate, credentials) =
+                (caller.certificate.as_ref(), caller.credentials.as_ref());
+            let user = self
+                .access
+                .authenticate(caller.peer, certificate, credentials)
+                .await;
+            let user = user.ok_or(Denial::Unauthenticated)?;
+            if !is_change {
+                return Ok(());
+            }
+            self.access
+                .require_write(&user, caller.peer, &self.topic)
+                .map_err(Denial::Forbidden)
+        })
     }
 }

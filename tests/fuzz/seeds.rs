@@ -4,6 +4,8 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use broker_avro::from_json;
+use broker_avro::schema::SchemaText;
 use broker_protocol::ByteString;
 use broker_protocol::frame::{PREFIX_LEN, encode_request};
 use broker_protocol::ids::TopicId;
@@ -183,7 +185,97 @@ fn main() -> io::Result<()> {
         &[6, 2, 0, 9, 12, 0],
     ]
     .concat();
-    save("groups", "life", &life)
+    save("groups", "life", &life)?;
+    for (name, writer, reader, values) in AVRO {
+        save("avro", name, &avro_input(writer, reader, values))?;
+    }
+    for (name, lines) in JSON {
+        save("json", name, lines.join("\n").as_bytes())?;
+    }
+    Ok(())
+}
+
+const ORDER: &str = r#"{"type":"record","name":"a.Order","fields":[{"name":"n","type":"int"},
+{"name":"s","type":["null","string"],"default":null},{"name":"e","type":{"type":"enum","name":"E","symbols":["A","B"]}},
+{"name":"m","type":{"type":"map","values":{"type":"array","items":["float","boolean","E"]}}}]}"#;
+
+/// The name of a seed, its writer and reader schemas, and its values.
+const AVRO: [(&str, &str, &str, &[&str]); 5] = [
+    (
+        "sampled",
+        ORDER,
+        "",
+        &[
+            r#"{"n":1,"s":"x","e":"B","m":{"k":[1.5,true,"A"]}}"#,
+            r#"{"n":-9,"e":"A","m":{}}"#,
+        ],
+    ),
+    (
+        "resolved",
+        ORDER,
+        r#"{"type":"record","name":"New","aliases":["a.Order"],"fields":[{"name":"k","aliases":["n"],"type":"double"},
+{"name":"s","type":["bytes","null"]},{"name":"e","type":{"type":"enum","name":"E","symbols":["A"],"default":"A"}},
+{"name":"d","type":{"type":"record","name":"D","fields":[{"name":"x","type":"long","default":3}]},"default":{}}]}"#,
+        &[r#"{"n":1,"s":"x","e":"B","m":{"k":[false]}}"#],
+    ),
+    (
+        "logical",
+        r#"{"type":"record","name":"L","fields":[{"name":"p","type":{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}},
+{"name":"t","type":{"type":"long","logicalType":"timestamp-micros"}},{"name":"c","type":{"type":"int","logicalType":"time-millis"}},
+{"name":"d","type":{"type":"fixed","name":"D","size":12,"logicalType":"duration"}},{"name":"y","type":{"type":"int","logicalType":"date"}}]}"#,
+        "",
+        &[r#"{"p":"1.25","t":5,"c":6,"d":{"days":1},"y":"2026-01-02"}"#],
+    ),
+    (
+        "recursive",
+        r#"/* c */{"type":"record","name":"T","fields":[{"name":"f","type":"F"},{"name":"next","type":["null","T"]},
+{"name":"g","type":{"type":"fixed","name":"F","size":1}}]} // d"#,
+        "",
+        &[r#"{"f":"AA==","next":{"f":"AQ==","next":null,"g":"AA=="},"g":"Ag=="}"#],
+    ),
+    (
+        "plain",
+        r#"["null","long","string"]"#,
+        r#"["double","bytes"]"#,
+        &["7", r#""x""#, "null"],
+    ),
+];
+
+const JSON: [(&str, &[&str]); 3] = [
+    (
+        "inferred",
+        &[
+            r#"{"n":1,"x":-2.5e3,"s":"a\u00e9\ud83d\ude00","o":{"l":[1,null],"b":true},"t":"2026-01-02T03:04:05Z"}"#,
+            r#"{"o":{"new":[{}],"l":[]},"n":null,"extra":"\n"}"#,
+            r#"{"s":"kept?","o":{"l":[1,"x"]}}"#,
+        ],
+    ),
+    (
+        "scalars",
+        &[
+            "int32;decimal(9,2);timestamp_ms;date;binary;float32;json",
+            r#"{"a":7,"b":"1.25","c":"2026-01-02T03:04:05.006+01:00","d":"2026-01-02","e":"AP8=","f":1e-3,"g":[{"x":1}]}"#,
+            r#"{"b":12e-1,"c":1767323045006,"a":2147483648}"#,
+        ],
+    ),
+    (
+        "nested",
+        &[
+            "list<struct<x: int64, y: list<string>>>;map<string, boolean>",
+            r#"{"a":[{"x":1,"y":["p"]},null,{"z":0}],"b":{"k":true}}"#,
+            r#"{"a":[{"y":["p",1]}],"b":{"k":true,"k":false}}"#,
+        ],
+    ),
+];
+
+fn avro_input(writer: &str, reader: &str, values: &[&str]) -> Vec<u8> {
+    let schema = SchemaText::new(writer).parse().expect("a schema");
+    let mut input = [writer.as_bytes(), reader.as_bytes()].join(&0xfe);
+    for value in values {
+        input.push(0xfe);
+        from_json::encode(&schema, value, &mut input).expect("a value of the schema");
+    }
+    input
 }
 
 /// Creates a topic, produces with every codec, fetches and queries it.

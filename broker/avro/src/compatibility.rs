@@ -3,10 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::MAX_DEPTH;
-use crate::schema::{Field, Kind, Schema, TypeId};
-
-/// The pairs of types that one comparison may visit. Two large unions have many.
-const MAX_PAIRS: usize = 1_000_000;
+use crate::budget::Budget;
+use crate::schema::{Field, Kind, Name, Schema, TypeId, short_name};
 
 /// Returns true if the reader's type can take the writer's, ignoring the types inside them. Neither is a union.
 #[must_use]
@@ -31,8 +29,7 @@ pub fn matches(reader: &Kind, writer: &Kind) -> bool {
 pub fn choose(reader: &Schema, candidates: &[TypeId], writer: &Kind) -> Option<TypeId> {
     let kinds = candidates.iter().map(|id| (*id, &reader.get(*id).kind));
     let rank = |kind: &Kind| {
-        let is_alias =
-            |name: &crate::schema::Name| name.aliases.iter().any(|a| a == writer.label());
+        let is_alias = |name: &Name| name.aliases.iter().any(|a| a == writer.label());
         kind.label() != writer.label() && !kind.name().is_some_and(is_alias)
     };
     let matching = kinds.filter(|(_, kind)| matches(kind, writer));
@@ -65,51 +62,109 @@ pub fn pair_fields(reader: &[Field], writer: &[Field]) -> Vec<Option<usize>> {
 /// # Errors
 /// Describes the first obstacle.
 pub fn check(reader: &Schema, writer: &Schema) -> Result<(), String> {
+    check_within(reader, writer, &mut Budget::default())
+}
+
+/// Like [`check`], as a part of some larger work.
+///
+/// # Errors
+/// Describes the first obstacle, or the limit.
+pub fn check_within(reader: &Schema, writer: &Schema, budget: &mut Budget) -> Result<(), String> {
     let mut comparison = Comparison {
         reader,
         writer,
+        budget,
         verdicts: HashMap::new(),
+        unions: HashMap::new(),
     };
-    comparison.types(reader.root(), writer.root(), 0)
+    let verdict = comparison.types(reader.root(), writer.root(), 0);
+    comparison.spend(0).and(verdict)
 }
 
 struct Comparison<'a> {
     reader: &'a Schema,
     writer: &'a Schema,
+    budget: &'a mut Budget,
     /// A pair that is still being compared counts as compatible, which ends a recursion.
     verdicts: HashMap<(TypeId, TypeId), Result<(), String>>,
+    /// The branches of the reader's unions by their short names and aliases; those without a name are under "".
+    unions: HashMap<TypeId, HashMap<&'a str, Vec<TypeId>>>,
 }
 
 impl Comparison<'_> {
+    fn spend(&mut self, steps: usize) -> Result<(), String> {
+        self.budget.spend(steps).map_err(|over| over.to_string())
+    }
+
     fn types(&mut self, read: TypeId, written: TypeId, depth: usize) -> Result<(), String> {
-        if let Some(verdict) = self.verdicts.get(&(read, written)) {
-            return verdict.clone();
+        self.spend(1)?;
+        if depth > 2 * MAX_DEPTH {
+            return Err(format!(
+                "the comparison exceeds the limit for nesting, {}",
+                2 * MAX_DEPTH
+            ));
         }
-        if depth > 2 * MAX_DEPTH || self.verdicts.len() > MAX_PAIRS {
-            return Err("the schemas are too complex to compare".to_owned());
-        }
-        self.verdicts.insert((read, written), Ok(()));
-        let verdict = self.compare(read, written, depth + 1);
-        self.verdicts.insert((read, written), verdict.clone());
+        let verdict = self.verdicts.get(&(read, written)).cloned();
+        let verdict = verdict.unwrap_or_else(|| {
+            self.verdicts.insert((read, written), Ok(()));
+            let verdict = self.compare(read, written, depth + 1);
+            self.verdicts.insert((read, written), verdict.clone());
+            verdict
+        });
+        self.spend(verdict.as_ref().map_or_else(|why| why.len() / 16, |()| 0))?;
         verdict
+    }
+
+    /// Returns the branches of a reader's union that may [match](matches) a writer's type.
+    fn candidates(&mut self, union: TypeId, written: &Kind) -> Vec<TypeId> {
+        let reader = self.reader;
+        let index = self.unions.entry(union).or_insert_with(|| {
+            let mut index: HashMap<_, Vec<_>> = HashMap::new();
+            for branch in reader.branches(&union) {
+                let name = reader.get(*branch).kind.name();
+                let aliases = name.iter().flat_map(|name| &name.aliases);
+                let aliases = aliases.map(|alias| short_name(alias));
+                for key in aliases.chain([name.map_or("", Name::short)]) {
+                    index.entry(key).or_default().push(*branch);
+                }
+            }
+            index
+        });
+        let found = index.get(written.name().map_or("", Name::short));
+        found.cloned().unwrap_or_default()
     }
 
     fn compare(&mut self, read: TypeId, written: TypeId, depth: usize) -> Result<(), String> {
         let (reader, writer) = (self.reader, self.writer);
         let (own, other) = (reader.get(read), writer.get(written));
         let mismatch = || format!("{own} cannot read {other}");
+        self.spend(size(&own.kind) + size(&other.kind))?;
         match (&own.kind, &other.kind) {
             (_, Kind::Union(branches)) => branches
                 .iter()
                 .try_for_each(|branch| self.types(read, *branch, depth)),
             (Kind::Union(branches), kind) => {
-                let mut verdict = Err(mismatch());
-                for branch in branches {
-                    if verdict.is_err() && matches(&reader.get(*branch).kind, kind) {
-                        verdict = self.types(*branch, written, depth);
+                if !self.unions.contains_key(&read) {
+                    self.spend(
+                        branches
+                            .iter()
+                            .map(|id| 1 + size(&reader.get(*id).kind))
+                            .sum(),
+                    )?;
+                }
+                let (candidates, mut obstacle) = (self.candidates(read, kind), None);
+                self.spend(candidates.len() / 16)?;
+                for branch in candidates {
+                    let own = &reader.get(branch).kind;
+                    self.spend(1 + own.name().map_or(0, |name| name.aliases.len()))?;
+                    if matches(own, kind) {
+                        match self.types(branch, written, depth) {
+                            Ok(()) => return Ok(()),
+                            Err(why) => obstacle = Some(why),
+                        }
                     }
                 }
-                verdict
+                Err(obstacle.unwrap_or_else(mismatch))
             }
             (own, other) if !matches(own, other) => Err(mismatch()),
             (Kind::Array(own), Kind::Array(other)) | (Kind::Map(own), Kind::Map(other)) => {
@@ -147,4 +202,17 @@ impl Comparison<'_> {
         }
         Ok(())
     }
+}
+
+/// The steps for looking through the names in a type, but not in the types inside it.
+fn size(kind: &Kind) -> usize {
+    let parts = match kind {
+        Kind::Enum(_, symbols) => symbols.all.len(),
+        _ => kind
+            .fields()
+            .iter()
+            .map(|field| 1 + field.aliases.len())
+            .sum(),
+    };
+    (parts + kind.name().map_or(0, |name| name.aliases.len())) / 2
 }

@@ -5,19 +5,32 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+#[expect(deprecated, reason = "the released name")]
+pub use crate::released::Framing;
+
 const SINGLE_OBJECT_MAGIC: [u8; 2] = [0xc3, 0x01];
 
-/// The convention that a topic's producers follow. It is configured, never guessed.
+/// The framing that a topic's producers write. It is configured, never guessed.
+///
+/// It says nothing about the language of the schema: Confluent and Apicurio frame Protobuf and JSON in the same way.
+/// Apicurio's serializers put the id into a header, or else write byte 0 and the id before the datum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Framing {
+#[non_exhaustive]
+pub enum WireFormat {
     /// Byte 0 and an id of four bytes, or byte 1 and a GUID: in the header `__value_schema_id`, or else before
     /// the datum.
     Confluent,
-    /// Apicurio 2: an id in a header, or else byte 0 and a global id of eight bytes.
-    Apicurio2,
-    /// Apicurio 3: an id in a header, or else byte 0 and a content id of four bytes.
-    Apicurio3,
+    /// Apicurio with a global id of eight bytes, the default of version 2.
+    #[serde(rename = "apicurio2")]
+    ApicurioGlobal8,
+    /// Apicurio with a content id of four bytes, the default of version 3.
+    #[serde(rename = "apicurio3")]
+    ApicurioContent4,
+    /// Apicurio with a global id of four bytes.
+    ApicurioGlobal4,
+    /// Apicurio with a content id of eight bytes.
+    ApicurioContent8,
     /// The specification's single-object encoding: two marker bytes and a fingerprint.
     SingleObject,
     /// The datum alone.
@@ -54,7 +67,7 @@ impl fmt::Display for SchemaId {
 /// A record header: its name and its value.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
-impl Framing {
+impl WireFormat {
     /// Splits a record into the id of its schema and its datum.
     ///
     /// # Errors
@@ -79,7 +92,7 @@ impl Framing {
     #[inline]
     fn prefix(self, value: &[u8]) -> Option<(SchemaId, &[u8])> {
         match (self, value) {
-            (Self::Confluent | Self::Apicurio3, [0, rest @ ..]) => {
+            (Self::Confluent | Self::ApicurioContent4, [0, rest @ ..]) => {
                 let (id, datum) = rest.split_first_chunk()?;
                 Some((SchemaId::Number(i32::from_be_bytes(*id).into()), datum))
             }
@@ -87,7 +100,15 @@ impl Framing {
                 let (guid, datum) = rest.split_first_chunk()?;
                 Some((SchemaId::Guid(Uuid::from_bytes(*guid)), datum))
             }
-            (Self::Apicurio2, [0, rest @ ..]) => {
+            (Self::ApicurioGlobal4, [0, rest @ ..]) => {
+                let (id, datum) = rest.split_first_chunk()?;
+                Some((SchemaId::Global(i32::from_be_bytes(*id).into()), datum))
+            }
+            (Self::ApicurioContent8, [0, rest @ ..]) => {
+                let (id, datum) = rest.split_first_chunk()?;
+                Some((SchemaId::Number(i64::from_be_bytes(*id)), datum))
+            }
+            (Self::ApicurioGlobal8, [0, rest @ ..]) => {
                 let (id, datum) = rest.split_first_chunk()?;
                 Some((SchemaId::Global(i64::from_be_bytes(*id)), datum))
             }
@@ -110,12 +131,9 @@ impl Framing {
                 let whole = self.prefix(content).filter(|(_, rest)| rest.is_empty());
                 whole.map(|(id, _)| id)
             }
-            (Self::Apicurio2 | Self::Apicurio3, b"apicurio.value.globalId") => {
-                number().map(SchemaId::Global)
-            }
-            (Self::Apicurio2 | Self::Apicurio3, b"apicurio.value.contentId") => {
-                number().map(SchemaId::Number)
-            }
+            (Self::Confluent | Self::SingleObject | Self::Bare, _) => return Ok(None),
+            (_, b"apicurio.value.globalId") => number().map(SchemaId::Global),
+            (_, b"apicurio.value.contentId") => number().map(SchemaId::Number),
             _ => return Ok(None),
         };
         id.map(Some)
@@ -126,8 +144,12 @@ impl Framing {
     fn mismatch(self, value: &[u8]) -> String {
         let expected = match self {
             Self::Confluent => "Confluent's framing (byte 0 and a 4-byte id)",
-            Self::Apicurio2 => "Apicurio 2's framing (byte 0 and an 8-byte id)",
-            Self::Apicurio3 => "Apicurio 3's framing (byte 0 and a 4-byte id)",
+            Self::ApicurioGlobal8 | Self::ApicurioContent8 => {
+                "Apicurio's framing (byte 0 and an 8-byte id)"
+            }
+            Self::ApicurioGlobal4 | Self::ApicurioContent4 => {
+                "Apicurio's framing (byte 0 and a 4-byte id)"
+            }
             Self::SingleObject | Self::Bare => "the single-object encoding (bytes c3 01)",
         };
         let found = match (value, value.trim_ascii_start()) {
@@ -149,10 +171,14 @@ impl Framing {
     #[must_use]
     pub fn prefix_of(self, id: SchemaId) -> Option<Vec<u8>> {
         Some(match (self, id) {
-            (Self::Confluent | Self::Apicurio3, SchemaId::Number(id)) => {
+            (Self::Confluent | Self::ApicurioContent4, SchemaId::Number(id))
+            | (Self::ApicurioGlobal4, SchemaId::Global(id)) => {
                 [[0].as_slice(), &i32::try_from(id).ok()?.to_be_bytes()].concat()
             }
-            (Self::Apicurio2, SchemaId::Global(id)) => [[0].as_slice(), &id.to_be_bytes()].concat(),
+            (Self::ApicurioGlobal8, SchemaId::Global(id))
+            | (Self::ApicurioContent8, SchemaId::Number(id)) => {
+                [[0].as_slice(), &id.to_be_bytes()].concat()
+            }
             (Self::SingleObject, SchemaId::Fingerprint(sum)) => {
                 [SINGLE_OBJECT_MAGIC.as_slice(), &sum.to_le_bytes()].concat()
             }

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use crate::MAX_DEPTH;
 use crate::binary::{put_bytes, put_count, put_items, put_long};
+use crate::budget::{Budget, OverBudget};
 use crate::logical::{AnyDecimal, DURATION_PARTS, Logical};
 use crate::schema::{Field, Kind, Schema, Type, TypeId};
 
@@ -59,7 +60,7 @@ impl Misfit {
 pub fn encode(schema: &Schema, json: &str, out: &mut Vec<u8>) -> Result<(), Misfit> {
     let value: &RawValue =
         serde_json::from_str(json).map_err(|error| Misfit::new(format!("is not JSON: {error}")))?;
-    Encoder::new(schema, json, false).value(schema.root(), value.get(), out)
+    Encoder::new(schema, json, None).value(schema.root(), value.get(), out)
 }
 
 /// Encodes a default, which knows no logical types and spells each byte as one character.
@@ -67,9 +68,10 @@ pub(crate) fn encode_default(
     schema: &Schema,
     id: TypeId,
     default: &Value,
+    budget: &mut Budget,
 ) -> Result<Vec<u8>, Misfit> {
     let (json, mut out) = (default.to_string(), Vec::new());
-    Encoder::new(schema, &json, true).value(id, &json, &mut out)?;
+    Encoder::new(schema, &json, Some(budget)).value(id, &json, &mut out)?;
     Ok(out)
 }
 
@@ -78,21 +80,35 @@ struct Encoder<'a> {
     in_default: bool,
     depth: usize,
     tries: usize,
+    /// Present for the defaults of a schema, which share it.
+    budget: Option<&'a mut Budget>,
 }
 
 impl<'a> Encoder<'a> {
-    const fn new(schema: &'a Schema, json: &str, in_default: bool) -> Self {
+    const fn new(schema: &'a Schema, json: &str, budget: Option<&'a mut Budget>) -> Self {
         Self {
             schema,
-            in_default,
+            in_default: budget.is_some(),
+            budget,
             depth: 0,
             tries: FREE_TRIES + 8 * json.len(),
         }
     }
 
     fn value(&mut self, id: TypeId, json: &str, out: &mut Vec<u8>) -> Result<(), Misfit> {
-        if self.depth > MAX_DEPTH || self.tries == 0 {
-            return Err(Misfit::new("is nested too deeply"));
+        if self.depth > MAX_DEPTH {
+            return Err(Misfit::new(format!(
+                "is nested too deeply: the limit is {MAX_DEPTH}"
+            )));
+        }
+        if self.tries == 0 {
+            return Err(Misfit::new(format!(
+                "exceeds the limit of {FREE_TRIES} values and 8 for each byte, with defaults and tried union branches"
+            )));
+        }
+        if let Some(budget) = &mut self.budget {
+            charge(budget, &self.schema.get(id).kind, json)
+                .map_err(|over| Misfit::new(over.to_string()))?;
         }
         (self.depth, self.tries) = (self.depth + 1, self.tries - 1);
         let encoded = self.of_type(id, json, out);
@@ -275,6 +291,17 @@ impl<'a> Encoder<'a> {
             _ => STANDARD.decode(text(json)?).ok(),
         }
     }
+}
+
+/// Charges one value, its text, and the parts of its type that encoding looks through.
+fn charge(budget: &mut Budget, kind: &Kind, json: &str) -> Result<(), OverBudget> {
+    let parts = match kind {
+        Kind::Union(branches) => branches.len(),
+        Kind::Enum(_, symbols) => symbols.all.len() / 16,
+        _ => kind.fields().len(),
+    };
+    budget.spend(1 + parts)?;
+    budget.spend_bytes(json.len())
 }
 
 fn text(json: &str) -> Option<String> {

@@ -14,11 +14,13 @@
 )]
 
 pub mod binary;
+pub mod budget;
 pub mod compatibility;
 pub mod container;
 pub mod framing;
 pub mod from_json;
 pub mod logical;
+mod released;
 pub mod schema;
 #[cfg(test)]
 mod tests;

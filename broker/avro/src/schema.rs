@@ -1,6 +1,8 @@
 //! A parsed schema: a table of types that refer to each other by number, so a type may contain itself.
 
 mod canonical;
+mod inline;
+mod json;
 mod parse;
 
 use std::collections::BTreeMap;
@@ -10,9 +12,11 @@ use serde_json::Value;
 use thiserror::Error;
 
 pub use self::canonical::normalised;
+pub use self::json::parse_json;
 use crate::binary::Reader;
+use crate::budget::Budget;
 use crate::logical::{Extension, Logical};
-use crate::{from_json, to_json};
+use crate::{MAX_DEPTH, from_json, to_json};
 
 /// The size limit of a schema's text, together with its references.
 pub const MAX_SCHEMA_BYTES: usize = 4 << 20;
@@ -39,6 +43,7 @@ pub struct Schema {
     types: Vec<Type>,
     root: TypeId,
     extensions: BTreeMap<usize, Extension>,
+    ambiguous_name: Option<String>,
 }
 
 /// The number of a type within its schema.
@@ -105,6 +110,14 @@ pub struct Symbols {
     pub default: Option<String>,
 }
 
+impl InvalidSchema {
+    fn too_deep() -> Self {
+        Self(format!(
+            "the schema exceeds the limit for nesting: types go {MAX_DEPTH} deep"
+        ))
+    }
+}
+
 impl SchemaText {
     /// A schema without references.
     pub fn new(text: impl Into<String>) -> Self {
@@ -135,6 +148,13 @@ impl Schema {
     #[must_use]
     pub const fn root(&self) -> TypeId {
         self.root
+    }
+
+    /// Returns a name that the schema takes from its references, although two of them define it differently. Such a
+    /// name stands for the definition that precedes its use most closely, which a writer need not have meant.
+    #[must_use]
+    pub fn ambiguous_name(&self) -> Option<&str> {
+        self.ambiguous_name.as_deref()
     }
 
     /// Returns a type of this schema.
@@ -173,36 +193,57 @@ impl Schema {
     /// # Errors
     /// Names the first mistake.
     pub fn validate(&self) -> Result<(), InvalidSchema> {
+        self.validate_names()?;
+        self.validate_defaults(&mut Budget::default())
+    }
+
+    /// Checks the spelling of names.
+    ///
+    /// # Errors
+    /// Names the first mistake.
+    pub fn validate_names(&self) -> Result<(), InvalidSchema> {
         for kind in self.types.iter().map(|found| &found.kind) {
             if let Some(name) = kind.name() {
                 check_spelling(name.short())?;
             }
-            match kind {
-                Kind::Record(_, fields) => fields.iter().try_for_each(|field| {
-                    check_spelling(&field.name)?;
-                    self.default_of(field).map(drop)
-                })?,
-                Kind::Enum(_, symbols) => {
-                    for symbol in &symbols.all {
-                        check_spelling(symbol)?;
-                    }
-                }
-                _ => {}
+            kind.fields()
+                .iter()
+                .try_for_each(|field| check_spelling(&field.name))?;
+            if let Kind::Enum(_, symbols) = kind {
+                symbols
+                    .all
+                    .iter()
+                    .try_for_each(|symbol| check_spelling(symbol))?;
             }
         }
         Ok(())
     }
 
+    /// Checks the type of each default.
+    ///
+    /// # Errors
+    /// Names the first mistake, or the limit.
+    pub fn validate_defaults(&self, budget: &mut Budget) -> Result<(), InvalidSchema> {
+        self.all_fields()
+            .try_for_each(|field| self.encoded_default(field, budget).map(drop))
+    }
+
     /// Like [`Self::validate`], but also checks each default against its logical type. Other implementations accept
     /// `"0.00"` for a decimal, and read the bytes of that text as the number.
     ///
+    /// A default of null passes for every type, because many registered schemas have one where they mean none. It
+    /// fails only in [`Self::default_of`], when a record needs it.
+    ///
     /// # Errors
-    /// Names the first mistake.
+    /// Names the first mistake, or the limit.
     pub fn validate_as_reader(&self) -> Result<(), InvalidSchema> {
-        self.validate()?;
-        let fields = self.types.iter().flat_map(|found| found.kind.fields());
-        for field in fields {
-            if let Some(bytes) = self.default_of(field)? {
+        self.validate_names()?;
+        let mut budget = Budget::default();
+        for field in self
+            .all_fields()
+            .filter(|field| field.default != Some(Value::Null))
+        {
+            if let Some(bytes) = self.encoded_default(field, &mut budget)? {
                 let printed = to_json::print(
                     self,
                     field.type_id,
@@ -220,13 +261,28 @@ impl Schema {
     /// # Errors
     /// The default has the wrong type.
     pub fn default_of(&self, field: &Field) -> Result<Option<Vec<u8>>, InvalidSchema> {
+        self.encoded_default(field, &mut Budget::default())
+    }
+
+    fn encoded_default(
+        &self,
+        field: &Field,
+        budget: &mut Budget,
+    ) -> Result<Option<Vec<u8>>, InvalidSchema> {
         let Some(default) = &field.default else {
             return Ok(None);
         };
-        let encoded = from_json::encode_default(self, field.type_id, default);
+        let encoded = from_json::encode_default(self, field.type_id, default, budget);
+        budget.check().map_err(|over| {
+            InvalidSchema(format!("{over}, at the default of field `{}`", field.name))
+        })?;
         encoded
             .map(Some)
             .map_err(|misfit| invalid_default(field, &misfit))
+    }
+
+    fn all_fields(&self) -> impl Iterator<Item = &Field> {
+        self.types.iter().flat_map(|found| found.kind.fields())
     }
 }
 

@@ -3,9 +3,9 @@
 use serde_json::json;
 
 use crate::binary::{Malformed, Reader, put_long};
-use crate::framing::{Framing, SchemaId};
+use crate::framing::{SchemaId, WireFormat};
 use crate::logical::Decimal;
-use crate::schema::{Schema, SchemaText, normalised};
+use crate::schema::{Schema, SchemaText, normalised, parse_json};
 use crate::{compatibility, from_json, to_json};
 
 fn parse(schema: impl Into<serde_json::Value>) -> Schema {
@@ -280,16 +280,18 @@ fn normalisation_ignores_spelling_and_keeps_meaning() {
 
 #[test]
 fn each_framing_finds_its_id_and_names_a_foreign_value() {
-    let split = |framing: Framing, value: &[u8], header: Option<(&str, &[u8])>| {
+    let split = |framing: WireFormat, value: &[u8], header: Option<(&str, &[u8])>| {
         let headers = header.map(|(name, content)| (name.as_bytes(), Some(content)));
         let (id, datum) = framing.split(value, headers)?;
         Ok::<_, String>((id, datum.to_vec()))
     };
     for (framing, id, length) in [
-        (Framing::Confluent, SchemaId::Number(258), 5),
-        (Framing::Apicurio2, SchemaId::Global(1 << 40), 9),
-        (Framing::Apicurio3, SchemaId::Number(7), 5),
-        (Framing::SingleObject, SchemaId::Fingerprint(9), 10),
+        (WireFormat::Confluent, SchemaId::Number(258), 5),
+        (WireFormat::ApicurioGlobal8, SchemaId::Global(1 << 40), 9),
+        (WireFormat::ApicurioContent4, SchemaId::Number(7), 5),
+        (WireFormat::ApicurioGlobal4, SchemaId::Global(7), 5),
+        (WireFormat::ApicurioContent8, SchemaId::Number(1 << 40), 9),
+        (WireFormat::SingleObject, SchemaId::Fingerprint(9), 10),
     ] {
         let prefix = framing.prefix_of(id).unwrap();
         assert_eq!(prefix.len(), length);
@@ -306,14 +308,14 @@ fn each_framing_finds_its_id_and_names_a_foreign_value() {
     }
     let guid = SchemaId::Guid(uuid::Uuid::from_bytes([1; 16]));
     let found = split(
-        Framing::Confluent,
+        WireFormat::Confluent,
         b"\0",
         Some(("__value_schema_id", &[1; 17])),
     );
     assert_eq!(found, Ok((guid, vec![0])));
     assert!(
         split(
-            Framing::Confluent,
+            WireFormat::Confluent,
             &[0; 9],
             Some(("__value_schema_id", &[1; 3]))
         )
@@ -321,7 +323,103 @@ fn each_framing_finds_its_id_and_names_a_foreign_value() {
     );
     let header = Some(("apicurio.value.globalId", &[0, 0, 0, 0, 0, 0, 0, 3][..]));
     assert_eq!(
-        split(Framing::Apicurio2, b"", header),
+        split(WireFormat::ApicurioGlobal8, b"", header),
         Ok((SchemaId::Global(3), vec![]))
     );
+}
+
+#[test]
+fn the_json_of_a_schema_may_have_comments() {
+    let text = "\u{feff}/* Licence: \"A\" */ {\"a\": // one\r[1, -2.5e3 /**/, \"/*\\\\\", \"//\\\"\"], \"b\": {}} // end";
+    let expected = json!({"a": [1, -2.5e3, "/*\\", "//\""], "b": {}});
+    assert_eq!(parse_json(text), Ok(expected));
+    for (wrong, problem) in [
+        ("[1,]", "a value at line 1 column 4"),
+        ("[1\n 2]", "`,` or `]` at line 2 column 2"),
+        ("{1: 2}", "a key"),
+        ("{\"a\" 2}", "`:`"),
+        ("1 /* open", "`*/`"),
+        ("\"open", "a value"),
+        ("1 2", "the end"),
+        ("", "a value"),
+    ] {
+        let found = parse_json(wrong).unwrap_err().to_string();
+        assert!(found.contains(problem), "{wrong}: {found}");
+    }
+}
+
+#[test]
+fn records_nest_up_to_the_limit_which_is_named() {
+    let nested = |depth: usize| {
+        let open = |n| format!(r#"{{"type":"record","name":"R{n}","fields":[{{"name":"f","type":"#);
+        let opened: String = (0..depth).map(open).collect();
+        SchemaText::new(format!(r#"{opened}"int"{}"#, "}]}".repeat(depth)))
+    };
+    let deepest = nested(128);
+    let schema = deepest.parse().unwrap();
+    assert!(schema.decodes_like(&SchemaText::new(deepest.inlined().unwrap()).parse().unwrap()));
+    let arrays =
+        SchemaText::new(r#"{"type":"array","items":"#.repeat(500) + r#""int""# + &"}".repeat(500));
+    assert_eq!(normalised(&arrays.text).unwrap(), arrays.text);
+    for text in [nested(129), nested(10_000), arrays] {
+        let refused = text.parse().unwrap_err().to_string();
+        assert!(refused.contains("the limit for nesting"), "{refused}");
+    }
+}
+
+#[test]
+fn a_name_is_ambiguous_only_if_it_is_used_after_two_different_definitions() {
+    let money = |size: usize| json!({"type": "fixed", "name": "Money", "size": size}).to_string();
+    for (references, text, expected) in [
+        ([money(1), money(2)], r#""Money""#.to_owned(), Some("Money")),
+        ([money(1), money(1)], r#""Money""#.to_owned(), None),
+        ([money(1), money(2)], money(3), None),
+    ] {
+        let references = references.into();
+        let schema = SchemaText { text, references }.parse().unwrap();
+        assert_eq!(schema.ambiguous_name(), expected);
+    }
+}
+
+#[test]
+fn inlining_defines_each_type_at_its_first_use() {
+    let text = |value: serde_json::Value| value.to_string();
+    let unit = json!({"type": "enum", "name": "Unit", "symbols": ["A"], "aliases": ["m.Old"]});
+    let money =
+        json!({"type": "record", "name": "m.Money", "fields": [{"name": "unit", "type": unit}]});
+    let bill = |unit: serde_json::Value, money: serde_json::Value| {
+        text(
+            json!({"type": "record", "name": "Bill", "namespace": "shop", "fields": [
+                {"name": "unit", "type": unit},
+                {"name": "all", "type": {"type": "array", "items": ["null", money]}},
+            ]}),
+        )
+    };
+    let referring = SchemaText {
+        text: bill(json!("m.Unit"), json!({"type": "m.Money"})),
+        references: vec![text(money)],
+    };
+    let whole = bill(
+        json!({"type": "enum", "name": "Unit", "namespace": "m", "symbols": ["A"], "aliases": ["Old"]}),
+        json!({"type": "record", "name": "m.Money", "fields": [{"name": "unit", "type": "Unit", "order": "ASCENDING"}]}),
+    );
+    assert_eq!(referring.inlined(), normalised(&whole));
+}
+
+#[test]
+fn all_defaults_of_a_reader_share_one_limit() {
+    let mut doubling = json!({"type": "record", "name": "D0", "fields": []});
+    for n in 1..=14 {
+        doubling = json!({"type": "record", "name": format!("D{n}"), "fields": [
+            {"name": "a", "type": doubling, "default": {}},
+            {"name": "b", "type": format!("D{}", n - 1), "default": {}},
+        ]});
+    }
+    let more = (0..700).map(|n| json!({"name": format!("f{n}"), "type": "D14", "default": {}}));
+    let fields: Vec<_> = more
+        .chain([json!({"name": "d", "type": doubling})])
+        .collect();
+    let schema = parse(json!({"type": "record", "name": "R", "fields": fields}));
+    let refused = schema.validate_as_reader().unwrap_err().to_string();
+    assert!(refused.contains("the limit of 2000000 steps"), "{refused}");
 }

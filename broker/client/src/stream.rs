@@ -46,7 +46,7 @@ pub struct Message {
 /// or dropped inside an async runtime; use [`Client::fetch_range`] there.
 ///
 /// ```
-/// use broker_avro::{framing::Framing, schema::SchemaText, to_json};
+/// use broker_avro::{framing::WireFormat, schema::SchemaText, to_json};
 /// use broker_client::{ClientConfig, Stream};
 ///
 /// # let brokers = test_support::kafka().bootstrap();
@@ -69,7 +69,7 @@ pub struct Message {
 ///     let mut stream = Stream::open(ClientConfig::new(&brokers), &topic, Some("dashboard"), 1)?.remove(0);
 ///     for message in stream.by_ref().take(1) {
 ///         let value = message?.value.unwrap_or_default();
-///         let (_id, datum) = Framing::Confluent.split(&value, None)?;
+///         let (_id, datum) = WireFormat::Confluent.split(&value, None)?;
 ///         assert_eq!(to_json::datum(&schema, datum)?, format!(r#"{{"user":"{user}"}}"#));
 ///     }
 ///     stream.commit()?;

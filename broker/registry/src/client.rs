@@ -15,12 +15,15 @@ use broker_avro::schema::{MAX_SCHEMA_BYTES, Schema, SchemaText};
 use futures::future::BoxFuture;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-pub use self::config::{RegistryConfig, RegistryKind, Timeouts};
+pub use self::config::{IdType, RegistryKind, RegistrySettings, Timeouts};
 pub use self::error::Error;
 pub use self::files::read_schema_file;
 use self::http::Http;
+#[expect(deprecated, reason = "the released names")]
+pub use crate::released::{Registry, RegistryConfig};
+use crate::subject::{context_of, join, qualified, split};
 use crate::{MAX_REFERENCES, Reference};
 
 /// An Avro schema, or the reason that there is none.
@@ -49,8 +52,8 @@ pub struct SubjectVersion {
 
 /// A registry and its directory of schema files. It connects only when a schema is not in the directory.
 #[derive(Debug, Clone)]
-pub struct Registry {
-    config: RegistryConfig,
+pub struct RegistryClient {
+    config: RegistrySettings,
     timeouts: Timeouts,
 }
 
@@ -59,6 +62,7 @@ pub struct Registry {
 #[serde(rename_all = "camelCase")]
 struct Stored {
     schema: String,
+    subject: Option<String>,
     schema_type: Option<String>,
     references: Option<Vec<Reference>>,
     id: Option<i64>,
@@ -74,22 +78,34 @@ struct Artifact {
     version: String,
 }
 
-/// One schema, and the paths of the schemas that it refers to.
+/// One schema, and the schemas that it refers to, the first one last.
 struct Part {
     text: String,
-    references: Vec<String>,
+    references: Vec<Link>,
 }
 
-impl Registry {
+/// A schema, the reason that it is unusable, or `None` if the registry lacks it.
+type FoundPart = Result<Option<Result<Part, String>>, Error>;
+
+/// A reference that is still to be fetched.
+struct Link {
+    /// Of all references with one name, only the first counts.
+    name: String,
+    path: String,
+    /// The context of its own references.
+    context: String,
+}
+
+impl RegistryClient {
     /// Creates a client without connecting.
     #[must_use]
-    pub const fn new(config: RegistryConfig, timeouts: Timeouts) -> Self {
+    pub const fn new(config: RegistrySettings, timeouts: Timeouts) -> Self {
         Self { config, timeouts }
     }
 
     /// Its settings.
     #[must_use]
-    pub const fn config(&self) -> &RegistryConfig {
+    pub const fn settings(&self) -> &RegistrySettings {
         &self.config
     }
 
@@ -104,10 +120,10 @@ impl Registry {
     ///
     /// # Errors
     /// Same as [`Self::file`] and [`Self::fetch`].
-    pub async fn lookup(&self, id: SchemaId) -> Result<Lookup, Error> {
+    pub async fn lookup(&self, id: SchemaId, subjects: &[String]) -> Result<Lookup, Error> {
         match self.file(id).await? {
             Some(schema) => Ok(Ok(schema)),
-            None => self.fetch(id).await,
+            None => self.fetch(id, subjects).await,
         }
     }
 
@@ -125,30 +141,47 @@ impl Registry {
         })
     }
 
-    /// Asks the registry for a schema and its references.
+    /// Asks the registry for a schema and its references. Each of Confluent's contexts has its own ids, so the
+    /// registry needs the `subjects` under which the record's producer may have registered the schema.
     ///
     /// # Errors
     /// The registry gave no usable answer until the deadline.
     #[must_use]
-    pub fn fetch(&self, id: SchemaId) -> BoxFuture<'_, Result<Lookup, Error>> {
+    pub fn fetch<'a>(
+        &'a self,
+        id: SchemaId,
+        subjects: &'a [String],
+    ) -> BoxFuture<'a, Result<Lookup, Error>> {
         Box::pin(async move {
-            let path = match (self.config.kind, id) {
+            let first = self
+                .config
+                .qualified(subjects.first().map_or("", String::as_str));
+            let context = context_of(&first);
+            let found = match (self.config.kind, id) {
+                (_, SchemaId::Fingerprint(_) | SchemaId::Only) => None,
                 _ if self.config.url.is_none() => None,
                 (RegistryKind::Confluent, SchemaId::Number(id)) => {
-                    Some(format!("/schemas/ids/{id}"))
+                    Some(self.by_number(id, subjects, context).await)
                 }
                 (RegistryKind::Confluent, SchemaId::Guid(guid)) => {
-                    Some(format!("/schemas/guids/{guid}"))
+                    Some(self.part(&format!("/schemas/guids/{guid}"), context).await)
                 }
-                (_, SchemaId::Number(id)) => Some(format!("/ids/contentIds/{id}")),
-                (_, SchemaId::Global(id)) => Some(format!("/ids/globalIds/{id}")),
+                (_, SchemaId::Number(id)) => {
+                    Some(self.part(&format!("/ids/contentIds/{id}"), "").await)
+                }
+                (_, SchemaId::Global(id)) => {
+                    Some(self.part(&format!("/ids/globalIds/{id}"), "").await)
+                }
                 _ => None,
             };
-            let Some(path) = path else {
+            let Some(found) = found else {
                 return Ok(Err(format!("no schema file holds {id}")));
             };
-            Ok(match self.part(&path).await? {
-                None => Err(format!("the registry does not know {id}")),
+            Ok(match within_limit(found)? {
+                None if context.is_empty() => Err(format!("the registry does not know {id}")),
+                None => Err(format!(
+                    "the registry does not know {id} in the context {context}"
+                )),
                 Some(Err(why)) => Err(format!("{id}: {why}")),
                 Some(Ok(part)) => self
                     .complete(part)
@@ -156,6 +189,53 @@ impl Registry {
                     .map_err(|why| format!("{id}: {why}")),
             })
         })
+    }
+
+    /// Looks an id up under each subject, and then in the context alone.
+    async fn by_number(&self, id: i64, subjects: &[String], context: &str) -> FoundPart {
+        let mut of_another_subject = None;
+        for subject in subjects
+            .iter()
+            .map(|subject| self.config.qualified(subject))
+        {
+            let Some(stored) = self.under(id, &subject).await? else {
+                continue;
+            };
+            let is_own = stored
+                .subject
+                .as_deref()
+                .is_none_or(|found| split(found).1 == split(&subject).1);
+            let part = stored.into_part(context_of(&subject));
+            if is_own {
+                return Ok(Some(part));
+            }
+            of_another_subject.get_or_insert(part);
+        }
+        if of_another_subject.is_some() {
+            return Ok(of_another_subject);
+        }
+        let stored = self.under(id, &join(context, "")).await?;
+        Ok(stored.map(|stored| stored.into_part(context)))
+    }
+
+    async fn under(&self, id: i64, subject: &str) -> Result<Option<Stored>, Error> {
+        let path = match subject {
+            "" => format!("/schemas/ids/{id}"),
+            _ => format!("/schemas/ids/{id}?subject={}", escaped(subject)),
+        };
+        let stored: Option<Stored> = self.http().json(&path, None).await?;
+        let context = context_of(subject);
+        match stored.as_ref().and_then(|stored| stored.subject.as_deref()) {
+            Some(found) if !context.is_empty() && context_of(found) != context => {
+                Err(Error::Subject {
+                    subject: subject.to_owned(),
+                    problem: format!(
+                        "the registry ignores its context, and answers with schema {id} of `{found}`"
+                    ),
+                })
+            }
+            _ => Ok(stored),
+        }
     }
 
     /// Fetches a version of a subject; `None` is the latest.
@@ -170,6 +250,7 @@ impl Registry {
     ) -> BoxFuture<'a, Result<SubjectVersion, Error>> {
         Box::pin(async move {
             self.require_confluent()?;
+            let subject = &self.config.qualified(subject);
             let wanted = version.map_or_else(|| "latest".to_owned(), |version| version.to_string());
             let unusable = |problem: String| Error::Subject {
                 subject: subject.to_owned(),
@@ -182,7 +263,7 @@ impl Registry {
             let numbers = stored.id.zip(stored.version);
             let (id, version) =
                 numbers.ok_or_else(|| unusable("the registry did not give its id".to_owned()))?;
-            let part = stored.into_part().map_err(unusable)?;
+            let part = stored.into_part(context_of(subject)).map_err(unusable)?;
             Ok(SubjectVersion {
                 id: SchemaId::Number(id),
                 version,
@@ -204,18 +285,24 @@ impl Registry {
         #[derive(Deserialize)]
         struct Registered {
             id: i64,
+            subject: Option<String>,
         }
         Box::pin(async move {
             self.require_confluent()?;
+            let subject = &self.config.qualified(subject);
             let (path, body) = (
                 format!("/subjects/{}", escaped(subject)),
                 json!({ "schema": schema }),
             );
-            // Looking up first needs no right to write.
-            for path in [path.clone(), path + "/versions"] {
-                if let Some(Registered { id }) = self.http().json(&path, Some(&body)).await? {
-                    return Ok(SchemaId::Number(id));
-                }
+            // Looking up first needs no right to write. It may find a namesake in another context, whose id is no use.
+            let is_own =
+                |found: &Registered| found.subject.as_ref().is_none_or(|found| found == subject);
+            let mut found = self.http().json(&path, Some(&body)).await?.filter(is_own);
+            if found.is_none() {
+                found = self.http().json(&(path + "/versions"), Some(&body)).await?;
+            }
+            if let Some(Registered { id, .. }) = found {
+                return Ok(SchemaId::Number(id));
             }
             Err(Error::Subject {
                 subject: subject.to_owned(),
@@ -233,7 +320,7 @@ impl Registry {
         ))
     }
 
-    /// Fetches the references of `root`, each after its own.
+    /// Fetches the references of `root`, each after its own, in the order of Confluent's resolver.
     async fn complete(&self, root: Part) -> Result<Lookup, Error> {
         let (mut seen, mut bytes) = (HashSet::new(), root.text.len());
         let (mut open, mut done) = (vec![root], Vec::new());
@@ -246,47 +333,45 @@ impl Registry {
             }
             match part.references.pop() {
                 None => done.extend(open.pop().map(|part| part.text)),
-                Some(path) if seen.insert(path.clone()) => match self.part(&path).await? {
-                    None => return Ok(Err(format!("the registry lacks its reference {path}"))),
-                    Some(Err(why)) => return Ok(Err(format!("its reference {path}: {why}"))),
-                    Some(Ok(part)) => {
-                        bytes += part.text.len();
-                        open.push(part);
+                Some(Link {
+                    name,
+                    path,
+                    context,
+                }) if seen.insert(name.clone()) => {
+                    match within_limit(self.part(&path, &context).await)? {
+                        None => return Ok(Err(format!("the registry lacks its reference {path}"))),
+                        Some(Err(why)) => return Ok(Err(format!("its reference {path}: {why}"))),
+                        Some(Ok(part)) => {
+                            bytes += part.text.len();
+                            open.push(part);
+                        }
                     }
-                },
+                }
                 Some(_) => {}
             }
         }
-        Ok(Ok(SchemaText {
+        let schema = SchemaText {
             text: done.pop().unwrap_or_default(),
             references: done,
-        }))
+        };
+        Ok(ambiguity(&schema).map_or(Ok(schema), Err))
     }
 
-    async fn part(&self, path: &str) -> Result<Option<Result<Part, String>>, Error> {
-        let fetched = match self.config.kind {
-            RegistryKind::Confluent => {
-                let stored = self.http().json::<Stored>(path, None).await;
-                stored.map(|stored| stored.map(Stored::into_part))
-            }
-            _ => self.artifact(path).await.map(|part| part.map(Ok)),
-        };
-        match fetched {
-            Err(Error::TooLarge { .. }) => Ok(Some(Err(
-                "the schema is larger than the limit of 4 MiB".to_owned(),
-            ))),
-            fetched => fetched,
+    async fn part(&self, path: &str, context: &str) -> FoundPart {
+        if self.config.kind != RegistryKind::Confluent {
+            return Ok(self.artifact(path).await?.map(Ok));
         }
+        let stored = self.http().json::<Stored>(path, None).await?;
+        Ok(stored.map(|stored| stored.into_part(context)))
     }
 
     async fn artifact(&self, path: &str) -> Result<Option<Part>, Error> {
         let is_version =
             path.starts_with("/groups/") && self.config.kind == RegistryKind::Apicurio3;
         let content = format!("{path}{}", if is_version { "/content" } else { "" });
-        let Some(schema) = self.http().json::<Value>(&content, None).await? else {
+        let Some(text) = self.http().schema(&content).await? else {
             return Ok(None);
         };
-        let text = schema.to_string();
         // A complete schema needs no second request.
         let references: Vec<Artifact> = match SchemaText::new(text.clone()).parse() {
             Ok(_) => Vec::new(),
@@ -296,40 +381,62 @@ impl Registry {
                 .await?
                 .unwrap_or_default(),
         };
-        let path_of = |artifact: &Artifact| {
+        let link = |artifact: &Artifact| {
             let group = escaped(artifact.group_id.as_deref().unwrap_or("default"));
             let (name, version) = (escaped(&artifact.artifact_id), escaped(&artifact.version));
-            format!("/groups/{group}/artifacts/{name}/versions/{version}")
+            let path = format!("/groups/{group}/artifacts/{name}/versions/{version}");
+            Link {
+                name: path.clone(),
+                path,
+                context: String::new(),
+            }
         };
-        let references = references.iter().rev().map(path_of).collect();
+        let references = references.iter().rev().map(link).collect();
         Ok(Some(Part { text, references }))
     }
 }
 
 impl Stored {
-    fn into_part(self) -> Result<Part, String> {
+    /// `context` is the schema's own, unless the answer names its subject.
+    fn into_part(self, context: &str) -> Result<Part, String> {
         if let Some(other) = self.schema_type.filter(|found| found != "AVRO") {
             return Err(format!("it is a {other} schema, not Avro"));
         }
-        let path_of = |Reference {
-                           subject, version, ..
-                       }: &Reference| {
-            format!(
-                "/subjects/{}/versions/{version}?deleted=true",
-                escaped(subject)
-            )
+        let context = self.subject.as_deref().map_or(context, context_of);
+        let link = |reference: &Reference| {
+            let subject = qualified(&reference.subject, context);
+            Link {
+                name: reference.name.clone(),
+                path: format!(
+                    "/subjects/{}/versions/{}?deleted=true",
+                    escaped(&subject),
+                    reference.version
+                ),
+                context: context_of(&subject).to_owned(),
+            }
         };
         Ok(Part {
             text: self.schema,
-            references: self
-                .references
-                .iter()
-                .flatten()
-                .rev()
-                .map(path_of)
-                .collect(),
+            references: self.references.iter().flatten().rev().map(link).collect(),
         })
     }
+}
+
+fn within_limit(found: FoundPart) -> FoundPart {
+    match found {
+        Err(Error::TooLarge { .. }) => Ok(Some(Err(
+            "the schema is larger than the limit of 4 MiB".to_owned(),
+        ))),
+        found => found,
+    }
+}
+
+/// Describes the conflict if a schema uses a name that two of its references define differently. Java refuses such a
+/// schema, so nothing tells which definition a writer used.
+#[must_use]
+pub fn ambiguity(schema: &SchemaText) -> Option<String> {
+    let parsed = (schema.references.len() > 1).then(|| schema.parse().ok())??;
+    parsed.ambiguous_name().map(crate::defined_twice)
 }
 
 fn escaped(segment: &str) -> String {

@@ -1,7 +1,7 @@
 //! The schema registry, from both sides.
 //!
 //! ```text
-//! client: schema id or subject ─► a directory of files, or HTTP ─► schema with its references
+//! client: schema id and subject ─► a directory of files, or HTTP ─► schema with its references
 //! server: HTTP ─► api (no I/O) ─► records ─► the topic `_schemas` ─► catalog
 //! ```
 
@@ -11,7 +11,9 @@
 )]
 
 pub mod client;
+mod released;
 pub mod server;
+mod subject;
 
 use serde::{Deserialize, Serialize};
 
@@ -30,4 +32,10 @@ struct Reference {
     name: String,
     subject: String,
     version: i32,
+}
+
+fn defined_twice(name: &str) -> String {
+    format!(
+        "two of its references define `{name}` differently; give them the same `name`, so that the first one counts"
+    )
 }

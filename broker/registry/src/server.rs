@@ -6,11 +6,14 @@
 //!                   catalog ◄── journal: read ◄── topic ◄── journal: append
 //! ```
 //! The catalog changes only by reading the topic, so a restart gives the same state. A change is answered once it
-//! has been read back.
+//! has been read back. Each request works on a snapshot of the catalog, so reads do not wait for a change.
 
+mod access;
 mod api;
 mod catalog;
+mod connections;
 mod content;
+mod contract;
 mod http;
 mod journal;
 mod records;
@@ -24,8 +27,10 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig};
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
+pub use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
+pub use self::access::{AccessControl, Caller, Denial};
 use self::journal::Journal;
 
 /// The default address.
@@ -63,6 +68,7 @@ pub enum Error {
 pub struct Server {
     listener: TcpListener,
     address: SocketAddr,
+    access: Option<Arc<dyn AccessControl>>,
 }
 
 impl Server {
@@ -77,7 +83,18 @@ impl Server {
         };
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        Ok(Self { listener, address })
+        Ok(Self {
+            listener,
+            address,
+            access: None,
+        })
+    }
+
+    /// Secures the registry. Without this, it speaks plain HTTP and everybody may do everything.
+    #[must_use]
+    pub fn with_access_control(mut self, access: impl AccessControl + 'static) -> Self {
+        self.access = Some(Arc::new(access));
+        self
     }
 
     /// The bound address.
@@ -102,7 +119,10 @@ impl Server {
                 let journal =
                     Arc::new(Journal::open(Client::connect(brokers).await?, topic).await?);
                 tracing::info!(address = %self.address, "serving the schema registry");
-                tokio::join!(journal.follow(), http::serve(self.listener, &journal));
+                tokio::join!(
+                    journal.follow(),
+                    http::serve(self.listener, &journal, self.access)
+                );
                 Ok(())
             };
             stop.run_until_cancelled(serving).await.unwrap_or(Ok(()))

@@ -43,6 +43,8 @@ use crate::{
         listener::{self, Listeners},
         security::{
             Security,
+            config::SecurityProtocol,
+            http_access::HttpAccess,
             reload::{self, Reloader},
         },
     },
@@ -205,6 +207,12 @@ impl Broker {
     /// Returns a handle for reloading certificates and users.
     pub fn reloader(&self) -> Reloader {
         self.reloader.clone()
+    }
+
+    /// Returns the certificates, users and ACLs for an HTTP service in this process. `service` names it in the log.
+    /// Use it once the broker is [ready](Self::readiness): a member of a cluster has no ACLs before.
+    pub fn http_access(&self, service: &'static str, protocol: SecurityProtocol) -> HttpAccess {
+        HttpAccess::new(&self.shared, service, protocol)
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {

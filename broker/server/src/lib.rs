@@ -81,6 +81,7 @@ pub use wire::listener::Listeners;
 pub use wire::security::{
     FileFault,
     config::{ClientAuth, ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig, TlsVersion},
+    http_access::HttpAccess,
     reload::Reloader,
     user_line::{UserLineFault, user_line},
 };

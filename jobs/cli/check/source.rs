@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_avro::framing::SchemaId;
 use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
-use broker_registry::client::{Registry, Timeouts};
+use broker_registry::client::{RegistryClient, Timeouts};
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::session::Session;
@@ -37,7 +37,7 @@ pub(super) async fn registry(job: &JobConfig) -> Result<Found, Failure> {
         return Ok(Found::Unused);
     };
     let request = job.source.request_timeout.as_duration();
-    let registry = Registry::new(
+    let registry = RegistryClient::new(
         config.clone(),
         Timeouts {
             request,
@@ -45,7 +45,7 @@ pub(super) async fn registry(job: &JobConfig) -> Result<Found, Failure> {
         },
     );
     // An unknown id is an answer too.
-    drop(registry.fetch(SchemaId::Number(1)).await?);
+    drop(registry.fetch(SchemaId::Number(1), &[]).await?);
     Ok(Found::Fine("the registry responds".to_owned()))
 }
 

@@ -79,7 +79,9 @@ impl Document for Plan {
     const VERSION: u32 = 4;
 
     fn version(&self) -> u32 {
-        let own = if !self.format.is_json() || self.avro_files.is_some() {
+        let own = if !self.source.writer_subjects.is_empty() {
+            4
+        } else if !self.format.is_json() || self.avro_files.is_some() {
             3
         } else if self.guessed_columns.is_empty()
             && self.skips.is_empty()
@@ -119,6 +121,10 @@ pub struct PlannedSource {
     /// The source of Avro schemas, without its password. Since version 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<serde_json::Value>,
+    /// The subjects that schema ids are looked up under; `{topic}` is the record's topic. Empty means `{topic}-value`.
+    /// Since version 4.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub writer_subjects: Vec<String>,
 }
 
 /// The isolation level of a load.

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use broker_client::selection::{Selection, is_pattern};
 use broker_client::{SaslConfig, TlsConfig};
-use broker_registry::client::RegistryConfig;
+use broker_registry::client::RegistrySettings;
 use bytesize::ByteSize;
 pub use loader_dataset::manifest::FileFormat;
 pub use loader_dataset::plan::Isolation;
@@ -96,7 +96,7 @@ pub struct SourceConfig {
     pub sasl: Option<SaslConfig>,
     /// The source of Avro schemas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub registry: Option<RegistryConfig>,
+    pub registry: Option<RegistrySettings>,
     /// Names of the topics to load, and patterns with `*` and `?`.
     pub topics: Vec<String>,
     /// Names and patterns of topics to leave out.

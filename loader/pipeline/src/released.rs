@@ -13,13 +13,14 @@
     clippy::must_use_candidate,
     reason = "the successors document these items"
 )]
-#![expect(deprecated, reason = "the released types of `loader-rows`")]
+#![expect(deprecated, reason = "the released types of other crates")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_avro::framing::Framing;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::successor::Released;
 use broker_client::protocol::{delegate_to_successor, released_struct};
@@ -124,10 +125,11 @@ pub mod config {
         SourceConfig => job::SourceConfig: [Serialize, Deserialize] {
             same {
                 brokers: Vec<String>, tls: Option<TlsConfig>, sasl: Option<SaslConfig>,
-                registry: Option<RegistryConfig>, topics: Vec<String>, exclude: Vec<String>, start: StartAt,
+                topics: Vec<String>, exclude: Vec<String>, start: StartAt,
                 isolation: Isolation, allow_holes: bool, continues_cluster: Option<String>,
                 lag_group: Option<String>, max_batch_bytes: ByteSize, request_timeout: Period, retry_deadline: Period,
             }
+            converted { registry: Option<RegistryConfig> }
             blank |_| job::SourceConfig::new(Vec::new(), Vec::new());
         }
 
@@ -219,6 +221,18 @@ pub mod config {
                 sasl: Option<SaslConfig>,
             }
             blank |_| job::UpstreamConfig::new(String::new(), Vec::new());
+        }
+    }
+
+    impl RecordFraming {
+        pub fn with(self, registry: Option<&RegistryConfig>) -> Framing {
+            match self {
+                Self::Registry => {
+                    registry.map_or(Framing::Confluent, |registry| registry.kind.framing())
+                }
+                Self::SingleObject => Framing::SingleObject,
+                Self::Bare => Framing::Bare,
+            }
         }
     }
 
@@ -455,6 +469,10 @@ pub mod plan {
             source.request_timeout_ms = self.request_timeout_ms;
             source.retry_deadline_ms = self.retry_deadline_ms;
             source
+        }
+
+        fn strip_optional(source: &mut new::PlannedSource) {
+            source.writer_subjects.clear();
         }
 
         fn approximate(source: &new::PlannedSource) -> Self {
@@ -1316,7 +1334,7 @@ pub mod task {
                 staging: self.staging.clone(),
                 plan: Arc::new(self.plan.successor()),
                 client: self.client.clone(),
-                registry: self.plan.source.registry.clone(),
+                registry: self.plan.source.registry.successor(),
                 memory: self.memory.clone(),
                 progress: progress::successor(&self.progress),
             }

@@ -10,6 +10,7 @@
     clippy::needless_pass_by_value,
     reason = "the successors document these items, whose signatures cannot change"
 )]
+#![expect(deprecated, reason = "the released framing")]
 
 use std::io::Write;
 use std::sync::Arc;
@@ -326,7 +327,10 @@ impl Released for Format {
     fn successor(&self) -> ValueFormat {
         match self.clone() {
             Self::Json => ValueFormat::Json,
-            Self::Avro { framing, reader } => ValueFormat::Avro { framing, reader },
+            Self::Avro { framing, reader } => ValueFormat::Avro {
+                framing: framing.into(),
+                reader,
+            },
             Self::Text => ValueFormat::Text,
             Self::Raw => ValueFormat::Raw,
         }
@@ -335,7 +339,10 @@ impl Released for Format {
     fn approximate(successor: &ValueFormat) -> Self {
         match successor.clone() {
             ValueFormat::Json => Self::Json,
-            ValueFormat::Avro { framing, reader } => Self::Avro { framing, reader },
+            ValueFormat::Avro { framing, reader } => Self::Avro {
+                framing: Framing::of(framing).unwrap_or(Framing::Bare),
+                reader,
+            },
             ValueFormat::Text => Self::Text,
             ValueFormat::Raw => Self::Raw,
         }

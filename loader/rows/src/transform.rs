@@ -339,6 +339,10 @@ impl RecordTransform {
         wanted: Range<i64>,
     ) -> Result<Option<i64>, TransformError> {
         if *topic != *self.topic {
+            // An id may stand for another schema in another topic.
+            if !self.topic.is_empty() {
+                self.decoder.forget_schemas();
+            }
             self.topic = Arc::from(topic);
         }
         let topic = Arc::clone(&self.topic);

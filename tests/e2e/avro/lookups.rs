@@ -45,6 +45,9 @@ impl Stub {
     }
 }
 
+/// The request for the schema of [`holding_one`].
+const FIRST: &str = "/schemas/ids/1?subject=t-value";
+
 fn event() -> Value {
     record("Event", &json!({"n": "long"}))
 }
@@ -90,7 +93,7 @@ fn a_registry_that_gives_no_answer_fails_the_load_and_rejects_no_record() {
         ),
         (json!([302, ""]), "302 Found"),
     ] {
-        let stub = Stub::start(&json!({ "/schemas/ids/1": [response] }), &[]);
+        let stub = Stub::start(&json!({ FIRST: [response] }), &[]);
         let job = impatient(avro_job(&broker, &stub.url(), REJECT));
         job.load().expect(69).says(&[says, "/schemas/ids/1"]);
         assert_eq!(job.runs(), 0);
@@ -108,7 +111,7 @@ fn a_lookup_outlasts_errors_and_a_dead_address_and_refuses_a_schema_of_5_mb() {
     send(&broker, &[framed(2, &[2])]);
     let mut huge = event();
     huge["doc"] = "x".repeat(5_000_000).into();
-    let rules = json!({"/r/schemas/ids/1": [[503, ""], [429, ""], found(&event())], "/r/schemas/ids/2": [found(&huge)]});
+    let rules = json!({"/r/schemas/ids/1?subject=t-value": [[503, ""], [429, ""], found(&event())], "/r/schemas/ids/2?subject=t-value": [found(&huge)]});
     let stub = Stub::start(&rules, &[]);
     let job = avro_job(
         &broker,
@@ -139,7 +142,7 @@ fn tls_passwords_and_tokens_work_and_no_secret_is_stored() {
         ),
         ("Bearer s3cret", "token_file = 'FILE'"),
     ] {
-        let rules = json!({ "authorization": header, "/schemas/ids/1": [found(&event())] });
+        let rules = json!({ "authorization": header, FIRST: [found(&event())] });
         let stub = Stub::start(&rules, &[&identity.certificate_file, &identity.key_file]);
         let job = avro_job(
             &broker,
@@ -176,8 +179,7 @@ fn tls_passwords_and_tokens_work_and_no_secret_is_stored() {
 #[test]
 fn a_resumed_run_has_the_password_that_its_stored_plan_lacks() {
     let broker = holding_one();
-    let rules =
-        json!({ "authorization": "Basic YWRhOnMzY3JldA==", "/schemas/ids/1": [found(&event())] });
+    let rules = json!({ "authorization": "Basic YWRhOnMzY3JldA==", FIRST: [found(&event())] });
     let stub = Stub::start(&rules, &[]);
     let job = avro_job(
         &broker,
@@ -286,4 +288,83 @@ fn apicurio_ids_in_prefix_and_header_resolve_with_their_references() {
             "does not know the schema with global id 2",
         );
     }
+}
+
+#[test]
+fn the_type_and_the_width_of_apicurios_ids_are_settings() {
+    let order = |fields: Value| json!([[200, record("Order", &fields)]]);
+    let rules = json!({
+        "/ids/globalIds/1": order(json!({"price": "long", "quantity": "long"})),
+        "/ids/contentIds/1": order(json!({"quantity": "long", "price": "long"})),
+    });
+    let stub = Stub::start(&rules, &[]);
+    for (settings, id, expected) in [
+        (
+            "kind = 'apicurio2'\nid_bytes = 4",
+            &[0, 0, 0, 1][..],
+            [10, 2],
+        ),
+        (
+            "kind = 'apicurio3'\nid_type = 'global'",
+            &[0, 0, 0, 1],
+            [10, 2],
+        ),
+        (
+            "kind = 'apicurio2'\nid_type = 'content'",
+            &[0, 0, 0, 0, 0, 0, 0, 1],
+            [2, 10],
+        ),
+        (
+            "kind = 'apicurio3'\nid_bytes = 8",
+            &[0, 0, 0, 0, 0, 0, 0, 1],
+            [2, 10],
+        ),
+    ] {
+        let broker = OurBroker::start();
+        broker.create_topic("t", 1, &[]);
+        send(&broker, &[[&[0], id, &[20, 4]].concat()]);
+        let job = avro_job(&broker, &format!("{}\n{settings}", stub.url()), "");
+        job.load().expect(0);
+        assert_eq!(
+            job.select("price, quantity"),
+            json!([expected]),
+            "{settings}"
+        );
+        let client = save(
+            &job,
+            "client.toml",
+            &format!("[registry]\n{}\n{settings}", stub.url()),
+        );
+        let printed = output_of(logferry().args([
+            "cat",
+            "t",
+            "--avro",
+            "--client-config",
+            &client,
+            "--brokers",
+            &broker.address,
+        ]));
+        assert_has(&printed, &format!("\"price\":{}", expected[0]));
+        job.edit("kind = ", "# ");
+        job.load()
+            .expect(2)
+            .says(&["need the `kind` apicurio2 or apicurio3"]);
+    }
+}
+
+#[test]
+fn a_registry_that_ignores_a_context_is_refused_and_one_that_filters_by_subject_is_asked_again() {
+    let broker = holding_one();
+    let rules = json!({
+        "/schemas/ids/1?subject=%3A.dc2%3At-value": [[200, {"subject": "t-value", "schema": event().to_string()}]],
+        FIRST: [[404, {"error_code": 40403, "message": "Schema 1 not found"}]],
+        "/schemas/ids/1": [found(&event())],
+    });
+    let stub = Stub::start(&rules, &[]);
+    assert_eq!(
+        avro_job(&broker, &stub.url(), "").load().expect(0).rows(),
+        1
+    );
+    let job = avro_job(&broker, &format!("{}\ncontext = 'dc2'", stub.url()), REJECT);
+    job.load().expect(2).says(&["ignores its context"]);
 }

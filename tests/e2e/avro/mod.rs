@@ -8,6 +8,8 @@
 //! | `types` | Connect's and Debezium's types, changes of unit, ignored logical types, the type of each row |
 //! | `init` | `init` writes a job that loads the records that it saw |
 //! | `lookups` | registries that are down, slow, secured, rebuilt or not registries at all |
+//! | `protection` | the registry's users, its budget of work, and slow clients |
+//! | `references` | references and contexts, against Confluent's Java client |
 //! | `server` | the registry's topic: takeover, restarts, and two registries at once |
 
 mod clients;
@@ -15,6 +17,8 @@ mod init;
 mod java;
 mod loading;
 mod lookups;
+mod protection;
+mod references;
 mod server;
 mod types;
 

@@ -5,7 +5,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use broker_avro::framing::SchemaId;
-use broker_registry::client::{Registry, RegistryConfig, Timeouts};
+use broker_registry::client::{RegistryClient, RegistrySettings, Timeouts};
 use serde_json::{Value, json};
 
 use crate::avro::{Governed, datum, framed};
@@ -52,12 +52,9 @@ impl ShakyRegistry {
         fields.rotate_left(usize::try_from(Rng(number).below(4)).unwrap());
         let fields = fields.map(|(name, of)| json!({ "name": name, "type": of }));
         let schema = json!({ "type": "record", "name": "Event", "doc": number.to_string(), "fields": fields });
-        let config = RegistryConfig {
-            url: Some(self.url.clone()),
-            ..RegistryConfig::default()
-        };
+        let config = RegistrySettings::at(self.url.clone());
         let patience = Duration::from_secs(60);
-        let client = Registry::new(
+        let client = RegistryClient::new(
             config,
             Timeouts {
                 request: patience,

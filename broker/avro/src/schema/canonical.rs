@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use serde_json::{Map, Value, json};
 
-use super::parse::{self, primitive};
-use super::{InvalidSchema, Kind, Schema, TypeId};
+use super::parse::primitive;
+use super::{InvalidSchema, Kind, Schema, TypeId, parse_json};
 use crate::logical::{AnyDecimal, Logical};
 
 /// The types that a walk through a schema has met.
@@ -69,16 +69,16 @@ impl Schema {
 }
 
 /// Rewrites a schema so that spelling no longer matters: white space, the order of keys, the place of namespaces,
-/// and `{"type": "int"}` for `"int"`. Unlike the canonical form, it keeps defaults, docs and logical types.
+/// `{"type": "int"}` for `"int"`, and attributes that only repeat their default. Unlike the canonical form, it keeps
+/// defaults, docs and logical types.
 ///
 /// # Errors
 /// The text is not JSON.
 pub fn normalised(text: &str) -> Result<String, InvalidSchema> {
-    let value = parse::json(text).map_err(InvalidSchema)?;
-    Ok(normal_type(value, "").to_string())
+    Ok(normal_type(parse_json(text)?, "").to_string())
 }
 
-fn normal_type(value: Value, space: &str) -> Value {
+pub(super) fn normal_type(value: Value, space: &str) -> Value {
     let mut object = match value {
         Value::String(name) => {
             return match name.rsplit_once('.') {
@@ -109,6 +109,9 @@ fn normal_type(value: Value, space: &str) -> Value {
         object.insert("namespace".to_owned(), own.into());
     }
     let space = own_space.as_deref().unwrap_or(space);
+    if is_named {
+        normal_attributes(&mut object, space);
+    }
     for key in ["items", "values"] {
         if let Some(inner) = object.get_mut(key) {
             *inner = normal_type(inner.take(), space);
@@ -123,9 +126,33 @@ fn normal_type(value: Value, space: &str) -> Value {
         if let Some(inner) = field.get_mut("type") {
             *inner = normal_type(inner.take(), space);
         }
+        normal_attributes(field, "");
+        if let Some(Value::String(order)) = field.get_mut("order") {
+            order.make_ascii_lowercase();
+        }
+        field.retain(|key, value| key != "order" || value != "ascending");
         *field = in_order(std::mem::take(field), &["name", "type", "doc", "default"]);
     }
     in_order(object, &["type", "name", "namespace", "doc"]).into()
+}
+
+/// Spells the aliases of a type or a field as a set of names relative to `space`, and drops an empty one and a `doc` of null.
+fn normal_attributes(object: &mut Map<String, Value>, space: &str) {
+    if let Some(Value::Array(aliases)) = object.get_mut("aliases") {
+        for alias in aliases.iter_mut() {
+            let short = alias.as_str().and_then(|alias| alias.rsplit_once('.'));
+            if let Some((_, short)) = short.filter(|(own, _)| *own == space) {
+                *alias = short.into();
+            }
+        }
+        aliases.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
+        aliases.dedup();
+    }
+    object.retain(|key, value| match key.as_str() {
+        "aliases" => value.as_array().is_none_or(|aliases| !aliases.is_empty()),
+        "doc" => !value.is_null(),
+        _ => true,
+    });
 }
 
 /// Takes the namespace out of a definition, from its name or from its own key.

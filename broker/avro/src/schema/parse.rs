@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Number, Value};
 
 use super::{
     Field, InvalidSchema, Kind, MAX_SCHEMA_BYTES, Name, Schema, SchemaText, Symbols, Type, TypeId,
+    parse_json,
 };
 use crate::MAX_DEPTH;
 use crate::logical::{Extension, Logical};
@@ -24,28 +25,26 @@ pub(super) fn parse(source: &SchemaText) -> Result<Schema, InvalidSchema> {
             "the schema has {bytes} bytes, but the limit is 4 MiB"
         )));
     }
+    let in_reference = |why: String| InvalidSchema(format!("in a referenced schema: {why}"));
+    let references = source.references.iter().map(|text| parse_json(text));
+    let references: Vec<_> = references
+        .collect::<Result<_, _>>()
+        .map_err(|why| in_reference(why.0))?;
+    let own = parse_json(&source.text)?;
     let mut parser = Parser::default();
-    for reference in &source.references {
-        let parsed = parser.document(reference);
-        parsed.map_err(|why| InvalidSchema(format!("in a referenced schema: {why}")))?;
+    for reference in &references {
+        parser.document(reference).map_err(in_reference)?;
     }
-    let root = parser.document(&source.text).map_err(InvalidSchema)?;
     let schema = Schema {
+        root: parser.document(&own).map_err(InvalidSchema)?,
+        ambiguous_name: first_differing(&parser.types, parser.repeated),
         types: parser.types,
-        root,
         extensions: parser.extensions,
     };
-    if is_too_deep(&schema, root, 0, &mut HashSet::new()) {
-        let problem = format!("the schema is nested more than {MAX_DEPTH} deep");
-        return Err(InvalidSchema(problem));
+    if is_too_deep(&schema, schema.root, 0, &mut HashSet::new()) {
+        return Err(InvalidSchema::too_deep());
     }
     Ok(schema)
-}
-
-/// Reads JSON as editors save it.
-pub(super) fn json(text: &str) -> Result<Value, String> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    serde_json::from_str(text).map_err(|error| format!("the schema is not JSON: {error}"))
 }
 
 /// Names can nest types more deeply than the JSON parser lets text nest.
@@ -63,33 +62,82 @@ fn is_too_deep(schema: &Schema, id: TypeId, depth: usize, seen: &mut HashSet<Typ
 }
 
 #[derive(Default)]
-struct Parser {
+struct Parser<'a> {
     types: Vec<Type>,
     extensions: BTreeMap<usize, Extension>,
-    /// The named types, each with the number of the document that defined it last.
-    named: HashMap<String, (TypeId, usize)>,
+    /// The latest definition of each name.
+    named: HashMap<String, Definition>,
+    /// The names that the document has used before their definitions.
+    forward: HashMap<String, ForwardReference<'a>>,
     document: usize,
+    /// The fields that enclose the type being parsed.
+    path: Vec<&'a str>,
     name_bytes: usize,
+    /// The definitions of names that were used after two references had defined them.
+    repeated: Vec<(TypeId, TypeId)>,
 }
 
-impl Parser {
-    fn document(&mut self, text: &str) -> Result<TypeId, String> {
+struct Definition {
+    id: TypeId,
+    document: usize,
+    /// The definitions in earlier documents that are not in [`Parser::repeated`] yet.
+    earlier: Vec<TypeId>,
+}
+
+struct ForwardReference<'a> {
+    /// The place that the definition will fill.
+    id: TypeId,
+    word: &'a str,
+    field: Option<&'a str>,
+}
+
+impl<'a> Parser<'a> {
+    fn document(&mut self, value: &'a Value) -> Result<TypeId, String> {
         self.document += 1;
-        self.any(&json(text)?, "")
+        let root = self.any(value, "").map_err(|why| {
+            let fields = self.path.iter().map(|name| format!("field `{name}`: "));
+            fields.chain([why]).collect::<String>()
+        })?;
+        let Some(first) = self.forward.values().min_by_key(|open| open.id.0) else {
+            return Ok(root);
+        };
+        let place = first.field.map(|name| format!("field `{name}`: "));
+        Err(format!(
+            "{}the type `{}` is not defined",
+            place.unwrap_or_default(),
+            first.word
+        ))
     }
 
     fn add(&mut self, kind: Kind, object: Option<&Object>) -> TypeId {
+        let id = TypeId(self.types.len());
+        self.types.push(Type::plain(Kind::Null));
+        self.fill(id, kind, object)
+    }
+
+    fn fill(&mut self, id: TypeId, kind: Kind, object: Option<&Object>) -> TypeId {
         let logical = object.and_then(|object| Logical::of(&kind, object));
         let extension = object
             .filter(|_| logical.is_none())
             .and_then(|object| Extension::of(&kind, object));
         self.extensions
-            .extend(extension.map(|extension| (self.types.len(), extension)));
-        self.types.push(Type { kind, logical });
-        TypeId(self.types.len() - 1)
+            .extend(extension.map(|extension| (id.0, extension)));
+        if let Some(place) = self.types.get_mut(id.0) {
+            *place = Type { kind, logical };
+        }
+        id
     }
 
-    fn any(&mut self, value: &Value, space: &str) -> Result<TypeId, String> {
+    /// Adds the place of a named type. Until it is filled, it has only the name, which a union needs.
+    fn reserve(&mut self, full: &str) -> TypeId {
+        let name = Name {
+            full: full.to_owned(),
+            aliases: Vec::new(),
+        };
+        self.add(Kind::Record(name, Vec::new()), None)
+    }
+
+    fn any(&mut self, value: &'a Value, space: &str) -> Result<TypeId, String> {
         match value {
             Value::String(word) => self.word(word, None, space),
             Value::Array(branches) => self.union(branches, space),
@@ -98,18 +146,40 @@ impl Parser {
         }
     }
 
-    fn word(&mut self, word: &str, object: Option<&Object>, space: &str) -> Result<TypeId, String> {
+    fn word(
+        &mut self,
+        word: &'a str,
+        object: Option<&Object>,
+        space: &str,
+    ) -> Result<TypeId, String> {
         if let Some(kind) = primitive(word) {
             return Ok(self.add(kind, object));
         }
-        let found = self.named.get(&qualified(word, space));
-        let found = found.or_else(|| self.named.get(word));
-        found
-            .map(|(id, _)| *id)
-            .ok_or_else(|| format!("the type `{word}` is not defined"))
+        let full = qualified(word, space);
+        let name = if self.named.contains_key(&full) {
+            &full
+        } else {
+            word
+        };
+        if let Some(found) = self.named.get_mut(name) {
+            if found.document != self.document {
+                let earlier = std::mem::take(&mut found.earlier);
+                self.repeated
+                    .extend(earlier.into_iter().map(|id| (id, found.id)));
+            }
+            return Ok(found.id);
+        }
+        if let Some(open) = self.forward.get(&full) {
+            return Ok(open.id);
+        }
+        self.count_names(&full, 1)?;
+        let (id, field) = (self.reserve(&full), self.path.last().copied());
+        self.forward
+            .insert(full, ForwardReference { id, word, field });
+        Ok(id)
     }
 
-    fn union(&mut self, values: &[Value], space: &str) -> Result<TypeId, String> {
+    fn union(&mut self, values: &'a [Value], space: &str) -> Result<TypeId, String> {
         let mut branches = Vec::new();
         let mut labels = HashSet::new();
         for value in values {
@@ -126,44 +196,35 @@ impl Parser {
         Ok(self.add(Kind::Union(branches), None))
     }
 
-    fn object(&mut self, object: &Object, space: &str) -> Result<TypeId, String> {
+    fn object(&mut self, object: &'a Object, space: &str) -> Result<TypeId, String> {
         let kind = match text(object, "type")? {
             "array" => Kind::Array(self.any(required(object, "items")?, space)?),
             "map" => Kind::Map(self.any(required(object, "values")?, space)?),
             "record" | "error" => return self.record(object, space),
-            "enum" => Kind::Enum(self.define(object, space)?, symbols(object)?),
+            "enum" => {
+                let (id, name) = self.define(object, space)?;
+                return Ok(self.fill(id, Kind::Enum(name, symbols(object)?), Some(object)));
+            }
             "fixed" => {
                 let size = required(object, "size")?.as_u64();
                 let size = size.and_then(|size| usize::try_from(size).ok());
                 let size = size.ok_or("`size` must be a whole number")?;
-                Kind::Fixed(self.define(object, space)?, size)
+                let (id, name) = self.define(object, space)?;
+                return Ok(self.fill(id, Kind::Fixed(name, size), Some(object)));
             }
             word => return self.word(word, Some(object), space),
         };
         Ok(self.add(kind, Some(object)))
     }
 
-    /// Gives the object's name to the type that is added next. A schema may repeat a type of its references.
-    fn define(&mut self, object: &Object, space: &str) -> Result<Name, String> {
-        let own_space = object.get("namespace").and_then(Value::as_str);
-        let full = qualified(text(object, "name")?, own_space.unwrap_or(space));
-        let aliases = texts(object, "aliases")?;
-        self.name_bytes += check_length(&full)?.len() * (1 + aliases.len());
+    fn count_names(&mut self, full: &str, count: usize) -> Result<(), String> {
+        self.name_bytes += check_length(full)?.len() * count;
         if self.name_bytes > MAX_ALL_NAMES_BYTES {
             return Err(
                 "the names and aliases have more than 16 MiB with their namespaces".to_owned(),
             );
         }
-        let next = (TypeId(self.types.len()), self.document);
-        let earlier = self.named.insert(full.clone(), next);
-        if earlier.is_some_and(|(_, by)| by == self.document) || primitive(&full).is_some() {
-            return Err(format!("the type `{full}` is defined twice"));
-        }
-        let qualify = |alias: &String| qualified(alias, namespace(&full));
-        Ok(Name {
-            aliases: aliases.iter().map(qualify).collect(),
-            full,
-        })
+        Ok(())
     }
 
     /// Notes a field's own `logicalType`, unless its type has one too or other fields may share that type.
@@ -185,10 +246,39 @@ impl Parser {
         }
     }
 
-    fn record(&mut self, object: &Object, space: &str) -> Result<TypeId, String> {
-        let name = self.define(object, space)?;
-        // The fields may refer to the record, so it gets its number first.
-        let id = self.add(Kind::Record(name.clone(), Vec::new()), None);
+    /// Returns the place and the name of a named type. A schema may repeat a type of its references.
+    fn define(&mut self, object: &Object, space: &str) -> Result<(TypeId, Name), String> {
+        let own_space = object.get("namespace").and_then(Value::as_str);
+        let full = qualified(text(object, "name")?, own_space.unwrap_or(space));
+        let aliases = texts(object, "aliases")?;
+        self.count_names(&full, 1 + aliases.len())?;
+        let earlier = self.named.remove(&full);
+        if earlier
+            .as_ref()
+            .is_some_and(|earlier| earlier.document == self.document)
+            || primitive(&full).is_some()
+        {
+            return Err(format!("the type `{full}` is defined twice"));
+        }
+        let awaited = self.forward.remove(&full);
+        let id = awaited.map_or_else(|| self.reserve(&full), |awaited| awaited.id);
+        let earlier = earlier.map(|mut last| {
+            last.earlier.push(last.id);
+            last.earlier
+        });
+        let definition = Definition {
+            id,
+            document: self.document,
+            earlier: earlier.unwrap_or_default(),
+        };
+        self.named.insert(full.clone(), definition);
+        let qualify = |alias: &String| qualified(alias, namespace(&full));
+        let aliases = aliases.iter().map(qualify).collect();
+        Ok((id, Name { full, aliases }))
+    }
+
+    fn record(&mut self, object: &'a Object, space: &str) -> Result<TypeId, String> {
+        let (id, name) = self.define(object, space)?;
         let values = required(object, "fields")?.as_array();
         let mut fields = Vec::new();
         let mut names = HashSet::new();
@@ -198,22 +288,77 @@ impl Parser {
             if !names.insert(own) {
                 return Err(format!("record `{}` has `{own}` twice", name.full));
             }
-            let type_id = required(field, "type")
-                .and_then(|value| self.any(value, namespace(&name.full)))
-                .map_err(|why| format!("field `{own}`: {why}"))?;
+            self.path.push(own);
+            let type_id = self.any(required(field, "type")?, namespace(&name.full))?;
+            self.path.pop();
             self.note_misplaced_logical_type(field, type_id);
             fields.push(Field {
                 name: own.to_owned(),
                 aliases: texts(field, "aliases")?,
                 type_id,
-                default: field.get("default").cloned(),
+                default: field
+                    .get("default")
+                    .map(|default| self.default_for(type_id, default)),
             });
         }
-        if let Some(record) = self.types.get_mut(id.0) {
-            record.kind = Kind::Record(name, fields);
-        }
-        Ok(id)
+        Ok(self.fill(id, Kind::Record(name, fields), None))
     }
+
+    /// Java also takes the default of a float or a double in quotes.
+    fn default_for(&self, id: TypeId, default: &Value) -> Value {
+        let kind = self.types.get(id.0).map(|found| &found.kind);
+        let quoted = default
+            .as_str()
+            .filter(|_| matches!(kind, Some(Kind::Float | Kind::Double)));
+        let number = quoted.and_then(|text| Number::from_f64(text.trim().parse().ok()?));
+        number.map_or_else(|| default.clone(), Value::Number)
+    }
+}
+
+/// Returns the first of the repeated names whose two definitions decode differently.
+fn first_differing(types: &[Type], repeated: Vec<(TypeId, TypeId)>) -> Option<String> {
+    let mut seen = HashSet::new();
+    for pair in repeated {
+        let mut open = vec![pair];
+        while let Some((one, other)) = open.pop() {
+            if one == other || !seen.insert((one, other)) {
+                continue;
+            }
+            let (one, other) = (types.get(one.0)?, types.get(other.0)?);
+            let is_alike = match (&one.kind, &other.kind) {
+                (Kind::Array(one), Kind::Array(other)) | (Kind::Map(one), Kind::Map(other)) => {
+                    open.push((*one, *other));
+                    true
+                }
+                (Kind::Union(one), Kind::Union(other)) => {
+                    open.extend(one.iter().copied().zip(other.iter().copied()));
+                    one.len() == other.len()
+                }
+                (Kind::Record(_, one), Kind::Record(_, other)) => {
+                    open.extend(
+                        one.iter()
+                            .zip(other)
+                            .map(|(one, other)| (one.type_id, other.type_id)),
+                    );
+                    one.iter()
+                        .map(|field| &field.name)
+                        .eq(other.iter().map(|field| &field.name))
+                }
+                (Kind::Enum(_, one), Kind::Enum(_, other)) => one.all == other.all,
+                (Kind::Fixed(_, one), Kind::Fixed(_, other)) => one == other,
+                (one, other) => one.word() == other.word(),
+            };
+            // Equal definitions pair each type with few others.
+            let is_endless = seen.len() > 4 * types.len();
+            if !is_alike
+                || is_endless
+                || (one.kind.label(), one.logical) != (other.kind.label(), other.logical)
+            {
+                return Some(types.get(pair.0.0)?.kind.label().to_owned());
+            }
+        }
+    }
+    None
 }
 
 fn symbols(object: &Object) -> Result<Symbols, String> {
@@ -247,7 +392,7 @@ pub(super) fn primitive(word: &str) -> Option<Kind> {
     })
 }
 
-fn qualified(name: &str, space: &str) -> String {
+pub(super) fn qualified(name: &str, space: &str) -> String {
     if name.contains('.') || space.is_empty() {
         name.trim_start_matches('.').to_owned()
     } else {
@@ -255,7 +400,7 @@ fn qualified(name: &str, space: &str) -> String {
     }
 }
 
-fn namespace(full: &str) -> &str {
+pub(super) fn namespace(full: &str) -> &str {
     full.rsplit_once('.').map_or("", |(space, _)| space)
 }
 

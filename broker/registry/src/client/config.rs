@@ -3,19 +3,32 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker_avro::framing::Framing;
+use broker_avro::framing::WireFormat;
 use broker_client::{Secret, TlsConfig};
 use hyper::Uri;
 use serde::{Deserialize, Serialize};
 
+use crate::subject;
+
 /// The sources of schemas: a registry, a directory, or both.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct RegistryConfig {
+#[non_exhaustive]
+pub struct RegistrySettings {
     /// The registry's address, or several separated by commas (`schema.registry.url`).
     pub url: Option<String>,
-    /// The product, which also decides the framing of records. Default `confluent`.
+    /// The product, which also decides the default framing of records. Default `confluent`.
     pub kind: RegistryKind,
+    /// The id that Apicurio's serializers write before a datum (`apicurio.registry.use-id`). Default: `global` for
+    /// version 2, `content` for version 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id_type: Option<IdType>,
+    /// The width of that id, 4 or 8 (`apicurio.registry.id-handler`). Default: 8 for version 2, 4 for version 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id_bytes: Option<u8>,
+    /// The context of the subjects that name none (Confluent's `context.name.strategy`). Default: the registry finds it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub context: Option<String>,
     /// A directory of schema files, named `ID.avsc`. A file overrides the registry.
     pub directory: Option<PathBuf>,
     /// The user for basic authentication.
@@ -48,6 +61,19 @@ pub enum RegistryKind {
     Apicurio3,
 }
 
+/// One of the two ways in which Apicurio numbers schemas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum IdType {
+    /// One id for each version of each artifact.
+    #[serde(alias = "globalId")]
+    Global,
+    /// One id for each distinct schema.
+    #[serde(alias = "contentId")]
+    Content,
+}
+
 /// The time limits of a lookup.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
@@ -57,19 +83,51 @@ pub struct Timeouts {
     pub retries: Duration,
 }
 
-impl RegistryKind {
-    /// The framing that this product's serializers write.
+impl RegistrySettings {
+    /// The default settings for the registry at `url`.
     #[must_use]
-    pub const fn framing(self) -> Framing {
-        match self {
-            Self::Confluent => Framing::Confluent,
-            Self::Apicurio2 => Framing::Apicurio2,
-            Self::Apicurio3 => Framing::Apicurio3,
+    pub fn at(url: impl Into<String>) -> Self {
+        Self {
+            url: Some(url.into()),
+            ..Self::default()
         }
     }
-}
 
-impl RegistryConfig {
+    /// The framing that the producers write.
+    #[must_use]
+    pub fn wire_format(&self) -> WireFormat {
+        let (id_type, id_bytes) = match self.kind {
+            RegistryKind::Confluent => return WireFormat::Confluent,
+            RegistryKind::Apicurio2 => (IdType::Global, 8),
+            RegistryKind::Apicurio3 => (IdType::Content, 4),
+        };
+        match (
+            self.id_type.unwrap_or(id_type),
+            self.id_bytes.unwrap_or(id_bytes),
+        ) {
+            (IdType::Global, 4) => WireFormat::ApicurioGlobal4,
+            (IdType::Global, _) => WireFormat::ApicurioGlobal8,
+            (IdType::Content, 4) => WireFormat::ApicurioContent4,
+            (IdType::Content, _) => WireFormat::ApicurioContent8,
+        }
+    }
+
+    /// Returns a subject with the `context`, unless it names its own.
+    #[must_use]
+    pub fn qualified(&self, name: &str) -> String {
+        subject::qualified(name, &self.default_context())
+    }
+
+    /// Returns true if the subject, or else `context`, names a context other than the default one.
+    #[must_use]
+    pub fn names_context(&self, name: &str) -> bool {
+        !subject::context_of(&self.qualified(name)).is_empty()
+    }
+
+    fn default_context(&self) -> String {
+        subject::context_named(self.context.as_deref().unwrap_or_default())
+    }
+
     /// Lists the mistakes in these settings. None repeats the URL, which may hold a password.
     #[must_use]
     pub fn problems(&self) -> Vec<&'static str> {
@@ -77,7 +135,25 @@ impl RegistryConfig {
             self.password.is_some() || self.password_file.is_some() || self.password_env.is_some();
         let has_token = self.token_file.is_some() || self.token_env.is_some();
         let is_plain = |url: &Uri| url.scheme_str() == Some("http");
+        let is_confluent = self.kind == RegistryKind::Confluent;
+        let is_odd = |c: char| c == ':' || c.is_control();
         let rules = [
+            (
+                is_confluent && (self.id_type.is_some() || self.id_bytes.is_some()),
+                "has `id_type` or `id_bytes`, which need the `kind` apicurio2 or apicurio3",
+            ),
+            (
+                !matches!(self.id_bytes, None | Some(4 | 8)),
+                "has an `id_bytes` other than 4 and 8",
+            ),
+            (
+                !is_confluent && self.context.is_some(),
+                "has a `context`, which needs the `kind` confluent",
+            ),
+            (
+                self.default_context().contains(is_odd),
+                "needs a `context` such as \"dc2\"",
+            ),
             (
                 self.url.is_none() && self.directory.is_none(),
                 "needs `url` or `directory`",

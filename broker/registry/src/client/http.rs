@@ -8,6 +8,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_avro::schema::parse_json;
 use broker_client::protocol::causes::in_full;
 use broker_client::{Secret, SecretSource};
 use bytes::Bytes;
@@ -22,12 +23,12 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::rustls::{self, pki_types::ServerName};
 
-use super::{Error, RegistryConfig, RegistryKind, Timeouts};
+use super::{Error, RegistryKind, RegistrySettings, Timeouts};
 use crate::{MAX_BODY_BYTES, MEDIA_TYPE};
 
 #[derive(Clone, Copy)]
 pub(super) struct Http<'a> {
-    pub(super) config: &'a RegistryConfig,
+    pub(super) config: &'a RegistrySettings,
     pub(super) timeouts: Timeouts,
 }
 
@@ -41,15 +42,30 @@ impl Http<'_> {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Option<T>, Error> {
+        self.parsed(path, body, |answer| serde_json::from_slice(answer).ok())
+            .await
+    }
+
+    /// Gets a schema that is the whole body of the answer.
+    pub(super) async fn schema(self, path: &str) -> Result<Option<String>, Error> {
+        let as_schema =
+            |answer: &[u8]| Some(parse_json(str::from_utf8(answer).ok()?).ok()?.to_string());
+        self.parsed(path, None, as_schema).await
+    }
+
+    async fn parsed<T>(
+        self,
+        path: &str,
+        body: Option<&Value>,
+        parse: fn(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>, Error> {
         let (url, status, answer) = self.with_retries(path, body).await?;
         let foreign = || Error::Foreign {
             url: url.clone(),
             found: format!("{status}, with {}", describe(&answer)),
         };
         if status.is_success() {
-            return serde_json::from_slice(&answer)
-                .map(Some)
-                .map_err(|_| foreign());
+            return parse(&answer).map(Some).ok_or_else(foreign);
         }
         if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             let status = status.to_string();

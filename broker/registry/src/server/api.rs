@@ -5,19 +5,25 @@ mod read;
 mod register;
 mod settings;
 
+use std::cell::RefCell;
+
+use broker_avro::budget::Budget;
 use bytes::Bytes;
 use hyper::{Method, StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use self::settings::Setting;
-use super::catalog::{Catalog, Version};
+use super::catalog::{Catalog, OnConflict, Version};
 use super::records::Change;
+use crate::subject::{context_named, context_of, join, qualified};
 
 /// A request with its path and query decoded.
 #[derive(Debug)]
 pub(super) struct Request {
     method: Method,
+    /// The context of subjects that name none, from a path that begins with `/contexts/NAME`.
+    context: String,
     path: Vec<String>,
     query: Vec<(String, String)>,
     body: Bytes,
@@ -28,10 +34,13 @@ pub(super) struct Request {
 pub(super) struct Answer {
     pub(super) body: Value,
     pub(super) changes: Vec<Change>,
+    pub(super) on_conflict: OnConflict,
+    /// True if the subject lacks the schema and another one has supplied it. A newer catalog may answer differently.
+    pub(super) is_fallback: bool,
 }
 
 /// An error response. The code is Confluent's, and begins with the HTTP status.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Refusal {
     pub(super) code: u32,
     pub(super) message: String,
@@ -44,24 +53,40 @@ type Answered = Result<Answer, Refusal>;
 struct Call<'a> {
     catalog: &'a Catalog,
     request: &'a Request,
+    budget: &'a RefCell<Budget>,
 }
 
 pub(super) fn answer(catalog: &Catalog, request: &Request) -> Answered {
-    let call = Call { catalog, request };
+    let budget = &RefCell::default();
+    let answered = route(Call {
+        catalog,
+        request,
+        budget,
+    });
+    // A comparison that was cut short is no verdict.
+    let within = budget.borrow().check();
+    within.map_err(|over| Refusal::new(42201, format!(
+        "Invalid schema: {over}; simplify its defaults and unions, or choose a level that compares fewer versions"
+    )))?;
+    answered
+}
+
+fn route(call: Call<'_>) -> Answered {
+    let request = call.request;
     let path: Vec<_> = request.path.iter().map(String::as_str).collect();
     match (request.method.as_str(), path.as_slice()) {
         ("GET", []) => Ok(json!({}).into()),
-        ("GET", ["contexts"]) => Ok(json!(["."]).into()),
+        ("GET", ["contexts"]) => Ok(call.contexts().into()),
         ("GET", ["schemas"]) => Ok(call.schemas().into()),
         ("GET", ["schemas", "types"]) => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
-        ("GET", ["schemas", "ids", id, part @ ..]) => call.by_id(id, part).map(Answer::from),
+        ("GET", ["schemas", "ids", id, part @ ..]) => call.by_id(id, part),
         ("GET", ["schemas", "guids", guid]) => call.by_guid(guid).map(Answer::from),
         ("GET", ["subjects"]) => Ok(call.subjects().into()),
         ("GET", ["subjects", subject, "versions"]) => call.numbers(subject).map(Answer::from),
         ("GET", ["subjects", subject, "versions", version, part @ ..]) => {
-            call.by_version(subject, version, part).map(Answer::from)
+            call.by_version(subject, version, part)
         }
-        ("POST", ["subjects", subject]) => call.look_up(subject).map(Answer::from),
+        ("POST", ["subjects", subject]) => call.look_up(subject),
         ("POST", ["subjects", subject, "versions"]) => call.register(subject),
         (
             "POST",
@@ -88,7 +113,7 @@ pub(super) fn answer(catalog: &Catalog, request: &Request) -> Answered {
 }
 
 impl Request {
-    pub(super) fn new(method: Method, uri: &Uri, body: Bytes) -> Result<Self, Refusal> {
+    pub(super) fn new(method: Method, uri: &Uri) -> Result<Self, Refusal> {
         let decode = |text: &str| match percent_decode_str(text).decode_utf8() {
             Ok(text) => Ok(text.into_owned()),
             Err(_) => Err(Refusal::new(400, "the URL is not UTF-8")),
@@ -98,23 +123,59 @@ impl Request {
             Ok((decode(name)?, decode(&value.replace('+', " "))?))
         };
         let segments = uri.path().split('/').filter(|segment| !segment.is_empty());
+        let mut path: Vec<String> = segments.map(decode).collect::<Result<_, _>>()?;
+        let mut context = String::new();
+        if let [first, name, _, ..] = path.as_slice()
+            && first == "contexts"
+        {
+            context = context_named(name);
+            path.drain(..2);
+        }
+        let subject = match path.as_mut_slice() {
+            [first, subject, ..] if ["subjects", "config", "mode"].contains(&first.as_str()) => {
+                Some(subject)
+            }
+            [first, _, subject, ..] if first == "compatibility" => Some(subject),
+            _ => None,
+        };
+        if let Some(subject) = subject {
+            *subject = qualified(subject, &context);
+        }
         Ok(Self {
             method,
-            path: segments.map(decode).collect::<Result<_, _>>()?,
+            context,
+            path,
             query: uri
                 .query()
                 .unwrap_or_default()
                 .split('&')
                 .map(pair)
                 .collect::<Result<_, Refusal>>()?,
-            body,
+            body: Bytes::new(),
         })
     }
 
     /// Returns true unless the request may change something.
     pub(super) fn only_reads(&self) -> bool {
         let is_lookup = self.method == Method::POST && self.path.len() == 2;
-        self.method == Method::GET || is_lookup
+        self.method == Method::GET || is_lookup || self.is_test()
+    }
+
+    /// Returns true for a test of compatibility.
+    pub(super) fn is_test(&self) -> bool {
+        self.path
+            .first()
+            .is_some_and(|first| first == "compatibility")
+    }
+
+    /// Returns true if the request brings a schema, which may take the whole budget.
+    pub(super) fn is_post(&self) -> bool {
+        self.method == Method::POST
+    }
+
+    /// Adds the body, which is read only after the caller's rights are checked.
+    pub(super) fn with_body(self, body: Bytes) -> Self {
+        Self { body, ..self }
     }
 
     fn parameter(&self, name: &str) -> Option<&str> {
@@ -147,6 +208,23 @@ impl<'a> Call<'a> {
         Ok(versions)
     }
 
+    /// Runs a search under a subject. If that is in the default context and finds nothing, the search goes on under
+    /// its namesakes in the other contexts.
+    fn in_any_context(
+        self,
+        subject: &str,
+        search: impl Fn(&str) -> Result<&'a Version, Refusal>,
+    ) -> Result<&'a Version, Refusal> {
+        let found = search(subject);
+        if found.is_ok() || !context_of(subject).is_empty() {
+            return found;
+        }
+        let mut contexts = self.catalog.named_contexts();
+        contexts
+            .find_map(|context| search(&join(context, subject)).ok())
+            .map_or(found, Ok)
+    }
+
     /// Finds a version by its number, `latest` or `-1`.
     fn version(
         self,
@@ -174,9 +252,25 @@ impl<'a> Call<'a> {
 
 impl From<Value> for Answer {
     fn from(body: Value) -> Self {
+        Self::new(body, Vec::new())
+    }
+}
+
+impl Answer {
+    const fn new(body: Value, changes: Vec<Change>) -> Self {
         Self {
             body,
-            changes: Vec::new(),
+            changes,
+            on_conflict: OnConflict::Ignore,
+            is_fallback: false,
+        }
+    }
+
+    /// The answer about a version that a search under `subject` has found.
+    fn about(found: &Version, subject: &str, body: Value) -> Self {
+        Self {
+            is_fallback: found.subject != subject,
+            ..body.into()
         }
     }
 }

@@ -1,14 +1,16 @@
 //! The registry's state: the result of applying the topic's records in order.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use broker_avro::schema::{Schema, SchemaText};
+use broker_avro::budget::Budget;
+use broker_avro::schema::{MAX_SCHEMA_BYTES, SchemaText};
 use serde_json::Value;
 
 use super::content::Content;
-use super::records::{Key, is_in_context};
+use super::records::Key;
 use crate::MAX_REFERENCES;
+use crate::subject::{context_of, qualified, split};
 
 /// One version of a subject.
 #[derive(Debug, Clone)]
@@ -21,32 +23,55 @@ pub(super) struct Version {
     pub(super) is_deleted: bool,
 }
 
-#[derive(Debug, Default)]
+/// The effect of a record on a live version that has another id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnConflict {
+    /// The record replaces the version, as an import does, and every record of Confluent's.
+    Overwrite,
+    /// The record has lost a race between two registries.
+    Ignore,
+}
+
+#[derive(Debug, Clone, Default)]
 pub(super) struct Catalog {
     subjects: BTreeMap<String, BTreeMap<i32, Version>>,
-    /// The content of each id, and the number of versions that have it.
-    ids: HashMap<i32, (Arc<Content>, usize)>,
+    /// The ids of each context.
+    contexts: BTreeMap<String, Ids>,
     /// The newest value of each key, with the fields that this registry does not know.
-    values: HashMap<Key, Value>,
+    values: HashMap<Key, Arc<Value>>,
+    /// The number of records that were applied.
+    pub(super) generation: u64,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Ids {
+    /// The subjects and numbers of the versions that have each id.
+    uses: HashMap<i32, BTreeSet<(String, i32)>>,
     /// The highest id ever given out.
-    pub(super) highest_id: i32,
+    highest: i32,
 }
 
 impl Catalog {
     /// Applies a record, or returns the reason for ignoring it.
-    pub(super) fn apply(&mut self, key: Key, value: Option<Value>) -> Result<(), String> {
+    pub(super) fn apply(
+        &mut self,
+        key: Key,
+        value: Option<Value>,
+        on_conflict: OnConflict,
+    ) -> Result<(), String> {
+        self.generation += 1;
         let number = |name: &str| value.as_ref()?.get(name)?.as_i64()?.try_into().ok();
         match (&key, &value) {
-            (Key::Schema { subject, .. }, _) if is_in_context(subject) => {
-                return Err("contexts are not supported".to_owned());
+            (Key::Schema { subject, version }, Some(value)) => {
+                let version = Version {
+                    subject: subject.clone(),
+                    number: *version,
+                    id: number("id").ok_or("the schema has no id")?,
+                    content: Arc::new(Content::of(value)?),
+                    is_deleted: value.get("deleted") == Some(&Value::Bool(true)),
+                };
+                self.add(version, on_conflict)?;
             }
-            (Key::Schema { subject, version }, Some(value)) => self.add(Version {
-                subject: subject.clone(),
-                number: *version,
-                id: number("id").ok_or("the schema has no id")?,
-                content: Arc::new(Content::of(value)?),
-                is_deleted: value.get("deleted") == Some(&Value::Bool(true)),
-            })?,
             (Key::Schema { subject, version }, None) => self.remove(subject, *version),
             (Key::DeleteSubject { subject }, Some(_)) => {
                 let last = number("version").ok_or("the deletion has no version")?;
@@ -57,66 +82,102 @@ impl Catalog {
             }
             (Key::ClearSubject { subject }, Some(_)) => {
                 let is_cleared = |version: &&Version| {
-                    version.is_deleted
-                        && subject.as_ref().is_none_or(|name| *name == version.subject)
+                    version.is_deleted && version.is_within(subject.as_deref())
                 };
                 for version in self.all().filter(is_cleared).cloned().collect::<Vec<_>>() {
                     self.remove(&version.subject, version.number);
                 }
             }
-            (Key::Noop { .. }, _) => {
-                self.highest_id = self.highest_id.max(number("highestId").unwrap_or(0));
+            (Key::Noop { subject }, _) => {
+                if let Some(highest) = number("highestId") {
+                    self.raise_highest_id(
+                        context_of(subject.as_deref().unwrap_or_default()),
+                        highest,
+                    );
+                }
             }
             _ => {}
         }
         match value {
-            Some(value) => self.values.insert(key, value),
+            Some(value) => self.values.insert(key, Arc::new(value)),
             None => self.values.remove(&key),
         };
         Ok(())
     }
 
-    /// An id and a version keep their first meaning, so the later of two registries that write at once loses.
-    fn add(&mut self, mut version: Version) -> Result<(), String> {
-        let id = version.id;
-        self.highest_id = self.highest_id.max(id);
-        if self
-            .content(id)
-            .is_some_and(|known| !known.is_same(&version.content))
-        {
-            return Err(format!("id {id} already belongs to another schema"));
+    fn raise_highest_id(&mut self, context: &str, id: i32) -> &mut Ids {
+        let ids = self.contexts.entry(context.to_owned()).or_default();
+        ids.highest = ids.highest.max(id);
+        ids
+    }
+
+    /// An id keeps its first meaning, so the later of two registries that write at once loses.
+    fn add(&mut self, mut version: Version, on_conflict: OnConflict) -> Result<(), String> {
+        let (id, context) = (version.id, context_of(&version.subject));
+        self.raise_highest_id(context, id);
+        if let Some(known) = self.uses(context, id).next().map(|known| &known.content) {
+            // Earlier releases gave a schema the id of a twin with a contract, and stored it without.
+            let is_plain =
+                version.content.contract.is_empty() || on_conflict == OnConflict::Overwrite;
+            if !(known.is_same(&version.content)
+                || is_plain && known.has_same_schema(&version.content))
+            {
+                return Err(format!("id {id} already belongs to another schema"));
+            }
+            version.content = Arc::clone(known);
         }
-        if self
-            .version(&version.subject, version.number)
-            .is_some_and(|known| !known.is_deleted && known.id != id)
+        let replaced = self.version(&version.subject, version.number);
+        if on_conflict == OnConflict::Ignore
+            && replaced.is_some_and(|known| !known.is_deleted && known.id != id)
         {
             return Err(format!("version {} already has another id", version.number));
         }
         self.remove(&version.subject, version.number);
-        let (content, uses) = self.ids.entry(id).or_insert((version.content, 0));
-        (version.content, *uses) = (Arc::clone(content), *uses + 1);
+        let uses = self
+            .raise_highest_id(context, id)
+            .uses
+            .entry(id)
+            .or_default();
+        uses.insert((version.subject.clone(), version.number));
         let versions = self.subjects.entry(version.subject.clone()).or_default();
         versions.insert(version.number, version);
         Ok(())
     }
 
     fn remove(&mut self, subject: &str, number: i32) {
-        let versions = self.subjects.get_mut(subject);
-        let Some(Version { id, .. }) = versions.and_then(|versions| versions.remove(&number))
-        else {
-            return;
-        };
-        if let Some((content, uses @ 2..)) = self.ids.remove(&id) {
-            self.ids.insert(id, (content, uses - 1));
+        let removed = self
+            .subjects
+            .get_mut(subject)
+            .and_then(|versions| versions.remove(&number));
+        if let Some((removed, ids)) = removed.zip(self.contexts.get_mut(context_of(subject)))
+            && let Some(uses) = ids.uses.get_mut(&removed.id)
+        {
+            uses.remove(&(removed.subject, number));
         }
     }
 
     pub(super) fn value(&self, key: &Key) -> Option<&Value> {
-        self.values.get(key)
+        self.values.get(key).map(Arc::as_ref)
     }
 
-    pub(super) fn content(&self, id: i32) -> Option<&Content> {
-        self.ids.get(&id).map(|(content, _)| &**content)
+    /// The contexts other than the default one, in the order in which Confluent searches them.
+    pub(super) fn named_contexts(&self) -> impl Iterator<Item = &str> {
+        self.contexts
+            .keys()
+            .map(String::as_str)
+            .filter(|context| !context.is_empty())
+    }
+
+    pub(super) fn highest_id(&self, context: &str) -> i32 {
+        self.contexts.get(context).map_or(0, |ids| ids.highest)
+    }
+
+    /// The versions that have an id, soft-deleted ones too.
+    pub(super) fn uses(&self, context: &str, id: i32) -> impl Iterator<Item = &Version> + use<'_> {
+        let uses = self.contexts.get(context).and_then(|ids| ids.uses.get(&id));
+        uses.into_iter()
+            .flatten()
+            .filter_map(|(subject, number)| self.version(subject, *number))
     }
 
     pub(super) fn version(&self, subject: &str, number: i32) -> Option<&Version> {
@@ -140,31 +201,55 @@ impl Catalog {
         self.subjects.values().flat_map(BTreeMap::values)
     }
 
-    /// Parses an Avro schema together with everything that it refers to.
-    pub(super) fn parse(&self, content: &Content) -> Result<Schema, String> {
-        let (mut seen, mut references) = (HashSet::new(), Vec::new());
-        let mut open = vec![(content, content.references.iter())];
-        while let Some((_, next)) = open.last_mut() {
-            let Some(reference) = next.next() else {
-                references.extend(open.pop().map(|(done, _)| done.schema.clone()));
-                continue;
-            };
-            let (subject, number) = (&reference.subject, reference.version);
-            if seen.len() > MAX_REFERENCES {
+    /// Collects a schema of `context` and everything that it refers to. Of all references with one name, the first counts.
+    pub(super) fn text(
+        &self,
+        content: &Content,
+        context: &str,
+        budget: &mut Budget,
+    ) -> Result<SchemaText, String> {
+        let (mut seen, mut references, mut bytes) =
+            (HashSet::new(), Vec::new(), content.schema.len());
+        let mut open = vec![(content, context, content.references.iter())];
+        while let Some((_, context, next)) = open.last_mut() {
+            budget.spend(1).map_err(|over| over.to_string())?;
+            if bytes > MAX_SCHEMA_BYTES || seen.len() > MAX_REFERENCES {
                 return Err(format!(
-                    "the schema has more than {MAX_REFERENCES} references"
+                    "with its references, the schema exceeds the limit of 4 MiB or of {MAX_REFERENCES} references"
                 ));
             }
-            if seen.insert((subject, number)) {
-                let found = self.version(subject, number);
+            let Some(reference) = next.next() else {
+                references.extend(open.pop().map(|(done, ..)| done.schema.clone()));
+                continue;
+            };
+            if seen.insert(&reference.name) {
+                let (subject, number) = (qualified(&reference.subject, context), reference.version);
+                let found = self.version(&subject, number);
                 let found =
                     found.ok_or_else(|| format!("subject `{subject}` has no version {number}"))?;
-                open.push((&found.content, found.content.references.iter()));
+                bytes += found.content.schema.len();
+                open.push((
+                    &found.content,
+                    context_of(&found.subject),
+                    found.content.references.iter(),
+                ));
             }
         }
+        budget.spend_bytes(bytes).map_err(|over| over.to_string())?;
         let text = references.pop().unwrap_or_default();
-        SchemaText { text, references }
-            .parse()
-            .map_err(|error| error.to_string())
+        Ok(SchemaText { text, references })
+    }
+}
+
+/// The context whose settings apply to all others.
+pub(super) const GLOBAL_CONTEXT: &str = ".__GLOBAL";
+
+impl Version {
+    /// Returns true if `scope` is its subject or its context. `None` is the default context.
+    pub(super) fn is_within(&self, scope: Option<&str>) -> bool {
+        match split(scope.unwrap_or_default()) {
+            (context, "") => context == GLOBAL_CONTEXT || context == context_of(&self.subject),
+            _ => scope == Some(&self.subject),
+        }
     }
 }

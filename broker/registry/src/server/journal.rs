@@ -13,16 +13,18 @@ use broker_client::{
 };
 use bytes::Bytes;
 use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 
 use super::Error;
 use super::api::{self, Answer, Refusal, Request};
-use super::catalog::Catalog;
+use super::catalog::{Catalog, OnConflict};
 use super::records::{Change, Key};
 
 /// The time that a request may wait for the brokers.
 const STORE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time that a fallback waits for a newer catalog, before it is sent as it is.
+const FALLBACK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two looks for the changes of other registries.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// The attempts at a change while other registries win the race for its id or version.
@@ -30,12 +32,22 @@ const ATTEMPTS: usize = 20;
 /// The size limit of a decompressed batch.
 const MAX_BATCH_BYTES: usize = 256 << 20;
 
-/// Lock order: `tail`, then `catalog`.
+/// The reads of each kind that are worked on at once.
+const MAX_CONCURRENT_READS: usize = 4;
+/// The header of a record that must not replace a live version. Confluent ignores it.
+const IF_ABSENT: &str = "logferry.if_absent";
+
+/// Lock order: `writer`, `tail`, `catalog`. Only `writer` is held while a request is worked on.
 pub(super) struct Journal {
     client: Client,
     topic: TopicName,
-    catalog: Arc<RwLock<Catalog>>,
+    /// Changed only by the holder of `tail`.
+    catalog: RwLock<Arc<Catalog>>,
     tail: Mutex<Tail>,
+    /// Held from deciding a change until it has been read back.
+    writer: Mutex<()>,
+    /// Threads for changes, for reads that bring a schema and for other reads, so that no kind waits for another.
+    workers: [Arc<Semaphore>; 3],
 }
 
 #[derive(Default)]
@@ -54,14 +66,15 @@ impl Journal {
         let journal = Self {
             client,
             topic,
-            catalog: Arc::default(),
+            catalog: RwLock::default(),
             tail: Mutex::default(),
+            writer: Mutex::default(),
+            workers: [1, MAX_CONCURRENT_READS, MAX_CONCURRENT_READS]
+                .map(|permits| Arc::new(Semaphore::new(permits))),
         };
-        let mut tail = journal.tail.lock().await;
-        journal.catch_up(&mut tail).await?;
+        journal.catch_up().await?;
         // Starting on another registry's topic changes nothing in it.
-        tail.overruled.clear();
-        drop(tail);
+        journal.tail.lock().await.overruled.clear();
         Ok(journal)
     }
 
@@ -70,7 +83,10 @@ impl Journal {
         let mut was_failing = false;
         loop {
             tokio::time::sleep(FOLLOW_EVERY).await;
-            let read = self.settle(&mut *self.tail.lock().await).await;
+            let read = match self.writer.try_lock() {
+                Ok(_writer) => self.settle().await,
+                Err(_) => self.catch_up().await,
+            };
             if let (Err(error), false) = (&read, was_failing) {
                 tracing::warn!(error = %in_full(error), "cannot read the schemas' topic; known schemas are still served");
             }
@@ -78,40 +94,79 @@ impl Journal {
         }
     }
 
-    /// Answers a request. Only a change and a "not found" need the brokers: the latter makes a load reject
-    /// records, so it must not come from a stale catalog.
+    /// Answers a request.
     pub(super) async fn answer(&self, request: Request) -> Result<Value, Refusal> {
         let request = Arc::new(request);
-        match self.decide(&request).await {
-            Ok(answer) if request.only_reads() => return Ok(answer.body),
-            Err(refusal) if request.only_reads() && !refusal.is_not_found() => return Err(refusal),
-            _ => {}
+        if request.only_reads() {
+            return Ok(self.read(&request).await?.body);
         }
-        let answered = timeout(STORE_TIMEOUT, self.answer_at_the_end(&request)).await;
-        answered.unwrap_or_else(|_| Err(Refusal::store("the brokers did not answer in time")))
+        timeout(STORE_TIMEOUT, self.change(&request))
+            .await
+            .unwrap_or_else(|_| Err(too_late()))
     }
 
-    async fn answer_at_the_end(&self, request: &Arc<Request>) -> Result<Value, Refusal> {
-        let mut tail = self.tail.lock().await;
+    /// Most reads need no brokers. A "not found" makes a load reject records, and a test guards a change, so neither
+    /// may come from a stale catalog.
+    async fn read(&self, request: &Arc<Request>) -> Result<Answer, Refusal> {
+        let catch_up = |limit| async move {
+            Ok::<_, Refusal>(
+                timeout(limit, self.catch_up())
+                    .await
+                    .map_err(|_| too_late())??,
+            )
+        };
+        if request.is_test() {
+            catch_up(STORE_TIMEOUT).await?;
+            return self.decide(request).await;
+        }
+        let generation = self.snapshot().generation;
+        let decided = self.decide(request).await;
+        match &decided {
+            Err(refusal) if refusal.is_not_found() => catch_up(STORE_TIMEOUT).await?,
+            Ok(answer) if answer.is_fallback => {
+                // The answer may be large, and is not kept while the brokers take their time.
+                drop(decided);
+                drop(catch_up(FALLBACK_TIMEOUT).await);
+                return self.decide(request).await;
+            }
+            _ => return decided,
+        }
+        if self.snapshot().generation == generation {
+            return decided;
+        }
+        self.decide(request).await
+    }
+
+    async fn change(&self, request: &Arc<Request>) -> Result<Value, Refusal> {
+        let _writer = self.writer.lock().await;
         for _ in 0..ATTEMPTS {
-            self.settle(&mut tail).await?;
-            let Answer { body, changes } = self.decide(request).await?;
-            self.append(&mut tail, &changes).await?;
-            if !changes.iter().any(|change| self.is_lost(change)) {
-                return Ok(body);
+            self.settle().await?;
+            let answer = self.decide(request).await?;
+            self.append(&answer.changes, answer.on_conflict).await?;
+            if !answer.changes.iter().any(|change| self.is_lost(change)) {
+                return Ok(answer.body);
             }
         }
         Err(Refusal::store("other registries keep writing to the topic"))
     }
 
+    fn snapshot(&self) -> Arc<Catalog> {
+        Arc::clone(&self.catalog.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Runs the request's logic, which may parse megabytes, off the runtime's threads.
     async fn decide(&self, request: &Arc<Request>) -> Result<Answer, Refusal> {
-        let (catalog, request) = (Arc::clone(&self.catalog), Arc::clone(request));
+        let [changes, searches, others] = &self.workers;
+        let workers = match (request.only_reads(), request.is_post()) {
+            (false, _) => changes,
+            (true, true) => searches,
+            (true, false) => others,
+        };
+        let permit = Arc::clone(workers).acquire_owned().await;
+        let (catalog, request) = (self.snapshot(), Arc::clone(request));
         let decide = move || {
-            api::answer(
-                &catalog.read().unwrap_or_else(PoisonError::into_inner),
-                &request,
-            )
+            let _permit = permit;
+            api::answer(&catalog, &request)
         };
         let decided = tokio::task::spawn_blocking(decide).await;
         decided.unwrap_or_else(|_| {
@@ -123,28 +178,29 @@ impl Journal {
 
     /// Returns true for a schema record that the catalog ignored.
     fn is_lost(&self, (key, written): &Change) -> bool {
-        matches!(key, Key::Schema { .. }) && written.is_some() && *written != self.value(key)
-    }
-
-    fn value(&self, key: &Key) -> Option<Value> {
-        self.catalog
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .value(key)
-            .cloned()
+        matches!(key, Key::Schema { .. })
+            && written.is_some()
+            && written.as_ref() != self.snapshot().value(key)
     }
 
     /// Catches up, and repeats each record that a later one failed to replace, because compaction keeps the last.
     /// It never writes a tombstone for that, which could hit a version that another registry has just added.
-    async fn settle(&self, tail: &mut Tail) -> Result<(), Error> {
-        self.catch_up(tail).await?;
-        let winner = |key: &Key| Some((key.clone(), Some(self.value(key)?)));
-        let winners: Vec<_> = tail.overruled.iter().filter_map(winner).collect();
-        self.append(tail, &winners).await
+    async fn settle(&self) -> Result<(), Error> {
+        self.catch_up().await?;
+        let winner = |key: &Key| Some((key.clone(), Some(self.snapshot().value(key)?.clone())));
+        let winners: Vec<_> = self
+            .tail
+            .lock()
+            .await
+            .overruled
+            .iter()
+            .filter_map(winner)
+            .collect();
+        self.append(&winners, OnConflict::Ignore).await
     }
 
     /// Appends records and reads them back.
-    async fn append(&self, tail: &mut Tail, changes: &[Change]) -> Result<(), Error> {
+    async fn append(&self, changes: &[Change], on_conflict: OnConflict) -> Result<(), Error> {
         if changes.is_empty() {
             return Ok(());
         }
@@ -156,17 +212,21 @@ impl Journal {
             ..ProducerConfig::default()
         })?;
         for (key, value) in changes {
-            let spelling = tail.spellings.get(key).cloned();
+            let spelling = self.tail.lock().await.spellings.get(key).cloned();
             let mut record = ProducerRecord::tombstone(self.topic.clone()).with_partition(0);
             record.key = spelling.or_else(|| Some(key.to_json().to_string().into()));
             record.value = value.as_ref().map(|value| value.to_string().into());
+            if on_conflict == OnConflict::Ignore && matches!(key, Key::Schema { .. }) {
+                record = record.with_header(IF_ABSENT, Bytes::new());
+            }
             producer.send(record).await?.await?;
         }
-        self.catch_up(tail).await
+        self.catch_up().await
     }
 
     /// Reads to the end of the topic. Cancel safe.
-    async fn catch_up(&self, tail: &mut Tail) -> Result<(), Error> {
+    async fn catch_up(&self) -> Result<(), Error> {
+        let tail = &mut *self.tail.lock().await;
         let isolation = IsolationLevel::ReadCommitted;
         let mut ranges = self.client.log_ranges(&self.topic, &[0], isolation).await?;
         let log = ranges.remove(&0).transpose()?.unwrap_or_default();
@@ -211,11 +271,16 @@ impl Journal {
             .insert(key.clone(), Bytes::copy_from_slice(spelling));
         let value = record.value.map(serde_json::from_slice).transpose();
         let value = value.map_err(|error| format!("its value: {error}"))?;
-        let applied = self
-            .catalog
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .apply(key.clone(), value);
+        let is_conditional = record
+            .headers
+            .into_iter()
+            .any(|(name, _)| name == IF_ABSENT.as_bytes());
+        let on_conflict = if is_conditional {
+            OnConflict::Ignore
+        } else {
+            OnConflict::Overwrite
+        };
+        let applied = self.update(|catalog| catalog.apply(key.clone(), value, on_conflict));
         match applied {
             Ok(()) => tail.overruled.remove(&key),
             Err(_) => tail.overruled.insert(key),
@@ -223,9 +288,25 @@ impl Journal {
         applied
     }
 
+    /// Changes the catalog in place, or a copy of it while a request has a snapshot.
+    fn update<T>(&self, change: impl FnOnce(&mut Catalog) -> T) -> T {
+        let lock = || self.catalog.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(catalog) = Arc::get_mut(&mut lock()) {
+            return change(catalog);
+        }
+        let mut copy = Catalog::clone(&self.snapshot());
+        let changed = change(&mut copy);
+        *lock() = Arc::new(copy);
+        changed
+    }
+
     fn unusable(&self, problem: &str) -> Error {
         unusable(&self.topic, problem)
     }
+}
+
+fn too_late() -> Refusal {
+    Refusal::store("the brokers did not answer in time")
 }
 
 fn unusable(topic: &TopicName, problem: &str) -> Error {

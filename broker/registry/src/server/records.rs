@@ -25,9 +25,13 @@ pub(super) enum Key {
     ClearSubject {
         subject: Option<String>,
     },
-    /// Confluent ignores the value. Ours holds the highest id, which compaction could otherwise remove.
+    /// Confluent ignores the value. Ours holds the highest id of a context, which compaction could otherwise remove.
     Noop {
         subject: Option<String>,
+    },
+    /// Announces a context. Confluent searches only those that have this record.
+    Context {
+        context: String,
     },
     #[serde(other)]
     Other,
@@ -48,20 +52,19 @@ impl Key {
             Self::Schema { subject, version } => {
                 return json!({ "keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1 });
             }
+            Self::Context { context } => {
+                return json!({ "keytype": "CONTEXT", "tenant": "default", "context": context, "magic": 0 });
+            }
             Self::Config { subject } => ("CONFIG", subject.as_ref()),
             Self::Mode { subject } => ("MODE", subject.as_ref()),
             Self::DeleteSubject { subject } => ("DELETE_SUBJECT", Some(subject)),
             Self::ClearSubject { subject } => ("CLEAR_SUBJECT", subject.as_ref()),
-            Self::Noop { .. } | Self::Other => ("NOOP", None),
+            Self::Noop { subject } => ("NOOP", subject.as_ref()),
+            Self::Other => ("NOOP", None),
         };
         match subject {
             Some(subject) => json!({ "keytype": keytype, "subject": subject, "magic": 0 }),
             None => json!({ "keytype": keytype, "magic": 0 }),
         }
     }
-}
-
-/// Returns true for a subject in one of Confluent's contexts, each of which has its own ids.
-pub(super) fn is_in_context(subject: &str) -> bool {
-    subject.starts_with(":.")
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::api::{self, Request};
-use super::catalog::Catalog;
+use super::catalog::{Catalog, OnConflict};
 use super::records::Change;
 
 #[derive(Default)]
@@ -16,15 +16,13 @@ impl Registry {
     /// Returns the body, or the error code.
     fn call(&mut self, line: &str, body: &Value) -> Result<Value, u32> {
         let (method, uri) = line.split_once(' ').unwrap();
-        let request = Request::new(
-            method.parse().unwrap(),
-            &uri.parse().unwrap(),
-            body.to_string().into(),
-        );
-        let answer =
-            api::answer(&self.catalog, &request.unwrap()).map_err(|refusal| refusal.code)?;
+        let request = Request::new(method.parse().unwrap(), &uri.parse().unwrap());
+        let request = request.unwrap().with_body(body.to_string().into());
+        let answer = api::answer(&self.catalog, &request).map_err(|refusal| refusal.code)?;
         for (key, value) in answer.changes {
-            self.catalog.apply(key.clone(), value.clone()).unwrap();
+            self.catalog
+                .apply(key.clone(), value.clone(), answer.on_conflict)
+                .unwrap();
             self.log.push((key, value));
         }
         Ok(answer.body)
@@ -43,7 +41,10 @@ impl Registry {
         let mut restarted = Self::default();
         for (at, (key, value)) in self.log.iter().enumerate() {
             if value.is_some() && self.log[at + 1..].iter().all(|(later, _)| later != key) {
-                restarted.catalog.apply(key.clone(), value.clone()).unwrap();
+                restarted
+                    .catalog
+                    .apply(key.clone(), value.clone(), OnConflict::Overwrite)
+                    .unwrap();
             }
         }
         restarted
@@ -203,10 +204,96 @@ fn spelling_does_not_make_a_new_schema_and_other_languages_must_be_equal() {
         Ok(json!(2))
     );
     assert_eq!(registry.register("j", &of("{}")), Err(409));
-    let wrong_default =
-        r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":""}]}"#;
+}
+
+#[test]
+fn each_context_has_its_own_ids_references_and_settings() {
+    let mut registry = Registry::default();
+    let user = json!({"schema": r#"["null", "R"]"#, "references": [{"name": "R", "subject": "r", "version": 1}]});
+    for (context, field) in [("", "a"), (":.x:", "b")] {
+        assert_eq!(
+            registry.register(&format!("{context}r"), &record(&[field])),
+            Ok(json!(1))
+        );
+    }
+    assert_eq!(registry.register(":.x:user", &user), Ok(json!(2)));
+    assert_eq!(registry.ask("GET /contexts"), Ok(json!([".", ".x"])));
+    for (line, expected) in [
+        ("/schemas/ids/1/subjects", Ok(json!(["r"]))),
+        ("/schemas/ids/1/subjects?subject=other", Ok(json!(["r"]))),
+        ("/schemas/ids/1/subjects?subject=:.x:", Ok(json!([":.x:r"]))),
+        ("/schemas/ids/1/subjects?subject=:.x:other", Err(40403)),
+        ("/schemas/ids/2/subjects", Err(40403)),
+        (
+            "/schemas/ids/2/subjects?subject=user",
+            Ok(json!([":.x:user"])),
+        ),
+        ("/contexts/.x/schemas/ids/1/subjects", Ok(json!([":.x:r"]))),
+        ("/contexts/x/subjects", Ok(json!([":.x:r", ":.x:user"]))),
+        ("/subjects?subjectPrefix=:.:", Ok(json!(["r"]))),
+        ("/subjects?subjectPrefix=:*:r", Ok(json!([":.x:r", "r"]))),
+        ("/subjects/:.:r/versions/1/referencedby", Ok(json!([]))),
+        ("/subjects/:.x:r/versions/1/referencedby", Ok(json!([2]))),
+        ("/subjects/user/versions/1/schema", Ok(json!(["null", "R"]))),
+    ] {
+        assert_eq!(registry.ask(&format!("GET {line}")), expected, "{line}");
+    }
+    assert_eq!(registry.ask("DELETE /subjects/:.x:r"), Err(42206));
+    registry.ask("DELETE /subjects/:.x:user").unwrap();
+    registry
+        .ask("DELETE /subjects/:.x:user?permanent=true")
+        .unwrap();
+    let mut registry = registry.compacted();
+    assert_eq!(registry.register(":.x:s", &record(&["c"])), Ok(json!(3)));
+    assert_eq!(registry.register("s", &record(&["c"])), Ok(json!(2)));
+
+    registry
+        .call("PUT /config/:.x:", &json!({"compatibility": "NONE"}))
+        .unwrap();
+    assert_eq!(registry.register(":.x:s", &record(&["d"])), Ok(json!(4)));
+    assert_eq!(registry.register("s", &record(&["d"])), Err(409));
+}
+
+#[test]
+fn a_new_version_inherits_metadata_and_rules_and_a_change_of_them_is_a_new_version() {
+    let mut registry = Registry::default();
+    let with = |fields: &[&str], owner: &str| {
+        let mut body = record(fields);
+        body["metadata"] = json!({"properties": {"owner": owner}});
+        body["ruleSet"] =
+            json!({"domainRules": [{"name": "hide", "type": "ENCRYPT", "tags": ["PII"]}]});
+        body
+    };
+    assert_eq!(registry.register("s", &with(&["a"], "ada")), Ok(json!(1)));
+    assert_eq!(registry.register("s", &with(&["a"], "bob")), Ok(json!(2)));
+    assert_eq!(registry.register("s", &record(&["a"])), Ok(json!(2)));
     assert_eq!(
-        registry.register("d", &json!({"schema": wrong_default})),
-        Err(42201)
+        registry.call("POST /subjects/s", &with(&["a"], "cy")),
+        Err(40403)
+    );
+    assert_eq!(registry.register("s", &record(&["a", "b?"])), Ok(json!(3)));
+    let newest = registry.compacted().ask("GET /schemas/ids/3").unwrap();
+    assert_eq!(newest["metadata"]["properties"]["owner"], "bob");
+    assert_eq!(newest["ruleSet"]["domainRules"][0]["name"], "hide");
+}
+
+#[test]
+fn an_import_replaces_a_version_unless_a_schema_refers_to_it() {
+    let mut registry = Registry::default();
+    registry
+        .call("PUT /mode", &json!({"mode": "IMPORT"}))
+        .unwrap();
+    let import =
+        |id: i32, field| json!({"id": id, "version": 1, "schema": record(&[field])["schema"]});
+    assert_eq!(registry.register("r", &import(9, "a")), Ok(json!(9)));
+    assert_eq!(registry.register("r", &import(2, "b")), Ok(json!(2)));
+    assert_eq!(registry.ask("GET /subjects/r/versions/1").unwrap()["id"], 2);
+    let user = json!({"id": 3, "schema": r#"["R"]"#, "references": [{"name": "R", "subject": "r", "version": 1}]});
+    registry.register("user", &user).unwrap();
+    assert_eq!(registry.register("r", &import(4, "c")), Err(42206));
+    registry.ask("DELETE /mode").unwrap();
+    assert_eq!(
+        registry.compacted().register("s", &record(&["d"])),
+        Ok(json!(10))
     );
 }

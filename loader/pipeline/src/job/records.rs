@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use broker_avro::framing::Framing;
+use broker_avro::framing::WireFormat;
 use broker_client::protocol::ids::TopicName;
-use broker_registry::client::RegistryConfig;
+use broker_registry::client::RegistrySettings;
 use serde::{Deserialize, Serialize};
 
 use crate::columns::TableSchema;
@@ -86,13 +86,13 @@ pub enum SubjectStrategy {
 impl RecordFraming {
     /// Returns the framing of records whose schemas are in `registry`.
     #[must_use]
-    pub fn with(self, registry: Option<&RegistryConfig>) -> Framing {
+    pub fn wire_format(self, registry: Option<&RegistrySettings>) -> WireFormat {
         match self {
             Self::Registry => {
-                registry.map_or(Framing::Confluent, |registry| registry.kind.framing())
+                registry.map_or(WireFormat::Confluent, |registry| registry.wire_format())
             }
-            Self::SingleObject => Framing::SingleObject,
-            Self::Bare => Framing::Bare,
+            Self::SingleObject => WireFormat::SingleObject,
+            Self::Bare => WireFormat::Bare,
         }
     }
 }
@@ -147,8 +147,21 @@ impl RecordsConfig {
         }
     }
 
+    /// The subjects that producers register under, unless that is `{topic}-value`.
+    pub(crate) fn writer_subjects(&self) -> Vec<String> {
+        match self.subject_strategy {
+            None | Some(SubjectStrategy::Topic) => self.subject.iter().cloned().collect(),
+            Some(SubjectStrategy::Record) => self.types.clone(),
+            Some(SubjectStrategy::TopicRecord) => self
+                .types
+                .iter()
+                .map(|name| format!("{{topic}}-{name}"))
+                .collect(),
+        }
+    }
+
     /// Lists the keys that are missing or contradict each other.
-    pub(super) fn problems(&self, registry: Option<&RegistryConfig>) -> Vec<String> {
+    pub(super) fn problems(&self, registry: Option<&RegistrySettings>) -> Vec<String> {
         let readers = [
             self.schema_file.is_some(),
             self.subject.is_some(),
@@ -203,7 +216,7 @@ impl RecordsConfig {
             ),
         ];
         let broken = rules.into_iter().filter(|(is_broken, _)| *is_broken);
-        let of_registry = registry.into_iter().flat_map(RegistryConfig::problems);
+        let of_registry = registry.into_iter().flat_map(RegistrySettings::problems);
         let of_registry = of_registry.map(|problem| format!("`source.registry` {problem}"));
         broken
             .map(|(_, problem)| problem.to_owned())

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arrow_array::{BinaryArray, RecordBatch};
+use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{Record, Records};
 use broker_client::{BatchKind, Client, FetchOptions, FetchedBatch};
 use futures::future::BoxFuture;
@@ -110,7 +111,7 @@ fn process_cpu() -> Duration {
 
 /// The records of one partition range, as they were fetched.
 struct Sample {
-    topic: String,
+    topic: TopicName,
     partition: i32,
     batches: Vec<Records>,
 }
@@ -134,7 +135,7 @@ async fn fetch(load: &Load, plan: &Plan) -> Result<Vec<Sample>, Error> {
             }
         }
         samples.push(Sample {
-            topic: range.topic.to_string(),
+            topic: range.topic.clone(),
             partition: range.partition,
             batches,
         });
@@ -179,7 +180,7 @@ async fn decoder_for(load: &Load, plan: &Plan, samples: &[Sample]) -> Result<Dec
                     continue;
                 };
                 if let Err(Refusal::Needs(id)) = decoder.decode(value, headers) {
-                    decoder.learn(id, schemas.writer(&plan.format, id).await?);
+                    decoder.learn(id, schemas.writer(&plan.format, &sample.topic, id).await?);
                 }
             }
             decoder.finish().map_err(as_bug)?;
@@ -201,7 +202,7 @@ fn decode_all(
     let mut end = |decoder: &mut Decoder, offsets: &mut Vec<i64>, timestamps: &mut Vec<i64>| {
         let mut columns = decoder.finish()?;
         if spec.schema.coordinates {
-            let run = (&*sample.topic, sample.partition, offsets.len());
+            let run = (sample.topic.as_str(), sample.partition, offsets.len());
             let rows = offsets.len();
             columns.extend(coordinates(
                 &[run],

@@ -21,7 +21,7 @@ pub(crate) mod spool;
 use std::sync::Arc;
 
 use broker_client::Client;
-use broker_registry::client::RegistryConfig;
+use broker_registry::client::RegistrySettings;
 use loader_dataset::commit::staging::{fenced_if_gone, taken_over};
 use loader_dataset::commit::steps;
 use loader_dataset::layout::StagingLayout;
@@ -56,7 +56,7 @@ pub(crate) struct TaskContext {
     /// The source.
     pub(crate) client: Client,
     /// The source of Avro schemas. Unlike the plan's copy, it may hold a password.
-    pub(crate) registry: Option<RegistryConfig>,
+    pub(crate) registry: Option<RegistrySettings>,
     /// The task's part of the memory.
     pub(crate) memory: TaskMemory,
     /// The receiver of progress reports.
@@ -167,7 +167,9 @@ async fn write_files(
             )? {
                 clock.lap(Stage::Decode);
                 match transform.needed_schema() {
-                    Some(id) => transform.learn(id, schemas.writer(&plan.format, id).await?),
+                    Some(id) => {
+                        transform.learn(id, schemas.writer(&plan.format, &range.topic, id).await?);
+                    }
                     None => drain(&mut transform, &mut files, &mut clock).await?,
                 }
                 if transform.needs_memory() {

@@ -11,13 +11,11 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::Error;
-use crate::job::SourceConfig;
+use crate::job::JobConfig;
 
 /// Returns the settings that a plan stores.
-pub(crate) fn planned_source(
-    source: &SourceConfig,
-    cluster_id: &str,
-) -> Result<PlannedSource, Error> {
+pub(crate) fn planned_source(job: &JobConfig, cluster_id: &str) -> Result<PlannedSource, Error> {
+    let source = &job.source;
     let mut planned = PlannedSource::default();
     planned.brokers.clone_from(&source.brokers);
     planned.tls = stored(source.tls.as_ref())?;
@@ -28,6 +26,7 @@ pub(crate) fn planned_source(
     planned.max_batch_bytes = source.max_batch_bytes.as_u64();
     planned.request_timeout_ms = source.request_timeout.as_ms();
     planned.retry_deadline_ms = source.retry_deadline.as_ms();
+    planned.writer_subjects = job.records.writer_subjects();
     Ok(planned)
 }
 

@@ -83,7 +83,7 @@ pub(crate) async fn first_columns(
     topics: &[TopicName],
     source: &SourceSnapshot,
 ) -> Result<TableSchema, Error> {
-    let survey = Survey::of_new_dataset(client, job, topics, source);
+    let survey = Survey::of_new_dataset(client, job, topics, source)?;
     Ok(survey.describe().await?.schema)
 }
 
@@ -93,15 +93,20 @@ impl<'a> Survey<'a> {
         job: &'a JobConfig,
         topics: &'a [TopicName],
         source: &'a SourceSnapshot,
-    ) -> Self {
-        Self {
+    ) -> Result<Self, Error> {
+        Ok(Self {
             client,
             job,
             topics,
             source,
-            schemas: Schemas::new(&PlannedSource::of(job, &source.cluster_id), None, None),
+            schemas: Schemas::new(
+                &planned_source(job, &source.cluster_id)?,
+                job.source.registry.as_ref(),
+                None,
+                None,
+            ),
             pinned: None,
-        }
+        })
     }
 
     pub(crate) async fn describe(&self) -> Result<Description, Error> {

@@ -1,7 +1,7 @@
 //! Finds Avro schemas, and keeps the registry's answers with the dataset for good.
 //!
 //! ```text
-//! schema id ─► the job's files ─► <dataset>/.logferry/schemas/<registry>/ ─► the registry
+//! id, topic ─► the job's files ─► <dataset>/.logferry/schemas/<registry>/<subjects>/ ─► the registry
 //! ```
 //! The stored copies are only a cache: a failure to write one is logged, and a damaged one is fetched again.
 
@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use broker_avro::framing::SchemaId;
 use broker_avro::schema::SchemaText;
+use broker_client::protocol::ids::TopicName;
 use broker_registry::client::{
-    Error as RegistryError, Lookup, Registry, RegistryConfig, Timeouts, parsed,
+    Error as RegistryError, Lookup, RegistryClient, RegistrySettings, Timeouts, ambiguity, parsed,
 };
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::steps;
@@ -42,7 +43,9 @@ impl Document for StoredSchema {
 
 /// The sources of one job's schemas.
 pub(crate) struct Schemas<'a> {
-    registry: Option<Registry>,
+    registry: Option<RegistryClient>,
+    /// See [`PlannedSource::writer_subjects`].
+    writer_subjects: Vec<String>,
     /// The dataset, once it exists.
     place: Option<&'a DatasetLocation>,
     /// The directory for unfinished files. Without it nothing is stored.
@@ -52,7 +55,7 @@ pub(crate) struct Schemas<'a> {
 impl<'a> Schemas<'a> {
     pub(crate) fn new(
         source: &PlannedSource,
-        registry: Option<&RegistryConfig>,
+        registry: Option<&RegistrySettings>,
         place: Option<&'a DatasetLocation>,
         staging: Option<&'a StagingLayout>,
     ) -> Self {
@@ -60,18 +63,20 @@ impl<'a> Schemas<'a> {
             request: Duration::from_millis(source.request_timeout_ms.unsigned_abs()),
             retries: Duration::from_millis(source.retry_deadline_ms.unsigned_abs()),
         };
-        let registry = registry.map(|config| Registry::new(config.clone(), timeouts));
+        let registry = registry.map(|config| RegistryClient::new(config.clone(), timeouts));
         Self {
             registry,
+            writer_subjects: source.writer_subjects.clone(),
             place,
             staging,
         }
     }
 
-    /// Returns the schema that wrote the records with this id.
+    /// Returns the schema that wrote the topic's records with this id.
     pub(crate) async fn writer(
         &self,
         format: &ValueFormat,
+        topic: &TopicName,
         id: SchemaId,
     ) -> Result<WriterSchema, Error> {
         if let SchemaId::Only | SchemaId::Fingerprint(_) = id
@@ -80,63 +85,132 @@ impl<'a> Schemas<'a> {
         {
             return Ok(Ok(Arc::new(reader)));
         }
-        Ok(parsed(id, self.lookup(id).await?).map(Arc::new))
+        Ok(parsed(id, self.lookup(topic, id).await?).map(Arc::new))
     }
 
-    async fn lookup(&self, id: SchemaId) -> Result<Lookup, Error> {
+    fn subjects_of(&self, registry: &RegistryClient, topic: &TopicName) -> Vec<String> {
+        let usual = ["{topic}-value".to_owned()];
+        let patterns = if self.writer_subjects.is_empty() {
+            &usual[..]
+        } else {
+            &self.writer_subjects
+        };
+        let subject = |pattern: &String| {
+            registry
+                .settings()
+                .qualified(&pattern.replace("{topic}", topic.as_str()))
+        };
+        patterns.iter().map(subject).collect()
+    }
+
+    async fn lookup(&self, topic: &TopicName, id: SchemaId) -> Result<Lookup, Error> {
         let Some(registry) = &self.registry else {
             return Ok(Err(format!("no schema file holds {id}")));
         };
         if let Some(schema) = registry.file(id).await? {
             return Ok(Ok(schema));
         }
-        let Some(name) = file_name(id) else {
-            return Ok(registry.fetch(id).await?);
+        let subjects = self.subjects_of(registry, topic);
+        let Some(name) = scoped_name(id, &subjects) else {
+            return Ok(registry.fetch(id, &subjects).await?);
         };
-        if let Some(schema) = self.stored(&name).await? {
-            return Ok(Ok(schema));
-        }
-        let fetched = registry.fetch(id).await?;
+        let fetched = match self.stored_id(registry, id, &subjects).await? {
+            Some((found, schema)) if found == name => return Ok(Ok(schema)),
+            Some((found, schema)) => match self
+                .confirmed(registry, id, &subjects, (&found, &schema))
+                .await?
+            {
+                Some(Ok(confirmed)) => Ok(confirmed),
+                _ => return Ok(Ok(schema)),
+            },
+            None => registry.fetch(id, &subjects).await?,
+        };
         if let Ok(schema) = &fetched {
             self.store(&name, schema).await;
         }
         Ok(fetched)
     }
 
+    /// Returns the stored copy of an id, with its name. Earlier releases stored the default context's ids without a subject.
+    async fn stored_id(
+        &self,
+        registry: &RegistryClient,
+        id: SchemaId,
+        subjects: &[String],
+    ) -> Result<Option<(String, SchemaText)>, Error> {
+        let is_elsewhere = subjects
+            .iter()
+            .any(|subject| registry.settings().names_context(subject));
+        for name in [
+            scoped_name(id, subjects),
+            file_name(id).filter(|_| !is_elsewhere),
+        ]
+        .into_iter()
+        .flatten()
+        {
+            if let Some(schema) = self.stored(&name).await? {
+                return Ok(Some((name, schema)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Asks the registry once whether a stored copy is still its schema, and returns its answer if it gives one.
+    async fn confirmed(
+        &self,
+        registry: &RegistryClient,
+        id: SchemaId,
+        subjects: &[String],
+        (name, stored): (&str, &SchemaText),
+    ) -> Result<Option<Lookup>, Error> {
+        let impatient = RegistryClient::new(registry.settings().clone(), SECOND_OPINION);
+        let fetched = match impatient.fetch(id, subjects).await {
+            Ok(fetched) => fetched,
+            Err(error) => {
+                tracing::warn!(%error, "using the stored schemas without the registry");
+                return Ok(None);
+            }
+        };
+        if let (Ok(now), Ok(stored), Some(place)) =
+            (parsed(id, fetched.clone()), stored.parse(), self.place)
+            && !now.decodes_like(&stored)
+        {
+            let path = self.path(name).map(|(_, path)| place.store.uri(&path));
+            return Err(Error::Refused {
+                problem: format!(
+                    "the registry's {id} differs from the one that earlier loads fetched"
+                ),
+                remedy: format!(
+                    "restore the registry. If the records still to load have the new schema, delete {}; if they \
+                     have the old one, put it into `source.registry.directory`. If the subject is in a context, \
+                     earlier releases read the default context's schema: delete that file, and check their runs",
+                    path.unwrap_or_default()
+                ),
+            });
+        }
+        Ok(Some(fetched))
+    }
+
     /// Refuses to go on if the registry now has another schema under one of these ids, as after a rebuild. A
     /// registry that does not answer is no obstacle.
-    pub(crate) async fn refuse_reused_ids(&self, ids: &[SchemaId]) -> Result<(), Error> {
-        let (Some(registry), Some(place)) = (&self.registry, self.place) else {
+    pub(crate) async fn refuse_reused_ids(
+        &self,
+        ids: &[(SchemaId, TopicName)],
+    ) -> Result<(), Error> {
+        let Some(registry) = &self.registry else {
             return Ok(());
         };
-        let impatient = Registry::new(registry.config().clone(), SECOND_OPINION);
-        for (id, name) in ids.iter().filter_map(|id| Some((*id, file_name(*id)?))) {
-            let (None, Some(stored)) = (registry.file(id).await?, self.stored(&name).await?) else {
-                continue;
-            };
-            let fetched = match impatient.fetch(id).await {
-                Ok(fetched) => parsed(id, fetched),
-                Err(error) => {
-                    tracing::warn!(%error, "using the stored schemas without the registry");
-                    return Ok(());
-                }
-            };
-            if let (Ok(fetched), Ok(stored)) = (fetched, stored.parse())
-                && !fetched.decodes_like(&stored)
+        for (id, topic) in ids {
+            let subjects = self.subjects_of(registry, topic);
+            if let (None, Some((name, stored))) = (
+                registry.file(*id).await?,
+                self.stored_id(registry, *id, &subjects).await?,
+            ) && self
+                .confirmed(registry, *id, &subjects, (&name, &stored))
+                .await?
+                .is_none()
             {
-                let path = self
-                    .directory()
-                    .map(|directory| place.store.uri(&directory.join(&name)));
-                return Err(Error::Refused {
-                    problem: format!(
-                        "the registry's {id} differs from the one that earlier loads fetched"
-                    ),
-                    remedy: format!(
-                        "restore the registry. If the records still to load have the new schema, delete {}; if they \
-                         have the old one, put it into `source.registry.directory`",
-                        path.unwrap_or_default()
-                    ),
-                });
+                break;
             }
         }
         Ok(())
@@ -151,7 +225,10 @@ impl<'a> Schemas<'a> {
         let registry = self.registry.as_ref();
         let registry = registry
             .ok_or_else(|| RegistryError::Config("a subject needs a registry".to_owned()))?;
-        let prefix = format!("subject-{}-", short_hash(subject));
+        let prefix = format!(
+            "subject-{}-",
+            short_hash(&registry.settings().qualified(subject))
+        );
         let name = |version: u32| format!("{prefix}{version}.json");
         let away = match registry.subject(subject, version).await {
             Ok(found) => {
@@ -172,13 +249,23 @@ impl<'a> Schemas<'a> {
 
     /// Each registry has its own ids, and so its own directory.
     fn directory(&self) -> Option<StorePath> {
-        let url = self.registry.as_ref()?.config().url.as_ref()?;
+        let url = self.registry.as_ref()?.settings().url.as_ref()?;
         Some(
             self.place?
                 .layout
                 .schemas()
                 .join(&short_hash(url.trim_end_matches('/'))),
         )
+    }
+
+    /// Returns the directory and the path of a stored copy, whose name may begin with a directory.
+    fn path(&self, name: &str) -> Option<(StorePath, StorePath)> {
+        let (directory, name) = match name.split_once('/') {
+            Some((scope, name)) => (self.directory()?.join(scope), name),
+            None => (self.directory()?, name),
+        };
+        let path = directory.join(name);
+        Some((directory, path))
     }
 
     async fn newest_stored(&self, prefix: &str) -> Option<u32> {
@@ -196,25 +283,28 @@ impl<'a> Schemas<'a> {
     }
 
     async fn stored(&self, name: &str) -> Result<Option<SchemaText>, Error> {
-        let (Some(place), Some(directory)) = (self.place, self.directory()) else {
+        let (Some(place), Some((_, path))) = (self.place, self.path(name)) else {
             return Ok(None);
         };
-        match envelope::read(&*place.store, &directory.join(name)).await {
+        match envelope::read(&*place.store, &path).await {
             Err(error @ loader_dataset::Error::Damaged { .. }) => {
                 tracing::warn!(error = %chain(&error), "ignoring a stored schema");
                 Ok(None)
             }
-            read => Ok(read?.map(|StoredSchema(schema)| schema)),
+            // Earlier releases stored every version of a reference, although only the first counts.
+            read => Ok(read?
+                .map(|StoredSchema(schema)| schema)
+                .filter(|schema| ambiguity(schema).is_none())),
         }
     }
 
     async fn store(&self, name: &str, schema: &SchemaText) {
-        let (Some(place), Some(staging), Some(directory)) =
-            (self.place, self.staging, self.directory())
+        let (Some(place), Some(staging), Some((directory, path))) =
+            (self.place, self.staging, self.path(name))
         else {
             return;
         };
-        let (store, path) = (&*place.store, directory.join(name));
+        let store = &*place.store;
         let stored = async {
             if self.stored(name).await?.as_ref() == Some(schema) {
                 return Ok(());
@@ -233,6 +323,15 @@ impl<'a> Schemas<'a> {
             tracing::warn!(error = %chain(&error), %path, "cannot store a schema; the next load asks the registry again");
         }
     }
+}
+
+/// The subjects decide the context of an id, so each list of them has its own directory.
+fn scoped_name(id: SchemaId, subjects: &[String]) -> Option<String> {
+    Some(format!(
+        "ids-{}/{}",
+        short_hash(&subjects.join("\n")),
+        file_name(id)?
+    ))
 }
 
 fn file_name(id: SchemaId) -> Option<String> {

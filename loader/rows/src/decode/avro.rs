@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_avro::binary::Reader;
-use broker_avro::framing::{Framing, SchemaId};
+use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::schema::Schema;
 use broker_protocol::record::Headers;
 
@@ -40,7 +40,7 @@ const MAX_KEPT_OPS: usize = 250_000;
 /// The programs for the writer schemas that a task has met.
 #[derive(Debug)]
 pub(super) struct AvroDecoder {
-    framing: Framing,
+    framing: WireFormat,
     reader: Option<Arc<Schema>>,
     table: TableSchema,
     programs: BTreeMap<SchemaId, Result<Program, String>>,
@@ -48,7 +48,7 @@ pub(super) struct AvroDecoder {
 }
 
 impl AvroDecoder {
-    pub(super) fn new(framing: Framing, reader: Option<Schema>, table: &TableSchema) -> Self {
+    pub(super) fn new(framing: WireFormat, reader: Option<Schema>, table: &TableSchema) -> Self {
         Self {
             framing,
             reader: reader.map(Arc::new),
@@ -58,10 +58,14 @@ impl AvroDecoder {
         }
     }
 
+    pub(super) fn forget(&mut self) {
+        self.programs.clear();
+        self.ops = 0;
+    }
+
     pub(super) fn learn(&mut self, id: SchemaId, writer: WriterSchema, scratch: &mut Scratch) {
         if self.ops > MAX_KEPT_OPS {
-            self.programs.clear();
-            self.ops = 0;
+            self.forget();
         }
         let program = writer.and_then(|writer| {
             let mut compiler = Compiler::new(writer, self.reader.clone(), scratch);

@@ -1,6 +1,6 @@
 //! The format of a topic's record values, as a plan pins it.
 
-use broker_avro::framing::Framing;
+use broker_avro::framing::WireFormat;
 use broker_avro::schema::{InvalidSchema, Schema, SchemaText};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -19,7 +19,7 @@ pub enum ValueFormat {
     /// One Avro datum.
     Avro {
         /// The way in which a record names its writer schema.
-        framing: Framing,
+        framing: WireFormat,
         /// The schema whose aliases, defaults and enum symbols apply. Without one, fields go to columns by name.
         reader: Option<SchemaText>,
     },

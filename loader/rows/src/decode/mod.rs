@@ -141,6 +141,12 @@ impl Decoder {
         }
     }
 
+    pub(crate) fn forget_schemas(&mut self) {
+        if let Reading::Avro(avro) = &mut self.reading {
+            avro.forget();
+        }
+    }
+
     /// Counts the leftovers of the record just decoded; `sample` names the record.
     #[inline]
     pub(crate) fn count_leftovers(&mut self, sample: impl Fn() -> String) {

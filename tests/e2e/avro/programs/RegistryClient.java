@@ -1,22 +1,39 @@
 import java.io.*;
+import java.nio.ByteBuffer;
+import java.security.MessageDigest;
 import java.util.*;
 import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.avro.AvroSchema;
 import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.*;
 import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.rest.entities.SchemaReference;
 import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.rest.exceptions.RestClientException;
+import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.rest.entities.requests.RegisterSchemaRequest;
 import org.apache.flink.avro.shaded.org.apache.avro.Schema;
 import org.apache.flink.avro.shaded.org.apache.avro.generic.*;
-import org.apache.flink.avro.shaded.org.apache.avro.io.DecoderFactory;
+import org.apache.flink.avro.shaded.org.apache.avro.io.*;
 import org.apache.flink.formats.avro.registry.confluent.ConfluentRegistryAvroSerializationSchema;
 
 /**
  * Confluent's Java client, as Apache Flink ships it. "manage URL" registers, evolves and deletes;
- * "serialize URL SUBJECT SCHEMA JSON ..." prints the values that Flink's serializer makes, in hex.
+ * "serialize URL SUBJECT SCHEMA JSON ..." prints the values that Flink's serializer makes, in hex;
+ * "write URL SUBJECT ID ..." prints a value of each schema as the client resolves it, in hex and as JSON;
+ * "guid JSON" prints the digest of a schema with its metadata and rules.
  */
 public class RegistryClient {
     public static void main(String[] a) throws Exception {
         if (a[0].equals("manage")) {
             manage(a[1]);
+            return;
+        }
+        if (a[0].equals("write")) {
+            for (int at = 2; at < a.length; at += 2) write(a[1], a[at], Integer.parseInt(a[at + 1]));
+            return;
+        }
+        if (a[0].equals("guid")) {
+            MessageDigest digest = MessageDigest.getInstance("MD5");
+            new org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.rest.entities.Schema(
+                    "s", RegisterSchemaRequest.fromJson(a[1])).updateHash(digest);
+            ByteBuffer bytes = ByteBuffer.wrap(digest.digest());
+            System.out.println(new UUID(bytes.getLong(), bytes.getLong()));
             return;
         }
         for (int at = 3; at < a.length; at += 2) {
@@ -25,6 +42,27 @@ public class RegistryClient {
             var serializer = ConfluentRegistryAvroSerializationSchema.forGeneric(a[2], schema, a[1]);
             System.out.println(HexFormat.of().formatHex(serializer.serialize(record)));
         }
+    }
+
+    static void write(String url, String subject, int id) throws Exception {
+        // By id, version 7.5 forgets the schema's subject, and seeks its references in the default context.
+        SchemaRegistryClient client = new CachedSchemaRegistryClient(url, 10);
+        var version = client.getByVersion(subject, 1, false);
+        same(version.getId(), id);
+        Schema schema = (Schema) client.parseSchema(version).orElseThrow().rawSchema();
+        Object value = numbered(schema, new long[1]);
+        ByteArrayOutputStream out = new ByteArrayOutputStream();
+        out.write(ByteBuffer.allocate(5).put((byte) 0).putInt(id).array());
+        new GenericDatumWriter<Object>(schema).write(value, EncoderFactory.get().directBinaryEncoder(out, null));
+        System.out.println(HexFormat.of().formatHex(out.toByteArray()) + " " + value);
+    }
+
+    /** A value of records and longs in which no number repeats. */
+    static Object numbered(Schema schema, long[] last) {
+        if (schema.getType() != Schema.Type.RECORD) return ++last[0];
+        GenericRecord record = new GenericData.Record(schema);
+        for (Schema.Field field : schema.getFields()) record.put(field.pos(), numbered(field.schema(), last));
+        return record;
     }
 
     static AvroSchema record(String moreFields) {
@@ -52,6 +90,10 @@ public class RegistryClient {
         int user = client.register("java-user", new AvroSchema("[\"null\",\"J\"]", references, Map.of("J", one.canonicalString()), null));
         client.reset();
         same(client.getSchemaById(user).references(), references);
+        // A generated class has its references inlined.
+        AvroSchema inlined = new AvroSchema((Schema) client.getSchemaById(user).rawSchema());
+        same(client.getId("java-user", inlined), user);
+        same(client.register("java-user", inlined), user);
         refused(42206, () -> client.deleteSubject("java/value"));
         client.deleteSubject("java-user");
         client.deleteSubject("java-user", true);

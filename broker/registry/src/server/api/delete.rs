@@ -1,10 +1,13 @@
 //! Requests that delete: first softly, which keeps the id readable, then for good.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::{Answer, Answered, Call, Refusal};
 use crate::server::catalog::Version;
 use crate::server::records::{Change, Key};
+use crate::subject::{context_of, join};
 
 impl Call<'_> {
     pub(super) fn delete_version(self, subject: &str, wanted: &str) -> Answered {
@@ -25,7 +28,7 @@ impl Call<'_> {
             (key, value)
         })?;
         let body = version.number.into();
-        Ok(Answer { body, changes })
+        Ok(Answer::new(body, changes))
     }
 
     pub(super) fn delete_subject(self, subject: &str) -> Answered {
@@ -48,7 +51,38 @@ impl Call<'_> {
             (Key::DeleteSubject { subject }, Some(value))
         })?;
         let body = versions.iter().map(|version| version.number).collect();
-        Ok(Answer { body, changes })
+        Ok(Answer::new(body, changes))
+    }
+
+    /// Refuses if a schema refers to `version`, other than the ones that are `leaving` with it.
+    pub(super) fn refuse_if_referenced(
+        self,
+        version: &Version,
+        with_deleted: bool,
+        leaving: &[&Version],
+    ) -> Result<(), Refusal> {
+        let stays = |user: &&Version| !leaving.iter().any(|other| std::ptr::eq(*other, *user));
+        let users = self.referring(version, with_deleted).filter(stays);
+        let ids: BTreeSet<_> = users.map(|user| user.id).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let Version {
+            subject, number, ..
+        } = version;
+        let ids = Vec::from_iter(ids);
+        Err(Refusal::new(
+            42206,
+            format!("the schemas {ids:?} refer to version {number} of '{subject}'"),
+        ))
+    }
+
+    /// The record that keeps the ids of a subject's context used after compaction has removed their versions.
+    pub(super) fn highest_id_record(self, subject: &str) -> Change {
+        let context = context_of(subject);
+        let subject = (!context.is_empty()).then(|| join(context, ""));
+        let value = json!({ "highestId": self.catalog.highest_id(context) });
+        (Key::Noop { subject }, Some(value))
     }
 
     /// Returns the records that delete `versions`; `soft` gives the one for a soft delete.
@@ -62,22 +96,11 @@ impl Call<'_> {
         let is_permanent = self.request.flag("permanent");
         for version in versions {
             // A soft-deleted schema still decodes records, so its references must outlive it.
-            let mut ids = self.referring_ids(version, is_permanent);
-            ids.retain(|id| versions.iter().all(|deleted| deleted.id != *id));
-            if !ids.is_empty() {
-                let number = version.number;
-                return Err(Refusal::new(
-                    42206,
-                    format!("the schemas {ids:?} refer to version {number} of '{subject}'"),
-                ));
-            }
+            self.refuse_if_referenced(version, is_permanent, versions)?;
         }
         let mut changes = Vec::new();
         if is_permanent {
-            changes.push((
-                Key::Noop { subject: None },
-                Some(json!({ "highestId": self.catalog.highest_id })),
-            ));
+            changes.push(self.highest_id_record(subject));
             changes.extend(
                 versions
                     .iter()

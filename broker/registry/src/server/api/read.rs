@@ -2,23 +2,36 @@
 
 use std::collections::BTreeSet;
 
+use broker_avro::schema::parse_json;
 use serde_json::{Map, Value, json};
 
-use super::{Call, Refusal};
+use super::{Answer, Answered, Call, Refusal};
 use crate::server::catalog::Version;
-use crate::server::content::Content;
+use crate::server::content::{Content, Language};
+use crate::subject::{context_of, qualified, split};
 
 impl<'a> Call<'a> {
     /// The versions that the parameters `deleted` and `subjectPrefix` select.
     fn selected(self) -> impl Iterator<Item = &'a Version> {
         let with_deleted = self.request.flag("deleted") || self.request.flag("deletedOnly");
         let prefix = self.request.parameter("subjectPrefix").unwrap_or_default();
-        // `:*:` stands for every context.
-        let prefix = prefix.trim_start_matches(":*:");
+        // `:*:` stands for every context, and so does no prefix at all.
+        let is_open = prefix.is_empty() && self.request.context.is_empty();
+        let anywhere = prefix.strip_prefix(":*:").or_else(|| is_open.then_some(""));
+        let prefix = qualified(prefix, &self.request.context);
+        let has_prefix =
+            move |version: &Version| match (split(&version.subject), split(&prefix), anywhere) {
+                ((_, name), _, Some(start)) => name.starts_with(start),
+                ((context, name), (wanted, start), None) => {
+                    context == wanted && name.starts_with(start)
+                }
+            };
         let all = self.catalog.all();
-        all.filter(move |version| {
-            (with_deleted || !version.is_deleted) && version.subject.starts_with(prefix)
-        })
+        all.filter(move |version| (with_deleted || !version.is_deleted) && has_prefix(version))
+    }
+
+    pub(super) fn contexts(self) -> Value {
+        self.page(["."].into_iter().chain(self.catalog.named_contexts()))
     }
 
     /// Applies the parameters `offset` and `limit`.
@@ -60,77 +73,139 @@ impl<'a> Call<'a> {
         Ok(self.page(versions.iter().map(|version| version.number)))
     }
 
-    pub(super) fn by_id(self, id: &str, part: &[&str]) -> Result<Value, Refusal> {
-        let found = id
-            .parse()
-            .ok()
-            .and_then(|id| Some((id, self.catalog.content(id)?)));
-        let (id, content) = found.ok_or_else(|| no_schema(id))?;
-        let uses = self.selected().filter(|version| version.id == id);
-        match part {
-            [] => Ok(with_guid(content, Map::new())),
-            ["schema"] => Ok(bare(content)),
-            ["subjects"] => Ok(self.page(
+    /// The parameter `subject` decides the context: the one that it names, or else the first in which the subject
+    /// has this id, or else the default one.
+    pub(super) fn by_id(self, wanted: &str, part: &[&str]) -> Answered {
+        let id = wanted.parse().map_err(|_| no_schema(wanted))?;
+        let subject = qualified(
+            self.request.parameter("subject").unwrap_or_default(),
+            &self.request.context,
+        );
+        let (context, name) = split(&subject);
+        let under = |subject: &str| {
+            let mut uses = self.catalog.uses(context_of(subject), id);
+            uses.find(|version| version.subject == subject)
+                .ok_or_else(|| no_schema(wanted))
+        };
+        let found = match self.in_any_context(&subject, under) {
+            Err(missing) if context.is_empty() || name.is_empty() => {
+                self.catalog.uses(context, id).next().ok_or(missing)?
+            }
+            found => found?,
+        };
+        let with_deleted = self.request.flag("deleted");
+        let uses = self.catalog.uses(context_of(&found.subject), id);
+        let uses = uses.filter(|version| with_deleted || !version.is_deleted);
+        let place = |used: &Version| json!({ "subject": used.subject, "version": used.number });
+        let body = match part {
+            [] if subject.is_empty() => with_guid(&found.content, Map::new()),
+            [] => described(found),
+            ["schema"] => bare(&found.content),
+            ["subjects"] => self.page(
                 uses.map(|version| version.subject.as_str())
                     .collect::<BTreeSet<_>>(),
-            )),
-            ["versions"] => Ok(self
-                .page(uses.map(|used| json!({ "subject": used.subject, "version": used.number })))),
-            _ => Err(Refusal::no_page()),
-        }
+            ),
+            ["versions"] => self.page(uses.map(place)),
+            _ => return Err(Refusal::no_page()),
+        };
+        Ok(if name.is_empty() {
+            body.into()
+        } else {
+            Answer::about(found, &subject, body)
+        })
     }
 
     pub(super) fn by_guid(self, guid: &str) -> Result<Value, Refusal> {
-        let wanted = guid.parse().ok();
-        let found = self
-            .catalog
-            .all()
-            .find(|version| Some(version.content.guid) == wanted);
-        Ok(with_guid(
-            &found.ok_or_else(|| no_schema(guid))?.content,
-            Map::new(),
-        ))
+        let wanted: uuid::Uuid = guid.parse().map_err(|_| no_schema(guid))?;
+        let contents = || self.catalog.all().map(|version| &version.content);
+        let found = contents().find(|content| content.guid == wanted);
+        let found = found.or_else(|| contents().find(|content| content.plain_guid == wanted));
+        Ok(with_guid(found.ok_or_else(|| no_schema(guid))?, Map::new()))
     }
 
-    pub(super) fn by_version(
-        self,
-        subject: &str,
-        wanted: &str,
-        part: &[&str],
-    ) -> Result<Value, Refusal> {
-        let version = self.version(subject, wanted, self.request.flag("deleted"))?;
-        match part {
-            [] => Ok(described(version)),
-            ["schema"] => Ok(bare(&version.content)),
-            ["referencedby"] => Ok(self.page(self.referring_ids(version, false))),
-            _ => Err(Refusal::no_page()),
-        }
-    }
-
-    pub(super) fn look_up(self, subject: &str) -> Result<Value, Refusal> {
-        let versions = self.versions(subject, self.request.flag("deleted"))?;
-        let wanted = self.content(&self.request.json()?)?;
-        let found = versions
-            .into_iter()
-            .rfind(|version| version.content.is_same(&wanted));
-        found
-            .map(described)
-            .ok_or_else(|| Refusal::new(40403, "Schema not found"))
-    }
-
-    /// The ids of the schemas that refer to a version.
-    pub(super) fn referring_ids(self, target: &Version, with_deleted: bool) -> BTreeSet<i32> {
-        let refers = |version: &&Version| {
-            let mut references = version.content.references.iter();
-            (with_deleted || !version.is_deleted)
-                && references
-                    .any(|to| (&to.subject, to.version) == (&target.subject, target.number))
+    pub(super) fn by_version(self, subject: &str, wanted: &str, part: &[&str]) -> Answered {
+        let with_deleted = self.request.flag("deleted");
+        let version = self.in_any_context(subject, |subject| {
+            self.version(subject, wanted, with_deleted)
+        })?;
+        let body = match part {
+            [] => described(version),
+            ["schema"] => bare(&version.content),
+            ["referencedby"] => self.page(
+                self.referring(version, false)
+                    .map(|user| user.id)
+                    .collect::<BTreeSet<_>>(),
+            ),
+            _ => return Err(Refusal::no_page()),
         };
-        self.catalog
-            .all()
-            .filter(refers)
-            .map(|version| version.id)
-            .collect()
+        Ok(Answer::about(version, subject, body))
+    }
+
+    pub(super) fn look_up(self, subject: &str) -> Answered {
+        let sent = self.sent_content(&self.request.json()?);
+        let found = self.in_any_context(subject, |subject| {
+            let versions = self.versions(subject, self.request.flag("deleted"))?;
+            let wanted = self.with_pinned_references(sent.clone()?, subject)?;
+            let twins = self.with_same_schema(&wanted, &versions);
+            let exact = twins
+                .iter()
+                .rfind(|twin| twin.content.contract.is_like(&wanted.contract));
+            let found = exact.or_else(|| twins.last().filter(|_| wanted.contract.is_empty()));
+            found
+                .copied()
+                .ok_or_else(|| Refusal::new(40403, "Schema not found"))
+        })?;
+        Ok(Answer::about(found, subject, described(found)))
+    }
+
+    /// Returns the versions that have the wanted schema. It may have the types of their references in its own text,
+    /// which is how generated Java classes send it.
+    pub(super) fn with_same_schema(
+        self,
+        wanted: &Content,
+        versions: &[&'a Version],
+    ) -> Vec<&'a Version> {
+        let may_be_inlined = wanted.language == Language::Avro && wanted.references.is_empty();
+        let is_inlined = |version: &Version| {
+            let content = &version.content;
+            let inlined = || {
+                let text = self.catalog.text(
+                    content,
+                    context_of(&version.subject),
+                    &mut self.budget.borrow_mut(),
+                );
+                text.ok()?.inlined().ok()
+            };
+            content.language == Language::Avro
+                && !content.references.is_empty()
+                && inlined().as_ref() == Some(&wanted.normal)
+        };
+        let all = || versions.iter().copied();
+        let same: Vec<_> = all()
+            .filter(|version| version.content.has_same_schema(wanted))
+            .collect();
+        if same.is_empty() && may_be_inlined {
+            return all().filter(|version| is_inlined(version)).collect();
+        }
+        same
+    }
+
+    /// The versions that refer to a version.
+    pub(super) fn referring(
+        self,
+        target: &Version,
+        with_deleted: bool,
+    ) -> impl Iterator<Item = &'a Version> {
+        self.catalog.all().filter(move |version| {
+            let (mut references, context) = (
+                version.content.references.iter(),
+                context_of(&version.subject),
+            );
+            (with_deleted || !version.is_deleted)
+                && references.any(|to| {
+                    to.version == target.number && qualified(&to.subject, context) == target.subject
+                })
+        })
     }
 }
 
@@ -164,5 +239,5 @@ fn with_guid(content: &Content, mut object: Map<String, Value>) -> Value {
 }
 
 fn bare(content: &Content) -> Value {
-    serde_json::from_str(&content.schema).unwrap_or_else(|_| content.schema.as_str().into())
+    parse_json(&content.schema).unwrap_or_else(|_| content.schema.as_str().into())
 }

@@ -3,28 +3,53 @@
 use std::sync::Arc;
 
 use broker_avro::compatibility;
-use broker_avro::schema::MAX_SCHEMA_BYTES;
+use broker_avro::schema::{MAX_SCHEMA_BYTES, Schema};
 use serde_json::{Value, json};
 
 use super::read::{described, identity};
 use super::settings::{Level, Mode};
 use super::{Answer, Answered, Call, Refusal};
-use crate::server::catalog::Version;
+use crate::server::catalog::{GLOBAL_CONTEXT, OnConflict, Version};
 use crate::server::content::{Content, Language};
-use crate::server::records::{Key, is_in_context};
+use crate::server::records::Key;
+use crate::subject::{context_of, qualified, split};
+use crate::{MAX_REFERENCES, defined_twice};
 
 impl Call<'_> {
-    /// Reads the schema of a request, and resolves references to the latest version.
-    pub(super) fn content(self, body: &Value) -> Result<Content, Refusal> {
-        let mut content = Content::of(body).map_err(invalid)?;
-        if content.schema.len() > MAX_SCHEMA_BYTES {
+    /// Reads the schema of a request.
+    pub(super) fn sent_content(self, body: &Value) -> Result<Content, Refusal> {
+        let text = body
+            .get("schema")
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        if text.len() > MAX_SCHEMA_BYTES {
             return Err(Refusal::new(
                 42209,
                 "the schema is larger than the limit of 4 MiB",
             ));
         }
+        let content = Content::of(body).map_err(invalid)?;
+        if content.references.len() > MAX_REFERENCES {
+            return Err(invalid(format!(
+                "it exceeds the limit of {MAX_REFERENCES} references"
+            )));
+        }
+        self.budget
+            .borrow_mut()
+            .spend_bytes(text.len())
+            .map_err(invalid)?;
+        Ok(content)
+    }
+
+    /// Checks that the references of a subject's schema exist, and replaces the latest version by its number.
+    pub(super) fn with_pinned_references(
+        self,
+        mut content: Content,
+        subject: &str,
+    ) -> Result<Content, Refusal> {
         for reference in &mut content.references {
-            let found = self.version(&reference.subject, &reference.version.to_string(), false);
+            let target = qualified(&reference.subject, context_of(subject));
+            let found = self.version(&target, &reference.version.to_string(), false);
             let problem = |refusal: Refusal| {
                 invalid(format!(
                     "the reference `{}`: {}",
@@ -36,29 +61,59 @@ impl Call<'_> {
         Ok(content)
     }
 
-    fn validate(self, content: &Content, is_strict: bool) -> Result<(), Refusal> {
+    fn parse(self, content: &Content, subject: &str) -> Result<Schema, String> {
+        let text =
+            self.catalog
+                .text(content, context_of(subject), &mut self.budget.borrow_mut())?;
+        text.parse().map_err(|error| error.to_string())
+    }
+
+    fn is_normalizing(self, subject: &str) -> bool {
+        self.request.flag("normalize") || self.normalizes(subject)
+    }
+
+    /// Returns the parsed schema if it is Avro. Like Confluent, it checks defaults only for normalising.
+    fn validate(
+        self,
+        content: &Content,
+        subject: &str,
+        is_import: bool,
+    ) -> Result<Option<Schema>, Refusal> {
         match content.language {
-            Language::Avro => match self.catalog.parse(content).map_err(invalid)? {
-                schema if is_strict => schema.validate().map_err(invalid),
-                _ => Ok(()),
-            },
-            Language::Json => serde_json::from_str::<Value>(&content.schema)
-                .map(drop)
-                .map_err(invalid),
-            Language::Protobuf if content.normal.is_empty() => Err(invalid("it is empty")),
-            Language::Protobuf => Ok(()),
+            Language::Avro => {}
+            Language::Json => {
+                return serde_json::from_str::<Value>(&content.schema)
+                    .map(|_| None)
+                    .map_err(invalid);
+            }
+            Language::Protobuf if content.normal.is_empty() => return Err(invalid("it is empty")),
+            Language::Protobuf => return Ok(None),
         }
+        let schema = self.parse(content, subject).map_err(invalid)?;
+        if let Some(name) = schema.ambiguous_name() {
+            return Err(invalid(defined_twice(name)));
+        }
+        if !is_import {
+            schema.validate_names().map_err(invalid)?;
+            if self.is_normalizing(subject) {
+                schema
+                    .validate_defaults(&mut self.budget.borrow_mut())
+                    .map_err(invalid)?;
+            }
+        }
+        Ok(Some(schema))
     }
 
     pub(super) fn register(self, subject: &str) -> Answered {
-        if is_in_context(subject) || subject.contains(char::is_control) {
+        let (context, name) = split(subject);
+        if name.is_empty() || context == GLOBAL_CONTEXT || subject.contains(char::is_control) {
             return Err(Refusal::new(
                 42208,
-                "a subject has no control characters, and contexts are not supported",
+                "a subject has a name without control characters, and is not in the context .__GLOBAL",
             ));
         }
         let body = self.request.json()?;
-        let content = self.content(&body)?;
+        let mut content = self.with_pinned_references(self.sent_content(&body)?, subject)?;
         let wanted = |name| {
             body.get(name)?
                 .as_i64()?
@@ -68,10 +123,19 @@ impl Call<'_> {
         };
         let (wanted_id, wanted_number) = (wanted("id"), wanted("version"));
         let live = self.catalog.versions(subject, false);
-        let is_known = |known: &&&Version| {
-            known.content.is_same(&content) && wanted_id.is_none_or(|id| id == known.id)
-        };
-        if let Some(known) = live.iter().rfind(is_known) {
+        let states_contract = !content.contract.is_empty();
+        if let Some(latest) = live.last().filter(|_| wanted_id.is_none()) {
+            content.contract.inherit(&latest.content.contract);
+        }
+        let mut twins = self.with_same_schema(&content, &live);
+        twins.retain(|twin| match wanted_id {
+            Some(id) => id == twin.id && wanted_number.is_none_or(|number| number == twin.number),
+            None => true,
+        });
+        let exact = twins
+            .iter()
+            .rfind(|twin| twin.content.contract.is_like(&content.contract));
+        if let Some(known) = exact.or_else(|| twins.last().filter(|_| !states_contract)) {
             return Ok(described(known).into());
         }
         let is_import = self.writable(subject)? == Mode::Import;
@@ -79,8 +143,12 @@ impl Call<'_> {
             let problem = "a request has an id in the mode IMPORT, and only in that mode";
             return Err(Refusal::new(42205, problem));
         }
-        self.validate(&content, !is_import)?;
-        if !is_import && let Some(problem) = self.conflicts(subject, &content, &live).first() {
+        let parsed = self.validate(&content, subject, is_import)?;
+        if !is_import
+            && let Some(problem) = self
+                .conflicts(subject, &content, parsed.as_ref(), &live)
+                .next()
+        {
             return Err(Refusal::new(
                 409,
                 format!(
@@ -88,36 +156,79 @@ impl Call<'_> {
                 ),
             ));
         }
-        let normalize = self.request.flag("normalize") || self.normalizes(subject);
-        let (id, content) = self.id_for(content.for_storing(normalize), wanted_id)?;
         let number = self.number_for(subject, wanted_number, is_import)?;
-        let mut stored = content.added_to(identity(subject, number, id));
+        if !is_import {
+            content.contract.renumber(number);
+        }
+        let content = content.for_storing(self.is_normalizing(subject));
+        let (id, content) = self.id_for(content, context, wanted_id)?;
+        let version = Version {
+            subject: subject.to_owned(),
+            number,
+            id,
+            content,
+            is_deleted: false,
+        };
+        let mut answer = self.addition(&version)?;
+        if is_import {
+            answer.on_conflict = OnConflict::Overwrite;
+        }
+        Ok(answer)
+    }
+
+    /// The answer and the records for a new version, which may replace an old one.
+    fn addition(self, version: &Version) -> Answered {
+        let Version {
+            subject,
+            number,
+            id,
+            ..
+        } = version;
+        let (context, mut changes) = (context_of(subject), Vec::new());
+        if let Some(replaced) = self
+            .catalog
+            .version(subject, *number)
+            .filter(|old| old.id != *id)
+        {
+            self.refuse_if_referenced(replaced, true, &[])?;
+            changes.push(self.highest_id_record(subject));
+        }
+        let announcement = Key::Context {
+            context: context.to_owned(),
+        };
+        if !context.is_empty() && self.catalog.value(&announcement).is_none() {
+            changes.push((
+                announcement,
+                Some(json!({ "tenant": "default", "context": context })),
+            ));
+        }
+        let mut stored = version.content.added_to(identity(subject, *number, *id));
         if let Some(fields) = stored.as_object_mut() {
             fields.insert("deleted".to_owned(), false.into());
         }
-        let subject = subject.to_owned();
-        Ok(Answer {
-            changes: vec![(Key::schema(&subject, number), Some(stored))],
-            body: described(&Version {
-                subject,
-                number,
-                id,
-                content,
-                is_deleted: false,
-            }),
-        })
+        changes.push((Key::schema(subject, *number), Some(stored)));
+        Ok(Answer::new(described(version), changes))
     }
 
-    /// The same schema has the same id in every subject.
-    fn id_for(self, content: Content, wanted: Option<i32>) -> Result<(i32, Arc<Content>), Refusal> {
+    /// The same schema has the same id in every subject of a context.
+    fn id_for(
+        self,
+        content: Content,
+        context: &str,
+        wanted: Option<i32>,
+    ) -> Result<(i32, Arc<Content>), Refusal> {
         let is_twin = |known: &&Version| {
-            known.content.is_same(&content) && wanted.is_none_or(|id| id == known.id)
+            context_of(&known.subject) == context
+                && known.content.is_same(&content)
+                && wanted.is_none_or(|id| id == known.id)
         };
         if let Some(twin) = self.catalog.all().find(is_twin) {
             return Ok((twin.id, Arc::clone(&twin.content)));
         }
-        match wanted.or_else(|| self.catalog.highest_id.checked_add(1)) {
-            Some(id) if self.catalog.content(id).is_none() => Ok((id, Arc::new(content))),
+        match wanted.or_else(|| self.catalog.highest_id(context).checked_add(1)) {
+            Some(id) if self.catalog.uses(context, id).next().is_none() => {
+                Ok((id, Arc::new(content)))
+            }
             Some(id) => Err(Refusal::new(
                 42205,
                 format!("id {id} belongs to another schema"),
@@ -138,10 +249,9 @@ impl Call<'_> {
             .last()
             .map_or(0, |last| last.number);
         let next = last.checked_add(1);
-        let is_free = |number: &i32| {
-            Some(*number) == next || is_import && self.catalog.version(subject, *number).is_none()
-        };
-        let number = wanted.or(next).filter(is_free);
+        let number = wanted
+            .or(next)
+            .filter(|number| is_import || Some(*number) == next);
         number.ok_or_else(|| {
             Refusal::new(
                 42201,
@@ -152,14 +262,17 @@ impl Call<'_> {
 
     /// Tests a schema against one version, or against the ones that the subject's level names.
     pub(super) fn test(self, subject: &str, version: Option<&str>) -> Result<Value, Refusal> {
-        let content = self.content(&self.request.json()?)?;
-        self.validate(&content, true)?;
+        let content =
+            self.with_pinned_references(self.sent_content(&self.request.json()?)?, subject)?;
+        let parsed = self.validate(&content, subject, false)?;
         let mut earlier = self.catalog.versions(subject, false);
         if let Some(wanted) = version.filter(|wanted| !(earlier.is_empty() && *wanted == "latest"))
         {
             earlier = vec![self.version(subject, wanted, false)?];
         }
-        let messages = self.conflicts(subject, &content, &earlier);
+        let messages: Vec<_> = self
+            .conflicts(subject, &content, parsed.as_ref(), &earlier)
+            .collect();
         Ok(if self.request.flag("verbose") {
             json!({ "is_compatible": messages.is_empty(), "messages": messages })
         } else {
@@ -168,44 +281,52 @@ impl Call<'_> {
     }
 
     /// Lists the violations of the subject's level, newest version first.
-    fn conflicts(self, subject: &str, new: &Content, earlier: &[&Version]) -> Vec<String> {
+    fn conflicts(
+        self,
+        subject: &str,
+        new: &Content,
+        parsed: Option<&Schema>,
+        earlier: &[&Version],
+    ) -> impl Iterator<Item = String> {
         let level = self.level(subject);
         let count = if level.is_transitive {
             earlier.len()
         } else {
             1
         };
-        let conflict = |old: &&Version| {
-            let problem = self.compare(level, new, &old.content).err()?;
+        let conflict = move |old: &&Version| {
+            let problem = self.compare(level, new, parsed, old).err()?;
             Some(format!(
                 "{} against version {}: {problem}",
                 level.name, old.number
             ))
         };
-        earlier
-            .iter()
-            .rev()
-            .take(count)
-            .filter_map(conflict)
-            .collect()
+        earlier.iter().rev().take(count).filter_map(conflict)
     }
 
-    fn compare(self, level: Level, new: &Content, old: &Content) -> Result<(), String> {
-        if !(level.backward || level.forward) || new.is_same(old) {
+    fn compare(
+        self,
+        level: Level,
+        new: &Content,
+        parsed: Option<&Schema>,
+        old: &Version,
+    ) -> Result<(), String> {
+        if !(level.backward || level.forward) || new.has_same_schema(&old.content) {
             return Ok(());
         }
-        if (new.language, old.language) != (Language::Avro, Language::Avro) {
+        let (Some(new), Language::Avro) = (parsed, old.content.language) else {
             return Err("the schemas differ, and this registry compares only Avro beyond equality; to allow the \
                         change, set the subject's level to NONE"
                 .to_owned());
-        }
-        let (new, old) = (self.catalog.parse(new)?, self.catalog.parse(old)?);
+        };
+        let old = self.parse(&old.content, &old.subject)?;
+        let budget = &mut self.budget.borrow_mut();
         if level.backward {
-            compatibility::check(&new, &old)
+            compatibility::check_within(new, &old, budget)
                 .map_err(|why| format!("the new schema cannot read old data: {why}"))?;
         }
         if level.forward {
-            compatibility::check(&old, &new)
+            compatibility::check_within(&old, new, budget)
                 .map_err(|why| format!("the old schema cannot read new data: {why}"))?;
         }
         Ok(())

@@ -1,9 +1,11 @@
-//! The compatibility level and the mode, for one subject or for all.
+//! The compatibility level and the mode, for a subject, a context or all contexts.
 
 use serde_json::{Map, Value, json};
 
 use super::{Answer, Answered, Call, Refusal};
+use crate::server::catalog::GLOBAL_CONTEXT;
 use crate::server::records::Key;
+use crate::subject::{context_of, join};
 
 const LEVEL_FIELD: &str = "compatibilityLevel";
 
@@ -68,15 +70,31 @@ impl Setting {
 }
 
 impl<'a> Call<'a> {
-    /// Returns a field of the subject's setting, or else of the global one.
-    fn effective(self, setting: Setting, subject: Option<&str>, field: &str) -> Option<&'a Value> {
-        let at = |subject| {
+    /// Returns a field of the settings of the subject, of its context and of all contexts, in that order. The
+    /// settings without a subject are those of the default context.
+    fn inherited(
+        self,
+        setting: Setting,
+        subject: Option<&str>,
+        field: &str,
+    ) -> impl Iterator<Item = &'a Value> {
+        let context =
+            Some(context_of(subject.unwrap_or_default())).filter(|context| !context.is_empty());
+        let scopes = [
+            subject.map(str::to_owned),
+            context.map(|context| join(context, "")),
+            Some(join(GLOBAL_CONTEXT, "")),
+        ];
+        let values = scopes.into_iter().filter_map(move |scope| {
             self.catalog
-                .value(&setting.key(subject))?
+                .value(&setting.key(scope.as_deref()))?
                 .get(field)
-                .filter(|value| !value.is_null())
-        };
-        at(subject).or_else(|| at(None))
+        });
+        values.filter(|value| !value.is_null())
+    }
+
+    fn effective(self, setting: Setting, subject: Option<&str>, field: &str) -> Option<&'a Value> {
+        self.inherited(setting, subject, field).next()
     }
 
     fn level_of(self, subject: Option<&str>) -> Level {
@@ -90,14 +108,12 @@ impl<'a> Call<'a> {
     }
 
     fn mode_of(self, subject: Option<&str>) -> &'a str {
-        let of = |subject| {
-            self.effective(Setting::Mode, subject, "mode")
-                .and_then(Value::as_str)
+        let modes = || {
+            self.inherited(Setting::Mode, subject, "mode")
+                .filter_map(Value::as_str)
         };
-        of(None)
-            .filter(|global| *global == OVERRIDE)
-            .or_else(|| of(subject))
-            .unwrap_or("READWRITE")
+        let overriding = modes().find(|mode| *mode == OVERRIDE);
+        overriding.or_else(|| modes().next()).unwrap_or("READWRITE")
     }
 
     pub(super) fn level(self, subject: &str) -> Level {
@@ -120,11 +136,15 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn setting(self, setting: Setting, subject: Option<&str>) -> Answered {
+        let of_context = join(&self.request.context, "");
+        let subject = Some(subject.unwrap_or(&of_context)).filter(|subject| !subject.is_empty());
+        let is_global = |subject: &&str| *subject == join(GLOBAL_CONTEXT, "");
         let (key, method) = (setting.key(subject), self.request.method.as_str());
         if let (Setting::Config, Some(subject), "PUT" | "DELETE") = (setting, subject, method) {
             self.writable(subject)?;
         }
-        let missing = subject.filter(|_| self.catalog.value(&key).is_none());
+        let missing =
+            subject.filter(|subject| !is_global(subject) && self.catalog.value(&key).is_none());
         let (body, stored) = match (method, missing) {
             ("GET", Some(subject)) if !self.request.flag("defaultToGlobal") => {
                 let code = if setting == Setting::Config {
@@ -162,7 +182,7 @@ impl<'a> Call<'a> {
             _ => return Err(Refusal::new(405, "HTTP 405 Method Not Allowed")),
         };
         let changes = vec![(key, stored)];
-        Ok(Answer { body, changes })
+        Ok(Answer::new(body, changes))
     }
 
     fn shown(self, setting: Setting, subject: Option<&str>) -> Value {
@@ -211,9 +231,7 @@ impl<'a> Call<'a> {
         let mut live = self.catalog.all().filter(|version| !version.is_deleted);
         let is_entering =
             mode == "IMPORT" && self.mode_of(subject) != mode && !self.request.flag("force");
-        if is_entering
-            && live.any(|version| subject.is_none_or(|subject| subject == version.subject))
-        {
+        if is_entering && live.any(|version| version.is_within(subject)) {
             return Err(Refusal::new(
                 42205,
                 "Cannot import since found existing subjects; add force=true",

@@ -12,6 +12,7 @@
 pub(crate) mod config;
 mod data_dir;
 mod failures;
+pub(crate) mod http_access;
 pub(crate) mod reload;
 pub(crate) mod session;
 mod tls;

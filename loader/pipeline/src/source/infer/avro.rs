@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_avro::framing::{Framing, SchemaId};
+use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::schema::{Schema, SchemaText, short_name};
+use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use broker_registry::client::read_schema_file;
 
@@ -44,13 +45,13 @@ impl Writers {
 
 /// The schema ids in the samples.
 pub(super) struct SampledIds {
-    framing: Framing,
-    ids: BTreeSet<SchemaId>,
+    framing: WireFormat,
+    ids: BTreeSet<(SchemaId, TopicName)>,
     obstacle: Option<String>,
 }
 
 impl SampledIds {
-    pub(super) const fn new(framing: Framing) -> Self {
+    pub(super) const fn new(framing: WireFormat) -> Self {
         Self {
             framing,
             ids: BTreeSet::new(),
@@ -58,12 +59,14 @@ impl SampledIds {
         }
     }
 
-    pub(super) fn add(&mut self, record: &Record<'_>) {
+    pub(super) fn add(&mut self, topic: &TopicName, record: &Record<'_>) {
         match record
             .value
             .map(|value| self.framing.split(value, record.headers))
         {
-            Some(Ok((id, _))) if self.ids.len() < MAX_SAMPLED_IDS => drop(self.ids.insert(id)),
+            Some(Ok((id, _))) if self.ids.len() < MAX_SAMPLED_IDS => {
+                drop(self.ids.insert((id, topic.clone())))
+            }
             Some(Err(reason)) => drop(self.obstacle.get_or_insert(reason)),
             Some(Ok(_)) | None => {}
         }
@@ -95,9 +98,9 @@ impl Survey<'_> {
         Ok(found)
     }
 
-    pub(super) fn framing(&self) -> Framing {
+    pub(super) fn framing(&self) -> WireFormat {
         let framing = self.job.records.framing.unwrap_or_default();
-        framing.with(self.job.source.registry.as_ref())
+        framing.wire_format(self.job.source.registry.as_ref())
     }
 
     fn is_idle(&self) -> bool {
@@ -197,10 +200,11 @@ impl Survey<'_> {
     pub(super) async fn writers(
         &self,
         format: &ValueFormat,
-        framing: Framing,
+        framing: WireFormat,
     ) -> Result<Writers, Error> {
         let mut ids = SampledIds::new(framing);
-        self.try_to_sample(&mut |record| ids.add(record)).await?;
+        self.try_to_sample(&mut |topic, record| ids.add(topic, record))
+            .await?;
         self.look_up(format, ids).await
     }
 
@@ -215,8 +219,8 @@ impl Survey<'_> {
         };
         let ids: Vec<_> = sampled.ids.into_iter().collect();
         self.schemas.refuse_reused_ids(&ids).await?;
-        for id in ids {
-            match self.schemas.writer(format, id).await? {
+        for (id, topic) in ids {
+            match self.schemas.writer(format, &topic, id).await? {
                 Ok(schema) => writers.schemas.push((id, schema)),
                 Err(reason) => writers.unusable.push((id, reason)),
             }

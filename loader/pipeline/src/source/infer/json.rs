@@ -16,7 +16,7 @@ impl Survey<'_> {
             return Ok(Description::exact(ValueFormat::Json, base));
         }
         let (mut sampler, mut obstacle) = (Sampler::beside(&base.columns), None);
-        self.try_to_sample(&mut |record| {
+        self.try_to_sample(&mut |_, record| {
             if let Some(value) = record.value
                 && !sampler.add(value)
                 && obstacle.is_none()

@@ -24,8 +24,8 @@ const TIP: i64 = 3;
 /// An offset range of a partition to sample.
 pub(super) type Stretch<'a> = (&'a TopicName, i32, Range<i64>);
 
-/// Receives each sampled record, including tombstones.
-pub(super) type Sampler<'a> = dyn FnMut(&Record<'_>) + Send + 'a;
+/// Receives each sampled record with its topic, including tombstones.
+pub(super) type Sampler<'a> = dyn FnMut(&TopicName, &Record<'_>) + Send + 'a;
 
 pub(super) async fn sample(
     client: &Client,
@@ -97,7 +97,7 @@ impl SampleReader<'_> {
                     .map_while(Result::ok)
                     .filter(|record| offsets.contains(&record.offset));
                 for record in wanted {
-                    sampler(&record);
+                    sampler(topic, &record);
                     count += usize::from(record.value.is_some());
                 }
             }

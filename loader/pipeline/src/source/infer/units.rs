@@ -1,6 +1,6 @@
 //! Finds the units of the columns whose type has none.
 
-use broker_avro::framing::Framing;
+use broker_avro::framing::WireFormat;
 use broker_avro::schema::Schema;
 
 use super::avro::{SampledIds, Writers};
@@ -16,7 +16,7 @@ impl Survey<'_> {
     pub(super) async fn add_units(
         &self,
         found: &mut Description,
-        framing: Framing,
+        framing: WireFormat,
         reader: Option<&Schema>,
         writers: &Writers,
     ) -> Result<(), Error> {
@@ -59,7 +59,7 @@ impl Survey<'_> {
         &self,
         pinned: Pinned<'_>,
         format: &ValueFormat,
-        framing: Framing,
+        framing: WireFormat,
     ) -> Result<Writers, Error> {
         let logs = self.source.logs();
         let earliest: std::collections::HashMap<_, _> = logs
@@ -76,8 +76,8 @@ impl Survey<'_> {
         });
         let stretches: Vec<_> = stretches.collect();
         let mut ids = SampledIds::new(framing);
-        sample::sample(self.client, self.job, stretches, &mut |record| {
-            ids.add(record);
+        sample::sample(self.client, self.job, stretches, &mut |topic, record| {
+            ids.add(topic, record);
         })
         .await?;
         self.look_up(format, ids).await

@@ -24,7 +24,7 @@ fn encode(schema: &Schema, json: &str) -> Vec<u8> {
 
 fn decoder(writer: &Arc<Schema>, table: &TableSchema) -> Decoder {
     let format = ValueFormat::Avro {
-        framing: Framing::Bare,
+        framing: WireFormat::Bare,
         reader: None,
     };
     let mut decoder = Decoder::for_format(&format, table).unwrap();
