@@ -133,6 +133,11 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
         let gaps = counted(report.accepted_gaps, "accepted gap");
         proved.push_str(&format!("; except for {gaps} (see the manifests)"));
     }
+    if report.reread_offsets > 0 {
+        let offsets = counted(report.reread_offsets, "offset");
+        proved +=
+            &format!("; --accept-gap went back over {offsets}, whose records may be duplicated");
+    }
     if report.counts.skipped > 0 {
         proved += &format!(
             "; except for {}",

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use loader_dataset::manifest::Manifest;
+use loader_dataset::plan::Plan;
 use loader_pipeline::error::Error;
-use loader_pipeline::load::{Load, store_patience};
-use loader_pipeline::manifest::Manifest;
-use loader_pipeline::plan::Plan;
-use loader_pipeline::progress::Progress;
+use loader_pipeline::run::load::Load;
+use loader_pipeline::run::progress::Progress;
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::Target;
+use loader_store::Patience;
 use serde_json::Value;
 use test_support::{Kafka, KafkaOptions, wait_until};
-use tokio_util::sync::CancellationToken;
 
 use crate::harness::{
     Job, OurBroker, assert_has, assert_success, events, logferry, now_ms, pause, produce,
@@ -93,20 +95,17 @@ async fn the_progress_of_a_resumed_run_includes_its_finished_tasks() {
     let job = Job::new(&broker.address, "t", QUICK);
     job.load_killed_at("task.done=return(kill)");
     pause(Duration::from_millis(300));
-    let config = jobs::config::read_job(&job.file).unwrap();
-    let (offsets, stop) = (Arc::new(Offsets::default()), CancellationToken::new());
-    let load = Load {
-        patience: store_patience(&config.engine, &stop),
-        job: config,
-        topics: vec!["t".parse().unwrap()],
+    let config = jobs::config::read_job_file(&job.file).unwrap();
+    let offsets = Arc::new(Offsets::default());
+    let target = Target {
         location: job.dataset.clone(),
-        create: false,
-        accept_gap: false,
-        progress: Arc::<Offsets>::clone(&offsets),
-        stop,
-        now_ms: now_ms(),
+        topics: vec!["t".parse().unwrap()],
     };
-    load.run().await.unwrap();
+    let mut load = Load::new(&config, &target, now_ms());
+    load.progress = Arc::<Offsets>::clone(&offsets);
+    load.run(&Session::new(&config, Patience::default()))
+        .await
+        .unwrap();
     assert_eq!(offsets.0.load(Ordering::Relaxed), 400);
 }
 

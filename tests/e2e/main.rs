@@ -111,6 +111,7 @@ mod old_formats;
 mod old_kafka;
 mod operation;
 mod packages;
+mod positions;
 mod prune;
 mod rewind;
 mod rng;

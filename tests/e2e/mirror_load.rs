@@ -25,7 +25,7 @@ fn fill(kafka: &Kafka, topic: &str, from: u64, to: u64) {
     }
 }
 
-fn cluster_id(brokers: &str) -> String {
+pub(crate) fn cluster_id(brokers: &str) -> String {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let client = Client::connect(ClientConfig::new(brokers)).await.unwrap();

@@ -3,6 +3,7 @@
 //! The newest manifest alone is the state of a dataset. It lists every partition that was ever loaded
 //! into it, whether or not this run moved it.
 
+use broker_protocol::record::RecordFingerprint;
 use loader_rows::columns::TableSchema;
 use loader_rows::partitioner::Grouping;
 use loader_rows::untaken::{Kind, Untaken};
@@ -64,6 +65,9 @@ pub struct PartitionState {
     pub end: i64,
     /// Leader epoch of the last batch before `end`; −1 when unknown.
     pub leader_epoch: i32,
+    /// The last data record that was read before `end`, which identifies the log. Builds before 0.8.0 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_record: Option<RecordFingerprint>,
 }
 
 impl PartitionState {
@@ -76,6 +80,7 @@ impl PartitionState {
             start: offset,
             end: offset,
             leader_epoch: -1,
+            last_record: None,
         }
     }
 
@@ -287,6 +292,19 @@ pub struct AcceptedGap {
     pub previous_end: i64,
     /// The start offset of this run.
     pub start: i64,
+}
+
+impl AcceptedGap {
+    /// Returns the number of loaded offsets that the run went back over in the same topic.
+    #[must_use]
+    pub const fn reread_offsets(&self) -> u64 {
+        match self.reason {
+            GapReason::Truncation if self.start < self.previous_end => {
+                self.previous_end.abs_diff(self.start)
+            }
+            GapReason::Truncation | GapReason::Retention | GapReason::TopicRecreated => 0,
+        }
+    }
 }
 
 /// The reason that a partition could not continue from the end of the last run.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use broker_protocol::ids::{TopicId, TopicName};
+use broker_protocol::record::RecordFingerprint;
 use loader_rows::columns::TableSchema;
 use loader_rows::decode::ValueFormat;
 use loader_rows::encode::avro::AvroSettings;
@@ -306,6 +307,17 @@ impl Plan {
             || !self.accepted_gaps.is_empty()
             || !self.complete_hours.is_empty()
             || self.partitions.iter().any(|p| p.previous.is_none())
+    }
+
+    /// Returns the last record of a position, unless this plan leaves that position by a gap.
+    #[must_use]
+    pub fn continued_record(&self, position: &PartitionState) -> Option<RecordFingerprint> {
+        let key = &position.key;
+        let is_its_gap =
+            |gap: &AcceptedGap| gap.topic == key.topic && gap.partition == key.partition;
+        position
+            .last_record
+            .filter(|_| !self.accepted_gaps.iter().any(is_its_gap))
     }
 
     /// Number of offsets in all ranges.

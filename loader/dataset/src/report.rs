@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use broker_protocol::ids::TopicName;
+use broker_protocol::record::RecordFingerprint;
 use loader_rows::untaken::Untaken;
 use serde::{Deserialize, Serialize};
 
@@ -32,9 +34,25 @@ pub struct AttemptReport {
     /// The untaken data. Since version 2.
     #[serde(default, skip_serializing_if = "Untaken::is_empty")]
     pub untaken: Untaken,
+    /// The last data record of each range that has one, by partition. A task reads one topic. Since version 3.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_records: BTreeMap<i32, RecordFingerprint>,
 }
 
 impl AttemptReport {
+    /// Returns the last data record that the task read in a partition.
+    #[must_use]
+    pub fn last_record(&self, topic: &TopicName, partition: i32) -> Option<RecordFingerprint> {
+        let is_of_topic = self
+            .ranges
+            .first()
+            .is_some_and(|range| range.topic == *topic);
+        self.last_records
+            .get(&partition)
+            .copied()
+            .filter(|_| is_of_topic)
+    }
+
     /// Returns true if it reports on exactly the ranges of `task`.
     #[must_use]
     pub fn is_of(&self, task: &Task) -> bool {
@@ -59,9 +77,15 @@ impl AttemptReport {
 
 impl Document for AttemptReport {
     const FORMAT: &'static str = "logferry-attempt";
-    const VERSION: u32 = 2;
+    const VERSION: u32 = 3;
 
     fn version(&self) -> u32 {
-        if self.untaken.is_empty() { 1 } else { 2 }
+        if !self.last_records.is_empty() {
+            3
+        } else if self.untaken.is_empty() {
+            1
+        } else {
+            2
+        }
     }
 }

@@ -366,7 +366,7 @@ impl std::fmt::Display for LostOffsets {
                     ),
                     GapReason::TopicRecreated => write!(
                         f,
-                        "but the topic was deleted and recreated (new topic id; offsets now {log_start} to \
+                        "but the topic was deleted and recreated (another topic id or another record there; offsets now {log_start} to \
                          {log_end})"
                     ),
                 }
@@ -557,6 +557,19 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
     {
         "check that `source.start` belongs to this cluster; to start at the nearest offset of the log instead, run \
          once with --accept-gap"
+            .to_owned()
+    } else if lost.iter().any(|l| {
+        matches!(
+            l,
+            LostOffsets::Broken {
+                reason: GapReason::Truncation,
+                ..
+            }
+        )
+    }) {
+        "if these brokers hold a copy that is behind, wait until it has caught up; otherwise run once with \
+         --accept-gap, which goes back to the offset named above and loads all records from there, including \
+         any that the dataset already has"
             .to_owned()
     } else {
         "restore the offsets at the source if you can; to continue without them, run once with \

@@ -95,7 +95,7 @@ macro_rules! released_documents {
 }
 
 released_documents! {
-    Manifest: 3, Plan: 3, report::AttemptReport: 2, commit::dataset::Dataset: 3, commit::prune::PrunedRun: 1
+    Manifest: 3, Plan: 3, report::AttemptReport: 3, commit::dataset::Dataset: 3, commit::prune::PrunedRun: 1
 }
 
 pub mod config {
@@ -304,6 +304,7 @@ pub mod manifest {
         PartitionState => new::PartitionState: [Serialize, Deserialize] {
             same { key: PartitionKey, topic_id: Option<TopicId>, start: i64, end: i64, leader_epoch: i32 }
             blank |old| new::PartitionState::new(old.key.clone(), 0);
+            optional |state| state.last_record = None;
         }
 
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -570,6 +571,7 @@ pub mod report {
             same { task: u32, rejected_samples: Vec<String>, unknown_fields: u64, event_time_from: Vec<u64>, untaken: Untaken }
             converted { ranges: Vec<manifest::LoadedRange>, files: BTreeMap<String, manifest::PublishedFile> }
             blank |_| Default::default();
+            optional |report| report.last_records.clear();
         }
     }
 

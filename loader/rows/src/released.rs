@@ -55,6 +55,7 @@ pub mod schema {
             same { rest_column: Option<String>, coordinates: bool, headers: bool, record_types: Vec<String> }
             converted { columns: Vec<Column> }
             blank |_| Default::default();
+            optional |schema| schema.file_order.clear();
         }
 
         #[derive(Debug, Clone, PartialEq, Eq)]

@@ -19,7 +19,7 @@ mod faults;
 mod page;
 mod producers;
 mod property;
-mod sites;
+pub(crate) mod sites;
 
 use std::ops::RangeInclusive;
 use std::process::Command;

@@ -16,14 +16,14 @@ use crate::mirror::{end_of, wait_for};
 use crate::mirror_process::Process;
 
 /// Settings under which everything is allowed until a topic has ACLs.
-pub(super) const WITH_ACLS: &[(&str, &str)] = &[(
+pub(crate) const WITH_ACLS: &[(&str, &str)] = &[(
     "LOGFERRY__BROKER__ACLS",
     r#"{enabled=true, super_users=["User:admin"], allow_everyone_if_no_acl_found=true}"#,
 )];
 
 /// Operations of ACLs, by Kafka's numbers.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Right {
+pub(crate) enum Right {
     Read = 3,
     Write = 4,
     Create = 5,
@@ -43,7 +43,7 @@ async fn dial(broker: &OurBroker) -> (Dialer, Peer) {
 }
 
 /// Leaves the tests' user only these rights on a topic.
-pub(super) fn restrict(broker: &OurBroker, topic: &str, rights: &[Right]) {
+pub(crate) fn restrict(broker: &OurBroker, topic: &str, rights: &[Right]) {
     open_up(broker, topic);
     let acl = |principal: &str, right: Right| AclCreation {
         resource_type: TOPIC,
@@ -70,7 +70,7 @@ pub(super) fn restrict(broker: &OurBroker, topic: &str, rights: &[Right]) {
 }
 
 /// Removes the ACLs of a topic.
-pub(super) fn open_up(broker: &OurBroker, topic: &str) {
+pub(crate) fn open_up(broker: &OurBroker, topic: &str) {
     let filters = vec![DeleteAclsFilter {
         resource_type_filter: TOPIC,
         resource_name_filter: Some(topic.into()),
@@ -87,7 +87,7 @@ pub(super) fn open_up(broker: &OurBroker, topic: &str) {
     assert_eq!(response.unwrap().filter_results[0].error_code, 0);
 }
 
-pub(super) fn copy_directory(from: &Path, to: &Path) {
+pub(crate) fn copy_directory(from: &Path, to: &Path) {
     drop(fs::remove_dir_all(to));
     let mut copy = Command::new("cp");
     assert_success(&copy.arg("-a").args([from, to]).output().unwrap());
@@ -106,22 +106,20 @@ fn while_stopped(broker: &mut OurBroker, act: impl FnOnce(&Path)) {
     wait_for(broker, "t", 0, 0);
 }
 
-pub(super) fn back_up(broker: &mut OurBroker) {
+pub(crate) fn back_up(broker: &mut OurBroker) {
     while_stopped(broker, |data| {
         copy_directory(data, &data.with_file_name("backup"));
     });
 }
 
-pub(super) fn restore(broker: &mut OurBroker) {
+pub(crate) fn restore(broker: &mut OurBroker) {
     while_stopped(broker, |data| {
         copy_directory(&data.with_file_name("backup"), data);
     });
-    // Epochs follow the clock's seconds, so the first start may repeat the epoch of the lost records.
-    while_stopped(broker, |_| {});
 }
 
 /// Deletes all records of a topic, as retention does.
-pub(super) fn expire(broker: &OurBroker, topic: &str) {
+pub(crate) fn expire(broker: &OurBroker, topic: &str) {
     block_on(async {
         let client = connect(&broker.address).await;
         let topic = topic.parse().unwrap();
@@ -130,14 +128,14 @@ pub(super) fn expire(broker: &OurBroker, topic: &str) {
 }
 
 /// A cluster of one broker with a copy of `t`. As a cluster, it stamps its own leader epochs on the copy.
-pub(super) struct Offline {
-    pub(super) broker: OurBroker,
+pub(crate) struct Offline {
+    pub(crate) broker: OurBroker,
     live: String,
     mirror: Option<Process>,
 }
 
 impl Offline {
-    pub(super) fn start(live: &OurBroker) -> Self {
+    pub(crate) fn start(live: &OurBroker) -> Self {
         let chroot = format!("{}/{}", zookeeper().address(), random_topic("audit"));
         let cluster =
             format!("{{zookeeper={chroot:?}, replication_factor=1, offsets_partitions=1}}");
@@ -157,7 +155,7 @@ impl Offline {
     }
 
     /// Returns a job that loads the copy, and audits it from the live cluster on.
-    pub(super) fn job(&self) -> Job {
+    pub(crate) fn job(&self) -> Job {
         let upstream = format!(
             "[[audit.upstream]]\nname = 'dc1'\nbrokers = ['{}']\n",
             self.live
@@ -166,7 +164,7 @@ impl Offline {
     }
 
     /// Restarts the broker, and then runs the mirror or lets the copy lag.
-    pub(super) fn roll(&mut self, is_mirroring: bool) {
+    pub(crate) fn roll(&mut self, is_mirroring: bool) {
         self.mirror = None;
         while_stopped(&mut self.broker, |_| {});
         if is_mirroring {
@@ -175,7 +173,7 @@ impl Offline {
     }
 
     /// Waits until the copy has all that it will get.
-    pub(super) fn settle(&self) {
+    pub(crate) fn settle(&self) {
         if self.mirror.is_some() {
             wait_for(&self.broker, "t", 0, end_of(&self.live, "t", 0));
         }

@@ -79,7 +79,7 @@ impl<'a> Dataset<'a> {
         let positions = states.into_iter().map(|state| {
             let position = Position {
                 end: unsigned(state.end),
-                last_record: None,
+                last_record: state.last_record,
                 cluster_id: &state.key.cluster_id,
                 leader_epoch: state.leader_epoch,
             };

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_protocol::record::RecordFingerprint;
 use bytes::Bytes;
 use loader_rows::untaken::Untaken;
 use loader_store::{EntryKind, StorePath};
@@ -66,6 +67,15 @@ impl CompletedTasks {
         completed
     }
 
+    /// Returns the last data record that each task read in a partition, in the order of their offsets.
+    pub fn records_read(
+        &self,
+        planned: &PlannedPartition,
+    ) -> impl DoubleEndedIterator<Item = RecordFingerprint> {
+        let reports = self.reports.values();
+        reports.filter_map(|report| report.last_record(&planned.topic, planned.partition))
+    }
+
     /// Sums the untaken data of the tasks.
     #[must_use]
     pub fn untaken(&self) -> Untaken {
@@ -114,7 +124,9 @@ pub fn compose(
         let loaded = ranges
             .iter()
             .find(|r| r.topic == planned.topic && r.partition == planned.partition);
-        let state = moved_state(planned, loaded, before.as_ref(), key.clone());
+        let mut state = moved_state(planned, loaded, before.as_ref(), key.clone());
+        let read = completed.records_read(planned).next_back();
+        state.last_record = read.or_else(|| plan.continued_record(before.as_ref()?));
         partitions.insert(key, state);
     }
     let mut files: Vec<_> = completed
@@ -197,8 +209,10 @@ fn moved_state(
         // The epoch of the last batch read may end inside skipped offsets, which would look like a truncation.
         _ if loaded.is_some_and(|range| range.counts.skipped > 0) => planned.leader_epoch,
         (Some(epoch), _) => epoch,
-        // Nothing was read, so the previous epoch still holds unless there is a gap.
-        (None, Some(before)) if before.end == planned.start => before.leader_epoch,
+        // Nothing was read, so the previous epoch still holds unless there is a gap or it is another cluster's.
+        (None, Some(before)) if before.end == planned.start && before.key == key => {
+            before.leader_epoch
+        }
         (None, Some(_)) => -1,
         (None, None) => planned.leader_epoch,
     };
@@ -208,6 +222,7 @@ fn moved_state(
         start: planned.start,
         end: loaded.map_or(planned.start, |range| range.end),
         leader_epoch: epoch,
+        last_record: None,
     }
 }
 

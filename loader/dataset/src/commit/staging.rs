@@ -325,13 +325,17 @@ impl Staging {
         const LEFT_TO_OTHERS: Duration = Duration::from_secs(24 * 3600);
         empty_trash(&self.location).await;
         let mut useless = Vec::new();
-        for dead in self.dead().await? {
+        for mut dead in self.dead().await? {
             let paths = StagingLayout::at(dead.entry.path.clone());
             let left_to_others = match stored_plan(&self.location, &paths).await {
                 StoredPlan::None => false,
                 StoredPlan::Valid(plan) => plan.job != job,
                 StoredPlan::Unreadable => true,
             };
+            if !left_to_others {
+                // This load does that run's work itself, so it need not wait for its owner to renew the lease.
+                dead.expired = None;
+            }
             if !left_to_others || self.age(&dead.entry) >= LEFT_TO_OTHERS {
                 useless.push(dead);
             }

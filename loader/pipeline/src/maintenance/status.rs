@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
+use broker_client::{Client, IsolationLevel, OffsetSpec};
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
@@ -11,11 +11,13 @@ use loader_dataset::commit::latest::{read_manifest, runs};
 use loader_dataset::commit::markers::read_last_checked;
 use loader_dataset::commit::prune::count_pruned;
 use loader_dataset::layout::{RunNumber, StagingLayout};
-use loader_dataset::manifest::{CompleteHour, LeftOut, OffsetCounts, PartitionState, Rewound};
+use loader_dataset::manifest::{
+    CompleteHour, LeftOut, Manifest, OffsetCounts, PartitionState, Rewound,
+};
 use serde::Serialize;
 
 use crate::error::Error;
-use crate::job::JobConfig;
+use crate::job::{Isolation, JobConfig};
 use crate::run::claims;
 use crate::run::planner::break_after;
 use crate::source::snapshot::{self, SourceSnapshot};
@@ -75,7 +77,7 @@ pub struct PartitionStatus {
     pub log_start: Option<i64>,
     /// Log end offset at the source now.
     pub log_end: Option<i64>,
-    /// Offsets not loaded yet.
+    /// Offsets not loaded yet, including those behind an open transaction.
     pub lag: Option<i64>,
 }
 
@@ -108,7 +110,7 @@ pub fn status<'a>(
             None => None,
         };
         let source = match client {
-            Ok(client) => snapshot::take(&client, job, topics, manifest.as_ref(), None).await,
+            Ok(client) => up_to_high_watermarks(&client, job, topics, manifest.as_ref()).await,
             Err(error) => Err(error.into()),
         };
         let continued = job.source.continues_cluster.as_deref();
@@ -147,6 +149,39 @@ pub fn status<'a>(
                 .map(|error| crate::error::chain(error)),
         })
     })
+}
+
+/// Takes a snapshot whose logs end at their high watermarks, so that the lag includes the records that wait behind an
+/// open transaction.
+async fn up_to_high_watermarks(
+    client: &Client,
+    job: &JobConfig,
+    topics: &[TopicName],
+    newest: Option<&Manifest>,
+) -> Result<SourceSnapshot, Error> {
+    let mut source = snapshot::take(client, job, topics, newest, None).await?;
+    if job.source.isolation == Isolation::ReadUncommitted {
+        return Ok(source);
+    }
+    for topic in &mut source.topics {
+        let available = topic.partitions.iter().filter(|p| p.offsets.is_ok());
+        let numbers: Vec<i32> = available.map(|p| p.partition).collect();
+        let listed = client.list_offsets(
+            &topic.topic,
+            &numbers,
+            OffsetSpec::Latest,
+            IsolationLevel::ReadUncommitted,
+        );
+        let mut ends = listed.await?;
+        for partition in &mut topic.partitions {
+            match (ends.remove(&partition.partition), &mut partition.offsets) {
+                (Some(Ok(end)), Ok(log)) => log.end = log.end.max(end.offset),
+                (Some(Err(error)), offsets) => *offsets = Err(error.to_string()),
+                _ => {}
+            }
+        }
+    }
+    Ok(source)
 }
 
 fn unavailable(
@@ -295,6 +330,7 @@ mod tests {
             leader_epoch: 0,
             start_at: Some(60),
             previous_epoch: None,
+            last_record: None,
             complete_until: None,
             bytes: None,
         };

@@ -68,6 +68,8 @@ pub struct VerifyReport {
     pub counts: OffsetCounts,
     /// Gaps that operators accepted.
     pub accepted_gaps: usize,
+    /// The offsets that those gaps went back over. Each may have two rows.
+    pub reread_offsets: u64,
     /// True if the offset of every unpruned row was checked. If a run has no coordinate columns or files were
     /// not read, only counts are verified.
     pub offsets_proved: bool,
@@ -236,6 +238,12 @@ impl Audit<'_> {
         }
         self.report.counts.add(&manifest.counts());
         self.report.accepted_gaps += manifest.accepted_gaps.len();
+        for gap in &manifest.accepted_gaps {
+            self.report.reread_offsets = self
+                .report
+                .reread_offsets
+                .saturating_add(gap.reread_offsets());
+        }
         self.report.untaken.merge(&manifest.untaken);
         Ok(())
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::{Client, ClientConfig};
+use broker_client::{Client, ClientConfig, RecordMatch};
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::assemble::{CompletedTasks, finished};
@@ -21,7 +21,7 @@ use loader_dataset::commit::publish::publish;
 use loader_dataset::commit::staging::{Staging, TakenOver};
 use loader_dataset::commit::{markers, rewind_cleanup};
 use loader_dataset::manifest::{LeftOut, Manifest};
-use loader_dataset::plan::Plan;
+use loader_dataset::plan::{Plan, PlannedPartition};
 use loader_dataset::skip::Skip;
 use loader_store::{Patience, StoreConfig};
 use tokio_util::sync::CancellationToken;
@@ -349,6 +349,7 @@ impl Load {
         check_untaken(&selection, &plan)?;
         self.progress.assembling();
         confirm_topics(&driver.client, &plan).await?;
+        confirm_records(&driver.client, &plan, &selection, newest.as_ref()).await?;
         let pins = newest.as_ref().filter(|run| run.pins());
         let changes = pins.and_then(|run| check_change(&run.schema, &plan.schema).ok());
         let manifest = publish(&driver.place, staging, &plan, &selection, newest).await?;
@@ -376,6 +377,40 @@ async fn confirm_topics(client: &Client, plan: &Plan) -> Result<(), Error> {
         let found = now.iter().find(|topic| topic.name == planned.topic);
         if found.is_some_and(|topic| topic.error.is_none() && topic.topic_id != planned.topic_id) {
             let topic = planned.topic.clone();
+            return Err(broker_client::Error::TopicReplaced { topic }.into());
+        }
+    }
+    Ok(())
+}
+
+/// Does the work of [`confirm_topics`] for topics without an id: each partition must still hold the oldest record
+/// that identifies its log.
+async fn confirm_records(
+    client: &Client,
+    plan: &Plan,
+    completed: &CompletedTasks,
+    base: Option<&Manifest>,
+) -> Result<(), Error> {
+    const MAX_CONCURRENT_FETCHES: usize = 8;
+    let oldest = |planned: &PlannedPartition| {
+        let first_read = completed.records_read(planned).next()?;
+        let position =
+            base.and_then(|run| run.partition(&plan.key(&planned.topic, planned.partition)));
+        let continued = position.and_then(|position| plan.continued_record(position));
+        Some((planned.partition, continued.unwrap_or(first_read)))
+    };
+    for partitions in plan.partitions.chunk_by(|a, b| a.topic == b.topic) {
+        let Some(first) = partitions.first().filter(|first| first.topic_id.is_none()) else {
+            continue;
+        };
+        let (topic, records): (_, Vec<_>) = (
+            first.topic.clone(),
+            partitions.iter().filter_map(oldest).collect(),
+        );
+        let found = client
+            .match_records(&topic, &records, MAX_CONCURRENT_FETCHES)
+            .await?;
+        if found.values().any(|found| *found == RecordMatch::Different) {
             return Err(broker_client::Error::TopicReplaced { topic }.into());
         }
     }

@@ -39,6 +39,7 @@ use crate::run::memory::TaskMemory;
 use crate::run::progress::{Progress, Stage, StageClock};
 use crate::source::schemas::Schemas;
 use crate::transform::{Counts, RecordTransform};
+use crate::untaken::Untaken;
 
 /// The number of decoded rows that triggers a sort, unless the byte limit comes first. Sized to stay in the
 /// CPU caches.
@@ -194,16 +195,28 @@ async fn write_files(
     failpoint!("task.written");
     let written = files.close().await?;
     clock.lap(Stage::Encode);
-    let mut untaken = transform.untaken();
+    report(task, ranges, written, transform.untaken())
+}
+
+/// Combines the counts of the ranges with those of the files.
+fn report(
+    task: &Task,
+    mut ranges: Vec<range::Tally>,
+    written: files::Written,
+    mut untaken: Untaken,
+) -> Result<AttemptReport, Error> {
+    let mut report = AttemptReport::default();
     for range in &mut ranges {
         untaken.merge(&range.untaken);
+        report
+            .last_records
+            .extend(range.last_record.map(|last| (range.loaded.partition, last)));
         let nothing = Counts::default();
         let counts = written
             .counts
             .get(&(range.loaded.topic.clone(), range.loaded.partition));
         range.take_counts(counts.unwrap_or(&nothing));
     }
-    let mut report = AttemptReport::default();
     report.task = task.task;
     report.ranges = range::settle(ranges)?;
     report.files = written.files;

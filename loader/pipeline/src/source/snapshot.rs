@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::topic_settings::MIRROR_LAST_EPOCH;
-use broker_client::{Client, EpochEnd, IsolationLevel, ListedOffset, OffsetSpec, TopicMetadata};
+use broker_client::{
+    Client, EpochEnd, IsolationLevel, ListedOffset, OffsetSpec, RecordMatch, TopicMetadata,
+};
 use futures::StreamExt as _;
 use loader_dataset::manifest::{LeftOut, Manifest, PartitionKey};
 use loader_dataset::plan::Isolation;
@@ -102,6 +104,8 @@ pub struct LogOffsets {
     pub start_at: Option<i64>,
     /// The log's end for the leader epoch at which the dataset's range ended.
     pub previous_epoch: Option<EpochEnd>,
+    /// The comparison of the dataset's last record with the log; `None` if the dataset has recorded none.
+    pub last_record: Option<RecordMatch>,
     /// First offset stamped at or after the completeness boundary; `end` when there is none.
     pub complete_until: Option<i64>,
     /// Size of the log in bytes, if the broker reports it.
@@ -170,10 +174,16 @@ struct Asker<'a> {
     complete_at_ms: Option<i64>,
 }
 
-/// The maximum number of leader epoch requests in flight.
-const EPOCHS_AT_ONCE: usize = 32;
+/// The maximum number of positions checked concurrently. Each check holds one record batch.
+const MAX_CONCURRENT_CHECKS: usize = 8;
 
-type Epochs = BTreeMap<i32, Result<Option<EpochEnd>, broker_client::Error>>;
+/// The evidence that a log still continues a position.
+#[derive(Default)]
+struct Continuity {
+    last_record: Option<RecordMatch>,
+    epoch_end: Option<EpochEnd>,
+}
+
 type Answers = BTreeMap<i32, Result<ListedOffset, broker_client::Error>>;
 
 impl Asker<'_> {
@@ -198,7 +208,7 @@ impl Asker<'_> {
             Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
             None => Answers::new(),
         };
-        let mut epochs = self.previous_epochs(topic, &led).await?;
+        let mut checked = self.check_positions(topic, &led).await?;
         let sizes = self.sizes(topic).await;
         let compacted = is_compacted(self.client, topic).await?;
 
@@ -209,7 +219,10 @@ impl Asker<'_> {
                     let answers = LogAnswers {
                         first,
                         end,
-                        previous_epoch: epochs.remove(&partition).transpose().map(Option::flatten),
+                        continuity: checked
+                            .remove(&partition)
+                            .transpose()
+                            .map(Option::unwrap_or_default),
                         start_at: starts.remove(&partition).transpose(),
                         complete_until: complete.remove(&partition).transpose(),
                     };
@@ -324,19 +337,19 @@ impl Asker<'_> {
             .collect())
     }
 
-    /// Queries the epochs concurrently, so that a thousand partitions do not take a thousand sequential round
+    /// Checks the positions concurrently, so that a thousand partitions do not take a thousand sequential round
     /// trips.
-    async fn previous_epochs(
+    async fn check_positions(
         &self,
         topic: &TopicName,
         partitions: &[i32],
-    ) -> Result<Epochs, Error> {
+    ) -> Result<BTreeMap<i32, broker_client::Result<Continuity>>, Error> {
         let copied = self.last_copied_epoch(topic).await?;
         let asked = partitions.iter().copied();
         let answers =
-            asked.map(move |p| async move { (p, self.previous_epoch(topic, p, copied).await) });
+            asked.map(move |p| async move { (p, self.check_position(topic, p, copied).await) });
         Ok(futures::stream::iter(answers)
-            .buffer_unordered(EPOCHS_AT_ONCE)
+            .buffer_unordered(MAX_CONCURRENT_CHECKS)
             .collect()
             .await)
     }
@@ -354,24 +367,43 @@ impl Asker<'_> {
         }
     }
 
-    async fn previous_epoch(
+    async fn check_position(
         &self,
         topic: &TopicName,
         partition: i32,
         copied: Option<i32>,
-    ) -> Result<Option<EpochEnd>, broker_client::Error> {
-        let epoch = self.known(topic, partition).map(|state| {
-            let copied = copied.filter(|_| state.key.cluster_id != self.cluster_id);
-            copied.unwrap_or(state.leader_epoch)
-        });
-        match epoch {
-            Some(epoch) if epoch >= 0 => {
-                self.client
-                    .epoch_end_if_offered(topic, partition, epoch)
-                    .await
-            }
-            _ => Ok(None),
-        }
+    ) -> broker_client::Result<Continuity> {
+        let Some(state) = self.known(topic, partition) else {
+            return Ok(Continuity::default());
+        };
+        let last_record = match state.last_record {
+            None => None,
+            Some(record) => Some(
+                match self.client.match_record(topic, partition, record).await {
+                    // `status` needs only the right to describe the topic.
+                    Err(error) if is_denied(&error) => RecordMatch::Unknown,
+                    found => found?,
+                },
+            ),
+        };
+        let has_moved = state.key.cluster_id != self.cluster_id;
+        let ends_with_it = state
+            .last_record
+            .is_some_and(|record| record.offset + 1 == state.end);
+        let epoch = copied.filter(|_| has_moved).unwrap_or(state.leader_epoch);
+        let ask = || self.client.epoch_end_if_offered(topic, partition, epoch);
+        let epoch_end = match last_record {
+            _ if epoch < 0 => None,
+            Some(RecordMatch::Same) if has_moved || ends_with_it => None,
+            Some(RecordMatch::Different) if has_moved && copied.is_none() => None,
+            // The record has decided, and the epochs can only narrow down a truncation.
+            Some(RecordMatch::Same | RecordMatch::Different) => ask().await.ok().flatten(),
+            _ => ask().await?,
+        };
+        Ok(Continuity {
+            last_record,
+            epoch_end,
+        })
     }
 }
 
@@ -379,14 +411,14 @@ impl Asker<'_> {
 struct LogAnswers {
     first: broker_client::Result<ListedOffset>,
     end: broker_client::Result<ListedOffset>,
-    previous_epoch: broker_client::Result<Option<EpochEnd>>,
+    continuity: broker_client::Result<Continuity>,
     start_at: broker_client::Result<Option<Option<i64>>>,
     complete_until: broker_client::Result<Option<ListedOffset>>,
 }
 
 impl LogAnswers {
     fn offsets(self, bytes: Option<u64>) -> broker_client::Result<LogOffsets> {
-        let end = self.end?;
+        let (end, continuity) = (self.end?, self.continuity?);
         let or_end = |at: ListedOffset| {
             if at.offset == -1 {
                 end.offset
@@ -398,7 +430,8 @@ impl LogAnswers {
             earliest: self.first?.offset,
             end: end.offset,
             leader_epoch: end.leader_epoch.unwrap_or(-1),
-            previous_epoch: self.previous_epoch?,
+            previous_epoch: continuity.epoch_end,
+            last_record: continuity.last_record,
             start_at: self.start_at?.map(|at| at.unwrap_or(end.offset)),
             complete_until: self.complete_until?.map(or_end),
             bytes,
@@ -473,6 +506,7 @@ mod tests {
             leader_epoch: 0,
             start_at: Some(5),
             previous_epoch: None,
+            last_record: None,
             complete_until: None,
             bytes: None,
         };

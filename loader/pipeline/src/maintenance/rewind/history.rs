@@ -80,13 +80,14 @@ impl History {
                     .find(|then| then.is_same_partition(now))
                     .cloned()
             };
-            let (end, leader_epoch) = match self.target.as_ref().and_then(state_in) {
-                Some(then) => (then.end, then.leader_epoch),
+            let (end, leader_epoch, last_record) = match self.target.as_ref().and_then(state_in) {
+                Some(then) => (then.end, then.leader_epoch, then.last_record),
                 None if forget => return None,
-                None => (self.taken_back.iter().find_map(state_in)?.start, -1),
+                None => (self.taken_back.iter().find_map(state_in)?.start, -1, None),
             };
             let mut restored = now.clone();
             (restored.start, restored.end, restored.leader_epoch) = (end, end, leader_epoch);
+            restored.last_record = last_record;
             Some(restored)
         };
         newest

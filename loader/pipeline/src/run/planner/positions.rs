@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_client::RecordMatch;
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::manifest::{AcceptedGap, GapReason, LeftOut, PartitionState};
 use loader_dataset::plan::PlannedPartition;
@@ -264,17 +265,32 @@ pub(crate) fn break_after(
     {
         return Some((GapReason::TopicRecreated, log.earliest));
     }
-    if let Some(epoch) = log.previous_epoch {
-        // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.
-        let known_until = if epoch.leader_epoch < 0 {
+    let truncated = |offset: i64| {
+        let resume = offset.clamp(log.earliest, log.end.max(log.earliest));
+        Some((GapReason::Truncation, resume))
+    };
+    // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.
+    let epoch_end = log.previous_epoch.map(|epoch| {
+        if epoch.leader_epoch < 0 {
             0
         } else {
             epoch.end_offset
-        };
-        if known_until < previous.end {
-            let resume = known_until.clamp(log.earliest, log.end.max(log.earliest));
-            return Some((GapReason::Truncation, resume));
         }
+    });
+    let cut = epoch_end.filter(|end| *end < previous.end);
+    let record = previous.last_record.map(|record| record.offset);
+    match (log.last_record.zip(record), cut) {
+        (Some((RecordMatch::Different, offset)), Some(cut)) if cut <= offset => {
+            return truncated(cut);
+        }
+        (Some((RecordMatch::Different, _)), _) if topic.topic_id.is_none() => {
+            return Some((GapReason::TopicRecreated, log.earliest));
+        }
+        (Some((RecordMatch::Different, offset)), _) => return truncated(offset),
+        // The record disproves a cut before it, but not one among the markers that follow it.
+        (Some((RecordMatch::Same, offset)), Some(cut)) if cut <= offset => {}
+        (_, Some(cut)) => return truncated(cut),
+        (_, None) => {}
     }
     if log.end < previous.end {
         return Some((GapReason::Truncation, log.end.max(log.earliest)));

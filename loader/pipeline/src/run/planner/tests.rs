@@ -34,6 +34,7 @@ fn log(earliest: i64, end: i64) -> LogOffsets {
         leader_epoch: 0,
         start_at: Some(earliest),
         previous_epoch: None,
+        last_record: None,
         complete_until: None,
         bytes: None,
     }

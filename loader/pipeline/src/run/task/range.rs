@@ -6,7 +6,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use broker_client::protocol::record::{RecordBatch as KafkaRecordBatch, Records};
+use broker_client::protocol::record::{
+    RecordBatch as KafkaRecordBatch, RecordFingerprint, Records,
+};
 use broker_client::{BatchKind, FetchOptions, FetchedBatch, IsolationLevel, RangeFetch};
 use loader_dataset::manifest::LoadedRange;
 use loader_dataset::plan::TaskRange;
@@ -17,6 +19,9 @@ use crate::error::Error;
 use crate::source::snapshot::isolation;
 use crate::transform::Counts;
 use crate::untaken::{Kind, Untaken};
+
+/// A larger batch is fingerprinted at once, so that it is not retained until the next one arrives.
+const MAX_RETAINED_BYTES: usize = 4 << 20;
 
 /// The data records of one batch, and its offsets within the range.
 pub(super) struct RangeRecords {
@@ -32,6 +37,8 @@ pub(super) struct RangeReader<'a> {
     parts: std::vec::IntoIter<Range<i64>>,
     fetch: Option<RangeFetch>,
     tally: Tally,
+    /// The latest batch with data and its offsets within the range, until its last record is fingerprinted.
+    last_data: Option<(KafkaRecordBatch, Range<i64>)>,
 }
 
 impl<'a> RangeReader<'a> {
@@ -48,6 +55,7 @@ impl<'a> RangeReader<'a> {
             parts: parts.into_iter(),
             fetch: None,
             tally: Tally::new(range),
+            last_data: None,
         }
     }
 
@@ -153,14 +161,33 @@ impl<'a> RangeReader<'a> {
         };
         self.tally
             .leave(&wanted, kind, count, header.partition_leader_epoch);
+        if kind == BatchKind::Data && count > 0 {
+            self.last_data = Some((batch.clone(), wanted.clone()));
+            if records.size_in_bytes() > MAX_RETAINED_BYTES {
+                self.fingerprint_last_data(&records);
+            }
+        }
         Ok((kind == BatchKind::Data).then_some(RangeRecords { records, wanted }))
+    }
+
+    /// Notes the last record of the retained batch, whose decompressed form is `records`, and releases the batch.
+    fn fingerprint_last_data(&mut self, records: &Records) {
+        if let Some((_, wanted)) = self.last_data.take() {
+            let read = records.into_iter().map_while(Result::ok);
+            let last = read.filter(|record| wanted.contains(&record.offset)).last();
+            self.tally.last_record = last.as_ref().map(RecordFingerprint::of);
+        }
     }
 
     /// Ends the range.
     ///
     /// # Errors
     /// Fails if an offset has no record and the topic does not allow holes.
-    pub(super) fn finish(self) -> Result<Tally, Error> {
+    pub(super) fn finish(mut self) -> Result<Tally, Error> {
+        if let Some((batch, _)) = &self.last_data {
+            let records = records_of(self.range, batch, MAX_RETAINED_BYTES)?;
+            self.fingerprint_last_data(&records);
+        }
         self.tally.finish(self.range)
     }
 }
@@ -214,6 +241,8 @@ pub(super) struct Tally {
     pub(super) loaded: LoadedRange,
     /// The offsets that were skipped.
     pub(super) untaken: Untaken,
+    /// The last data record that was read.
+    pub(super) last_record: Option<RecordFingerprint>,
     position: i64,
     /// End of the part that is being read.
     part_end: i64,
@@ -226,6 +255,7 @@ impl Tally {
         Self {
             loaded: LoadedRange::new(range.topic.clone(), range.partition, range.start..range.end),
             untaken: Untaken::default(),
+            last_record: None,
             position: range.start,
             part_end: range.end,
             data: 0,

@@ -65,7 +65,7 @@ impl SampledIds {
             .map(|value| self.framing.split(value, record.headers))
         {
             Some(Ok((id, _))) if self.ids.len() < MAX_SAMPLED_IDS => {
-                drop(self.ids.insert((id, topic.clone())))
+                self.ids.insert((id, topic.clone()));
             }
             Some(Err(reason)) => drop(self.obstacle.get_or_insert(reason)),
             Some(Ok(_)) | None => {}
