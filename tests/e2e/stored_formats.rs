@@ -98,3 +98,16 @@ fn a_dataset_of_version_3_opens_and_its_stored_schema_decodes_new_records() {
     assert_eq!(job.load().expect(0).rows(), 1);
     assert_eq!((job.rows(), &manifest(&job, 2)["version"]), (2, &json!(3)));
 }
+
+#[test]
+fn a_dataset_of_version_4_opens_and_keeps_the_order_of_its_columns() {
+    let broker = OurBroker::holding(&[r#"{"coupon":"Y","id":3}"#]);
+    let job = copy_of("dataset-4", &broker);
+    assert_eq!(job.rows(), 2);
+    let new = job.load().expect(0);
+    assert_eq!(
+        new.manifest()["schema"],
+        manifest(&job, 2)["body"]["schema"]
+    );
+    assert_eq!((job.rows(), &manifest(&job, 3)["version"]), (3, &json!(4)));
+}

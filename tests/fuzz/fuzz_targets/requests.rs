@@ -34,11 +34,11 @@ impl Bench {
     fn open() -> Self {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let mut config = BrokerConfig::default();
-config.data_dir = folder.path().join("data");
-config.listen = "127.0.0.1:0".to_owned();
-config.max_partitions = 100;
-config.min_free_bytes = ByteSize(0);
-config.flush_on_shutdown = false;
+        config.data_dir = folder.path().join("data");
+        config.listen = "127.0.0.1:0".to_owned();
+        config.max_partitions = 100;
+        config.min_free_bytes = ByteSize(0);
+        config.flush_on_shutdown = false;
         config.groups.initial_rebalance_delay = Duration::ZERO;
         config.groups.max_groups = 100;
         let runtime = tokio::runtime::Builder::new_current_thread()
