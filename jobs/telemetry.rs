@@ -14,12 +14,13 @@ use tracing_subscriber::{EnvFilter, fmt::writer::BoxMakeWriter};
 const VARIABLE: &str = "LOGFERRY_LOG";
 
 /// First parts of the targets that our own log lines have.
-const OURS: [&str; 9] = [
+const OURS: [&str; 10] = [
     "broker_client",
     "broker_log",
     "broker_protocol",
     "broker_server",
     "jobs",
+    "loader_dataset",
     "loader_pipeline",
     "loader_store",
     "mirror",

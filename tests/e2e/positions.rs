@@ -6,7 +6,7 @@ use test_support::{Kafka, KafkaOptions, TransactionEnd, kafka, random_topic, wai
 
 use crate::audit::sites::{Offline, back_up, restore};
 use crate::harness::{
-    Job, Loaded, OurBroker, asleep_at, assert_success, events, pause, produce, wake,
+    Job, Loaded, OurBroker, asleep_at, assert_success, events, now_ms, pause, produce, wake,
 };
 use crate::mirror_load::cluster_id;
 
@@ -133,4 +133,27 @@ fn accept_gap_says_that_it_goes_back_and_verify_reports_it() {
         .says(&["truncated to offset 50", "--accept-gap, which goes back"]);
     job.load_with(&["--accept-gap"]).expect(0);
     assert_eq!(job.verify()["reread_offsets"], 50);
+}
+
+#[test]
+fn a_record_that_is_repeated_after_a_restore_does_not_hide_the_truncation() {
+    let mut broker = OurBroker::holding(&events(0, 2, 100));
+    let time = now_ms();
+    let send = |broker: &OurBroker, values: &[u32]| {
+        let lines: Vec<_> = values
+            .iter()
+            .map(|n| format!(r#"{{"n":{n},"t":{time}}}"#))
+            .collect();
+        let timed = ["--format", "json", "--timestamp", "t"];
+        assert_success(&produce(&broker.address, "t", &timed, &lines));
+    };
+    back_up(&mut broker);
+    send(&broker, &[3, 4]);
+    let job = Job::smallest(&broker.address, "t");
+    job.load().expect(0);
+    // Broker starts are distinguished with a resolution of one second.
+    pause(Duration::from_secs(3));
+    restore(&mut broker);
+    send(&broker, &[99, 4, 5]);
+    job.load().expect(66).says(&["truncated to offset 2"]);
 }

@@ -366,7 +366,7 @@ impl std::fmt::Display for LostOffsets {
                     ),
                     GapReason::TopicRecreated => write!(
                         f,
-                        "but the topic was deleted and recreated (another topic id or another record there; offsets now {log_start} to \
+                        "but the topic was deleted and recreated (or, if it has no id, truncated and refilled; offsets now {log_start} to \
                          {log_end})"
                     ),
                 }
@@ -570,6 +570,18 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
         "if these brokers hold a copy that is behind, wait until it has caught up; otherwise run once with \
          --accept-gap, which goes back to the offset named above and loads all records from there, including \
          any that the dataset already has"
+            .to_owned()
+    } else if lost.iter().any(|l| {
+        matches!(
+            l,
+            LostOffsets::Broken {
+                reason: GapReason::TopicRecreated,
+                ..
+            }
+        )
+    }) {
+        "run once with --accept-gap, which loads the log from its start, including any records that the dataset \
+         already has"
             .to_owned()
     } else {
         "restore the offsets at the source if you can; to continue without them, run once with \

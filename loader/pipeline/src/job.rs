@@ -398,6 +398,19 @@ impl JobConfig {
         self.grouping.key_names().chain(["run"])
     }
 
+    /// Refuses a `[schema]` that is only meant to leave `_key` out, because it would replace the inferred columns.
+    fn schema_problem(&self) -> Option<String> {
+        let records = &self.records;
+        let has_reader = records.schema_file.is_some()
+            || records.subject.is_some()
+            || records.subject_strategy.is_some();
+        let is_only_key = |schema: &TableSchema| !schema.key && schema.columns.is_empty();
+        let is_wrong = !has_reader
+            && records.whole_format().is_none()
+            && self.schema.as_ref().is_some_and(is_only_key);
+        is_wrong.then(|| "`schema.key` needs `schema.columns`; with inferred columns, set `records.key = false`".to_owned())
+    }
+
     /// Runs the checks that need neither a dataset nor a source.
     ///
     /// # Errors
@@ -406,6 +419,7 @@ impl JobConfig {
         let mut problems = self.records.problems(self.source.registry.as_ref());
         problems.extend(self.source.topic_problems());
         problems.extend(services::problems(self));
+        problems.extend(self.schema_problem());
         problems.extend(self.audit.iter().flat_map(AuditConfig::problems));
         let mut check = |fits: bool, problem: &str| {
             if !fits {

@@ -1515,8 +1515,8 @@ pub mod verify {
     pub use crate::maintenance::verify::{Problem, VerifyOptions};
 
     released_struct! {
-        #[derive(Debug, Clone, PartialEq, Eq)]
-        VerifyReport => maintenance::verify::VerifyReport: [Default, Serialize] {
+        #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+        VerifyReport => maintenance::verify::VerifyReport: [Default] {
             same {
                 runs: usize, pruned_runs: usize, rewound_runs: usize, untaken: Untaken, files: usize,
                 accepted_gaps: usize, offsets_proved: bool, problems: Vec<Problem>,

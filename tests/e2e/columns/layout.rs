@@ -103,3 +103,13 @@ fn a_dropped_field_that_is_also_the_key_can_be_left_out_without_losing_verify() 
     job.edit("key = false", "key = false\ntombstones = 'write'");
     job.load().expect(2).says(&["tombstones", "`_key`"]);
 }
+
+#[test]
+fn a_schema_table_with_only_key_is_refused_where_it_would_drop_the_columns() {
+    let broker = OurBroker::holding(&[r#"{"a":1}"#, r#"{"a":2}"#]);
+    let job = Job::smallest(&broker.address, "t");
+    job.edit("[output]", "[schema]\nkey = false\n[output]");
+    job.load().expect(2).says(&["records.key = false"]);
+    job.edit("[schema]\nkey", "[records]\nkey");
+    assert_eq!(job.load().expect(0).rows(), 2);
+}

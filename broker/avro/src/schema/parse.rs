@@ -37,7 +37,7 @@ pub(super) fn parse(source: &SchemaText) -> Result<Schema, InvalidSchema> {
     }
     let schema = Schema {
         root: parser.document(&own).map_err(InvalidSchema)?,
-        ambiguous_name: first_differing(&parser.types, parser.repeated),
+        ambiguous_name: first_differing(&parser.types, &parser.extensions, parser.repeated),
         types: parser.types,
         extensions: parser.extensions,
     };
@@ -316,7 +316,16 @@ impl<'a> Parser<'a> {
 }
 
 /// Returns the first of the repeated names whose two definitions decode differently.
-fn first_differing(types: &[Type], repeated: Vec<(TypeId, TypeId)>) -> Option<String> {
+fn first_differing(
+    types: &[Type],
+    extensions: &BTreeMap<usize, Extension>,
+    repeated: Vec<(TypeId, TypeId)>,
+) -> Option<String> {
+    let meaning = |id: TypeId| {
+        extensions
+            .get(&id.0)
+            .filter(|found| !matches!(found, Extension::Ignored(_)))
+    };
     let mut seen = HashSet::new();
     for pair in repeated {
         let mut open = vec![pair];
@@ -324,6 +333,7 @@ fn first_differing(types: &[Type], repeated: Vec<(TypeId, TypeId)>) -> Option<St
             if one == other || !seen.insert((one, other)) {
                 continue;
             }
+            let means_the_same = meaning(one) == meaning(other);
             let (one, other) = (types.get(one.0)?, types.get(other.0)?);
             let is_alike = match (&one.kind, &other.kind) {
                 (Kind::Array(one), Kind::Array(other)) | (Kind::Map(one), Kind::Map(other)) => {
@@ -351,6 +361,7 @@ fn first_differing(types: &[Type], repeated: Vec<(TypeId, TypeId)>) -> Option<St
             // Equal definitions pair each type with few others.
             let is_endless = seen.len() > 4 * types.len();
             if !is_alike
+                || !means_the_same
                 || is_endless
                 || (one.kind.label(), one.logical) != (other.kind.label(), other.logical)
             {

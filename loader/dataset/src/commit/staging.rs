@@ -329,13 +329,13 @@ impl Staging {
             let paths = StagingLayout::at(dead.entry.path.clone());
             let left_to_others = match stored_plan(&self.location, &paths).await {
                 StoredPlan::None => false,
-                StoredPlan::Valid(plan) => plan.job != job,
-                StoredPlan::Unreadable => true,
+                StoredPlan::Valid(plan) if plan.job == job => {
+                    // This load does that run's work itself, so it need not wait for a renewal of the lease.
+                    dead.expired = None;
+                    false
+                }
+                StoredPlan::Valid(_) | StoredPlan::Unreadable => true,
             };
-            if !left_to_others {
-                // This load does that run's work itself, so it need not wait for its owner to renew the lease.
-                dead.expired = None;
-            }
             if !left_to_others || self.age(&dead.entry) >= LEFT_TO_OTHERS {
                 useless.push(dead);
             }

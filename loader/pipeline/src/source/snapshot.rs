@@ -357,7 +357,7 @@ impl Asker<'_> {
     /// Returns the epoch that stands for all epochs of the continued cluster, if the topic is a copy with epochs of its
     /// own. The records up to its end are the continued cluster's; -1 means that all are.
     async fn last_copied_epoch(&self, topic: &TopicName) -> Result<Option<i32>, Error> {
-        if self.job.source.continues_cluster.is_none() {
+        if self.previous.is_none() {
             return Ok(None);
         }
         match self.client.topic_config(topic, MIRROR_LAST_EPOCH).await {
@@ -387,18 +387,19 @@ impl Asker<'_> {
             ),
         };
         let has_moved = state.key.cluster_id != self.cluster_id;
-        let ends_with_it = state
-            .last_record
-            .is_some_and(|record| record.offset + 1 == state.end);
         let epoch = copied.filter(|_| has_moved).unwrap_or(state.leader_epoch);
-        let ask = || self.client.epoch_end_if_offered(topic, partition, epoch);
-        let epoch_end = match last_record {
+        let ask = self.client.epoch_end_if_offered(topic, partition, epoch);
+        let after_record = state.last_record.map_or(0, |record| record.offset + 1);
+        let epoch_end = match (last_record, copied) {
             _ if epoch < 0 => None,
-            Some(RecordMatch::Same) if has_moved || ends_with_it => None,
-            Some(RecordMatch::Different) if has_moved && copied.is_none() => None,
-            // The record has decided, and the epochs can only narrow down a truncation.
-            Some(RecordMatch::Same | RecordMatch::Different) => ask().await.ok().flatten(),
-            _ => ask().await?,
+            // Another cluster's epoch means nothing here.
+            (Some(RecordMatch::Same | RecordMatch::Different), None) if has_moved => None,
+            // A copy gets new epochs when it is copied again, so they count only for the offsets after the record.
+            (Some(RecordMatch::Same), Some(_)) if after_record == state.end => None,
+            (Some(RecordMatch::Same), Some(_)) => {
+                ask.await?.filter(|end| end.end_offset >= after_record)
+            }
+            _ => ask.await?,
         };
         Ok(Continuity {
             last_record,

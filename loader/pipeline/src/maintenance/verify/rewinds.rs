@@ -3,7 +3,7 @@
 use loader_dataset::commit::rewind_cleanup::{RewoundRun, is_rewound, read_run};
 use loader_dataset::envelope;
 use loader_dataset::layout::{REWOUND, RunNumber};
-use loader_dataset::manifest::Manifest;
+use loader_dataset::manifest::{Manifest, PartitionState};
 
 use super::Audit;
 use crate::error::Error;
@@ -11,6 +11,14 @@ use crate::maintenance::rewind::history::History;
 
 pub(super) const UNFINISHED: &str =
     "was rewound but still exists; the next `logferry load` finishes the rewind";
+
+/// Removes the last records, which a rewind by a build before 0.8.0 does not restore.
+fn without_records(mut positions: Vec<PartitionState>) -> Vec<PartitionState> {
+    for position in &mut positions {
+        position.last_record = None;
+    }
+    positions
+}
 
 impl Audit<'_> {
     /// Recomputes a rewind from the earlier manifests. Does nothing for other runs.
@@ -22,7 +30,8 @@ impl Audit<'_> {
         let is_exact =
             match History::read(self.place, RunNumber(manifest.number.0 - 1), rewind.to).await {
                 Ok(history) => {
-                    let restores = |forget| history.positions(forget) == manifest.partitions;
+                    let restored = without_records(manifest.partitions.clone());
+                    let restores = |forget| without_records(history.positions(forget)) == restored;
                     history.runs() == rewind.taken_back && (restores(false) || restores(true))
                 }
                 Err(Error::Refused { .. }) => false,

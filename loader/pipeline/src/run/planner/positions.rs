@@ -278,19 +278,17 @@ pub(crate) fn break_after(
         }
     });
     let cut = epoch_end.filter(|end| *end < previous.end);
-    let record = previous.last_record.map(|record| record.offset);
-    match (log.last_record.zip(record), cut) {
-        (Some((RecordMatch::Different, offset)), Some(cut)) if cut <= offset => {
-            return truncated(cut);
-        }
-        (Some((RecordMatch::Different, _)), _) if topic.topic_id.is_none() => {
+    let is_replaced = log.last_record == Some(RecordMatch::Different);
+    let replaced = previous.last_record.filter(|_| is_replaced);
+    match (cut, replaced) {
+        (Some(cut), None) => return truncated(cut),
+        (Some(cut), Some(record)) if cut <= record.offset => return truncated(cut),
+        // Nothing shows where the two logs part, so only the start of this one loses no record.
+        (_, Some(_)) if topic.topic_id.is_none() => {
             return Some((GapReason::TopicRecreated, log.earliest));
         }
-        (Some((RecordMatch::Different, offset)), _) => return truncated(offset),
-        // The record disproves a cut before it, but not one among the markers that follow it.
-        (Some((RecordMatch::Same, offset)), Some(cut)) if cut <= offset => {}
-        (_, Some(cut)) => return truncated(cut),
-        (_, None) => {}
+        (_, Some(_)) => return truncated(log.earliest),
+        (None, None) => {}
     }
     if log.end < previous.end {
         return Some((GapReason::Truncation, log.end.max(log.earliest)));

@@ -6,7 +6,7 @@ use broker_avro::schema::Schema;
 use super::avro::{SampledIds, Writers};
 use super::{Description, Pinned, Survey, sample};
 use crate::decode::ValueFormat;
-use crate::error::Error;
+use crate::error::{Error, Exit};
 
 /// The offsets before a run's start in which it looks for the last records that were loaded.
 const LAST_OFFSETS: i64 = 10;
@@ -76,10 +76,15 @@ impl Survey<'_> {
         });
         let stretches: Vec<_> = stretches.collect();
         let mut ids = SampledIds::new(framing);
-        sample::sample(self.client, self.job, stretches, &mut |topic, record| {
+        let sampled = sample::sample(self.client, self.job, stretches, &mut |topic, record| {
             ids.add(topic, record);
         })
-        .await?;
+        .await;
+        match sampled {
+            // Retention may remove these records at any time, because they are already loaded.
+            Err(error) if error.exit() == Exit::OffsetsGone => {}
+            sampled => sampled?,
+        }
         self.look_up(format, ids).await
     }
 }
