@@ -688,6 +688,11 @@ fn batch_of(values: &[String], compression: Compression) -> RecordBatch {
 async fn batches_and_a_position_are_committed_together_and_a_later_writer_fences() {
     let client = connect().await;
     let topic = new_topic(&client, 1, &[]).await;
+    // A transactional writer does not retry, so the new partition's leader must be serving.
+    assert_eq!(
+        end_of(&client, &topic, IsolationLevel::ReadUncommitted).await,
+        0
+    );
     let (id, group) = (random_topic("writer"), random_topic("positions"));
     let mut writer = client.transactional_writer(&id, &topic, 0).await.unwrap();
     let mut expected = Vec::new();
