@@ -398,17 +398,27 @@ impl JobConfig {
         self.grouping.key_names().chain(["run"])
     }
 
-    /// Refuses a `[schema]` that is only meant to leave `_key` out, because it would replace the inferred columns.
-    fn schema_problem(&self) -> Option<String> {
-        let records = &self.records;
+    /// Returns the conflicts between `[schema]` and `[records]`.
+    fn schema_problems(&self) -> Vec<String> {
+        let (Some(schema), records) = (&self.schema, &self.records) else {
+            return Vec::new();
+        };
         let has_reader = records.schema_file.is_some()
             || records.subject.is_some()
             || records.subject_strategy.is_some();
-        let is_only_key = |schema: &TableSchema| !schema.key && schema.columns.is_empty();
-        let is_wrong = !has_reader
-            && records.whole_format().is_none()
-            && self.schema.as_ref().is_some_and(is_only_key);
-        is_wrong.then(|| "`schema.key` needs `schema.columns`; with inferred columns, set `records.key = false`".to_owned())
+        let would_infer = !has_reader && records.whole_format().is_none();
+        let rules = [
+            (
+                records.headers == Some(false) && schema.headers,
+                "`records.headers` and `schema.headers` contradict each other",
+            ),
+            (
+                would_infer && !schema.key && schema.columns.is_empty(),
+                "`schema.key` needs `schema.columns`; with inferred columns, set `records.key = false`",
+            ),
+        ];
+        let broken = rules.into_iter().filter(|(is_broken, _)| *is_broken);
+        broken.map(|(_, problem)| problem.to_owned()).collect()
     }
 
     /// Runs the checks that need neither a dataset nor a source.
@@ -419,7 +429,7 @@ impl JobConfig {
         let mut problems = self.records.problems(self.source.registry.as_ref());
         problems.extend(self.source.topic_problems());
         problems.extend(services::problems(self));
-        problems.extend(self.schema_problem());
+        problems.extend(self.schema_problems());
         problems.extend(self.audit.iter().flat_map(AuditConfig::problems));
         let mut check = |fits: bool, problem: &str| {
             if !fits {
@@ -452,11 +462,6 @@ impl JobConfig {
         check(
             self.output.format == FileFormat::Avro || self.output.avro == AvroSettings::default(),
             "`output.avro` needs `output.format = \"avro\"`",
-        );
-        check(
-            self.records.headers != Some(false)
-                || !self.schema.as_ref().is_some_and(|schema| schema.headers),
-            "`records.headers` and `schema.headers` contradict each other",
         );
         check(
             self.records.format != RecordFormat::Avro
