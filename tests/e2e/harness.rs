@@ -366,6 +366,7 @@ impl Job {
     pub(crate) fn select(&self, columns: &str) -> Value {
         let program = "
 import sys, json, duckdb
+duckdb.sql('set enable_progress_bar = false')
 files = f\"read_parquet('{sys.argv[1]}/run=*/dt=*/*/*.parquet', union_by_name = true, hive_types_autocast = false)\"
 print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from {files} order by _partition, _offset').fetchall(), default=str))
 ";
