@@ -140,7 +140,10 @@ fn check(target: &Target) {
     let problems = problems(&outcomes, &allowed());
     let lines: Vec<&str> = printed
         .lines()
-        .filter(|line| !line.starts_with("==="))
+        .filter(|line| {
+            let noise = ["===", "--- PASS", ": deleting ", " completed in "];
+            !noise.iter().any(|noise| line.contains(noise))
+        })
         .collect();
     assert!(
         problems.is_empty(),

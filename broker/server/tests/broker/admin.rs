@@ -140,6 +140,22 @@ async fn unknown_topics_are_created_only_where_request_and_configuration_allow_i
 }
 
 #[tokio::test]
+async fn finding_a_coordinator_creates_its_state_topic() {
+    let broker = TestBroker::start().await;
+    let mut wire = broker.connect().await;
+    for (key_type, topic) in [(0, "__consumer_offsets"), (1, "__transaction_state")] {
+        let request = broker_protocol::messages::FindCoordinatorRequest {
+            key: "any".into(),
+            key_type,
+            ..Default::default()
+        };
+        assert_eq!(name(wire.call(&request, 3).await.error_code), "NONE");
+        let found = metadata(&mut wire, &[topic], false, 9).await;
+        assert_eq!(name(found.topics[0].error_code), "NONE", "{topic}");
+    }
+}
+
+#[tokio::test]
 async fn internal_topics_are_not_created_like_ordinary_ones() {
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;

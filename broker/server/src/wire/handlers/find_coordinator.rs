@@ -33,13 +33,12 @@ pub(super) async fn handle(
         .coordinator_keys
         .iter()
         .chain((version < SEVERAL).then_some(&request.key));
-    if broker.member.is_some()
-        && keys.any(|key| {
-            resource(request.key_type, key)
-                .is_ok_and(|resource| context.may(Operation::Describe, resource))
-        })
-    {
-        // A failure is logged, and leaves every key without a coordinator.
+    if keys.any(|key| {
+        resource(request.key_type, key)
+            .is_ok_and(|resource| context.may(Operation::Describe, resource))
+    }) {
+        // As in Apache Kafka, this request creates the state topic. A failure is logged, and leaves every key in a
+        // cluster without a coordinator.
         let _made = match request.key_type {
             GROUP => broker.groups.make_topic().await,
             _ => broker.transactions.make_topic(broker).await,
