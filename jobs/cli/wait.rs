@@ -52,7 +52,10 @@ impl Wait {
             let mut findings = incomplete.iter().flat_map(|topic| &topic.findings);
             if summary.verdict == Verdict::Complete
                 || findings.any(|finding| finding.cause == Cause::Forgotten)
-                || summary.errors.iter().any(loader_audit::Error::is_mistake)
+                || summary
+                    .errors
+                    .iter()
+                    .any(loader_audit::Error::needs_operator)
                 || Instant::now() >= deadline
             {
                 incomplete.iter().try_for_each(print_findings)?;

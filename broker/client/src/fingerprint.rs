@@ -7,6 +7,7 @@ use broker_protocol::causes::in_full;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::record::{RecordBatch, RecordFingerprint};
+use broker_protocol::topic_settings::MIRROR_LAST_EPOCH;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tracing::debug;
 
@@ -90,6 +91,20 @@ impl Client {
             .await
     }
 
+    /// Returns the epoch that stands for all epochs of a topic's source, if the topic is a copy in a logferry cluster,
+    /// which stamps its own. The records up to that epoch's end are the source's; -1 means that all are. `None` also if
+    /// the principal may not read the topic's settings. Cancel safe.
+    ///
+    /// # Errors
+    /// Those of [`Self::topic_config`].
+    pub async fn last_copied_epoch(&self, topic: &TopicName) -> Result<Option<i32>> {
+        match self.topic_config(topic, MIRROR_LAST_EPOCH).await {
+            Ok(value) => Ok(value.and_then(|value| value.parse().ok())),
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns the batch that covers an offset, if the broker can send one.
     async fn batch_at(
         &self,
@@ -112,7 +127,7 @@ impl Client {
             max_batch_bytes: config.max_batch_bytes,
         };
         // A broker sends the first batch whole, however little is asked for.
-        let mut asked = 1;
+        let (mut asked, begun) = (1, tokio::time::Instant::now());
         loop {
             let question = Question {
                 topic,
@@ -128,6 +143,9 @@ impl Client {
                 return Ok(None);
             };
             if answered.size_in_bytes() == 0 && !answered.throttle.is_zero() {
+                if begun.elapsed() > policy.deadline {
+                    return Err(subject.timed_out(begun.elapsed(), None));
+                }
                 tokio::time::sleep(answered.throttle.min(config.request_timeout)).await;
                 continue;
             }

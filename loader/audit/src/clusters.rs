@@ -6,26 +6,15 @@ use std::sync::OnceLock;
 
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::record::{RecordBatch, RecordFingerprint};
 use broker_client::protocol::topic_settings::MIRROR;
-use broker_client::{
-    BatchKind, Client, FetchOptions, FetchedBatch, IsolationLevel, OffsetSpec, RangeFetch,
-    RecordMatch,
-};
+use broker_client::{Client, FetchOptions, IsolationLevel};
+use loader_dataset::failpoint;
 use loader_pipeline::source::snapshot::isolation;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::ledger::Unread;
-use crate::rules::Rules;
 use crate::scope::{ClusterScope, Scope};
 use crate::unsigned;
-
-/// The size limit of a decompressed batch.
-pub(crate) const MAX_DECOMPRESSED: usize = 256 << 20;
-const PREFETCH_BYTES: usize = 2 << 20;
-/// The offsets that are searched for a record before a position. Transaction markers may lie between the two.
-const LOOK_BACK: u64 = 8;
 
 /// The offsets of each partition of a topic.
 pub(crate) type LogRanges = BTreeMap<i32, Range<u64>>;
@@ -116,6 +105,50 @@ impl Cluster {
 
     /// Returns the offsets of each partition; none if the cluster lacks the topic.
     pub(crate) async fn logs(&self, topic: &TopicName) -> Result<LogRanges, Error> {
+        self.logs_at(topic, self.isolation).await
+    }
+
+    /// Like [`Self::logs`], with the time of the oldest open transaction that hides records beyond them.
+    pub(crate) async fn logs_and_open_transaction(
+        &self,
+        topic: &TopicName,
+    ) -> Result<(LogRanges, Option<i64>), Error> {
+        // In this order, neither new records nor a transaction that ends meanwhile change the answer.
+        let written = self.logs_at(topic, IsolationLevel::ReadUncommitted).await?;
+        let logs = self.logs(topic).await?;
+        failpoint!("audit.logs_listed");
+        let options = FetchOptions {
+            isolation: IsolationLevel::ReadUncommitted,
+            prefetch_bytes: Some(1),
+        };
+        let mut times = Vec::new();
+        for (partition, log) in &logs {
+            if written
+                .get(partition)
+                .is_some_and(|written| written.end > log.end)
+            {
+                let end = log.end.cast_signed();
+                let mut fetch =
+                    self.client
+                        .fetch_range(topic.clone(), *partition, end..end + 1, options);
+                let first = fetch
+                    .next()
+                    .await
+                    .map_err(|error| self.failure(topic, error))?;
+                times.extend(first.map(|first| first.batch.header().max_timestamp));
+            }
+        }
+        Ok((
+            logs,
+            times.into_iter().filter(|time_ms| *time_ms >= 0).min(),
+        ))
+    }
+
+    async fn logs_at(
+        &self,
+        topic: &TopicName,
+        isolation: IsolationLevel,
+    ) -> Result<LogRanges, Error> {
         self.check(topic)?;
         let asking = async {
             self.down.get().cloned().map_or(Ok(()), Err)?;
@@ -130,9 +163,7 @@ impl Cluster {
                     Some(code) => Err(refusal(topic, code)),
                 };
             };
-            let logs = self
-                .client
-                .log_ranges(topic, &listed.partitions, self.isolation);
+            let logs = self.client.log_ranges(topic, &listed.partitions, isolation);
             let logs = logs.await?.into_iter().map(|(partition, log)| {
                 log.map(|log| (partition, unsigned(log.start)..unsigned(log.end)))
             });
@@ -149,209 +180,9 @@ impl Cluster {
         }
     }
 
-    /// Returns the time of the oldest open transaction that hides records beyond these logs.
-    pub(crate) async fn held_back_ms(
-        &self,
-        topic: &TopicName,
-        logs: &LogRanges,
-    ) -> Result<Option<i64>, Error> {
-        if self.isolation == IsolationLevel::ReadUncommitted {
-            return Ok(None);
-        }
-        let failed = |error| self.failure(topic, error);
-        let mut held: Vec<i32> = logs.keys().copied().collect();
-        // Records that have merely arrived meanwhile move both ends.
-        for (isolation, is_beyond) in [
-            (IsolationLevel::ReadUncommitted, true),
-            (self.isolation, false),
-        ] {
-            let ends = self
-                .client
-                .list_offsets(topic, &held, OffsetSpec::Latest, isolation);
-            let ends = ends.await.map_err(failed)?;
-            held.clear();
-            for (partition, end) in ends {
-                let end = unsigned(end.map_err(failed)?.offset);
-                if logs
-                    .get(&partition)
-                    .is_some_and(|log| (end > log.end) == is_beyond)
-                {
-                    held.push(partition);
-                }
-            }
-        }
-        let options = FetchOptions {
-            isolation: IsolationLevel::ReadUncommitted,
-            prefetch_bytes: Some(1),
-        };
-        let mut times = Vec::new();
-        for (partition, log) in logs
-            .iter()
-            .filter(|(partition, _)| held.contains(partition))
-        {
-            let end = log.end.cast_signed();
-            let mut fetch =
-                self.client
-                    .fetch_range(topic.clone(), *partition, end..end + 1, options);
-            let first = fetch.next().await.map_err(failed)?;
-            times.extend(first.map(|first| first.batch.header().max_timestamp));
-        }
-        Ok(times.into_iter().filter(|time_ms| *time_ms >= 0).min())
-    }
-
     pub(crate) fn failure(&self, topic: &TopicName, source: broker_client::Error) -> Error {
         failure(&self.name, format!("topic {topic}"), source)
     }
-}
-
-/// A partition in one cluster.
-pub(crate) struct Source<'a> {
-    pub(crate) cluster: &'a Cluster,
-    pub(crate) topic: &'a TopicName,
-    pub(crate) partition: i32,
-}
-
-impl Source<'_> {
-    pub(crate) fn fetch(&self, offsets: Range<u64>) -> RangeFetch {
-        let options = FetchOptions {
-            isolation: self.cluster.isolation,
-            prefetch_bytes: Some(PREFETCH_BYTES),
-        };
-        let offsets = offsets.start.cast_signed()..offsets.end.cast_signed();
-        let client = &self.cluster.client;
-        client.fetch_range(self.topic.clone(), self.partition, offsets, options)
-    }
-
-    /// Compares a fingerprint with the log.
-    pub(crate) async fn match_record(
-        &self,
-        expected: RecordFingerprint,
-    ) -> Result<RecordMatch, Error> {
-        let found = self
-            .cluster
-            .client
-            .match_record(self.topic, self.partition, expected);
-        found.await.map_err(|error| self.failure(error))
-    }
-
-    /// Returns true if the log is provably not the one in which `last` was the last record before `next`.
-    pub(crate) async fn is_rewritten(
-        &self,
-        (last, next): (RecordFingerprint, u64),
-        log: &Range<u64>,
-    ) -> Result<bool, Error> {
-        let offset = unsigned(last.offset);
-        if log.contains(&offset) && self.match_record(last).await? == RecordMatch::Different {
-            return Ok(true);
-        }
-        // Records may have taken the place of transaction markers.
-        let between = log.start.max(offset + 1)..log.end.min(next);
-        let batch = self.last_batch(between).await?;
-        let found = batch.and_then(|batch| last_record(&batch, next));
-        Ok(found.is_some_and(|found| found.offset > last.offset))
-    }
-
-    /// Returns the last readable batch with records near the end of these offsets.
-    pub(crate) async fn last_batch(
-        &self,
-        offsets: Range<u64>,
-    ) -> Result<Option<RecordBatch>, Error> {
-        let start = offsets.start.max(offsets.end.saturating_sub(LOOK_BACK));
-        let (mut fetch, mut last) = (self.fetch(start..offsets.end), None);
-        loop {
-            match fetch.next().await.map_err(|error| self.failure(error)) {
-                Ok(Some(fetched)) if has_records(&fetched) => last = Some(fetched.batch),
-                Ok(Some(_)) => {}
-                Ok(None) => return Ok(last),
-                Err(error) if error.is_damage() => return Ok(None),
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Returns true if compaction has removed the record at an offset, or others of its batch.
-    async fn is_hole(&self, offset: u64) -> Result<bool, Error> {
-        let found = self.fetch(offset..offset + 1).next().await;
-        match found.map_err(|error| self.failure(error)) {
-            Ok(fetched) => Ok(fetched.is_none_or(|fetched| has_holes(&fetched, offset))),
-            Err(error) if error.is_damage() => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Returns the first offset with this timestamp or a later one, or else the end.
-    async fn offset_at(&self, time_ms: i64, log: &Range<u64>) -> Result<u64, Error> {
-        if log.is_empty() {
-            return Ok(log.end);
-        }
-        let Cluster {
-            client, isolation, ..
-        } = self.cluster;
-        let (partitions, at) = ([self.partition], OffsetSpec::Timestamp(time_ms));
-        let listed = client
-            .list_offsets(self.topic, &partitions, at, *isolation)
-            .await;
-        let listed = listed.and_then(|mut listed| listed.remove(&self.partition).transpose());
-        let offset = listed.map_err(|error| self.failure(error))?;
-        let offset = offset.and_then(|listed| u64::try_from(listed.offset).ok());
-        Ok(offset.unwrap_or(log.end).clamp(log.start, log.end))
-    }
-
-    /// Returns the first offset of a log that may matter from `time_ms` on. If the records before it are gone, they may
-    /// matter too.
-    pub(crate) async fn begin(
-        &self,
-        time_ms: i64,
-        log: &Range<u64>,
-        rules: &Rules,
-    ) -> Result<(u64, Option<Unread>), Error> {
-        let first = self.offset_at(time_ms, log).await?;
-        let has_lost_earlier = match first > log.start {
-            true => self.is_hole(first - 1).await?,
-            false => log.start > 0,
-        };
-        if !has_lost_earlier {
-            return Ok((first, None));
-        }
-        let batch = self
-            .fetch(first..log.end.min(first + 1))
-            .next()
-            .await
-            .ok()
-            .flatten();
-        let to_ms = batch.map_or(rules.now_ms, |first| {
-            first.batch.header().max_timestamp.min(rules.now_ms)
-        });
-        Ok((
-            first,
-            Some(Unread {
-                from_ms: None,
-                to_ms,
-            }),
-        ))
-    }
-
-    pub(crate) fn failure(&self, error: broker_client::Error) -> Error {
-        self.cluster.failure(self.topic, error)
-    }
-}
-
-/// Returns true if a batch holds records of a producer, aborted ones included.
-pub(crate) fn has_records(fetched: &FetchedBatch) -> bool {
-    let header = fetched.batch.header();
-    !header.is_control() && header.records_count > 0
-}
-
-/// Returns the fingerprint of a batch's last record below `end`, if it is readable.
-pub(crate) fn last_record(batch: &RecordBatch, end: u64) -> Option<RecordFingerprint> {
-    RecordFingerprint::of_last_in(batch, 0..end.cast_signed(), MAX_DECOMPRESSED).ok()?
-}
-
-/// Returns true if compaction, or a gap that a mirror accepted, has removed records between `next` and a batch's end.
-pub(crate) fn has_holes(FetchedBatch { batch, kind }: &FetchedBatch, next: u64) -> bool {
-    let header = batch.header();
-    let is_thinned = *kind == BatchKind::Data && header.records_count <= header.last_offset_delta;
-    is_thinned || unsigned(header.base_offset) > next
 }
 
 fn refusal(topic: &TopicName, code: ErrorCode) -> broker_client::Error {

@@ -25,7 +25,7 @@ pub(crate) struct Context {
     /// The counts that were deleted unread, with their cluster.
     pub(crate) unread: Vec<(String, Unread)>,
     /// The time since which an open transaction hides counts.
-    pub(crate) counts_held_back_ms: Option<i64>,
+    pub(crate) counts_open_transaction_ms: Option<i64>,
     pub(crate) session: Option<Session>,
     /// The dataset that all topics share.
     pub(crate) shared: OnceCell<Arc<Loads>>,

@@ -5,35 +5,37 @@ mod parse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, Record, RecordFingerprint, TimestampType};
 use broker_client::{BatchKind, FetchedBatch};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::parse::{Invalid, Subject, parse};
-use crate::clusters::{Cluster, MAX_DECOMPRESSED, Source, has_holes, last_record};
+use self::parse::{Affected, InvalidCount, parse};
+use crate::clusters::Cluster;
 use crate::error::Error;
 use crate::ledger::{Arrival, Ledger, Unread};
+use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, last_record};
 use crate::rules::Rules;
 use crate::scope::{ClusterScope, Scope};
 use crate::state::{Name, State};
 use crate::{DAY_MS, HOUR_MS, unsigned};
 
 /// The counts that are held in memory before they go into the ledgers.
-const MOST_HELD: usize = 500_000;
+const MAX_PENDING_COUNTS: usize = 500_000;
 
 /// Counts on their way into a ledger.
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
     /// The generation that the ledger has unless it lost an earlier delivery.
     generation: u64,
-    counts: Vec<Held>,
+    counts: Vec<PendingCount>,
 }
 
 /// A count of one topic.
 #[derive(Debug)]
-enum Held {
+enum PendingCount {
     Valid(Arrival),
     /// The time that it may be about.
     Invalid(Range<i64>),
@@ -45,7 +47,7 @@ pub(crate) struct Head {
     /// See [`Scope::fingerprint`].
     fingerprint: u32,
     /// By cluster.
-    positions: BTreeMap<String, Position>,
+    positions: BTreeMap<String, CountsPosition>,
     /// The counts that were deleted before a pass read them, or were unreadable, with their cluster.
     pub(crate) unread: Vec<(String, Unread)>,
     /// The topics that have a ledger, with its generation.
@@ -58,7 +60,7 @@ pub(crate) struct Head {
 
 /// The audit's position in one cluster's counts topic.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-struct Position {
+struct CountsPosition {
     topic_id: Option<Uuid>,
     /// The next offset of each partition.
     offsets: BTreeMap<i32, u64>,
@@ -82,8 +84,8 @@ pub(crate) struct Inbox<'a> {
     state: &'a State,
     pub(crate) head: Head,
     /// The time since which an open transaction hides counts.
-    pub(crate) held_back_ms: Option<i64>,
-    held: BTreeMap<TopicName, Vec<Held>>,
+    pub(crate) open_transaction_ms: Option<i64>,
+    held: BTreeMap<TopicName, Vec<PendingCount>>,
     size: usize,
 }
 
@@ -131,8 +133,8 @@ impl Delivery {
                 break;
             }
             match count {
-                Held::Valid(arrival) => ledger.add_count(&arrival, rules),
-                Held::Invalid(time) => ledger.add_invalid(time, rules),
+                PendingCount::Valid(arrival) => ledger.add_count(&arrival, rules),
+                PendingCount::Invalid(time) => ledger.add_invalid(time, rules),
             }
         }
         Ok(ledger)
@@ -163,7 +165,7 @@ impl<'a> Inbox<'a> {
             rules,
             state,
             head,
-            held_back_ms: None,
+            open_transaction_ms: None,
             held: BTreeMap::new(),
             size: 0,
         })
@@ -195,9 +197,14 @@ impl<'a> Inbox<'a> {
         chosen: &ClusterScope,
     ) -> Result<(), Error> {
         let topic = &self.scope.counts_topic;
-        let logs = cluster.logs(topic).await?;
+        let (logs, open_transaction_ms) = cluster.logs_and_open_transaction(topic).await?;
+        self.open_transaction_ms = self
+            .open_transaction_ms
+            .into_iter()
+            .chain(open_transaction_ms)
+            .min();
         let listed = cluster.topics.get(topic);
-        let is_deleted = |old: &mut Position| {
+        let is_deleted = |old: &mut CountsPosition| {
             listed.is_none_or(|listed| listed.id != old.topic_id)
                 || old.offsets.keys().any(|known| !logs.contains_key(known))
         };
@@ -215,7 +222,7 @@ impl<'a> Inbox<'a> {
         let known = self.head.last_records.get(&cluster.name).cloned();
         let (known, mut last_records) = (known.unwrap_or_default(), BTreeMap::new());
         for (&partition, log) in &logs {
-            let source = Source {
+            let source = PartitionLog {
                 cluster,
                 topic,
                 partition,
@@ -234,8 +241,6 @@ impl<'a> Inbox<'a> {
         self.head
             .last_records
             .insert(cluster.name.clone(), last_records);
-        let held_back_ms = cluster.held_back_ms(topic, &logs).await?;
-        self.held_back_ms = self.held_back_ms.into_iter().chain(held_back_ms).min();
         Ok(())
     }
 
@@ -243,9 +248,9 @@ impl<'a> Inbox<'a> {
     /// that were deleted unread. A count that is read twice counts once.
     async fn start(
         &mut self,
-        source: &Source<'_>,
+        source: &PartitionLog<'_>,
         log: &Range<u64>,
-        position: &Position,
+        position: &CountsPosition,
         last: Option<RecordFingerprint>,
     ) -> Result<(u64, Option<RecordFingerprint>), Error> {
         let rules = self.rules;
@@ -272,12 +277,26 @@ impl<'a> Inbox<'a> {
     /// Reads the counts at these offsets, and returns the last record.
     async fn read_log(
         &mut self,
-        source: &Source<'_>,
+        source: &PartitionLog<'_>,
         offsets: Range<u64>,
         chosen: &ClusterScope,
     ) -> Result<Option<RecordFingerprint>, Error> {
         let (mut fetch, mut next, mut last) = (source.fetch(offsets.clone()), offsets.start, None);
-        while let Some(fetched) = fetch.next().await.map_err(|error| source.failure(error))? {
+        let mut damaged = offsets.start;
+        loop {
+            let fetched = match fetch.next().await.map_err(|error| source.failure(error)) {
+                Ok(Some(fetched)) => fetched,
+                Ok(None) => break,
+                // Its offsets then count as a hole before the next readable batch.
+                Err(error) if error.is_unreadable_batch() => {
+                    damaged = damaged.max(next);
+                    self.ignore(source, damaged.cast_signed(), &in_full(&error));
+                    damaged += 1;
+                    fetch = source.fetch(damaged..offsets.end);
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
             let header = fetched.batch.header();
             if has_holes(&fetched, next) {
                 self.note_unreadable(source.cluster, header.max_timestamp);
@@ -288,7 +307,7 @@ impl<'a> Inbox<'a> {
             }
             next = unsigned(header.next_offset());
             last = last_record(&fetched.batch, offsets.end).or(last);
-            if self.size >= MOST_HELD {
+            if self.size >= MAX_PENDING_COUNTS {
                 self.spill();
             }
         }
@@ -299,7 +318,7 @@ impl<'a> Inbox<'a> {
     }
 
     /// Returns the windows whose counts may have arrived since the last pass.
-    fn since(&self, position: &Position) -> Unread {
+    fn since(&self, position: &CountsPosition) -> Unread {
         Unread {
             from_ms: Some(self.rules.due_before(position.read_ms)),
             to_ms: self.rules.now_ms,
@@ -330,7 +349,7 @@ impl<'a> Inbox<'a> {
 
     fn add_batch(
         &mut self,
-        source: &Source<'_>,
+        source: &PartitionLog<'_>,
         fetched: &FetchedBatch,
         offsets: &Range<u64>,
         chosen: &ClusterScope,
@@ -350,7 +369,7 @@ impl<'a> Inbox<'a> {
 
     fn add_record(
         &mut self,
-        source: &Source<'_>,
+        source: &PartitionLog<'_>,
         record: &Record<'_>,
         stamped: TimestampType,
         chosen: &ClusterScope,
@@ -365,18 +384,18 @@ impl<'a> Inbox<'a> {
                     timestamp_ms: record.timestamp,
                     is_stamped_by_broker: stamped == TimestampType::LogAppendTime,
                 };
-                (topic, Held::Valid(arrival))
+                (topic, PendingCount::Valid(arrival))
             }
-            Err(Invalid { fault, subject }) => {
+            Err(InvalidCount { fault, affected }) => {
                 self.ignore(source, record.offset, &fault);
                 let earlier = 0..self.arrived_by(record.timestamp) + 1;
-                match subject {
-                    Subject::Other => return,
-                    Subject::Unknown => {
+                match affected {
+                    Affected::NoAuditedTopic => return,
+                    Affected::AnyTopic => {
                         return self.note_unreadable(source.cluster, record.timestamp);
                     }
-                    Subject::Topic(topic, window) => {
-                        (topic, Held::Invalid(window.unwrap_or(earlier)))
+                    Affected::Topic(topic, window) => {
+                        (topic, PendingCount::Invalid(window.unwrap_or(earlier)))
                     }
                 }
             }
@@ -385,8 +404,8 @@ impl<'a> Inbox<'a> {
         self.held.entry(topic).or_default().push(held);
     }
 
-    fn ignore(&mut self, source: &Source<'_>, offset: i64, fault: &str) {
-        let Source {
+    fn ignore(&mut self, source: &PartitionLog<'_>, offset: i64, fault: &str) {
+        let PartitionLog {
             cluster,
             topic,
             partition,

@@ -92,14 +92,14 @@ pub enum Error {
 impl Error {
     /// Returns true if another audit cannot succeed until somebody changes a setting or grants a right.
     #[must_use]
-    pub fn is_mistake(&self) -> bool {
+    pub fn needs_operator(&self) -> bool {
         use broker_client::protocol::ErrorCode::TopicAuthorizationFailed;
         matches!(self, Self::Usage { .. })
             || matches!(self, Self::Cluster { source, .. } if source.code() == Some(TopicAuthorizationFailed))
     }
 
     /// Returns true if reading the same batch again would fail again.
-    pub(crate) fn is_damage(&self) -> bool {
+    pub(crate) fn is_unreadable_batch(&self) -> bool {
         use broker_client::Error::{BatchTooLarge, CorruptBatch};
         matches!(self, Self::Cluster { source, .. } if matches!(source.root(), CorruptBatch { .. } | BatchTooLarge { .. }))
     }

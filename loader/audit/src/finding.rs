@@ -297,7 +297,7 @@ impl Finding {
                 "{tier} has another topic of this name; if that is intended, set `topics` in its `audit.upstream`"
             ),
             Cause::NoOriginal => format!(
-                "{tier} has only a mirror's copy; name the original's cluster in `audit.upstream`"
+                "{tier} has only a mirror's copy; name the original's cluster in `audit.upstream`, and grant Read on the topic there"
             ),
             Cause::InvalidCount => {
                 "a count of records was invalid; see the audit's warning".to_owned()

@@ -38,7 +38,7 @@ pub(crate) struct Case<'a> {
     /// The reason that this pass did not see the logs.
     pub(crate) problem: Option<String>,
     /// The time since which an open transaction hides records or counts.
-    pub(crate) held_back_ms: Option<i64>,
+    pub(crate) open_transaction_ms: Option<i64>,
     /// The counts of its clusters that were deleted unread.
     pub(crate) unread_counts: Vec<Unread>,
 }
@@ -99,7 +99,7 @@ impl Case<'_> {
     /// The time of the newest look that the verdicts may rely on: all that had arrived by then was read.
     fn looked_ms(&self) -> i64 {
         let looked_ms = self.ledger.looked_ms.unwrap_or(0);
-        looked_ms.min(self.held_back_ms.unwrap_or(looked_ms))
+        looked_ms.min(self.open_transaction_ms.unwrap_or(looked_ms))
     }
 
     /// The names of the producers and of the first tier.
@@ -150,7 +150,9 @@ impl Case<'_> {
         let open_ms = rules.due_before(self.looked_ms()).max(range.start);
         findings.add(match &self.problem {
             Some(problem) => with(Cause::Unobserved, range.clone(), problem.clone()),
-            None if self.held_back_ms.is_some() && open_ms < rules.due_before(rules.now_ms) => {
+            None if self.open_transaction_ms.is_some()
+                && open_ms < rules.due_before(rules.now_ms) =>
+            {
                 let since = time(self.looked_ms());
                 let detail = format!("a transaction from {since} is open, and hides later records");
                 with(Cause::Unobserved, open_ms..range.end, detail)

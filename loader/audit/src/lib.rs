@@ -9,7 +9,7 @@
 //! - `pass` looks at everything once, and `topic` does so for one topic, in the pass's `context`;
 //! - the `ledger` maps each window to its servers' counts, and to the offsets of its records. Copies have the offsets
 //!   of their originals, so the numbers of every tier follow from the offsets that it holds;
-//! - `rewrites` compares a dataset's newest positions with the logs;
+//! - `partition` reads one log, and `rewrites` compares a dataset's newest positions with the logs;
 //! - `judge` is a pure function. It gives a reason for everything that is not complete, and verdicts come only from
 //!   these findings.
 //!
@@ -26,6 +26,7 @@ mod judge;
 mod ledger;
 mod marks;
 mod numbers;
+mod partition;
 mod pass;
 mod ranges;
 mod read;

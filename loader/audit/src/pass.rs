@@ -46,7 +46,7 @@ pub fn audit<'a>(
         let context = Arc::new(Context {
             clusters: read_counts(scope, &mut inbox, &mut summary).await,
             unread: inbox.head.unread.clone(),
-            counts_held_back_ms: inbox.held_back_ms,
+            counts_open_transaction_ms: inbox.open_transaction_ms,
             session: scope
                 .job
                 .as_ref()

@@ -7,11 +7,10 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, RecordBatch};
 use broker_client::{BatchKind, FetchedBatch};
 
-use crate::clusters::{
-    Cluster, LogRanges, MAX_DECOMPRESSED, Source, has_holes, has_records, last_record,
-};
+use crate::clusters::{Cluster, LogRanges};
 use crate::error::Error;
 use crate::ledger::{Cursor, Ledger, Unread};
+use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, has_records, last_record};
 use crate::ranges::Ranges;
 use crate::rules::Rules;
 use crate::unsigned;
@@ -66,10 +65,10 @@ impl<'a> Reader<'a> {
     }
 
     /// The copies of a partition, the nearest first.
-    pub(crate) fn copies(&self, partition: i32) -> Vec<(Source<'a>, Range<u64>)> {
+    pub(crate) fn copies(&self, partition: i32) -> Vec<(PartitionLog<'a>, Range<u64>)> {
         let (topic, tiers) = (self.topic, self.tiers.iter().rev());
         let copies = tiers.filter_map(|(cluster, logs)| {
-            let source = Source {
+            let source = PartitionLog {
                 cluster,
                 topic,
                 partition,
@@ -137,7 +136,7 @@ impl<'a> Reader<'a> {
                 .get(&partition)
                 .into_iter()
                 .flat_map(Ranges::iter);
-            let mut skipped = skipped.filter(|_| error.is_damage());
+            let mut skipped = skipped.filter(|_| error.is_unreadable_batch());
             let skip = skipped
                 .find(|skip| skip.contains(&cursor.next))
                 .ok_or(error)?;
@@ -157,7 +156,7 @@ impl<'a> Reader<'a> {
     /// Reads from the cursor to `end`. It notes the last record also after a failure.
     async fn read(
         &self,
-        source: &Source<'_>,
+        source: &PartitionLog<'_>,
         end: u64,
         cursor: &mut Cursor,
         ledger: &mut Ledger,
@@ -189,7 +188,7 @@ impl<'a> Reader<'a> {
 
     fn add_batch(
         &self,
-        source: &Source<'_>,
+        source: &PartitionLog<'_>,
         fetched: &FetchedBatch,
         cursor: &mut Cursor,
         ledger: &mut Ledger,
@@ -207,7 +206,7 @@ impl<'a> Reader<'a> {
 
     fn add_records(
         &self,
-        source: &Source<'_>,
+        source: &PartitionLog<'_>,
         batch: &RecordBatch,
         cursor: &mut Cursor,
         ledger: &mut Ledger,
@@ -248,7 +247,7 @@ impl<'a> Reader<'a> {
 
 /// Fails if the log before the cursor is not the one that was read. A cursor without a last record gets one.
 async fn check_unchanged(
-    source: &Source<'_>,
+    source: &PartitionLog<'_>,
     log: &Range<u64>,
     cursor: &mut Cursor,
     ledger: &mut Ledger,
@@ -275,7 +274,7 @@ async fn check_unchanged(
     Ok(())
 }
 
-fn diverged(source: &Source<'_>, offset: u64) -> Error {
+fn diverged(source: &PartitionLog<'_>, offset: u64) -> Error {
     Error::Diverged {
         topic: source.topic.to_string(),
         partition: source.partition,

@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use broker_client::RecordMatch;
 use broker_client::protocol::record::RecordFingerprint;
 
-use crate::clusters::Source;
 use crate::error::Error;
 use crate::ledger::Ledger;
+use crate::partition::PartitionLog;
 use crate::read::Reader;
 use crate::unsigned;
 
 /// The place at which the next load of a partition continues.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Position<'a> {
+pub(crate) struct DatasetPosition<'a> {
     pub(crate) end: u64,
     /// The last record that was loaded, if the manifest names it.
     pub(crate) last_record: Option<RecordFingerprint>,
@@ -25,10 +25,10 @@ pub(crate) struct Position<'a> {
     pub(crate) leader_epoch: i32,
 }
 
-/// Returns the first doubtful offset of each partition that has one. The ledger must be up to date.
-pub(crate) async fn find(
+/// Returns the first uncertain offset of each partition that has one. The ledger must be up to date.
+pub(crate) async fn first_uncertain_offsets(
     reader: &Reader<'_>,
-    positions: &BTreeMap<i32, Position<'_>>,
+    positions: &BTreeMap<i32, DatasetPosition<'_>>,
     ledger: &Ledger,
 ) -> Result<BTreeMap<i32, u64>, Error> {
     let mut rewritten = BTreeMap::new();
@@ -51,16 +51,21 @@ pub(crate) async fn find(
             sources.find(|source| source.cluster.id.as_deref() == Some(position.cluster_id));
         let from = match (found, loaded) {
             (RecordMatch::Different, _) => Some(0),
-            (RecordMatch::Same, _) | (_, None) => None,
-            (_, Some(source)) => truncated_to(source, position).await?,
+            (_, None) => None,
+            (found, Some(source)) => truncated_to(source, position, found).await?,
         };
         rewritten.extend(from.map(|from| (partition, from)));
     }
     Ok(rewritten)
 }
 
-/// Returns the offset to which the log was truncated below a position, as far as the leader epochs show it.
-async fn truncated_to(source: &Source<'_>, position: &Position<'_>) -> Result<Option<u64>, Error> {
+/// Returns the offset to which the log was truncated below a position, as far as the leader epochs show it. As in a
+/// load, an equal record overrides them only in a cluster's copy, which gets new epochs when it is copied again.
+async fn truncated_to(
+    source: &PartitionLog<'_>,
+    position: &DatasetPosition<'_>,
+    found: RecordMatch,
+) -> Result<Option<u64>, Error> {
     if position.leader_epoch < 0 {
         return Ok(None);
     }
@@ -68,5 +73,16 @@ async fn truncated_to(source: &Source<'_>, position: &Position<'_>) -> Result<Op
     let end = client.epoch_end_if_offered(source.topic, source.partition, position.leader_epoch);
     let end = end.await.map_err(|error| source.failure(error))?;
     let end = end.map(|end| unsigned(end.end_offset));
-    Ok(end.filter(|end| *end < position.end))
+    let Some(cut) = end.filter(|end| *end < position.end) else {
+        return Ok(None);
+    };
+    let is_confirmed =
+        |last: RecordFingerprint| found == RecordMatch::Same && cut <= unsigned(last.offset);
+    if position.last_record.is_some_and(is_confirmed) {
+        let copied = client.last_copied_epoch(source.topic).await;
+        if copied.map_err(|error| source.failure(error))?.is_some() {
+            return Ok(None);
+        }
+    }
+    Ok(Some(cut))
 }

@@ -55,7 +55,7 @@ pub(crate) async fn audit_topic(
     let chain = opened
         .map_err(Obstacle::Failed)
         .and_then(|()| join_chain(context, topic, &mut ledger));
-    let mut held_back_ms = None;
+    let mut open_transaction_ms = None;
     let mut dataset = loads
         .as_ref()
         .map(|loads| Dataset::new(loads, topic.as_str(), ledger.topic_id, context.source_id()));
@@ -68,7 +68,7 @@ pub(crate) async fn audit_topic(
                 &mut ledger,
             )
             .await
-            .map(|found| held_back_ms = found);
+            .map(|found| open_transaction_ms = found);
             let compacted = ledger.compact(topic);
             (chain, looked.and(compacted).err().map(Obstacle::Failed))
         }
@@ -94,9 +94,9 @@ pub(crate) async fn audit_topic(
         rules,
         strangers: chain.strangers,
         problem,
-        held_back_ms: held_back_ms
+        open_transaction_ms: open_transaction_ms
             .into_iter()
-            .chain(context.counts_held_back_ms)
+            .chain(context.counts_open_transaction_ms)
             .min(),
         unread_counts: context.unread_counts(&ledger),
     };
@@ -169,8 +169,14 @@ async fn look(
         ledger.begins_with_copy = first.has_copy(topic).await?;
     }
     let mut tiers: Vec<Logs<'_>> = Vec::new();
-    for cluster in chain.iter().rev() {
+    for cluster in chain.iter().skip(1).rev() {
         tiers.insert(0, (cluster, cluster.logs(topic).await?));
+    }
+    let mut open_transaction_ms = None;
+    if let Some(first) = chain.first() {
+        let (logs, since_ms) = first.logs_and_open_transaction(topic).await?;
+        tiers.insert(0, (first, logs));
+        open_transaction_ms = since_ms;
     }
     if ledger.cursors.is_empty() && tiers.iter().all(|(_, logs)| logs.is_empty()) {
         // The topic may have been deleted with its records.
@@ -181,10 +187,6 @@ async fn look(
         tiers: &tiers,
         skipped: &dataset.as_deref().map(Dataset::skipped).unwrap_or_default(),
         rules,
-    };
-    let held_back_ms = match tiers.first() {
-        Some((first, logs)) => first.held_back_ms(topic, logs).await?,
-        None => None,
     };
     let read = reader.catch_up(ledger).await;
     let mut before: Option<&mut Tier> = None;
@@ -212,7 +214,8 @@ async fn look(
     read?;
     ledger.looked_ms = Some(rules.now_ms);
     if let Some(dataset) = dataset {
-        dataset.rewritten_from = rewrites::find(&reader, &dataset.positions, ledger).await?;
+        dataset.rewritten_from =
+            rewrites::first_uncertain_offsets(&reader, &dataset.positions, ledger).await?;
     }
-    Ok(held_back_ms)
+    Ok(open_transaction_ms)
 }

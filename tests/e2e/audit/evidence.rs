@@ -1,5 +1,7 @@
 //! Evidence that is forbidden, unreadable, late, rolled back or compacted.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use broker_client::protocol::TopicName;
@@ -8,7 +10,10 @@ use tokio::runtime::Runtime;
 
 use super::sites::{Offline, Right, WITH_ACLS, back_up, expire, restore, restrict};
 use super::*;
-use crate::harness::{assert_has, assert_success, events, produce, read_partition};
+use crate::harness::{
+    asleep_at, assert_has, assert_success, events, produce, read_partition, wake,
+};
+use crate::mirror::wait_for;
 
 fn of_past_hour(job: &Job) -> Loaded {
     audit(job, &["--hour", &directory(*PAST_MS)])
@@ -165,6 +170,63 @@ fn records_and_counts_behind_an_open_transaction_are_awaited() {
         };
         wait_until(PATIENCE, is_decided).unwrap();
     }
+}
+
+#[test]
+fn a_transaction_that_ends_during_a_pass_hides_no_count() {
+    let broker = broker_with(&[]);
+    let (job, runtime) = (job(&broker, ""), Runtime::new().unwrap());
+    let client = runtime.block_on(connect(&broker.address));
+    let transaction = runtime.block_on(begin(&client, COUNTS_TOPIC, "aborted"));
+    Server::new(&broker, "web/1").count(*PAST_MS, 1..=3);
+    let mut command = job.command("audit");
+    command.args(["--json", "--hour", &directory(*PAST_MS)]);
+    let paused = asleep_at(command, "audit.logs_listed");
+    runtime.block_on(transaction.abort()).unwrap();
+    wait_for(&broker, COUNTS_TOPIC, 0, 3);
+    wake(paused).expect(76);
+}
+
+#[test]
+fn a_damaged_batch_of_counts_leaves_later_counts_readable() {
+    let broker = broker_with(&[]);
+    let job = job(&broker, "");
+    Server::new(&broker, "web/1").count(*PAST_MS - 2 * HOUR_MS, 1..=3);
+    Server::new(&broker, "web/2").count(*PAST_MS - HOUR_MS, RangeInclusive::new(1, 0));
+    Server::new(&broker, "web/3").send_and_count(*PAST_MS, 1..=3);
+    job.load().expect(0);
+    let segment = format!("data/{COUNTS_TOPIC}-0/{:020}.log", 0);
+    let segment = File::options()
+        .write(true)
+        .open(broker.folder().join(segment));
+    segment.unwrap().write_all_at(b"??", 80).unwrap();
+
+    let report = of_past_hour(&job).expect(0);
+    assert_has(&report.json["warnings"].to_string(), "at offset 0");
+    let earlier = audit(&job, &["--hour", &directory(*PAST_MS - 2 * HOUR_MS)]);
+    assert_eq!(findings(&earlier), ["unread source 0"]);
+}
+
+#[test]
+fn a_record_that_is_repeated_after_a_restore_does_not_hide_an_unloaded_one() {
+    let mut broker = broker_with(&[]);
+    let job = job(&broker, "[audit]\nallow_unmarked = true\n");
+    let event = |n: u32| {
+        ProducerRecord::new("t".parse().unwrap(), format!(r#"{{"n":{n}}}"#))
+            .with_timestamp_ms(*PAST_MS)
+    };
+    send(&broker.address, vec![event(1)]);
+    back_up(&mut broker);
+    send(&broker.address, vec![event(3), event(4)]);
+    job.load().expect(0);
+    // Broker starts are distinguished with a resolution of one second.
+    crate::harness::pause(Duration::from_secs(3));
+    restore(&mut broker);
+    send(&broker.address, vec![event(99), event(4)]);
+    assert_eq!(
+        findings(&of_past_hour(&job).expect(65)),
+        ["uncertain dataset 2"]
+    );
 }
 
 #[test]

@@ -11,24 +11,24 @@ use crate::floor;
 use crate::rules::Rules;
 
 /// The size limit of a count.
-const MOST_COUNT_BYTES: usize = 64 << 10;
+const MAX_COUNT_BYTES: usize = 64 << 10;
 /// The times that are milliseconds since the epoch, from 1973 on. Seconds lie below, and microseconds above.
 const MILLISECONDS: Range<i64> = 100_000_000_000..100_000_000_000_000;
 
 /// A record that is no valid count.
-pub(super) struct Invalid {
+pub(super) struct InvalidCount {
     pub(super) fault: String,
-    pub(super) subject: Subject,
+    pub(super) affected: Affected,
 }
 
 /// The records that an invalid count may have counted.
-pub(super) enum Subject {
+pub(super) enum Affected {
     /// None that the audit covers.
-    Other,
+    NoAuditedTopic,
     /// Those of one topic, within its window if that is readable.
     Topic(TopicName, Option<Range<i64>>),
     /// Any.
-    Unknown,
+    AnyTopic,
 }
 
 /// Returns a count with its topic, or `None` if the topic is not wanted.
@@ -36,11 +36,11 @@ pub(super) fn parse(
     json: &[u8],
     is_wanted: impl Fn(&TopicName) -> bool,
     rules: &Rules,
-) -> Result<Option<(TopicName, Count)>, Invalid> {
+) -> Result<Option<(TopicName, Count)>, InvalidCount> {
     let json = bytes_without_bom(json);
-    valid_count(json, &is_wanted, rules).map_err(|fault| Invalid {
+    valid_count(json, &is_wanted, rules).map_err(|fault| InvalidCount {
         fault,
-        subject: subject_of(json, &is_wanted),
+        affected: affected_by(json, &is_wanted),
     })
 }
 
@@ -49,7 +49,7 @@ fn valid_count(
     is_wanted: impl Fn(&TopicName) -> bool,
     rules: &Rules,
 ) -> Result<Option<(TopicName, Count)>, String> {
-    if json.len() > MOST_COUNT_BYTES {
+    if json.len() > MAX_COUNT_BYTES {
         return Err("it is larger than 64 KiB".to_owned());
     }
     let mut count: Count = serde_json::from_slice(json).map_err(|error| error.to_string())?;
@@ -61,7 +61,7 @@ fn valid_count(
     fault_of(&count, rules).map_or(Ok(Some((topic, count))), |fault| Err(fault.to_owned()))
 }
 
-fn subject_of(json: &[u8], is_wanted: impl Fn(&TopicName) -> bool) -> Subject {
+fn affected_by(json: &[u8], is_wanted: impl Fn(&TopicName) -> bool) -> Affected {
     #[derive(Deserialize)]
     struct Named {
         topic: String,
@@ -72,19 +72,19 @@ fn subject_of(json: &[u8], is_wanted: impl Fn(&TopicName) -> bool) -> Subject {
         window_end_ms: i64,
     }
     if json.trim_ascii().is_empty() {
-        return Subject::Other;
+        return Affected::NoAuditedTopic;
     }
     let Ok(Named { topic }) = serde_json::from_slice(json) else {
-        return Subject::Unknown;
+        return Affected::AnyTopic;
     };
     let Some(topic) = TopicName::new(topic).ok().filter(is_wanted) else {
-        return Subject::Other;
+        return Affected::NoAuditedTopic;
     };
     let timed = serde_json::from_slice::<Timed>(json).ok();
     let window = timed.map(|timed| timed.window_start_ms..timed.window_end_ms);
     let is_readable =
         |window: &Range<i64>| !window.is_empty() && MILLISECONDS.contains(&window.end);
-    Subject::Topic(topic, window.filter(is_readable))
+    Affected::Topic(topic, window.filter(is_readable))
 }
 
 fn fault_of(count: &Count, rules: &Rules) -> Option<&'static str> {

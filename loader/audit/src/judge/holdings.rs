@@ -8,7 +8,7 @@ use super::Case;
 use crate::ledger::Looks;
 use crate::ranges::{END, Ranges};
 use crate::report;
-use crate::rewrites::Position;
+use crate::rewrites::DatasetPosition;
 use crate::rules::Rules;
 use crate::runs::{Loaded, Loads, Rejects, Run};
 use crate::scope::{DATASET, PRODUCERS};
@@ -24,7 +24,7 @@ pub(crate) struct Dataset<'a> {
     /// The runs that loaded from it, oldest first.
     pub(crate) runs: Vec<(&'a Run, &'a Loaded)>,
     /// The place at which the next load continues, by partition.
-    pub(crate) positions: BTreeMap<i32, Position<'a>>,
+    pub(crate) positions: BTreeMap<i32, DatasetPosition<'a>>,
     /// The offset from which the log may hold other records than were loaded, by partition.
     pub(crate) rewritten_from: BTreeMap<i32, u64>,
 }
@@ -74,10 +74,10 @@ impl<'a> Dataset<'a> {
         let mut states: Vec<_> = states
             .filter(|state| is_it(state.topic_id.map(|id| id.0), &state.key.cluster_id))
             .collect();
-        // A dataset that has moved has a position in each cluster. The last one of a partition stays.
+        // If several clusters have a position in one partition, the highest counts.
         states.sort_by_key(|state| (state.end, cluster_id == Some(&*state.key.cluster_id)));
         let positions = states.into_iter().map(|state| {
-            let position = Position {
+            let position = DatasetPosition {
                 end: unsigned(state.end),
                 last_record: state.last_record,
                 cluster_id: &state.key.cluster_id,

@@ -127,7 +127,7 @@ impl World {
             rules: &self.rules,
             strangers: Vec::new(),
             problem: None,
-            held_back_ms: None,
+            open_transaction_ms: None,
             unread_counts: Vec::new(),
         };
         case.report(&Question {
