@@ -157,7 +157,8 @@ pub(super) struct Decoder {
     registry: Option<RegistryClient>,
     /// The schema of `--schema`, with the id that records have for it.
     file: Option<(SchemaId, Schema)>,
-    known: BTreeMap<SchemaId, Result<Schema, String>>,
+    /// By topic, because its subject decides the context of an id.
+    known: BTreeMap<TopicName, BTreeMap<SchemaId, Result<Schema, String>>>,
 }
 
 impl Decoder {
@@ -202,16 +203,17 @@ impl Decoder {
         let Some(registry) = &self.registry else {
             return Ok(());
         };
-        if self.known.len() >= MAX_KNOWN {
+        if self.known.values().map(BTreeMap::len).sum::<usize>() >= MAX_KNOWN {
             self.known.clear();
         }
+        let known = self.known.entry(topic.clone()).or_default();
         for record in records.iter().flatten() {
             if let Some(Ok((id, _))) = record
                 .value
                 .map(|value| self.framing.split(value, record.headers))
-                && !self.known.contains_key(&id)
+                && !known.contains_key(&id)
             {
-                self.known.insert(
+                known.insert(
                     id,
                     parsed(id, registry.lookup(id, &[format!("{topic}-value")]).await?),
                 );
@@ -221,9 +223,15 @@ impl Decoder {
     }
 
     /// Returns a record's value as JSON, or the reason that it is not Avro.
-    pub(super) fn decode(&self, value: &[u8], headers: Headers<'_>) -> Result<String, String> {
+    pub(super) fn decode(
+        &self,
+        topic: &TopicName,
+        value: &[u8],
+        headers: Headers<'_>,
+    ) -> Result<String, String> {
         let (id, datum) = self.framing.split(value, headers)?;
-        let schema = match (&self.file, self.known.get(&id)) {
+        let known = self.known.get(topic).and_then(|known| known.get(&id));
+        let schema = match (&self.file, known) {
             (Some((own, schema)), _) if *own == id => schema,
             (_, Some(known)) => known.as_ref()?,
             (_, None) => return Err(format!("the schema file is not {id}")),

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 use tokio_util::sync::CancellationToken;
 
-use super::registry::secured;
+use super::registry::{secured, warn_if_open};
 use super::topics::topic_name;
 use super::user::UserCommand;
 use crate::config::{self, BrokerFlags, RegistryTable};
@@ -88,10 +88,11 @@ async fn serve(
         Some(section) => Some((Server::bind(&section.listen).await?, section)),
         None => None,
     };
-    let has_users = config.sasl.is_some() || config.acls.enabled;
+    if let Some((server, table)) = &registry {
+        warn_if_open(server, table, &config);
+    }
     let broker = Broker::new(config).map_err(broker_failure)?;
-    let registry =
-        registry.map(|(server, table)| (secured(server, &table, &broker, has_users), table));
+    let registry = registry.map(|(server, table)| (secured(server, &table, &broker), table));
     let mut readiness = broker.readiness();
     let mut ready_for_registry = broker.readiness();
     let reloader = broker.reloader();
@@ -307,7 +308,7 @@ mod tests {
             while !can_authenticate(&address, "second", mechanism).await {}
             stop.cancel();
         };
-        let both = async { tokio::join!(serving, using) };
+        let both = Box::pin(async { tokio::join!(serving, using) });
         let (served, ()) = timeout(Duration::from_secs(60), both).await.unwrap();
         assert!(served.is_ok());
     }

@@ -265,7 +265,7 @@ impl Printer {
         } = part;
         let avro = self.decoder.as_ref().zip(record.value);
         let decoded = match avro
-            .map(|(decoder, value)| decoder.decode(value, record.headers))
+            .map(|(decoder, value)| decoder.decode(topic, value, record.headers))
             .transpose()
         {
             Ok(decoded) => decoded,

@@ -4,7 +4,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_registry::server::{
     AccessControl, Caller, DEFAULT_LISTEN, DEFAULT_TOPIC, Denial, Server, TlsAcceptor,
 };
-use broker_server::{Broker, HttpAccess, SecurityProtocol};
+use broker_server::{Broker, BrokerConfig, ClientAuth, HttpAccess, SecurityProtocol};
 use clap::Args;
 use futures::future::BoxFuture;
 
@@ -43,25 +43,30 @@ impl RegistryCommand {
 }
 
 /// Gives the registry the broker's certificate, users and ACLs, if its protocol asks for them.
-pub(super) fn secured(
-    server: Server,
-    table: &RegistryTable,
-    broker: &Broker,
-    has_users: bool,
-) -> Server {
-    if table.protocol != SecurityProtocol::Plaintext {
-        return server.with_access_control(BrokerAccess {
-            access: broker.http_access("registry", table.protocol),
-            topic: table.topic.clone(),
-        });
+pub(super) fn secured(server: Server, table: &RegistryTable, broker: &Broker) -> Server {
+    if table.protocol == SecurityProtocol::Plaintext {
+        return server;
     }
-    if has_users {
+    server.with_access_control(BrokerAccess {
+        access: broker.http_access("registry", table.protocol),
+        topic: table.topic.clone(),
+    })
+}
+
+/// Warns if the broker has users or ACLs, but anonymous clients can change its registry.
+pub(super) fn warn_if_open(server: &Server, table: &RegistryTable, broker: &BrokerConfig) {
+    let needs_certificate = broker
+        .tls
+        .as_ref()
+        .is_some_and(|tls| tls.client_auth == ClientAuth::Required);
+    let is_open = table.protocol == SecurityProtocol::Plaintext
+        || (table.protocol == SecurityProtocol::Ssl && !broker.acls.enabled && !needs_certificate);
+    if is_open && (broker.sasl.is_some() || broker.acls.enabled) {
         tracing::warn!(
             address = %server.address(),
-            "the registry ignores the broker's users and ACLs, so anybody who reaches it can change it; set `registry.protocol`"
+            "the registry ignores the broker's users and ACLs, so anybody who reaches it can change it; set `registry.protocol` to sasl_ssl"
         );
     }
-    server
 }
 
 #[derive(Debug)]

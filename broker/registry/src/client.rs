@@ -53,7 +53,7 @@ pub struct SubjectVersion {
 /// A registry and its directory of schema files. It connects only when a schema is not in the directory.
 #[derive(Debug, Clone)]
 pub struct RegistryClient {
-    config: RegistrySettings,
+    settings: RegistrySettings,
     timeouts: Timeouts,
 }
 
@@ -78,7 +78,7 @@ struct Artifact {
     version: String,
 }
 
-/// One schema, and the schemas that it refers to, the first one last.
+/// One schema and its references. They are reversed, so that `pop` yields them in order.
 struct Part {
     text: String,
     references: Vec<Link>,
@@ -99,19 +99,19 @@ struct Link {
 impl RegistryClient {
     /// Creates a client without connecting.
     #[must_use]
-    pub const fn new(config: RegistrySettings, timeouts: Timeouts) -> Self {
-        Self { config, timeouts }
+    pub const fn new(settings: RegistrySettings, timeouts: Timeouts) -> Self {
+        Self { settings, timeouts }
     }
 
     /// Its settings.
     #[must_use]
     pub const fn settings(&self) -> &RegistrySettings {
-        &self.config
+        &self.settings
     }
 
     const fn http(&self) -> Http<'_> {
         Http {
-            config: &self.config,
+            config: &self.settings,
             timeouts: self.timeouts,
         }
     }
@@ -134,7 +134,7 @@ impl RegistryClient {
     #[must_use]
     pub fn file(&self, id: SchemaId) -> BoxFuture<'_, Result<Option<SchemaText>, Error>> {
         Box::pin(async move {
-            match &self.config.directory {
+            match &self.settings.directory {
                 Some(directory) => files::find(directory, id).await,
                 None => Ok(None),
             }
@@ -154,12 +154,12 @@ impl RegistryClient {
     ) -> BoxFuture<'a, Result<Lookup, Error>> {
         Box::pin(async move {
             let first = self
-                .config
+                .settings
                 .qualified(subjects.first().map_or("", String::as_str));
             let context = context_of(&first);
-            let found = match (self.config.kind, id) {
+            let found = match (self.settings.kind, id) {
                 (_, SchemaId::Fingerprint(_) | SchemaId::Only) => None,
-                _ if self.config.url.is_none() => None,
+                _ if self.settings.url.is_none() => None,
                 (RegistryKind::Confluent, SchemaId::Number(id)) => {
                     Some(self.by_number(id, subjects, context).await)
                 }
@@ -184,7 +184,7 @@ impl RegistryClient {
                 )),
                 Some(Err(why)) => Err(format!("{id}: {why}")),
                 Some(Ok(part)) => self
-                    .complete(part)
+                    .resolve_references(part)
                     .await?
                     .map_err(|why| format!("{id}: {why}")),
             })
@@ -196,15 +196,17 @@ impl RegistryClient {
         let mut of_another_subject = None;
         for subject in subjects
             .iter()
-            .map(|subject| self.config.qualified(subject))
+            .map(|subject| self.settings.qualified(subject))
         {
             let Some(stored) = self.under(id, &subject).await? else {
                 continue;
             };
-            let is_own = stored
-                .subject
-                .as_deref()
-                .is_none_or(|found| split(found).1 == split(&subject).1);
+            let (found_in, found) = split(stored.subject.as_deref().unwrap_or(&subject));
+            // Only the client can insist on the default context: the registry also searches the others.
+            if self.settings.context.is_some() && found_in != context_of(&subject) {
+                continue;
+            }
+            let is_own = found == split(&subject).1;
             let part = stored.into_part(context_of(&subject));
             if is_own {
                 return Ok(Some(part));
@@ -250,7 +252,7 @@ impl RegistryClient {
     ) -> BoxFuture<'a, Result<SubjectVersion, Error>> {
         Box::pin(async move {
             self.require_confluent()?;
-            let subject = &self.config.qualified(subject);
+            let subject = &self.settings.qualified(subject);
             let wanted = version.map_or_else(|| "latest".to_owned(), |version| version.to_string());
             let unusable = |problem: String| Error::Subject {
                 subject: subject.to_owned(),
@@ -267,7 +269,7 @@ impl RegistryClient {
             Ok(SubjectVersion {
                 id: SchemaId::Number(id),
                 version,
-                schema: self.complete(part).await?.map_err(unusable)?,
+                schema: self.resolve_references(part).await?.map_err(unusable)?,
             })
         })
     }
@@ -289,7 +291,7 @@ impl RegistryClient {
         }
         Box::pin(async move {
             self.require_confluent()?;
-            let subject = &self.config.qualified(subject);
+            let subject = &self.settings.qualified(subject);
             let (path, body) = (
                 format!("/subjects/{}", escaped(subject)),
                 json!({ "schema": schema }),
@@ -312,7 +314,7 @@ impl RegistryClient {
     }
 
     fn require_confluent(&self) -> Result<(), Error> {
-        if self.config.kind == RegistryKind::Confluent {
+        if self.settings.kind == RegistryKind::Confluent {
             return Ok(());
         }
         Err(Error::Config(
@@ -321,7 +323,7 @@ impl RegistryClient {
     }
 
     /// Fetches the references of `root`, each after its own, in the order of Confluent's resolver.
-    async fn complete(&self, root: Part) -> Result<Lookup, Error> {
+    async fn resolve_references(&self, root: Part) -> Result<Lookup, Error> {
         let (mut seen, mut bytes) = (HashSet::new(), root.text.len());
         let (mut open, mut done) = (vec![root], Vec::new());
         while let Some(part) = open.last_mut() {
@@ -358,7 +360,7 @@ impl RegistryClient {
     }
 
     async fn part(&self, path: &str, context: &str) -> FoundPart {
-        if self.config.kind != RegistryKind::Confluent {
+        if self.settings.kind != RegistryKind::Confluent {
             return Ok(self.artifact(path).await?.map(Ok));
         }
         let stored = self.http().json::<Stored>(path, None).await?;
@@ -367,7 +369,7 @@ impl RegistryClient {
 
     async fn artifact(&self, path: &str) -> Result<Option<Part>, Error> {
         let is_version =
-            path.starts_with("/groups/") && self.config.kind == RegistryKind::Apicurio3;
+            path.starts_with("/groups/") && self.settings.kind == RegistryKind::Apicurio3;
         let content = format!("{path}{}", if is_version { "/content" } else { "" });
         let Some(text) = self.http().schema(&content).await? else {
             return Ok(None);

@@ -163,6 +163,40 @@ fn cat_and_produce_follow_contexts() {
 }
 
 #[test]
+fn cat_keeps_the_ids_of_two_topics_apart() {
+    let world = with_two_orders(":.dc2:t-value");
+    let brokers = &world.broker.address;
+    world.broker.create_topic("other", 1, &[]);
+    send_records(brokers, vec![plain("other", &framed(1, &[4, 20]))]);
+    let splits = world.broker.folder().join("splits");
+    fs::write(&splits, "other-0@0..1\nt-0@0..1\n").unwrap();
+    let mut cat = logferry();
+    cat.args([
+        "cat",
+        "--split",
+        "--registry",
+        &world.url(),
+        "--brokers",
+        brokers,
+    ]);
+    let printed = cat.stdin(fs::File::open(splits).unwrap()).output().unwrap();
+    crate::harness::assert_success(&printed);
+    assert_eq!(
+        String::from_utf8_lossy(&printed.stdout),
+        "{\"quantity\":2,\"price\":10}\n{\"price\":10,\"quantity\":2}\n"
+    );
+}
+
+#[test]
+fn the_default_context_can_be_chosen_over_a_namesake() {
+    let world = with_two_orders(":.dc2:t-value");
+    let job = world.job("");
+    job.edit("[records]", "context = '.'\n[records]");
+    job.load().expect(0);
+    assert_eq!(job.select("price, quantity"), json!([[2, 10]]));
+}
+
+#[test]
 fn a_copy_that_was_stored_without_its_subject_is_checked_against_the_registry() {
     let world = with_two_orders(":.dc2:t-value");
     let job = world.job("subject = 'other-value'");

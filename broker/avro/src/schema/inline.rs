@@ -97,25 +97,39 @@ impl<'a> Inliner<'a> {
         space: &str,
         depth: usize,
     ) -> Result<Map<String, Value>, InvalidSchema> {
-        let mut copy = object.clone();
-        let mut expand = |inner: Option<&mut Value>| match inner {
-            Some(inner) => self
-                .expand(inner, space, depth + 1)
-                .map(|expanded| *inner = expanded),
-            None => Ok(()),
-        };
+        let mut expand = |inner: &Value| self.expand(inner, space, depth + 1);
         match object.get("type").and_then(Value::as_str) {
-            Some("array") => expand(copy.get_mut("items"))?,
-            Some("map") => expand(copy.get_mut("values"))?,
-            _ => {
-                let fields = copy.get_mut("fields").and_then(Value::as_array_mut);
-                for field in fields.into_iter().flatten() {
-                    expand(field.get_mut("type"))?;
+            Some("array") => copy_with(object, "items", expand),
+            Some("map") => copy_with(object, "values", expand),
+            _ => copy_with(object, "fields", |fields| {
+                let mut copy = |field: &Value| match field.as_object() {
+                    Some(field) => copy_with(field, "type", &mut expand).map(Value::Object),
+                    None => Ok(field.clone()),
+                };
+                match fields.as_array() {
+                    Some(fields) => fields.iter().map(&mut copy).collect(),
+                    None => Ok(fields.clone()),
                 }
-            }
+            }),
         }
-        Ok(copy)
     }
+}
+
+/// Copies an object, and converts the value of one key. That value is not cloned, or memory would grow with depth times size.
+fn copy_with(
+    object: &Map<String, Value>,
+    key: &str,
+    mut convert: impl FnMut(&Value) -> Result<Value, InvalidSchema>,
+) -> Result<Map<String, Value>, InvalidSchema> {
+    let entry = |(name, value): (&String, &Value)| {
+        let copy = if name == key {
+            convert(value)?
+        } else {
+            value.clone()
+        };
+        Ok((name.clone(), copy))
+    };
+    object.iter().map(entry).collect()
 }
 
 /// Returns the full name of a record, an enum or a fixed.

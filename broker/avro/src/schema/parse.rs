@@ -358,7 +358,7 @@ fn first_differing(
                 (Kind::Fixed(_, one), Kind::Fixed(_, other)) => one == other,
                 (one, other) => one.word() == other.word(),
             };
-            // Equal definitions pair each type with few others.
+            // Equal definitions need only a few pairs per type, so more mean that they differ.
             let is_endless = seen.len() > 4 * types.len();
             if !is_alike
                 || !means_the_same

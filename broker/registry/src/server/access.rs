@@ -1,4 +1,4 @@
-//! The registry's questions to whoever knows its users.
+//! The trait through which the registry authenticates and authorizes requests.
 
 use std::fmt;
 use std::net::SocketAddr;

@@ -63,7 +63,7 @@ pub(super) fn answer(catalog: &Catalog, request: &Request) -> Answered {
         request,
         budget,
     });
-    // A comparison that was cut short is no verdict.
+    // If the budget ran out, the answer is unreliable.
     let within = budget.borrow().check();
     within.map_err(|over| Refusal::new(42201, format!(
         "Invalid schema: {over}; simplify its defaults and unions, or choose a level that compares fewer versions"
@@ -158,18 +158,18 @@ impl Request {
     /// Returns true unless the request may change something.
     pub(super) fn only_reads(&self) -> bool {
         let is_lookup = self.method == Method::POST && self.path.len() == 2;
-        self.method == Method::GET || is_lookup || self.is_test()
+        self.method == Method::GET || is_lookup || self.is_compatibility_check()
     }
 
     /// Returns true for a test of compatibility.
-    pub(super) fn is_test(&self) -> bool {
+    pub(super) fn is_compatibility_check(&self) -> bool {
         self.path
             .first()
             .is_some_and(|first| first == "compatibility")
     }
 
     /// Returns true if the request brings a schema, which may take the whole budget.
-    pub(super) fn is_post(&self) -> bool {
+    pub(super) fn has_schema_body(&self) -> bool {
         self.method == Method::POST
     }
 

@@ -44,7 +44,7 @@ pub(super) struct ConnectionPermit {
 }
 
 /// A body that counts towards the limit, until it is dropped.
-pub(super) struct HeldBody {
+pub(super) struct AccountedBody {
     permit: Arc<ConnectionPermit>,
     bytes: Vec<u8>,
     counted: usize,
@@ -106,8 +106,8 @@ impl ConnectionPermit {
         }
     }
 
-    pub(super) fn empty_body(self: &Arc<Self>) -> HeldBody {
-        HeldBody {
+    pub(super) fn empty_body(self: &Arc<Self>) -> AccountedBody {
+        AccountedBody {
             permit: Arc::clone(self),
             bytes: Vec::new(),
             counted: 0,
@@ -121,7 +121,7 @@ impl Drop for ConnectionPermit {
     }
 }
 
-impl HeldBody {
+impl AccountedBody {
     /// Appends bytes. Returns false if the requests that the registry is working on leave no room for them.
     pub(super) fn append(&mut self, more: &[u8]) -> bool {
         let size = self.bytes.len() + more.len();
@@ -147,13 +147,13 @@ impl HeldBody {
     }
 }
 
-impl AsRef<[u8]> for HeldBody {
+impl AsRef<[u8]> for AccountedBody {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for HeldBody {
+impl Drop for AccountedBody {
     fn drop(&mut self) {
         let mut table = self.permit.connections.lock();
         if let Some(entry) = table.open.get_mut(&self.permit.number) {

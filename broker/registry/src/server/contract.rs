@@ -105,7 +105,7 @@ impl Contract {
     }
 
     /// Returns true if both are equal, apart from the number of the version.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    pub(super) fn eq_ignoring_version(&self, other: &Self) -> bool {
         let unnumbered = |contract: &Self| {
             let mut metadata = contract
                 .metadata

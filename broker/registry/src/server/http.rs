@@ -77,13 +77,13 @@ impl Connection {
             .as_ref()
             .and_then(|access| access.tls_acceptor())
         else {
-            return self.speak_http(stream).await;
+            return self.serve_http(stream).await;
         };
         match timeout(READ_TIMEOUT, acceptor.accept(stream)).await {
             Ok(Ok(stream)) => {
                 let chain = stream.get_ref().1.peer_certificates();
                 self.caller.certificate = chain.and_then(<[_]>::first).cloned();
-                self.speak_http(stream).await;
+                self.serve_http(stream).await;
             }
             Ok(Err(error)) => {
                 tracing::debug!(%error, peer = %self.caller.peer, "a TLS handshake with the registry failed");
@@ -92,7 +92,7 @@ impl Connection {
         }
     }
 
-    async fn speak_http(&self, stream: impl AsyncRead + AsyncWrite + Unpin + Send) {
+    async fn serve_http(&self, stream: impl AsyncRead + AsyncWrite + Unpin + Send) {
         let service = service_fn(|request| async {
             let answer = self.answer(request).await;
             self.permit.set_working(false);

@@ -115,7 +115,7 @@ impl Journal {
                     .map_err(|_| too_late())??,
             )
         };
-        if request.is_test() {
+        if request.is_compatibility_check() {
             catch_up(STORE_TIMEOUT).await?;
             return self.decide(request).await;
         }
@@ -157,7 +157,7 @@ impl Journal {
     /// Runs the request's logic, which may parse megabytes, off the runtime's threads.
     async fn decide(&self, request: &Arc<Request>) -> Result<Answer, Refusal> {
         let [changes, searches, others] = &self.workers;
-        let workers = match (request.only_reads(), request.is_post()) {
+        let workers = match (request.only_reads(), request.has_schema_body()) {
             (false, _) => changes,
             (true, true) => searches,
             (true, false) => others,

@@ -26,9 +26,15 @@ use crate::decode::{ValueFormat, WriterSchema};
 use crate::error::{Error, chain};
 
 /// The time that a plan spends on asking whether a stored schema is still the registry's.
-const SECOND_OPINION: Timeouts = Timeouts {
+const REVALIDATION_TIMEOUTS: Timeouts = Timeouts {
     request: Duration::from_secs(3),
     retries: Duration::ZERO,
+};
+
+/// The same for a copy without its subject, which may be another context's schema.
+const MIGRATION_TIMEOUTS: Timeouts = Timeouts {
+    request: Duration::from_secs(10),
+    retries: Duration::from_secs(10),
 };
 
 /// A stored answer of the registry.
@@ -116,13 +122,18 @@ impl<'a> Schemas<'a> {
         };
         let fetched = match self.stored_id(registry, id, &subjects).await? {
             Some((found, schema)) if found == name => return Ok(Ok(schema)),
-            Some((found, schema)) => match self
-                .confirmed(registry, id, &subjects, (&found, &schema))
-                .await?
-            {
-                Some(Ok(confirmed)) => Ok(confirmed),
-                _ => return Ok(Ok(schema)),
-            },
+            Some((found, schema)) => {
+                let patient = RegistryClient::new(registry.settings().clone(), MIGRATION_TIMEOUTS);
+                let answer = self.revalidate(&patient, id, &subjects, (&found, &schema));
+                let Some(Ok(confirmed)) = answer.await? else {
+                    tracing::warn!(
+                        %topic,
+                        "the registry does not confirm the stored {id}; the copy is right unless the topic's subject is in a context"
+                    );
+                    return Ok(Ok(schema));
+                };
+                Ok(confirmed)
+            }
             None => registry.fetch(id, &subjects).await?,
         };
         if let Ok(schema) = &fetched {
@@ -138,12 +149,12 @@ impl<'a> Schemas<'a> {
         id: SchemaId,
         subjects: &[String],
     ) -> Result<Option<(String, SchemaText)>, Error> {
-        let is_elsewhere = subjects
+        let names_context = subjects
             .iter()
             .any(|subject| registry.settings().names_context(subject));
         for name in [
             scoped_name(id, subjects),
-            file_name(id).filter(|_| !is_elsewhere),
+            file_name(id).filter(|_| !names_context),
         ]
         .into_iter()
         .flatten()
@@ -155,16 +166,15 @@ impl<'a> Schemas<'a> {
         Ok(None)
     }
 
-    /// Asks the registry once whether a stored copy is still its schema, and returns its answer if it gives one.
-    async fn confirmed(
+    /// Asks the registry whether a stored copy is still its schema, and returns its answer if it gives one.
+    async fn revalidate(
         &self,
         registry: &RegistryClient,
         id: SchemaId,
         subjects: &[String],
         (name, stored): (&str, &SchemaText),
     ) -> Result<Option<Lookup>, Error> {
-        let impatient = RegistryClient::new(registry.settings().clone(), SECOND_OPINION);
-        let fetched = match impatient.fetch(id, subjects).await {
+        let fetched = match registry.fetch(id, subjects).await {
             Ok(fetched) => fetched,
             Err(error) => {
                 tracing::warn!(%error, "using the stored schemas without the registry");
@@ -200,13 +210,14 @@ impl<'a> Schemas<'a> {
         let Some(registry) = &self.registry else {
             return Ok(());
         };
+        let impatient = RegistryClient::new(registry.settings().clone(), REVALIDATION_TIMEOUTS);
         for (id, topic) in ids {
             let subjects = self.subjects_of(registry, topic);
             if let (None, Some((name, stored))) = (
                 registry.file(*id).await?,
                 self.stored_id(registry, *id, &subjects).await?,
             ) && self
-                .confirmed(registry, *id, &subjects, (&name, &stored))
+                .revalidate(&impatient, *id, &subjects, (&name, &stored))
                 .await?
                 .is_none()
             {

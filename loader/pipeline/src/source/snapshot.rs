@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::protocol::topic_settings::MIRROR_LAST_EPOCH;
 use broker_client::{
     Client, EpochEnd, IsolationLevel, ListedOffset, OffsetSpec, RecordMatch, TopicMetadata,
 };
@@ -344,7 +343,10 @@ impl Asker<'_> {
         topic: &TopicName,
         partitions: &[i32],
     ) -> Result<BTreeMap<i32, broker_client::Result<Continuity>>, Error> {
-        let copied = self.last_copied_epoch(topic).await?;
+        let copied = match self.previous {
+            Some(_) => self.client.last_copied_epoch(topic).await?,
+            None => None,
+        };
         let asked = partitions.iter().copied();
         let answers =
             asked.map(move |p| async move { (p, self.check_position(topic, p, copied).await) });
@@ -352,19 +354,6 @@ impl Asker<'_> {
             .buffer_unordered(MAX_CONCURRENT_CHECKS)
             .collect()
             .await)
-    }
-
-    /// Returns the epoch that stands for all epochs of the continued cluster, if the topic is a copy with epochs of its
-    /// own. The records up to its end are the continued cluster's; -1 means that all are.
-    async fn last_copied_epoch(&self, topic: &TopicName) -> Result<Option<i32>, Error> {
-        if self.previous.is_none() {
-            return Ok(None);
-        }
-        match self.client.topic_config(topic, MIRROR_LAST_EPOCH).await {
-            Ok(value) => Ok(value.and_then(|value| value.parse().ok())),
-            Err(error) if is_denied(&error) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
     }
 
     async fn check_position(

@@ -146,11 +146,14 @@ impl<'a> Call<'a> {
         let found = self.in_any_context(subject, |subject| {
             let versions = self.versions(subject, self.request.flag("deleted"))?;
             let wanted = self.with_pinned_references(sent.clone()?, subject)?;
-            let twins = self.with_same_schema(&wanted, &versions);
-            let exact = twins
-                .iter()
-                .rfind(|twin| twin.content.contract.is_like(&wanted.contract));
-            let found = exact.or_else(|| twins.last().filter(|_| wanted.contract.is_empty()));
+            let same_schema = self.with_same_schema(&wanted, &versions);
+            let exact = same_schema.iter().rfind(|version| {
+                version
+                    .content
+                    .contract
+                    .eq_ignoring_version(&wanted.contract)
+            });
+            let found = exact.or_else(|| same_schema.last().filter(|_| wanted.contract.is_empty()));
             found
                 .copied()
                 .ok_or_else(|| Refusal::new(40403, "Schema not found"))

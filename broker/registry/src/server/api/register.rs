@@ -127,15 +127,20 @@ impl Call<'_> {
         if let Some(latest) = live.last().filter(|_| wanted_id.is_none()) {
             content.contract.inherit(&latest.content.contract);
         }
-        let mut twins = self.with_same_schema(&content, &live);
-        twins.retain(|twin| match wanted_id {
-            Some(id) => id == twin.id && wanted_number.is_none_or(|number| number == twin.number),
+        let mut same_schema = self.with_same_schema(&content, &live);
+        same_schema.retain(|version| match wanted_id {
+            Some(id) => {
+                id == version.id && wanted_number.is_none_or(|number| number == version.number)
+            }
             None => true,
         });
-        let exact = twins
-            .iter()
-            .rfind(|twin| twin.content.contract.is_like(&content.contract));
-        if let Some(known) = exact.or_else(|| twins.last().filter(|_| !states_contract)) {
+        let exact = same_schema.iter().rfind(|version| {
+            version
+                .content
+                .contract
+                .eq_ignoring_version(&content.contract)
+        });
+        if let Some(known) = exact.or_else(|| same_schema.last().filter(|_| !states_contract)) {
             return Ok(described(known).into());
         }
         let is_import = self.writable(subject)? == Mode::Import;
@@ -193,12 +198,12 @@ impl Call<'_> {
             self.refuse_if_referenced(replaced, true, &[])?;
             changes.push(self.highest_id_record(subject));
         }
-        let announcement = Key::Context {
+        let context_key = Key::Context {
             context: context.to_owned(),
         };
-        if !context.is_empty() && self.catalog.value(&announcement).is_none() {
+        if !context.is_empty() && self.catalog.value(&context_key).is_none() {
             changes.push((
-                announcement,
+                context_key,
                 Some(json!({ "tenant": "default", "context": context })),
             ));
         }
@@ -222,8 +227,8 @@ impl Call<'_> {
                 && known.content.is_same(&content)
                 && wanted.is_none_or(|id| id == known.id)
         };
-        if let Some(twin) = self.catalog.all().find(is_twin) {
-            return Ok((twin.id, Arc::clone(&twin.content)));
+        if let Some(version) = self.catalog.all().find(is_twin) {
+            return Ok((version.id, Arc::clone(&version.content)));
         }
         match wanted.or_else(|| self.catalog.highest_id(context).checked_add(1)) {
             Some(id) if self.catalog.uses(context, id).next().is_none() => {

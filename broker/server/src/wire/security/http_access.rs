@@ -69,7 +69,7 @@ impl HttpAccess {
         );
         let check = move || {
             let _permit = permit;
-            Some(log_in(shared.security.users()?, &user, &password))
+            Some(verify_password(shared.security.users()?, &user, &password))
         };
         let refusal = match tokio::task::spawn_blocking(check).await.ok()?? {
             Session::Done(principal) => return Some(principal.name().to_owned()),
@@ -113,7 +113,7 @@ impl HttpAccess {
 }
 
 /// Plays the client's side of a SASL exchange, so that a password works with every kind of stored credential.
-fn log_in(users: &Users, user: &str, password: &Secret) -> Session {
+fn verify_password(users: &Users, user: &str, password: &Secret) -> Session {
     let offered = &users.config().mechanisms;
     let usable = offered
         .iter()
