@@ -366,8 +366,8 @@ impl std::fmt::Display for LostOffsets {
                     ),
                     GapReason::TopicRecreated => write!(
                         f,
-                        "but the topic was deleted and recreated (or, if it has no id, truncated and refilled; offsets now {log_start} to \
-                         {log_end})"
+                        "but the topic was deleted and recreated (or, if it has no id, truncated at an unknown \
+                         offset; offsets now {log_start} to {log_end})"
                     ),
                 }
             }

@@ -81,7 +81,11 @@ impl History {
                     .cloned()
             };
             let (end, leader_epoch, last_record) = match self.target.as_ref().and_then(state_in) {
-                Some(then) => (then.end, then.leader_epoch, then.last_record),
+                Some(then) if then.key == now.key => {
+                    (then.end, then.leader_epoch, then.last_record)
+                }
+                // The dataset has moved since, and the other cluster's epoch means nothing in this one.
+                Some(then) => (then.end, -1, then.last_record),
                 None if forget => return None,
                 None => (self.taken_back.iter().find_map(state_in)?.start, -1, None),
             };

@@ -12,10 +12,10 @@ use crate::maintenance::rewind::history::History;
 pub(super) const UNFINISHED: &str =
     "was rewound but still exists; the next `logferry load` finishes the rewind";
 
-/// Removes the last records, which a rewind by a build before 0.8.0 does not restore.
-fn without_records(mut positions: Vec<PartitionState>) -> Vec<PartitionState> {
+/// Keeps only the offsets. Before 0.8.0, a rewind restored no last record, and restored epochs across a move.
+fn offsets_only(mut positions: Vec<PartitionState>) -> Vec<PartitionState> {
     for position in &mut positions {
-        position.last_record = None;
+        (position.last_record, position.leader_epoch) = (None, -1);
     }
     positions
 }
@@ -30,8 +30,8 @@ impl Audit<'_> {
         let is_exact =
             match History::read(self.place, RunNumber(manifest.number.0 - 1), rewind.to).await {
                 Ok(history) => {
-                    let restored = without_records(manifest.partitions.clone());
-                    let restores = |forget| without_records(history.positions(forget)) == restored;
+                    let restored = offsets_only(manifest.partitions.clone());
+                    let restores = |forget| offsets_only(history.positions(forget)) == restored;
                     history.runs() == rewind.taken_back && (restores(false) || restores(true))
                 }
                 Err(Error::Refused { .. }) => false,

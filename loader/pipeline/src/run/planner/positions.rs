@@ -280,6 +280,14 @@ pub(crate) fn break_after(
     let cut = epoch_end.filter(|end| *end < previous.end);
     let is_replaced = log.last_record == Some(RecordMatch::Different);
     let replaced = previous.last_record.filter(|_| is_replaced);
+    // Kafka truncates a log only under a new leader epoch, and a new log starts at offset 0.
+    let is_new_log = topic.topic_id.is_none()
+        && log.last_record != Some(RecordMatch::Same)
+        && log.earliest == 0
+        && log.leader_epoch <= previous.leader_epoch.max(0);
+    if is_new_log && (cut.is_some() || log.end < previous.end) {
+        return Some((GapReason::TopicRecreated, 0));
+    }
     match (cut, replaced) {
         (Some(cut), None) => return truncated(cut),
         (Some(cut), Some(record)) if cut <= record.offset => return truncated(cut),

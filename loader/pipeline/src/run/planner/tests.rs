@@ -1,5 +1,6 @@
 use broker_client::EpochEnd;
 use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::record::RecordFingerprint;
 use loader_dataset::commit::assemble::{CompletedTasks, compose};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::GapReason;
@@ -247,6 +248,45 @@ fn every_way_in_which_offsets_are_gone_stops_the_plan_and_can_be_accepted() {
             (gap.reason, gap.previous_end, gap.start),
             (expected, 20, resume)
         );
+    }
+}
+
+#[test]
+fn the_last_record_and_the_epochs_decide_where_a_broken_log_resumes() {
+    use GapReason::{TopicRecreated, Truncation};
+    use broker_client::RecordMatch::{Different, Same, Unknown};
+
+    let first = planned(&job(""), None, &source(&[Ok(log(0, 20))]));
+    let mut position = loaded(&first, None).partitions.remove(0);
+    position.last_record = Some(RecordFingerprint::new(17, 0));
+    // (has an id, record, log, its leader epoch, end of the position's epoch, expected)
+    let cases = [
+        (true, Same, 0..30, 0, 30, None),
+        (true, Unknown, 20..30, 1, 25, None),
+        (true, Same, 0..30, 1, 10, Some((Truncation, 10))),
+        (true, Different, 2..30, 1, 10, Some((Truncation, 10))),
+        (true, Different, 2..30, 1, 19, Some((Truncation, 2))),
+        (true, Different, 2..30, 0, 30, Some((Truncation, 2))),
+        (false, Different, 0..30, 0, 30, Some((TopicRecreated, 0))),
+        (false, Unknown, 0..5, 0, 5, Some((TopicRecreated, 0))),
+        (false, Unknown, 0..5, 1, 5, Some((Truncation, 5))),
+        (false, Unknown, 2..5, 0, 5, Some((Truncation, 5))),
+        (false, Same, 0..18, 0, 18, Some((Truncation, 18))),
+    ];
+    for case in cases {
+        let (has_id, record, offsets, leader_epoch, end_offset, expected) = case.clone();
+        let mut topic = source(&[]).topics.remove(0);
+        topic.topic_id = topic.topic_id.filter(|_| has_id);
+        let log = LogOffsets {
+            leader_epoch,
+            last_record: Some(record),
+            previous_epoch: Some(EpochEnd {
+                leader_epoch: 0,
+                end_offset,
+            }),
+            ..log(offsets.start, offsets.end)
+        };
+        assert_eq!(break_after(&position, &topic, &log), expected, "{case:?}");
     }
 }
 
