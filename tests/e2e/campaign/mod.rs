@@ -11,7 +11,9 @@
 //! Loads reach a three-node Kafka and an HDFS through proxies ([`world`]). The producer's acknowledgements
 //! define the expected data ([`ledger`]). The producer and the reader ([`watch`]) bypass the proxies.
 //! Every fourth seed has Avro records, with a new schema for each batch and a [`registry`] that keeps dying.
+//! [`changed_logs`] has the faults that change the log under a position, on three kinds of source.
 
+mod changed_logs;
 mod ledger;
 mod plan;
 mod registry;
