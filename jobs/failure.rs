@@ -2,7 +2,11 @@
 
 use loader_pipeline::error::Exit;
 
-use crate::words::{printable, printable_lines};
+use crate::stderr;
+use crate::words::printable;
+
+/// The separator between the lines of a remedy. Any other line break in a message is somebody's text.
+const NEXT_LINE: &str = "\n     ";
 
 /// A command's failure.
 #[derive(Debug)]
@@ -88,17 +92,29 @@ impl Failure {
     /// Formats the `error:`, `caused by:` and `try:` lines.
     #[must_use]
     pub fn report(&self) -> String {
-        let mut text = format!("error: {}\n", self.error);
-        for cause in self.error.chain().skip(1) {
-            text.push_str(&format!("caused by: {cause}\n"));
-        }
-        for problem in &self.problems {
-            text.push_str(&format!("caused by: {}\n", printable(problem)));
-        }
-        if let Some(remedy) = &self.remedy {
-            text.push_str(&format!("try: {remedy}\n"));
-        }
-        printable_lines(&text)
+        self.lines().map(|line| printable(&line) + "\n").collect()
+    }
+
+    /// Writes the [report](Self::report) to standard error.
+    pub(crate) fn print(&self) {
+        stderr::lines(self.lines());
+    }
+
+    fn lines(&self) -> impl Iterator<Item = String> {
+        let causes = self.error.chain().skip(1).map(ToString::to_string);
+        let causes = causes.chain(self.problems.iter().cloned());
+        std::iter::once(format!("error: {}", self.error))
+            .chain(causes.map(|cause| format!("caused by: {cause}")))
+            .chain(self.remedy_lines())
+    }
+
+    /// The `try:` line, and the indented lines that continue it.
+    pub(crate) fn remedy_lines(&self) -> impl Iterator<Item = String> {
+        let lines = self.remedy.iter().flat_map(|text| text.split(NEXT_LINE));
+        lines.enumerate().map(|(number, line)| match number {
+            0 => format!("try: {line}"),
+            _ => format!("     {line}"),
+        })
     }
 }
 
@@ -234,7 +250,7 @@ impl From<serde_json::Error> for Failure {
 pub struct Worst {
     failure: Option<Failure>,
     exit: Option<Exit>,
-    reported: Vec<String>,
+    milder: Vec<Failure>,
 }
 
 const fn rank(exit: Exit) -> u8 {
@@ -265,13 +281,9 @@ impl Worst {
         };
         match &mut self.failure {
             Some(known) if rank(known.exit()) <= rank(failure.exit()) => {
-                self.reported.push(failure.report());
+                self.milder.push(failure);
             }
-            known => {
-                if let Some(milder) = known.replace(failure) {
-                    self.reported.push(milder.report());
-                }
-            }
+            known => self.milder.extend(known.replace(failure)),
         }
     }
 
@@ -293,21 +305,36 @@ impl Worst {
         self.failure.as_ref()
     }
 
-    #[expect(
-        clippy::print_stderr,
-        reason = "the failures of the other datasets; the worst is returned"
-    )]
     /// Prints the milder failures and returns the worst outcome.
     ///
     /// # Errors
     /// The worst failure.
     pub fn outcome(self) -> Outcome {
-        for report in &self.reported {
-            eprint!("{report}");
-        }
+        self.milder.iter().for_each(Failure::print);
         match self.failure {
             Some(failure) => Err(failure),
             None => Ok(self.exit),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_remedy_has_further_lines_and_they_are_indented() {
+        let failure = Failure::usage("a\ntry: b")
+            .concerning("c\r\nerror: d\0")
+            .try_this("e\nerror: f\n     or g");
+        assert_eq!(
+            failure.report().lines().collect::<Vec<_>>(),
+            [
+                r"error: c\r\nerror: d\u{0}",
+                r"caused by: a\ntry: b",
+                r"try: e\nerror: f",
+                "     or g",
+            ]
+        );
     }
 }

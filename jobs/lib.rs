@@ -5,7 +5,7 @@
 //!   │                                                                  loader-pipeline, loader-store
 //!   ├─► mirrors (in the broker, and by themselves)
 //!   ├─► shutdown (signals)   supervisor (systemd)   progress (bars on a terminal, lines elsewhere)
-//!   └─► failure (error:, caused by:, try:, exit code)
+//!   └─► failure (error:, caused by:, try:, exit code) ─► stderr (escaped lines)
 //! ```
 
 #![expect(
@@ -22,6 +22,7 @@ pub mod progress;
 mod released;
 mod replace;
 pub mod shutdown;
+mod stderr;
 pub mod supervisor;
 pub mod telemetry;
 mod words;

@@ -12,7 +12,8 @@ use loader_pipeline::columns::SchemaChange;
 use loader_pipeline::error::{Error, chain};
 use loader_pipeline::run::progress::{Progress, Quiet};
 
-use crate::words::{counted, printable};
+use crate::stderr;
+use crate::words::counted;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
 pub use crate::released::for_stderr;
@@ -64,8 +65,7 @@ impl Progress for Bar {
     }
     fn task_done(&self, _: u32) {}
     fn task_retried(&self, task: u32, error: &Error) {
-        self.bar
-            .println(format!("retrying task {task}: {}", chain(error)));
+        self.bar.suspend(|| Lines.task_retried(task, error));
     }
     fn submitted(&self, application: &str) {
         self.bar.suspend(|| Lines.submitted(application));
@@ -88,17 +88,13 @@ impl Progress for Bar {
 #[derive(Debug)]
 struct Lines;
 
-#[expect(
-    clippy::print_stderr,
-    reason = "progress goes to standard error, for a person or a cron mail"
-)]
 impl Progress for Lines {
     fn planned(&self, plan: &Plan, finished: usize) {
         let resumed = match finished {
             0 => String::new(),
             _ => format!("; an earlier load finished {}", counted(finished, "task")),
         };
-        eprintln!(
+        stderr::line(&format!(
             "loading {} {} in {}{resumed}",
             HumanCount(plan.offsets()),
             if plan.offsets() == 1 {
@@ -107,29 +103,29 @@ impl Progress for Lines {
                 "offsets"
             },
             counted(plan.tasks.len(), "task")
-        );
+        ));
     }
     fn advanced(&self, _: u64, _: u64) {}
     fn task_done(&self, task: u32) {
-        eprintln!("task {task} done");
+        stderr::line(&format!("task {task} done"));
     }
     fn task_retried(&self, task: u32, error: &Error) {
-        eprintln!("retrying task {task}: {}", chain(error));
+        stderr::line(&format!("retrying task {task}: {}", chain(error)));
     }
     fn submitted(&self, application: &str) {
-        eprintln!("running as {}", printable(application));
+        stderr::line(&format!("running as {application}"));
     }
     fn attempt_failed(&self, reason: &str) {
-        eprintln!("{}", printable(reason));
+        stderr::line(reason);
     }
     fn assembling(&self) {
-        eprintln!("assembling the run");
+        stderr::line("assembling the run");
     }
     fn published(&self, manifest: &Manifest) {
-        eprintln!("published {}", manifest.number.directory());
+        stderr::line(&format!("published {}", manifest.number.directory()));
     }
     fn column_changed(&self, change: &SchemaChange) {
-        eprintln!("{}", printable(&change.to_string()));
+        stderr::line(&change.to_string());
     }
 }
 
@@ -181,10 +177,9 @@ struct OneOfSeveral {
 }
 
 impl OneOfSeveral {
-    #[expect(clippy::print_stderr, reason = "progress goes to standard error")]
     fn tell(&self, text: &str) {
         self.bar
-            .suspend(|| eprintln!("{}", printable(&format!("{}: {text}", self.location))));
+            .suspend(|| stderr::line(&format!("{}: {text}", self.location)));
     }
 }
 

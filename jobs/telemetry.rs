@@ -3,12 +3,17 @@
 //! Logging never fails the work: a line that cannot be written is dropped. Services log through a separate
 //! thread, because the reader may stall. Commands log directly, in order with their other output.
 
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::sync::{Mutex, PoisonError};
 
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::WorkerGuard;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::{EnvFilter, fmt::writer::BoxMakeWriter};
+
+use crate::stderr;
+use crate::words::printable;
 
 /// The variable with the filter.
 const VARIABLE: &str = "LOGFERRY_LOG";
@@ -42,14 +47,29 @@ pub enum Lines {
     Aside,
 }
 
+/// Escapes the messages and fields of events and spans, so that an event is one line whatever text it holds.
+struct PrintableFields;
+
+impl<'writer> FormatFields<'writer> for PrintableFields {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'writer>,
+        fields: R,
+    ) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&printable(&text))
+    }
+}
+
 /// Starts logging. `LOGFERRY_LOG` holds a filter such as `info` or `warn,loader_pipeline=debug`; an invalid
 /// filter causes a warning, and the default applies. Call [`finish`] before exit to flush the logging thread.
 pub fn start(default: &str, lines: Lines) {
     let text = std::env::var_os(VARIABLE).unwrap_or_default();
     let filter = filter(&text.to_string_lossy(), default).unwrap_or_else(|problem| {
-        let warning = format!("warning: {VARIABLE}: {problem}; `{default}` is used instead\n");
-        // Like any log line, the warning is dropped if it cannot be written.
-        drop(std::io::stderr().write_all(warning.as_bytes()));
+        stderr::line(&format!(
+            "warning: {VARIABLE}: {problem}; `{default}` is used instead"
+        ));
         EnvFilter::new(default)
     });
     let filter = SILENCED
@@ -65,6 +85,7 @@ pub fn start(default: &str, lines: Lines) {
     };
     let logger = tracing_subscriber::fmt()
         .with_ansi(std::io::stderr().is_terminal())
+        .fmt_fields(PrintableFields)
         .with_env_filter(filter)
         // The library would print them to standard error, and panic if that is closed.
         .log_internal_errors(false)

@@ -54,12 +54,6 @@ pub(crate) fn printable(text: &str) -> String {
     shown
 }
 
-/// Returns [`printable`] text that keeps its line ends.
-pub(crate) fn printable_lines(text: &str) -> String {
-    let lines: Vec<String> = text.split('\n').map(printable).collect();
-    lines.join("\n")
-}
-
 /// Returns true if a terminal shows the character and does nothing else with it.
 pub(crate) fn is_visible(c: char) -> bool {
     if c.is_ascii() {

@@ -18,7 +18,7 @@ use self::json::{Document, Saved};
 use self::metrics::Metrics;
 pub(super) use self::text::{print_findings, print_summary};
 use super::ranges::time_or_day;
-use super::{Brokers, say, warn};
+use super::{Brokers, warn};
 use crate::failure::{Failure, Outcome, Worst};
 use crate::{config, replace, shutdown};
 
@@ -161,7 +161,7 @@ impl Audit {
                 let next = tokio::time::sleep(every.as_duration());
                 match self.once(&scope, question).await {
                     Err(failure) if failure.exit() == Exit::Usage => return Err(failure),
-                    Err(failure) => say(&failure.report()),
+                    Err(failure) => failure.print(),
                     Ok(_) => {}
                 }
                 next.await;

@@ -20,7 +20,7 @@ use super::load::{self, On};
 use super::out;
 use crate::config;
 use crate::failure::{Failure, Outcome, Worst};
-use crate::words::{counted, printable};
+use crate::words::counted;
 
 /// Check everything that a job's loads need, and publish nothing.
 ///
@@ -71,8 +71,8 @@ impl Findings {
     fn add(&mut self, check: &str, found: Result<Found, Failure>) -> bool {
         let (result, text, remedy) = match &found {
             Ok(Found::Unused) => return true,
-            Ok(Found::Fine(text)) => ("ok", printable(text), None),
-            Ok(Found::Doubtful(text)) => ("warning", printable(text), None),
+            Ok(Found::Fine(text)) => ("ok", text.clone(), None),
+            Ok(Found::Doubtful(text)) => ("warning", text.clone(), None),
             Err(failure) => ("failed", failure.line(), failure.remedy()),
         };
         let exit = found.as_ref().err().map(Failure::exit);
@@ -84,10 +84,13 @@ impl Findings {
                 remedy,
             })
         } else {
-            let remedy = remedy
-                .map(|remedy| format!("\n{:19}try: {remedy}", ""))
-                .unwrap_or_default();
-            out::line(&format!("{result:<8} {check:<9} {text}{remedy}"))
+            let remedy = found
+                .as_ref()
+                .err()
+                .into_iter()
+                .flat_map(Failure::remedy_lines);
+            let first = std::iter::once(format!("{result:<8} {check:<9} {text}"));
+            out::lines(first.chain(remedy.map(|line| format!("{:19}{line}", ""))))
         };
         self.worst
             .add(printed.map(|()| exit).map_err(Failure::from));

@@ -20,7 +20,7 @@ impl Completions {
         // The generator panics on a write error, such as a closed pipe, so it writes to memory.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut Cli::command(), "logferry", &mut script);
-        out::line(String::from_utf8_lossy(&script).trim_end())?;
+        out::verbatim(String::from_utf8_lossy(&script).trim_end())?;
         Ok(None)
     }
 }

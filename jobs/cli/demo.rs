@@ -185,7 +185,7 @@ impl Demo {
         for (path, length) in files(dir)? {
             out::line(&format!("  {path}  {length} bytes"))?;
         }
-        Ok(out::line(&hints(dir, &job_file, address, registry))?)
+        Ok(out::verbatim(&hints(dir, &job_file, address, registry))?)
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Docs {
 impl Docs {
     pub(super) fn run(self) -> Outcome {
         match (self.page, self.man) {
-            (Some(page), _) => out::line(find(&page)?.trim_end())?,
+            (Some(page), _) => out::verbatim(find(&page)?.trim_end())?,
             (None, Some(dir)) => write_man_pages(&dir)?,
             (None, None) => list()?,
         }

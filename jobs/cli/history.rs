@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::dataset::Datasets;
 use super::out;
 use crate::failure::{Outcome, Worst};
-use crate::words::{counted, printable, time};
+use crate::words::{counted, time};
 
 /// List the runs of a job's datasets, oldest first.
 #[derive(Debug, Args)]
@@ -128,7 +128,7 @@ impl<'a> Run<'a> {
         format!(
             "  {}  {planned}  {}  {content}{notes}",
             self.run.directory(),
-            printable(&self.job)
+            self.job
         )
     }
 }

@@ -83,7 +83,7 @@ impl Init {
             .output
             .unwrap_or_else(|| format!("{topic}.toml").into());
         if file == Path::new("-") {
-            out::line(&text)?;
+            out::verbatim(&text)?;
             return Ok(None);
         }
         let name = shell_quoted(&file.to_string_lossy());

@@ -22,10 +22,11 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::report::{Ended, Summary};
+use super::out;
 use super::out::Form;
-use super::{out, say};
 use crate::failure::{Failure, Outcome, Worst};
 use crate::progress::{self, SideBySide};
+use crate::stderr;
 use crate::words::shell_quoted;
 use crate::{config, shutdown};
 
@@ -129,10 +130,10 @@ impl LoadCommand {
         }
         // The summary is the last line, after every error.
         let exit = outcome.unwrap_or_else(|failure| {
-            say(&failure.report());
+            failure.print();
             Some(failure.exit())
         });
-        say(&format!("{summary}\n"));
+        stderr::line(&summary.to_string());
         Ok(exit)
     }
 
@@ -197,7 +198,7 @@ impl LoadCommand {
             form.print(&plan, || print::print_plan(load, &plan))?;
         } else if let Some((plan, uri)) = load.plan_only(session).await? {
             for task in &plan.tasks {
-                out::line(&format!(
+                out::verbatim(&format!(
                     "--plan {} --task {}",
                     shell_quoted(&uri),
                     task.task

@@ -31,19 +31,19 @@ mod user;
 mod verify;
 mod wait;
 
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use broker_client::{Client, ClientConfig};
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
 
 use crate::config::{self, ClientFile};
 use crate::failure::{Failure, Outcome};
-use crate::shutdown;
 use crate::telemetry::{self, Lines};
-use crate::words::{printable, printable_lines};
+use crate::words::is_visible;
+use crate::{shutdown, stderr};
 
 /// A log broker that speaks Kafka's protocol, and a loader that publishes topics to HDFS exactly once.
 #[derive(Debug, Parser)]
@@ -94,7 +94,7 @@ pub fn main() -> ExitCode {
     loader_dataset::failpoint::arm();
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
-        Err(error) => return refuse_arguments(&error),
+        Err(error) => return refuse_arguments(error),
     };
     raise_open_file_limit();
     if matches!(cli.command, Command::Load(_) | Command::Bench(_)) {
@@ -117,9 +117,9 @@ pub fn main() -> ExitCode {
     {
         Ok(runtime) => runtime,
         Err(error) => {
-            say(&format!(
-                "error: cannot start the runtime\ncaused by: {error}\n"
-            ));
+            Failure::from(error)
+                .concerning("cannot start the runtime")
+                .print();
             return ExitCode::FAILURE;
         }
     };
@@ -131,31 +131,34 @@ pub fn main() -> ExitCode {
         Ok(None) => ExitCode::SUCCESS,
         Ok(Some(exit)) => ExitCode::from(exit.code()),
         Err(failure) => {
-            say(&failure.report());
+            failure.print();
             ExitCode::from(failure.exit().code())
         }
     }
 }
 
 /// Exits as clap does, but escapes invisible characters in an argument that clap repeats.
-fn refuse_arguments(error: &clap::Error) -> ExitCode {
-    let text = error.to_string();
-    let shown = printable_lines(&text);
-    if shown == text || !error.use_stderr() {
+fn refuse_arguments(mut error: clap::Error) -> ExitCode {
+    let repeated = error.context().filter_map(|(_, value)| match value {
+        ContextValue::String(text) => Some(text),
+        _ => None,
+    });
+    if repeated.flat_map(|text| text.chars()).all(is_visible) || !error.use_stderr() {
         error.exit();
     }
-    say(&shown);
+    // Without these parts, the text is one sentence and a pointer to --help.
+    for part in [ContextKind::Usage, ContextKind::Suggested] {
+        error.remove(part);
+    }
+    let text = error.to_string();
+    let (problem, pointer) = text.trim_end().rsplit_once("\n\n").unwrap_or((&text, ""));
+    stderr::lines([problem.trim_end(), "", pointer]);
     ExitCode::from(loader_pipeline::error::Exit::Usage.code())
 }
 
 /// Writes a warning to standard error, whatever the log's filter is.
 fn warn(text: &str) {
-    say(&format!("warning: {}\n", printable(text)));
-}
-
-/// Writes to standard error, which the operator may have closed.
-fn say(text: &str) {
-    drop(std::io::stderr().write_all(text.as_bytes()));
+    stderr::line(&format!("warning: {text}"));
 }
 
 /// Limits glibc's allocator to one arena, which keeps a load within its memory bound (I8). By default each

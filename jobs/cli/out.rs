@@ -1,10 +1,14 @@
 //! Standard output: a reader that goes away (`| head`) ends a command quietly.
+//!
+//! Lines for people may hold anybody's text, so they are [escaped](printable) here. Callers escape nothing.
 
 use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write};
 
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::run::targets::TOPIC;
 use serde::Serialize;
+
+use crate::words::printable;
 
 /// Buffered standard output.
 #[derive(Debug)]
@@ -45,8 +49,24 @@ fn still_read(written: io::Result<()>) -> io::Result<bool> {
     }
 }
 
-/// Prints one line.
+/// Prints one line. A line break in `text` is escaped too.
 pub(super) fn line(text: &str) -> io::Result<()> {
+    verbatim(&printable(text))
+}
+
+/// Prints each of `lines` as [`line()`] does.
+pub(super) fn lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
+    lines.into_iter().try_for_each(|text| line(text.as_ref()))
+}
+
+/// Prints one line of cells between tabs.
+pub(super) fn row(cells: &[&str]) -> io::Result<()> {
+    let cells: Vec<String> = cells.iter().map(|cell| printable(cell)).collect();
+    verbatim(&cells.join("\t"))
+}
+
+/// Prints text that has its own quoting, such as JSON, TOML, SQL or a shell's, and ends its last line.
+pub(super) fn verbatim(text: &str) -> io::Result<()> {
     let mut out = Out::new();
     out.write_line(text.as_bytes())?;
     out.flush()?;
@@ -55,13 +75,13 @@ pub(super) fn line(text: &str) -> io::Result<()> {
 
 /// Prints JSON on one line.
 pub(super) fn json_line(value: &impl Serialize) -> io::Result<()> {
-    line(&serde_json::to_string(value).map_err(io::Error::other)?)
+    verbatim(&serde_json::to_string(value).map_err(io::Error::other)?)
 }
 
 /// Prints indented JSON.
 pub(super) fn json(value: &impl Serialize) -> io::Result<()> {
     let text = serde_json::to_string_pretty(value).map_err(io::Error::other)?;
-    line(&text)
+    verbatim(&text)
 }
 
 /// The form of a command's report on each dataset.

@@ -11,8 +11,9 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
 use super::topics::existing;
-use super::{say, warn};
+use super::warn;
 use crate::failure::Failure;
+use crate::stderr;
 
 /// The arguments that select ranges.
 #[derive(Debug, Args)]
@@ -124,9 +125,9 @@ impl Ranges {
     /// Says that a time cuts each log at one offset, unless --by-record-time is set.
     fn note_cut_by_offsets(&self, remedy: &str) {
         if !self.by_record_time && self.from.time_ms().or_else(|| self.to.time_ms()).is_some() {
-            say(&format!(
+            stderr::line(&format!(
                 "note: a time cuts each partition at its first record at or after that time, so records that are out \
-                 of order may be missing or extra{remedy}\n"
+                 of order may be missing or extra{remedy}"
             ));
         }
     }

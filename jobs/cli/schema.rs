@@ -13,7 +13,6 @@ use loader_store::Patience;
 use super::{columns, load, out};
 use crate::config;
 use crate::failure::{Outcome, Worst};
-use crate::words::printable;
 
 /// Print the columns of a job's datasets: those of the newest run, or those that a first load would have.
 #[derive(Debug, Args)]
@@ -48,7 +47,7 @@ impl Schema {
         let are_several = targets.len() > 1;
         for target in targets {
             if are_several && self.ddl.is_none() {
-                out::line(&format!("# {}", printable(&target.location)))?;
+                out::line(&format!("# {}", target.location))?;
             }
             worst.add(self.one(&session, target).await);
         }
@@ -64,7 +63,7 @@ impl Schema {
             let plan = load::load_of(session, &target).dry_run(session).await?;
             (Shape::of_plan(job, &place, &plan), plan.schema)
         };
-        out::line(&match self.ddl {
+        out::verbatim(&match self.ddl {
             None => columns::as_toml(&schema),
             Some(Engine::Hive) => statements(&shape?, Dialect::Hive),
             Some(Engine::Spark) => statements(&shape?, Dialect::Spark),

@@ -6,11 +6,12 @@ use clap::Args;
 use loader_dataset::skip::Skip;
 use loader_pipeline::error::Exit;
 
+use super::Brokers;
 use super::out::Out;
 use super::ranges::Ranges;
 use super::topics::topic_name;
-use super::{Brokers, say};
 use crate::failure::{Failure, Outcome};
+use crate::stderr;
 
 /// A range of one partition. It has the text form of `load --skip`.
 type Split = Skip;
@@ -35,8 +36,8 @@ impl Splits {
         let topic = topic_name(&self.topic)?;
         let ranges = self.ranges.resolve(&client, &topic, false).await?;
         if self.ranges.record_times()?.is_some() {
-            say(
-                "note: the ranges also hold records of other times; give `cat --split` the same times and --by-record-time\n",
+            stderr::line(
+                "note: the ranges also hold records of other times; give `cat --split` the same times and --by-record-time",
             );
         }
         let mut out = Out::new();

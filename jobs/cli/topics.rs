@@ -7,9 +7,10 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::{Brokers, out, say};
+use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
-use crate::words::{counted, printable};
+use crate::stderr;
+use crate::words::counted;
 
 /// List, describe, create, change and delete topics.
 #[derive(Debug, Args)]
@@ -173,11 +174,14 @@ impl Topics {
                 Some("") => "empty",
                 Some(value) => value,
             };
-            lines.push(printable(&format!("topic {topic}: {key} is {shown} now")));
+            lines.push(format!("topic {topic}: {key} is {shown} now"));
             settings.insert(key.to_owned(), value.into());
         }
         let object = json!({"topic": topic.as_str(), "action": "configured", "settings": settings});
-        self.done(&lines.join("\n"), &object)
+        match self.json {
+            true => out::json_line(&object),
+            false => out::lines(lines),
+        }
     }
 
     /// Prints the result of a change, as text or as JSON.
@@ -251,14 +255,13 @@ async fn list(client: &Client, json: bool) -> Result<(), Failure> {
         return Ok(out::json(&rows)?);
     }
     if topics.is_empty() {
-        say("no topics\n");
+        stderr::line("no topics");
     }
     for topic in topics {
-        out::line(&format!(
-            "{}\t{}",
-            topic.name,
-            counted(topic.partitions.len(), "partition")
-        ))?;
+        out::row(&[
+            &topic.name.to_string(),
+            &counted(topic.partitions.len(), "partition"),
+        ])?;
     }
     Ok(())
 }
@@ -284,19 +287,22 @@ async fn describe(client: &Client, topic: &TopicName, json: bool) -> Result<(), 
         return Ok(out::json(&row)?);
     }
     let id = row.topic_id.as_deref().unwrap_or("none");
-    out::line(&format!("{}\tid {id}", row.topic))?;
+    out::row(&[topic.as_str(), &format!("id {id}")])?;
     for partition in &row.partitions {
         let offsets = partition.offsets.unwrap_or_default();
         let number = |offset: Option<i64>| offset.map_or_else(|| "?".to_owned(), |o| o.to_string());
-        out::line(&format!(
-            "  {}\tleader {}\toffsets {} to {}",
-            partition.partition,
-            partition
-                .leader
-                .map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+        let leader = partition
+            .leader
+            .map_or_else(|| "none".to_owned(), |leader| leader.to_string());
+        let (start, end) = (
             number(offsets.log_start_offset),
-            number(offsets.log_end_offset)
-        ))?;
+            number(offsets.log_end_offset),
+        );
+        out::row(&[
+            &format!("  {}", partition.partition),
+            &format!("leader {leader}"),
+            &format!("offsets {start} to {end}"),
+        ])?;
     }
     Ok(())
 }
@@ -315,9 +321,12 @@ async fn settings(client: &Client, topic: &TopicName, json: bool) -> Result<(), 
         return Ok(out::json(&rows)?);
     }
     for setting in settings {
-        let value = printable(setting.value.as_deref().unwrap_or("none"));
-        let set = if setting.set { "\tset" } else { "" };
-        out::line(&format!("{}={value}{set}", setting.name))?;
+        let value = setting.value.as_deref().unwrap_or("none");
+        let assignment = format!("{}={value}", setting.name);
+        match setting.set {
+            true => out::row(&[&assignment, "set"])?,
+            false => out::line(&assignment)?,
+        }
     }
     Ok(())
 }

@@ -37,7 +37,7 @@ impl UserCommand {
         }
         let password = password(stdin.lock())?;
         let line = user_line(&self.name, self.mechanism, self.iterations, &password);
-        out::line(&line.map_err(Failure::usage)?)?;
+        out::verbatim(&line.map_err(Failure::usage)?)?;
         Ok(None)
     }
 }

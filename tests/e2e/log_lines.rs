@@ -1,6 +1,16 @@
-//! The broker keeps working when its log output is not read or cannot be written.
+//! Nobody's text forges a line in a message, and the broker keeps working when its log output is not read or cannot be
+//! written.
 
-use crate::harness::OurBroker;
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::avro::{Governed, framed, register, send};
+use crate::harness::{Job, OurBroker, assert_has, logferry};
+
+/// A name that would start lines of its own, and the way in which messages show it.
+const FORGING: &str = "a\r\nerror: forged\n\ntry: forged\0\u{85}\u{2028}";
+const SHOWN: &str = r"a\r\nerror: forged\n\ntry: forged\u{0}\u{85}\u{2028}";
 
 /// Fills a pipe of 64 KiB many times.
 const EVERYTHING: (&str, &str) = ("LOGFERRY_LOG", "trace");
@@ -27,4 +37,66 @@ fn a_broker_whose_log_cannot_be_written_serves_and_stops() {
     drop(unread);
     work(&broker);
     broker.stop_cleanly();
+}
+
+/// Asserts that a command exits with `code` and shows the name only escaped. Returns all its output.
+#[track_caller]
+fn shows_escaped(command: &mut Command, code: i32) -> String {
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    assert_has(&text, SHOWN);
+    assert!(
+        !text.contains(|c: char| c.is_control() && c != '\n'),
+        "{text:?}"
+    );
+    text
+}
+
+#[test]
+fn a_field_name_forges_no_line_in_warnings_reports_or_errors() {
+    let broker = OurBroker::holding(&[json!({FORGING: 1})]);
+    let job = Job::smallest(&broker.address, "t");
+    job.load().expect(0);
+    shows_escaped(job.command("schema").args(["--ddl", "hive"]), 0);
+    broker.add(&[json!({FORGING: "text"})]);
+    shows_escaped(&mut job.command("load"), 0);
+    shows_escaped(&mut job.command("status"), 0);
+    shows_escaped(&mut job.command("verify"), 0);
+
+    job.edit("# inferred", &job.prints("schema", &[]));
+    broker.add(&[json!({FORGING: "text"})]);
+    let error = shows_escaped(&mut job.command("load"), 65);
+    assert_has(&error, "\n     if the event time is outside the window");
+}
+
+#[test]
+fn the_name_of_an_avro_type_forges_no_line() {
+    let world = Governed::start();
+    for (id, name) in [(1, "Plain"), (2, FORGING)] {
+        let field = json!({"name": "n", "type": "long"});
+        let schema = json!({"type": "record", "name": name, "fields": [field]});
+        let (_, answer) = register(&world.registry, &format!("s{id}"), &schema);
+        assert_eq!(answer["id"], id, "{answer}");
+        send(&world.broker, &[framed(id, &[2])]);
+    }
+    let job = world.job("");
+    shows_escaped(&mut job.load_command(&[]), 2);
+    shows_escaped(&mut job.command("check"), 2);
+}
+
+#[test]
+fn an_argument_or_a_variable_forges_no_line() {
+    let forging = "a\n\nerror: forged";
+    let runs = [
+        logferry().arg(forging).output(),
+        logferry().args(["load", forging]).output(),
+        logferry().args(["cat", "t", "--count", forging]).output(),
+        logferry().arg("docs").env("LOGFERRY_LOG", forging).output(),
+    ];
+    for output in runs {
+        let stderr = String::from_utf8(output.unwrap().stderr).unwrap();
+        assert_has(&stderr, r"a\n\nerror: forged");
+        assert!(!stderr.contains("\nerror: forged"), "{stderr}");
+    }
 }

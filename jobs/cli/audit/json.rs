@@ -69,7 +69,7 @@ impl Document {
         } else {
             start()
         };
-        crate::cli::out::line(&(start + &end(summary, 0)?))
+        crate::cli::out::verbatim(&(start + &end(summary, 0)?))
     }
 }
 

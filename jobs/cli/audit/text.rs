@@ -5,7 +5,7 @@ use std::io;
 use loader_audit::{Delay, Finding, Span, Summary, TopicReport};
 
 use crate::cli::{out, warn};
-use crate::words::{counted, printable, time};
+use crate::words::{counted, time};
 
 /// The findings that are printed for a topic.
 const MOST_FINDINGS: usize = 30;
@@ -23,14 +23,14 @@ pub(super) fn print_topic(topic: &TopicReport) -> io::Result<()> {
         lines.extend(table(window, "    "));
     }
     lines.extend(findings(topic));
-    out::line(&lines.join("\n"))
+    out::lines(lines)
 }
 
 /// Prints a topic's verdict and findings, without its numbers.
 pub(in crate::cli) fn print_findings(topic: &TopicReport) -> io::Result<()> {
     let first = format!("{}: {}", topic.topic, headline(&topic.total));
     let lines: Vec<String> = [first].into_iter().chain(findings(topic)).collect();
-    out::line(&lines.join("\n"))
+    out::lines(lines)
 }
 
 pub(in crate::cli) fn print_summary(summary: &Summary) -> io::Result<()> {
@@ -74,7 +74,7 @@ fn table(span: &Span, indent: &str) -> Vec<String> {
     let Some(first) = span.tiers.first() else {
         return Vec::new();
     };
-    let names = span.tiers.iter().map(|tier| printable(&tier.tier));
+    let names = span.tiers.iter().map(|tier| &tier.tier);
     let width = names
         .clone()
         .map(|name| name.chars().count())
@@ -90,7 +90,7 @@ fn table(span: &Span, indent: &str) -> Vec<String> {
         .map(|tier| tier.each().map(|(_, number)| number.to_string()));
     let rows = names
         .zip(numbers)
-        .map(|(name, numbers)| line(&name, numbers));
+        .map(|(name, numbers)| line(name, numbers));
     [heading].into_iter().chain(rows).collect()
 }
 
@@ -102,18 +102,14 @@ fn delay(delay: &Delay) -> String {
         delay.resolution_ms,
     ]
     .map(|ms| format!("{}.{} s", ms / 1000, ms % 1000 / 100));
-    let hop = printable(&format!("{} to {}", delay.from, delay.to));
+    let hop = format!("{} to {}", delay.from, delay.to);
     format!("  delay from {hop}: p50 {p50}, p99 {p99}, most {most} (give or take {resolution})")
 }
 
 fn findings(topic: &TopicReport) -> impl Iterator<Item = String> {
     let line = |finding: &Finding| {
         let time = span(finding.from_ms, finding.to_ms);
-        format!(
-            "  {:8}  {time}  {}",
-            finding.kind.to_string(),
-            printable(&finding.text)
-        )
+        format!("  {:8}  {time}  {}", finding.kind.to_string(), finding.text)
     };
     let more = topic.findings.len().saturating_sub(MOST_FINDINGS) + topic.findings_left_out;
     let more = (more > 0).then(|| format!("  and {more} more; see --json, or --hour"));

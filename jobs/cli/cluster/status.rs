@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::out;
 use crate::failure::Outcome;
-use crate::words::{counted, printable};
+use crate::words::counted;
 
 /// The most partitions that the text lists.
 const LISTED: usize = 20;
@@ -49,10 +49,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Outcome {
     if json {
         out::json(&status)?;
     } else {
-        status
-            .lines()
-            .iter()
-            .try_for_each(|line| out::line(&printable(line)))?;
+        status.lines().iter().try_for_each(|line| out::line(line))?;
     }
     Ok(status.exit())
 }

@@ -62,7 +62,7 @@ fn print_inferred(load: &Load, schema: &TableSchema) -> std::io::Result<()> {
         out::line(
             "# The job declares no columns. To keep exactly these, paste them into its file:",
         )?;
-        out::line(&columns::as_toml(schema))?;
+        out::verbatim(&columns::as_toml(schema))?;
     }
     Ok(())
 }

@@ -11,9 +11,9 @@ use loader_store::StoreConfig;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::say;
 use crate::failure::{Failure, Outcome};
 use crate::progress;
+use crate::stderr;
 
 /// The memory that the process takes beyond `engine.memory`.
 const PROCESS: u64 = 128 << 20;
@@ -81,7 +81,7 @@ impl Task {
 
 async fn report_to_mapreduce() {
     loop {
-        say("reporter:status:loading\n");
+        stderr::line("reporter:status:loading");
         tokio::time::sleep(HEARTBEAT).await;
     }
 }

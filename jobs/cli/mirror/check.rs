@@ -16,7 +16,7 @@ use crate::config::{self, MirrorFile};
 use crate::failure::{Failure, Outcome};
 use crate::mirrors::MirrorSection;
 use crate::mirrors::kafka::Kafka;
-use crate::words::{counted, printable};
+use crate::words::counted;
 
 /// List the topics that `logferry mirror FILE` would copy or refuse, without writing anything.
 ///
@@ -95,7 +95,7 @@ async fn of_source(
     out::line(&format!(
         "source {} (cluster {}): {}",
         section.brokers.join(", "),
-        printable(&source.cluster_id),
+        source.cluster_id,
         counted(chosen.len(), "topic")
     ))?;
     let mut refused = 0;
@@ -127,7 +127,7 @@ async fn of_source(
             }
         };
         let (topic, partitions) = (&topic.name, counted(topic.partitions.len(), "partition"));
-        out::line(&format!("  {topic}, {partitions}: {}", printable(&what)))?;
+        out::line(&format!("  {topic}, {partitions}: {what}"))?;
     }
     Ok(refused)
 }

@@ -37,10 +37,10 @@ impl Promote {
             };
             if !retention.is_empty() {
                 let brokers = self.copies.brokers();
-                out::line(&format!(
-                    "  it keeps its records for ever; to delete by age and size as its source did:\n  \
-                     logferry topics config {topic} {brokers}{retention}"
-                ))?;
+                out::lines([
+                    "  it keeps its records for ever; to delete by age and size as its source did:",
+                    &format!("  logferry topics config {topic} {brokers}{retention}"),
+                ])?;
             }
         }
         Ok(None)

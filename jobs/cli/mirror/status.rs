@@ -16,7 +16,6 @@ use tokio::time::timeout;
 use crate::cli::out;
 use crate::config;
 use crate::failure::{Failure, Outcome};
-use crate::words::printable_lines;
 
 /// The timeout for the mirror process's response.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -51,7 +50,7 @@ impl Status {
         if text.is_empty() {
             out::line("the process runs no mirrors")?;
         } else {
-            out::line(&printable_lines(text.trim_end()))?;
+            out::lines(text.trim_end().lines())?;
         }
         Ok(None)
     }

@@ -9,7 +9,7 @@ use loader_pipeline::run::targets::{Target, at_source, has_begun};
 
 use crate::cli::{load, out};
 use crate::failure::{Failure, Outcome};
-use crate::words::{counted, printable, time};
+use crate::words::{counted, time};
 
 /// The status whose code, 2, means CRITICAL to a monitor.
 const CRITICAL: Exit = Exit::Usage;
@@ -154,7 +154,7 @@ impl<'a> Verdict<'a> {
         let mut problems = self
             .problems
             .iter()
-            .map(|problem| printable(problem).replace('|', "/"));
+            .map(|problem| problem.replace('|', "/"));
         let verdict = match (problems.next(), problems.len()) {
             (None, _) => format!(
                 "OK: {} within the limits",

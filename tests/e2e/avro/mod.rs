@@ -66,7 +66,7 @@ impl Governed {
     }
 
     /// A job over `t`; `records` is more text for `[records]`, and whole tables.
-    fn job(&self, records: &str) -> Job {
+    pub(crate) fn job(&self, records: &str) -> Job {
         avro_job(&self.broker, &format!("url = '{}'", self.url()), records)
     }
 }
@@ -118,7 +118,7 @@ fn http(address: &str, line: &str, body: &Value) -> (u16, Value) {
     )
 }
 
-fn register(address: &str, subject: &str, schema: &Value) -> (u16, Value) {
+pub(crate) fn register(address: &str, subject: &str, schema: &Value) -> (u16, Value) {
     http(
         address,
         &format!("POST /subjects/{subject}/versions"),

@@ -43,9 +43,8 @@ impl Survey<'_> {
                 .filter(|(path, _)| unknown.contains_key(*path))
             {
                 found.warnings.push(format!(
-                    "column `{}` keeps its type and holds {unit}, also if the schema changes; to load its field as a time \
-                     or a decimal, declare a column with another name and the same `field`",
-                    path.escape_debug()
+                    "column `{path}` keeps its type and holds {unit}, also if the schema changes; to load its field as a time \
+                     or a decimal, declare a column with another name and the same `field`"
                 ));
             }
         }
