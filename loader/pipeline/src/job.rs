@@ -106,6 +106,9 @@ pub struct SourceConfig {
     /// starts at its earliest offset.
     #[serde(default)]
     pub start: StartAt,
+    /// The `logs.dir` of the sink that [`StartAt::Connect`] takes over from. Default: `logs` in a directory above its files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connect_logs: Option<String>,
     /// The isolation level (`isolation.level`). Default `read_committed`.
     #[serde(default)]
     pub isolation: Isolation,
@@ -314,6 +317,7 @@ impl SourceConfig {
             topics,
             exclude: Vec::new(),
             start: StartAt::default(),
+            connect_logs: None,
             isolation: Isolation::default(),
             allow_holes: false,
             continues_cluster: None,
