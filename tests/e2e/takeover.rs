@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use tempfile::TempDir;
 
@@ -36,7 +37,7 @@ fn assert_starts(job: &Job, starts: [i64; 3]) {
 #[test]
 fn a_load_continues_after_the_files_of_kafka_connect_on_hdfs() {
     let (broker, hdfs, local) = (source(), test_support::hdfs(), TempDir::new().unwrap());
-    // The time partitioner spreads one range of offsets over several hours. Partition 2 has no file yet.
+    // The time partitioner spreads one range of offsets over several hours. Partition 2 has no file.
     for file in [
         "web.clicks/year=2026/month=11/day=30/hour=09/web.clicks+0+0000000000+0000000029.avro",
         "web.clicks/year=2026/month=11/day=30/hour=09/web.clicks+0+0000000031+0000000059.avro",
@@ -64,12 +65,176 @@ fn a_load_continues_after_the_files_of_kafka_connect_on_hdfs() {
         .says(&["did not stop cleanly", "_tmp.avro"]);
     hdfs.dfs(&["-rm", &format!("{root}/+tmp/*/*/*/*/*/*")])
         .unwrap();
-    job.load().expect(0);
-    assert_starts(&job, [60, 100, 0]);
+    // A `logs` above `topics.dir` counts on HDFS as on a local disk.
+    let logs = TempDir::new().unwrap();
+    write_log(
+        logs.path(),
+        "2/log",
+        &format!("{}/{root}", hdfs.uri()),
+        &[4],
+    );
+    hdfs.dfs(&[
+        "-put",
+        logs.path().to_str().unwrap(),
+        &format!("{root}/logs"),
+    ])
+    .unwrap();
+    let stderr = job.load().expect(0).stderr;
+    assert_has(&stderr, "no write-ahead log for the partitions [0, 1]");
+    assert_starts(&job, [60, 100, 5]);
 
     hdfs.dfs(&["-rm", "-r", &root]).unwrap();
     broker.produce("web.clicks", 1, &events(100, 101, 50));
     assert_eq!(job.load().expect(0).rows(), 1);
+}
+
+fn write(file: &Path, content: impl AsRef<[u8]>) {
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, content).unwrap();
+}
+
+/// Writes a committed file of the sink that ends with the offset `last`.
+fn write_file(topics: &Path, partition: i32, last: i64) {
+    let name = format!(
+        "web.clicks/partition={partition}/web.clicks+{partition}+0000000000+{last:010}.avro"
+    );
+    write(&topics.join(name), "records");
+}
+
+/// Writes the write-ahead log `PARTITION/NAME`, with one commit for each of the last offsets.
+fn write_log(logs: &Path, name: &str, topics: &str, lasts: &[i64]) {
+    let text = |text: &str| match u8::try_from(text.len()).unwrap() {
+        length @ 0..128 => [&[length], text.as_bytes()].concat(),
+        length => [&[0x8f, length], text.as_bytes()].concat(),
+    };
+    let partition = name.split('/').next().unwrap();
+    let mut log = b"WAL\0sixteen bytes...".to_vec();
+    for last in lasts {
+        let file = format!("{topics}/web.clicks/p/web.clicks+{partition}+0+{last}.avro");
+        for (key, value) in [("BEGIN", ""), ("a_tmp.avro", &file), ("END", "")] {
+            let (key, value) = (text(key), text(value));
+            for length in [key.len() + value.len(), key.len()] {
+                log.extend(i32::try_from(length).unwrap().to_be_bytes());
+            }
+            log.extend([key, value].concat());
+        }
+    }
+    write(&logs.join("web.clicks").join(name), log);
+}
+
+#[test]
+fn the_sinks_write_ahead_log_gives_the_position_after_files_were_merged() {
+    let (broker, url) = (source(), TempDir::new().unwrap());
+    let (topics, logs) = (url.path().join("data/topics"), url.path().join("logs"));
+    let spelled = format!("file://{}//data/topics", url.path().display());
+    // All files of partition 0 are merged, and the newest of partition 1. The task of partition 2 has restarted.
+    write(
+        &topics.join("web.clicks/partition=0/merged.avro"),
+        "records",
+    );
+    write_log(&logs, "0/log", &spelled, &[19, 39]);
+    write_log(&logs, "0/log.1", &spelled, &[9]);
+    write_file(&topics, 1, 9);
+    write_log(&logs, "1/log", &spelled, &[9, 49]);
+    write_log(&logs, "2/log", &spelled, &[]);
+    write_log(&logs, "2/log.1", &spelled, &[69]);
+    let start = format!("connect:{}", topics.display());
+    let job = job_from(&broker, &start);
+    let stderr = job.load().expect(0).stderr;
+    assert_starts(&job, [40, 50, 70]);
+    assert!(!stderr.contains("WARN"), "{stderr}");
+
+    write_file(&topics, 1, 59);
+    job_from(&broker, &start).load().expect(2).says(&[
+        "web.clicks-1 is 50 by the write-ahead log",
+        "60 by the files",
+    ]);
+}
+
+#[test]
+fn a_log_that_is_damaged_or_lists_files_elsewhere_gives_no_position_unless_the_job_names_it() {
+    let (broker, url) = (source(), TempDir::new().unwrap());
+    let (topics, logs) = (url.path().join("topics"), url.path().join("logs"));
+    write_file(&topics, 0, 9);
+    write_file(&topics, 1, 19);
+    let job = job_from(&broker, &format!("connect:{}", topics.display()));
+    let dry_run = job.load_with(&["--dry-run"]).expect(0).stderr;
+    assert_has(
+        &dry_run,
+        "partitions [2] of web.clicks, so they start at their earliest",
+    );
+
+    write(
+        &logs.join("web.clicks/2/log"),
+        "this is not a log of the sink",
+    );
+    job.load()
+        .expect(2)
+        .says(&["web.clicks-2", "2/log is damaged"]);
+    write_log(&logs, "2/log", "hdfs://old/topics", &[29]);
+    job.load().expect(2).says(&[
+        "web.clicks-2",
+        "hdfs://old/topics/web.clicks",
+        "`source.connect_logs`",
+    ]);
+
+    job.edit(
+        "[output]",
+        &format!("connect_logs = '{}-typo'\n[output]", logs.display()),
+    );
+    job.load()
+        .expect(2)
+        .says(&["logs-typo/web.clicks is missing"]);
+    job.edit("-typo", "");
+    write(
+        &logs.join("web.clicks/1/log"),
+        "this is not a log of the sink",
+    );
+    let stderr = job.load().expect(0).stderr;
+    assert_has(&stderr, "web.clicks-1 continues after its files, because");
+    assert_starts(&job, [10, 20, 30]);
+}
+
+#[test]
+fn a_partition_that_only_a_connectors_group_knows_is_refused_and_the_advice_works() {
+    let (broker, topics) = (source(), TempDir::new().unwrap());
+    let start = format!("connect:{}", topics.path().display());
+    let job = job_from(&broker, &start);
+    write(
+        &topics.path().join("web.clicks/2026/part-0.avro"),
+        "records",
+    );
+    job.load()
+        .expect(2)
+        .says(&["named in another way", "offsets:FILE"]);
+
+    write_file(topics.path(), 0, 9);
+    write_file(topics.path(), 1, 19);
+    commit(&broker.address, "dashboard", "web.clicks", &[(2, 99)]);
+    commit(
+        &broker.address,
+        "connect-hdfs",
+        "web.clicks",
+        &[(0, 5), (2, 0)],
+    );
+    job.load_with(&["--dry-run"]).expect(0);
+    commit(&broker.address, "connect-hdfs", "web.clicks", &[(2, 30)]);
+    let refused = job.load().expect(2);
+    refused.says(&[
+        "web.clicks-2",
+        "`connect-hdfs` has committed offset 30",
+        "offsets:FILE",
+    ]);
+
+    let (_, known) = refused
+        .stderr
+        .split_once("the known positions are ")
+        .unwrap();
+    let file = job.dir.path().join("start.txt");
+    write(&file, known.replace(' ', "\n") + "web.clicks:2:30");
+    job.edit(&start, &format!("offsets:{}", file.display()));
+    job.load().expect(0);
+    assert_starts(&job, [10, 20, 30]);
 }
 
 #[test]

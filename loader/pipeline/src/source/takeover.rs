@@ -1,5 +1,5 @@
-//! Finds the offsets at which another loader stopped: in a consumer group, in the file names of Kafka Connect's
-//! HDFS sink, or in a file.
+//! Finds the offsets at which another loader stopped: in a consumer group, in the logs and file names of Kafka
+//! Connect's HDFS sink, or in a file.
 //!
 //! A topic without any position is refused, because a misspelled name would otherwise load everything again.
 
@@ -29,7 +29,9 @@ pub(crate) async fn offsets(
 ) -> Result<Offsets, Error> {
     let offsets = match &job.source.start {
         StartAt::Group(group) => of_group(client, group, topic, partitions).await?,
-        StartAt::Connect(location) => connect::offsets(job, location, topic).await?,
+        StartAt::Connect(location) => {
+            connect::offsets(client, job, location, topic, partitions).await?
+        }
         StartAt::Offsets(path) => file::offsets(path, topic, partitions).await?,
         StartAt::Earliest | StartAt::Latest | StartAt::Time(_) => Offsets::new(),
     };

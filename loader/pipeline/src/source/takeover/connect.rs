@@ -1,61 +1,350 @@
-//! Reads positions from the file names of Kafka Connect's HDFS sink.
+//! Finds the positions of Kafka Connect's HDFS sink.
 //!
 //! ```text
+//! <logs.dir>/<topic>/<partition>/log
 //! <topics.dir>/<topic>/<any directories>/<topic>+<partition>+<first offset>+<last offset>.<extension>
 //! <topics.dir>/+tmp/<topic>/<any directories>/<uuid>_tmp.<extension>
 //! ```
+//!
+//! The sink asks its write-ahead log first, then the file names, and last its consumer group. Several connectors may
+//! read a topic and nothing says which group is this one's, so a group gives no position, only a reason to refuse.
 
+mod wal;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
 use futures::{StreamExt as _, TryStreamExt as _};
-use loader_store::{Entry, Store, StorePath};
+use loader_store::{Entry, Store, StorePath, Stores};
 
+use self::wal::LastCommit;
 use super::{NEW_TOPIC, Offsets};
-use crate::error::Error;
+use crate::error::{Error, chain};
 use crate::job::JobConfig;
 use crate::run::load::store_config;
 
 /// The maximum number of listings in flight.
 const LISTINGS_AT_ONCE: usize = 16;
 
-/// Returns the offset after the last committed file of each partition that has one.
+/// The maximum number of write-ahead logs that are read at once.
+const LOGS_AT_ONCE: usize = 4;
+
+/// The default of `logs.dir`. Like `topics.dir`, it is relative to the connector's `hdfs.url`.
+const DEFAULT_LOGS: &str = "logs";
+
+/// The start of the default name of a connector's consumer group.
+const GROUP_PREFIX: &str = "connect-";
+
+/// The maximum number of positions that a refusal lists.
+const MAX_LISTED: usize = 200;
+
+const SETTINGS: &str = "name the connector's `topics.dir` after `connect:`, and its `logs.dir` in `source.connect_logs`";
+const BY_FILE: &str = "write each partition's next offset into a file, in lines of the form TOPIC:PARTITION:OFFSET, and \
+                       set `source.start = \"offsets:FILE\"`";
+
+/// The sink's traces for one topic.
+struct Sink<'a> {
+    topic: &'a TopicName,
+    store: Arc<dyn Store>,
+    /// Its `topics.dir`.
+    root: StorePath,
+    /// The positions that its write-ahead logs give, each with the log's URI.
+    logged: BTreeMap<i32, (i64, String)>,
+    /// The logs that give no position, each as a clause.
+    unusable: BTreeMap<i32, String>,
+}
+
+/// Returns the offset after the last commit of each partition that has one.
 pub(super) async fn offsets(
+    client: &Client,
     job: &JobConfig,
     location: &str,
     topic: &TopicName,
+    partitions: &[i32],
 ) -> Result<Offsets, Error> {
-    let (store, root) = loader_store::open(location, &store_config(job)).await?;
-    // A commit that stopped halfway has published only some of its files, so the highest name would hide a gap.
-    let mut unfinished = None;
-    walk(&*store, root.join("+tmp").join(topic.as_str()), |file| {
-        unfinished = Some(file.path.clone());
-    })
-    .await?;
-    if let Some(file) = unfinished {
-        return Err(Error::Refused {
-            problem: format!("the connector is running or did not stop cleanly: it left {}", store.uri(&file)),
-            remedy: "let it recover, and delete it or stop it cleanly; if the file is left from an older crash, \
-                     delete the file"
-                .to_owned(),
-        });
+    let stores = Stores::new(store_config(job));
+    let (store, root) = stores.open(location).await?;
+    let mut sink = Sink {
+        topic,
+        store,
+        root,
+        logged: BTreeMap::new(),
+        unusable: BTreeMap::new(),
+    };
+    sink.refuse_unfinished().await?;
+    match &job.source.connect_logs {
+        Some(logs) => sink.read_named_logs(&stores, logs, partitions).await?,
+        None => sink.read_default_logs(partitions).await?,
     }
-    let (directory, mut offsets) = (root.join(topic.as_str()), Offsets::new());
-    walk(&*store, directory.clone(), |file| {
-        if let Some((partition, next)) = position(topic, file.name()) {
-            let known = offsets.entry(partition).or_insert(next);
-            *known = next.max(*known);
-        }
-    })
-    .await?;
-    if offsets.is_empty() {
+    let offsets = sink.positions().await?;
+    let mut unknown = partitions.to_vec();
+    unknown.retain(|partition| !offsets.contains_key(partition));
+    let unusable = unknown
+        .iter()
+        .find_map(|p| Some((*p, sink.unusable.get(p)?.clone())));
+    let trace = match unusable {
+        None => group_offset(client, job, topic, &unknown).await?,
+        found => found,
+    };
+    let directory = sink.store.uri(&sink.directory());
+    if let Some((partition, trace)) = trace {
         return Err(Error::Refused {
             problem: format!(
-                "{} has no file named {topic}+PARTITION+FIRST+LAST",
-                store.uri(&directory)
+                "the position of {topic}-{partition} is unknown: {directory} has no file of it, but {trace}"
             ),
-            remedy: format!("name the connector's `topics.dir` after `connect:`; {NEW_TOPIC}"),
+            remedy: format!("{SETTINGS}; or {BY_FILE}{}", listed(topic, &offsets)),
         });
     }
+    if offsets.is_empty() {
+        return Err(Error::Refused {
+            problem: format!("{directory} has no file named {topic}+PARTITION+FIRST+LAST"),
+            remedy: format!(
+                "{SETTINGS}; if the files are merged or named in another way, {BY_FILE}; {NEW_TOPIC}"
+            ),
+        });
+    }
+    sink.warn_of_doubts(&offsets, &unknown);
     Ok(offsets)
+}
+
+impl Sink<'_> {
+    fn directory(&self) -> StorePath {
+        self.root.join(self.topic.as_str())
+    }
+
+    /// A commit that stopped halfway has published only some of its files, so any position would hide a gap.
+    async fn refuse_unfinished(&self) -> Result<(), Error> {
+        let mut unfinished = None;
+        let temporary = self.root.join("+tmp").join(self.topic.as_str());
+        walk(&*self.store, temporary, |file| {
+            unfinished = Some(file.path.clone())
+        })
+        .await?;
+        let Some(file) = unfinished else {
+            return Ok(());
+        };
+        Err(Error::Refused {
+            problem: format!("the connector is running or did not stop cleanly: it left {}", self.store.uri(&file)),
+            remedy: "let it recover, and delete it or stop it cleanly; if the file is still there after that, an older \
+                     crash left it, and you can delete it"
+                .to_owned(),
+        })
+    }
+
+    async fn read_named_logs(
+        &mut self,
+        stores: &Stores,
+        location: &str,
+        partitions: &[i32],
+    ) -> Result<(), Error> {
+        let (store, logs) = stores.open(location).await?;
+        let logs = logs.join(self.topic.as_str());
+        if store.stat(&logs).await?.is_none() {
+            return Err(Error::Refused {
+                problem: format!(
+                    "`source.connect_logs` has no logs of {}: {} is missing",
+                    self.topic,
+                    store.uri(&logs)
+                ),
+                remedy: format!("name the connector's `logs.dir`, or remove the key; {NEW_TOPIC}"),
+            });
+        }
+        Ok(self.read_logs(&*store, &logs, partitions, None).await?)
+    }
+
+    /// Looks for the default `logs.dir` below each directory that may be the connector's `hdfs.url`.
+    async fn read_default_logs(&mut self, partitions: &[i32]) -> Result<(), Error> {
+        let (store, directory) = (Arc::clone(&self.store), self.directory());
+        let mut url = Some(self.root.clone());
+        while let Some(parent) = url {
+            let logs = parent.join(DEFAULT_LOGS).join(self.topic.as_str());
+            let read = match store.stat(&logs).await {
+                Ok(Some(found)) if found.is_directory() => {
+                    self.read_logs(&*store, &logs, partitions, Some(&directory))
+                        .await
+                }
+                other => other.map(drop),
+            };
+            match read {
+                // A directory of that name may belong to anybody.
+                Err(
+                    error @ (loader_store::Error::PermissionDenied { .. }
+                    | loader_store::Error::NotADirectory { .. }),
+                ) => {
+                    tracing::warn!(error = %chain(&error), "cannot look for the connector's write-ahead logs");
+                }
+                read => read?,
+            }
+            url = parent.parent();
+        }
+        Ok(())
+    }
+
+    /// Reads the logs of the partitions that have none yet. With `within`, a log must list files in that directory, or
+    /// it may be another connector's.
+    async fn read_logs(
+        &mut self,
+        store: &dyn Store,
+        logs: &StorePath,
+        partitions: &[i32],
+        within: Option<&StorePath>,
+    ) -> Result<(), loader_store::Error> {
+        let topic = self.topic;
+        let read = |partition: i32| async move {
+            let next_offset = |name: &str| {
+                position(topic, name)
+                    .filter(|(of, _)| *of == partition)
+                    .map(|(_, next)| next)
+            };
+            let directory = logs.join(&partition.to_string());
+            let (file, commit) = wal::last_commit(store, &directory, &next_offset).await?;
+            Ok::<_, loader_store::Error>((partition, store.uri(&file), commit))
+        };
+        let mut wanted = partitions.to_vec();
+        wanted.retain(|partition| !self.logged.contains_key(partition));
+        let mut commits = futures::stream::iter(wanted)
+            .map(read)
+            .buffered(LOGS_AT_ONCE);
+        while let Some((partition, log, commit)) = commits.try_next().await? {
+            let problem = match commit {
+                LastCommit::None => continue,
+                LastCommit::Found(file)
+                    if within.is_none_or(|directory| is_within(&file.uri, directory)) =>
+                {
+                    self.logged.insert(partition, (file.next, log));
+                    continue;
+                }
+                LastCommit::Found(file) => {
+                    format!("ends with {}, which is in another directory", file.uri)
+                }
+                LastCommit::Damaged => "is damaged".to_owned(),
+            };
+            self.unusable
+                .entry(partition)
+                .or_insert_with(|| format!("the write-ahead log {log} {problem}"));
+        }
+        Ok(())
+    }
+
+    /// Returns each partition's position from its log, or else from its files.
+    async fn positions(&self) -> Result<Offsets, Error> {
+        let (topic, mut offsets) = (self.topic, Offsets::new());
+        walk(&*self.store, self.directory(), |file| {
+            if let Some((partition, next)) = position(topic, file.name()) {
+                let known = offsets.entry(partition).or_insert(next);
+                *known = next.max(*known);
+            }
+        })
+        .await?;
+        for (partition, (next, log)) in &self.logged {
+            // Either the log is stale, or the files are those of an earlier topic.
+            if let Some(by_files) = offsets
+                .insert(*partition, *next)
+                .filter(|by_files| by_files > next)
+            {
+                return Err(Error::Refused {
+                    problem: format!(
+                        "the position of {topic}-{partition} is {next} by the write-ahead log {log}, but {by_files} by \
+                         the files"
+                    ),
+                    remedy: format!("{SETTINGS}; or {BY_FILE}"),
+                });
+            }
+        }
+        Ok(offsets)
+    }
+
+    /// Names the partitions whose start rests on less than the sink may know.
+    fn warn_of_doubts(&self, offsets: &Offsets, unknown: &[i32]) {
+        let topic = self.topic;
+        let mut unlogged = Vec::new();
+        for partition in offsets.keys().filter(|p| !self.logged.contains_key(*p)) {
+            match self.unusable.get(partition) {
+                Some(problem) => tracing::warn!(
+                    "{topic}-{partition} continues after its files, because {problem}"
+                ),
+                None => unlogged.push(partition),
+            }
+        }
+        if !unlogged.is_empty() {
+            tracing::warn!(
+                "found no write-ahead log for the partitions {unlogged:?} of {topic}, so they continue after their \
+                 files; if the newest files were merged or moved, name the connector's `logs.dir` in `source.connect_logs`"
+            );
+        }
+        if !unknown.is_empty() {
+            tracing::warn!(
+                "found no file, write-ahead log or connector's offset for the partitions {unknown:?} of {topic}, so they \
+                 start at their earliest offsets"
+            );
+        }
+    }
+}
+
+/// Returns one of `partitions` from which a connector has read, with a clause that says so.
+async fn group_offset(
+    client: &Client,
+    job: &JobConfig,
+    topic: &TopicName,
+    partitions: &[i32],
+) -> Result<Option<(i32, String)>, Error> {
+    if partitions.is_empty() {
+        return Ok(None);
+    }
+    // A load needs no right on other groups.
+    let unless_denied = |error: broker_client::Error| match error.root() {
+        broker_client::Error::Kafka { code, .. } if !code.retriable() => {
+            tracing::warn!(error = %chain(&error), "cannot look at the connectors' groups");
+            Ok(())
+        }
+        _ => Err(error),
+    };
+    let (groups, errors) = client.groups().await?;
+    errors.into_iter().try_for_each(unless_denied)?;
+    let is_connector = |group: &&String| {
+        group.starts_with(GROUP_PREFIX) && job.source.lag_group.as_ref() != Some(*group)
+    };
+    for group in groups.iter().filter(is_connector) {
+        let committed = client.committed_offsets(group, topic, partitions).await;
+        for (partition, offset) in
+            committed.or_else(|error| unless_denied(error).map(|()| BTreeMap::new()))?
+        {
+            if let Some(offset @ 1..) = offset {
+                return Ok(Some((
+                    partition,
+                    format!("the group `{group}` has committed offset {offset}"),
+                )));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the end of a remedy: the known positions, as lines for a file of offsets.
+fn listed(topic: &TopicName, offsets: &Offsets) -> String {
+    let lines = offsets
+        .iter()
+        .map(|(partition, next)| format!(" {topic}:{partition}:{next}"));
+    match offsets.len() {
+        1..=MAX_LISTED => format!("; the known positions are{}", lines.collect::<String>()),
+        _ => String::new(),
+    }
+}
+
+/// Returns true if the path of a URI is inside `directory`. The sink repeats slashes, and has its own name for the cluster.
+fn is_within(uri: &str, directory: &StorePath) -> bool {
+    let path = match uri.split_once("://") {
+        Some((_, rest)) => rest.split_once('/').map_or("", |(_, path)| path),
+        None => uri.strip_prefix("file:").unwrap_or(uri),
+    };
+    let mut segments = path.split('/').filter(|segment| !segment.is_empty());
+    let mut wanted = directory
+        .as_str()
+        .split('/')
+        .filter(|segment| !segment.is_empty());
+    wanted.all(|segment| segments.next() == Some(segment))
 }
 
 /// Visits every file below a directory, which may be missing. Hidden entries are skipped, as readers skip them.
