@@ -22,9 +22,10 @@ use tokio_util::sync::CancellationToken;
 use super::avro::Encoder;
 use super::broker::broker_failure;
 use super::topics::topic_name;
-use super::{load, out};
+use super::{columns, load, out};
 use crate::config;
 use crate::failure::{Failure, Outcome};
+use crate::words::shell_quoted;
 
 const TOPIC: &str = "page_views";
 const JOB_FILE: &str = "page_views.toml";
@@ -225,31 +226,54 @@ columns = [
          brokers = [\"{address}\"]\n\
          topics = [\"{TOPIC}\"]\n\n\
          [output]\n\
-         dataset = \"{}\"\n\n\
+         dataset = {}\n\n\
          {}\n\n\
          [grouping]\n\
          event_time = [\"ts\"]\n",
-        dir.join("warehouse").join(TOPIC).display(),
+        columns::quoted(&dir.join("warehouse").join(TOPIC).to_string_lossy()),
         registry.map_or_else(|| COLUMNS.to_owned(), avro),
     )
 }
 
+/// Returns a query for `DuckDB`. Without `union_by_name` it would cast every file to the types of the first one.
+fn query(dataset: &Path) -> String {
+    let escape = |c: char| match c {
+        '\'' => "''".to_owned(),
+        '*' | '?' | '[' => format!("[{c}]"),
+        _ => c.to_string(),
+    };
+    let dataset: String = dataset.to_string_lossy().chars().map(escape).collect();
+    format!(
+        "select dt, hour, count(*) from read_parquet('{dataset}/run=*/dt=*/hour=*/*.parquet', union_by_name = true) \
+         group by all"
+    )
+}
+
+/// Returns `text` as one word for a shell, in double quotes if they protect it, so that SQL's quotes stay readable.
+fn shell_double_quoted(text: &str) -> String {
+    match text.contains(['"', '$', '`', '\\', '!']) {
+        true => shell_quoted(text),
+        false => format!("\"{text}\""),
+    }
+}
+
 fn hints(dir: &Path, job: &Path, address: &str, registry: Option<&str>) -> String {
     let binary = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("logferry"));
-    let (logferry, job) = (binary.display(), job.display());
+    let quoted = |path: &Path| shell_quoted(&path.to_string_lossy());
+    let (logferry, job) = (quoted(&binary), quoted(job));
     let (mut setting, mut avro) = (String::new(), String::new());
     if let Some(listen) = registry {
         setting = format!("LOGFERRY__REGISTRY__LISTEN={listen} ");
         avro = format!(" --registry http://{listen} --schema {TOPIC}-value");
     }
     format!(
-        "\nread it      duckdb -c \"select dt, hour, count(*) from '{}/*/*/*/*.parquet' group by all\"\n\
+        "\nread it      duckdb -c {}\n\
          try next     {setting}{logferry} broker --data-dir {} --listen {address} &\n\
          \x20            echo '{{\"event\":\"login\",\"user_id\":1,\"ts\":{}}}' | {logferry} produce --brokers {address} {TOPIC}{avro}\n\
          \x20            {logferry} load {job}\n\
          \x20            {logferry} status {job}",
-        dir.join("warehouse").join(TOPIC).display(),
-        dir.join("broker").display(),
+        shell_double_quoted(&query(&dir.join("warehouse").join(TOPIC))),
+        quoted(&dir.join("broker")),
         jiff::Timestamp::now().as_millisecond(),
     )
 }

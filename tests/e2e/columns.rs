@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::harness::{Job, Loaded, OurBroker, assert_has, logferry};
 
 mod layout;
+mod readers;
 mod webhooks;
 
 fn smallest(records: &[impl ToString]) -> (OurBroker, Job) {
@@ -413,37 +414,5 @@ fn every_value_of_nested_events_that_change_is_read_back() {
     assert_eq!(
         compared.unwrap().trim(),
         (3_000 * 10 + 3_000 * 13).to_string()
-    );
-}
-
-#[test]
-fn the_documented_readers_show_every_column_after_allowed_changes() {
-    let (broker, job) = smallest(&[r#"{"n":1,"old":"a"}"#]);
-    declare(
-        &job,
-        "{name='n', type='int32'}, {name='old', type='string'}",
-    );
-    job.load().expect(0);
-    broker.add(&[r#"{"n":5000000000,"new":"b"}"#]);
-    job.edit("int32'}, {name='old'", "int64'}, {name='new'");
-    job.load().expect(0);
-    let page = include_str!("../../docs/reading.md").replace("/warehouse/page_views", &job.dataset);
-    let block = |language| {
-        page.split("```")
-            .find_map(|block| block.strip_prefix(language))
-            .unwrap()
-    };
-    let program = format!(
-        "{}\nimport sys, duckdb\n\
-         print([(r['n'], r['old'], r['new']) for r in table.sort_by('n').to_pylist()])\n\
-         print(duckdb.sql(sys.argv[1]).order('n').select('n', 'old', 'new').fetchall())",
-        block("python")
-    );
-    let printed = test_support::python()
-        .run(&program, &[block("sql")])
-        .unwrap();
-    assert_eq!(
-        printed.lines().collect::<Vec<_>>(),
-        ["[(1, 'a', None), (5000000000, None, 'b')]"; 2]
     );
 }
