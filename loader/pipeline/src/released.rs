@@ -1453,9 +1453,14 @@ pub mod infer {
         job: &'a JobConfig,
         topics: &'a [TopicName],
     ) -> BoxFuture<'a, Result<TableSchema, Error>> {
-        Box::pin(
-            async move { exact(source::infer::columns(client, &job.successor(), topics).await?) },
-        )
+        Box::pin(async move {
+            let mut job = job.successor();
+            job.schema = None;
+            let logs = source::snapshot::take(client, &job, topics, None, None)
+                .await?
+                .without_missing()?;
+            exact(source::infer::first_columns(client, &job, topics, &logs).await?)
+        })
     }
 }
 

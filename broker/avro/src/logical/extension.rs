@@ -1,4 +1,4 @@
-//! What a type means beyond the specification: the names of Kafka Connect and Debezium, the decimals that they write,
+//! The meanings of types beyond the specification: the names of Kafka Connect and Debezium, the decimals that they write,
 //! and logical types that are ignored.
 
 use serde_json::{Map, Value};

@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 
 use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
-use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::plan::PlannedPartition;
 
@@ -24,7 +23,7 @@ use crate::error::Error;
 use crate::job::{JobConfig, RecordFormat};
 use crate::source::connection::planned_source;
 use crate::source::schemas::Schemas;
-use crate::source::snapshot::{self, SourceSnapshot};
+use crate::source::snapshot::SourceSnapshot;
 
 /// The inputs for describing the records of one dataset.
 pub(crate) struct Survey<'a> {
@@ -53,27 +52,8 @@ pub(crate) struct Description {
     pub(crate) schema: TableSchema,
     /// The columns that pass values they cannot hold to the rest column.
     pub(crate) guessed: BTreeSet<String>,
-    /// What the operator should know about the schemas.
+    /// Warnings about the columns and the schemas.
     pub(crate) warnings: Vec<String>,
-}
-
-/// Infers the columns that the first run of `job` would have if it declared none.
-///
-/// # Errors
-/// A topic does not exist, the source or the registry cannot be read, or no record has the job's format.
-pub fn columns<'a>(
-    client: &'a Client,
-    job: &'a JobConfig,
-    topics: &'a [TopicName],
-) -> BoxFuture<'a, Result<TableSchema, Error>> {
-    Box::pin(async move {
-        let source = snapshot::take(client, job, topics, None, None).await?;
-        let job = JobConfig {
-            schema: None,
-            ..job.clone()
-        };
-        first_columns(client, &job, topics, &source.without_missing()?).await
-    })
 }
 
 /// Returns the columns for a dataset that does not exist yet.

@@ -15,7 +15,7 @@ use super::{Column, ColumnType, TableSchema, VALUE};
 /// The limit on the columns that one walk visits. Unions inside unions' records multiply them.
 const MAX_VISITS: usize = 1_000_000;
 
-/// What the number in a column counts.
+/// The unit of the numbers in a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

@@ -1,4 +1,4 @@
-//! Finds out what a new job needs in order to load the sampled records.
+//! Finds the settings with which a new job loads the sampled records.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -22,7 +22,7 @@ use crate::transform::TransformError;
 /// The decoded bytes at which the trial discards its rows.
 const TRIAL_BYTES: usize = 4 << 20;
 
-/// The columns for a new job, and what the sampled records need of its policies.
+/// The columns for a new job, and the facts about the sampled records that decide its policies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobProposal {
@@ -40,7 +40,7 @@ pub struct JobProposal {
     pub first_reason: Option<String>,
     /// The least and the greatest record timestamp, in milliseconds since 1970.
     pub timestamps_ms: Option<RangeInclusive<i64>>,
-    /// What the operator should know about the schemas.
+    /// Warnings about the schemas.
     pub warnings: Vec<String>,
 }
 

@@ -7,7 +7,7 @@ use super::program::{Op, Rescale};
 use crate::columns::avro::duration_type;
 use crate::columns::{ColumnType, NumberUnit};
 
-/// What a number or bytes stand for.
+/// The logical type of a number or of bytes.
 #[derive(Clone, Copy)]
 pub(super) enum Meaning {
     Decimal(AnyDecimal),
