@@ -290,7 +290,10 @@ pub fn read_job_file(file: &Path) -> Result<JobConfig, Failure> {
         });
         wrong.collect()
     })?;
-    Ok(named(&job))
+    let mut job = named(&job);
+    job.schema_omits_columns =
+        job.schema.is_some() && layers.merged().find_ref("schema.columns").is_none();
+    Ok(job)
 }
 
 /// Returns true if a variable is set and empty.

@@ -56,7 +56,10 @@ pub fn read_broker(file: Option<&Path>, flags: config::BrokerFlags) -> Result<Co
 }
 
 pub fn read_job(file: &Path) -> Result<JobConfig, Failure> {
-    Released::exact(config::read_job_file(file)?).map_err(Failure::usage)
+    let mut job = config::read_job_file(file)?;
+    // The released type has only the list of columns, which is empty then.
+    job.schema_omits_columns = false;
+    Released::exact(job).map_err(Failure::usage)
 }
 
 #[must_use]

@@ -13,6 +13,7 @@ use loader_pipeline::job::MetricsConfig;
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{Target, at_source};
+use loader_pipeline::source::infer::dropped_field_warnings_of_plan;
 use loader_store::Patience;
 use serde::Serialize;
 
@@ -183,11 +184,23 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
             )),
             None => Found::Fine(text),
         };
-        Ok::<_, Error>((found, Shape::of_plan(session.job(), &place, &plan)?))
+        let client = session.client().await?;
+        let warnings = dropped_field_warnings_of_plan(&client, session.job(), &place, &plan).await;
+        Ok::<_, Error>((
+            found,
+            warnings,
+            Shape::of_plan(session.job(), &place, &plan)?,
+        ))
     };
     match planned.await {
-        Ok((found, shape)) => {
+        Ok((found, warnings, shape)) => {
             findings.add("plan", Ok(found));
+            for warning in warnings {
+                findings.add(
+                    "columns",
+                    Ok(Found::Doubtful(format!("{location}: {warning}"))),
+                );
+            }
             let table = shape.check(session).await.map_err(Failure::from);
             findings.add(
                 "hive",

@@ -8,9 +8,10 @@ use loader_pipeline::followers::hive::Shape;
 use loader_pipeline::followers::hive::ddl::{Dialect, statements};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{Target, at_source, in_store};
+use loader_pipeline::source::infer::{dropped_field_warnings, dropped_field_warnings_of_plan};
 use loader_store::Patience;
 
-use super::{columns, load, out};
+use super::{columns, load, out, warn};
 use crate::config;
 use crate::failure::{Outcome, Worst};
 
@@ -57,12 +58,18 @@ impl Schema {
     async fn one(&self, session: &Session, target: Target) -> Outcome {
         let (job, place) = (session.job(), session.place(&target.location).await?);
         let newest = latest_if_any(&place).await?.filter(|run| run.pins());
-        let (shape, schema) = if let Some(run) = newest {
-            (Shape::of_run(job, &place, &run), run.schema)
+        let (shape, warnings, schema) = if let Some(run) = newest {
+            let warnings = dropped_field_warnings(&run.schema, &run.untaken);
+            (Shape::of_run(job, &place, &run), warnings, run.schema)
         } else {
             let plan = load::load_of(session, &target).dry_run(session).await?;
-            (Shape::of_plan(job, &place, &plan), plan.schema)
+            let client = session.client().await?;
+            let warnings = dropped_field_warnings_of_plan(&client, job, &place, &plan).await;
+            (Shape::of_plan(job, &place, &plan), warnings, plan.schema)
         };
+        for warning in warnings {
+            warn(&format!("{}: {warning}", target.location));
+        }
         out::verbatim(&match self.ddl {
             None => columns::as_toml(&schema),
             Some(Engine::Hive) => statements(&shape?, Dialect::Hive),

@@ -259,7 +259,7 @@ async fn list(client: &Client, json: bool) -> Result<(), Failure> {
     }
     for topic in topics {
         out::row(&[
-            &topic.name.to_string(),
+            topic.name.as_str(),
             &counted(topic.partitions.len(), "partition"),
         ])?;
     }

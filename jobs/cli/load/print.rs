@@ -58,7 +58,7 @@ pub(super) fn print_plan(load: &Load, plan: &Plan) -> std::io::Result<()> {
 }
 
 fn print_inferred(load: &Load, schema: &TableSchema) -> std::io::Result<()> {
-    if load.job.schema.is_none() {
+    if !load.job.declares_columns() {
         out::line(
             "# The job declares no columns. To keep exactly these, paste them into its file:",
         )?;

@@ -46,6 +46,10 @@ pub struct JobConfig {
     /// Columns. Without it they are inferred from samples of the records.
     #[serde(default)]
     pub schema: Option<TableSchema>,
+    /// True if the file's `[schema]` has no key `columns`. The columns are then found as without that table, whereas
+    /// `columns = []` declares that there are none.
+    #[serde(skip)]
+    pub schema_omits_columns: bool,
     /// The grouping of rows into directories.
     #[serde(default)]
     pub grouping: Grouping,
@@ -383,6 +387,7 @@ impl JobConfig {
             source,
             output,
             schema: None,
+            schema_omits_columns: false,
             grouping: Grouping::default(),
             records: RecordsConfig::default(),
             completeness: None,
@@ -402,27 +407,16 @@ impl JobConfig {
         self.grouping.key_names().chain(["run"])
     }
 
-    /// Returns the conflicts between `[schema]` and `[records]`.
-    fn schema_problems(&self) -> Vec<String> {
-        let (Some(schema), records) = (&self.schema, &self.records) else {
-            return Vec::new();
-        };
-        let has_reader = records.schema_file.is_some()
-            || records.subject.is_some()
-            || records.subject_strategy.is_some();
-        let would_infer = !has_reader && records.whole_format().is_none();
-        let rules = [
-            (
-                records.headers == Some(false) && schema.headers,
-                "`records.headers` and `schema.headers` contradict each other",
-            ),
-            (
-                would_infer && !schema.key && schema.columns.is_empty(),
-                "`schema.key` needs `schema.columns`; with inferred columns, set `records.key = false`",
-            ),
-        ];
-        let broken = rules.into_iter().filter(|(is_broken, _)| *is_broken);
-        broken.map(|(_, problem)| problem.to_owned()).collect()
+    /// Returns true if the job lists its columns.
+    #[must_use]
+    pub const fn declares_columns(&self) -> bool {
+        self.schema.is_some() && !self.schema_omits_columns
+    }
+
+    /// Returns the conflict between `[schema]` and `[records]`.
+    fn schema_problem(&self) -> Option<String> {
+        (self.schema.as_ref()?.headers && self.records.headers == Some(false))
+            .then(|| "`records.headers` and `schema.headers` contradict each other".to_owned())
     }
 
     /// Runs the checks that need neither a dataset nor a source.
@@ -433,7 +427,7 @@ impl JobConfig {
         let mut problems = self.records.problems(self.source.registry.as_ref());
         problems.extend(self.source.topic_problems());
         problems.extend(services::problems(self));
-        problems.extend(self.schema_problems());
+        problems.extend(self.schema_problem());
         problems.extend(self.audit.iter().flat_map(AuditConfig::problems));
         let mut check = |fits: bool, problem: &str| {
             if !fits {

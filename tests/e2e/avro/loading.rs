@@ -416,8 +416,12 @@ fn a_schema_table_without_columns_adds_its_keys_to_the_columns_of_a_subject() {
     job.load().expect(0);
     assert_eq!(job.select("n, _rest"), json!([[1, r#"{"name":"a"}"#]]));
     let job = world.job("subject = 't-value'\n[schema]\nheaders = true");
+    assert_has(&job.prints("check", &[]), "drops fields");
     job.load().expect(0);
     assert_eq!(job.select("n, _headers"), json!([[1, []]]));
+    let sampling = world.job("[schema]\nheaders = true");
+    sampling.load().expect(0);
+    assert_eq!(sampling.select("name, _headers"), json!([["a", []]]));
 }
 
 #[test]

@@ -102,6 +102,46 @@ fn a_type_that_two_references_define_differently_is_never_guessed() {
     assert_has(&rejected(&job)[0].1, "define `Money` differently");
 }
 
+#[test]
+fn references_that_differ_only_in_connects_types_define_a_type_differently() {
+    let time =
+        |name: &str| json!({"type": "long", "connect.name": format!("io.debezium.time.{name}")});
+    let decimal = |scale: &str| {
+        let name = "org.apache.kafka.connect.data.Decimal";
+        json!({"type": "bytes", "connect.name": name, "connect.parameters": {"scale": scale}})
+    };
+    let mut documented = time("Timestamp");
+    documented["connect.doc"] = json!("the same type");
+    let world = Governed::start();
+    for (case, (one, other, status)) in [
+        (time("Timestamp"), time("MicroTimestamp"), 422),
+        (time("Timestamp"), json!("long"), 422),
+        (decimal("2"), decimal("3"), 422),
+        (time("Timestamp"), documented, 200),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let references = [("one", one), ("other", other)].map(|(name, of)| {
+            let subject = format!("{name}-{case}");
+            register(&world, &subject, &record("Part", &json!({"v": of})), &[]);
+            json!({"name": name, "subject": subject, "version": 1})
+        });
+        let schema = record("Whole", &json!({"part": "Part"})).to_string();
+        let body = json!({"schema": schema, "references": references});
+        let (found, answer) = http(
+            &world.registry,
+            &format!("POST /subjects/whole-{case}/versions"),
+            &body,
+        );
+        assert_eq!(found, status, "case {case}: {answer}");
+        assert_eq!(
+            answer.to_string().contains("define `Part` differently"),
+            status != 200
+        );
+    }
+}
+
 /// A registry whose id 1 has the same two fields in two contexts, in different orders, and one record of `.dc2`.
 fn with_two_orders(subject: &str) -> Governed {
     let world = Governed::start();

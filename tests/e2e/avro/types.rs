@@ -1,11 +1,14 @@
 //! Connect's and Debezium's types, changes of unit, logical types without effect, and the type of each row.
 
 use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::time::Duration;
 
+use broker_client::{Client, ClientConfig};
 use serde_json::{Value, json};
 
-use super::{Governed, record, save, send};
-use crate::harness::{Job, assert_has, assert_success, produce};
+use super::{Governed, plain, record, save, send, send_records};
+use crate::harness::{Job, Loaded, assert_has, assert_success, produce, spawn, wait};
 
 /// 2026-03-01T12:00:00 in milliseconds.
 const NOON_MS: i64 = 1_772_366_400_000;
@@ -53,7 +56,10 @@ fn declared(world: &Governed, column_type: &str) -> Job {
 
 /// Loads a first run as releases before the units did, and lets `columns` decide from then on.
 fn loaded_without_units(world: &Governed, column_type: &str, columns: &str) -> Job {
-    let job = declared(world, column_type);
+    without_units(declared(world, column_type), columns)
+}
+
+fn without_units(job: Job, columns: &str) -> Job {
     let mut body = job.load().expect(0).manifest().clone();
     body["schema"].as_object_mut().unwrap().remove("units");
     let body = body.to_string();
@@ -206,7 +212,89 @@ fn a_dataset_without_units_keeps_its_column_and_the_unit_of_its_last_record() {
     for job in jobs {
         let stderr = job.load().expect(0).stderr;
         assert_has(&stderr, "column `v` keeps its type and holds milliseconds");
+        assert!(!stderr.contains("guess"), "{stderr}");
         assert_eq!(job.select("v"), json!([[NOON_MS], [NOON_MS]]));
+    }
+}
+
+/// Removes the first record of `t`, as retention does.
+fn expire_first_record(world: &Governed) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = Client::connect(ClientConfig::new(&world.broker.address))
+            .await
+            .unwrap();
+        client
+            .delete_records(&"t".parse().unwrap(), 0, 1)
+            .await
+            .unwrap();
+    });
+}
+
+#[test]
+fn a_unit_that_retention_has_hidden_is_called_a_guess_and_the_advice_corrects_it() {
+    let world = lenient_world();
+    send_one(&world, &debezium("Timestamp"), json!(NOON_MS));
+    let job = loaded_without_units(&world, "int64", "");
+    send_one(&world, &debezium("MicroTimestamp"), json!(NOON_MS * 1_000));
+    expire_first_record(&world);
+    let stderr = job.load().expect(0).stderr;
+    assert_has(&stderr, "holds microseconds");
+    assert_has(&stderr, "This unit is a guess");
+
+    let advice = stderr.split('`').find(|code| code.starts_with("units = "));
+    job.prints("rewind", &["--to", "1"]);
+    job.edit(
+        "[records]",
+        &format!("[schema]\n{}\n[records]", advice.unwrap()),
+    );
+    assert!(!job.load().expect(0).stderr.contains("guess"));
+    assert_eq!(job.select("v"), json!([[NOON_MS], [NOON_MS]]));
+}
+
+#[test]
+fn retention_during_the_search_for_a_unit_leaves_the_other_partitions_to_decide() {
+    let world = lenient_world();
+    world.broker.create_topic("u", 1, &[]);
+    let schema = record("E", &json!({"v": debezium("Timestamp")}));
+    let value = world.writer("t-value", &schema)(json!({"v": NOON_MS}));
+    send_records(
+        &world.broker.address,
+        vec![plain("t", &value), plain("u", &value)],
+    );
+    let job = declared(&world, "int64");
+    job.edit(r#"["t"]"#, r#"["t", "u"]"#);
+    let job = without_units(job, "");
+    send_one(&world, &debezium("MicroTimestamp"), json!(NOON_MS * 1_000));
+
+    // The load asks for the new schema after it has listed the offsets, and before it reads the old records.
+    let gate = TcpListener::bind("127.0.0.1:0").unwrap();
+    job.edit(&world.registry, &gate.local_addr().unwrap().to_string());
+    gate.set_nonblocking(true).unwrap();
+    let mut load = spawn(job.load_command(&[]));
+    let mut connections = 0;
+    test_support::wait_until(Duration::from_secs(120), || {
+        if let Ok((client, _)) = gate.accept() {
+            connections += 1;
+            expire_first_record(&world);
+            relay(&client, &TcpStream::connect(&world.registry).unwrap());
+        }
+        load.try_wait().unwrap().is_some()
+    })
+    .unwrap();
+    let stderr = Loaded::from(wait(load, Duration::from_secs(60)))
+        .expect(0)
+        .stderr;
+    assert_ne!(connections, 0);
+    assert_has(&stderr, "holds milliseconds");
+    assert!(!stderr.contains("guess"), "{stderr}");
+    assert_eq!(job.select("v"), json!([[NOON_MS], [NOON_MS], [NOON_MS]]));
+}
+
+/// Copies in both directions until the connections end.
+fn relay(one: &TcpStream, other: &TcpStream) {
+    for (from, to) in [(one, other), (other, one)] {
+        let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
     }
 }
 

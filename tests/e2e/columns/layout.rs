@@ -1,8 +1,9 @@
 //! The order of the columns in the files, and files without the key.
 
+use loader_pipeline::columns::TableSchema;
 use serde_json::json;
 
-use super::{declare, smallest};
+use super::{declare, loaded_columns, smallest};
 use crate::harness::{Job, OurBroker, assert_has, assert_success, produce};
 
 const COORDINATES: &str = "_topic _partition _offset _timestamp _key";
@@ -69,6 +70,26 @@ fn a_declared_column_or_field_comes_last_wherever_the_job_lists_it() {
     );
 }
 
+/// Returns whether `check` and `schema` say that `_key` may hold a dropped field.
+fn warns_of_the_key(job: &Job) -> [bool; 2] {
+    ["check", "schema"].map(|command| {
+        let output = job.command(command).output().unwrap();
+        assert_success(&output);
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("key in `_key`")
+    })
+}
+
+#[test]
+fn check_and_schema_warn_of_the_key_only_if_the_records_have_a_dropped_field() {
+    let (broker, job) = smallest(&[r#"{"id":1}"#, r#"{"id":2,"email":null}"#]);
+    declare(&job, "{name='id', type='int64'}");
+    assert_eq!(warns_of_the_key(&job), [false; 2]);
+    broker.add(&[r#"{"id":3,"email":"a@example.com"}"#]);
+    assert_eq!(warns_of_the_key(&job), [true; 2]);
+    job.edit("[schema]", "[schema]\nrest_column = 'more'");
+    assert_eq!(warns_of_the_key(&job), [false; 2]);
+}
+
 #[test]
 fn a_dropped_field_that_is_also_the_key_can_be_left_out_without_losing_verify() {
     let broker = OurBroker::start();
@@ -86,7 +107,9 @@ fn a_dropped_field_that_is_also_the_key_can_be_left_out_without_losing_verify() 
     declare(&job, "{name='id', type='int64'}");
     job.edit("[schema]", "[records]\nheaders = true\n[schema]");
     add();
+    assert_eq!(warns_of_the_key(&job), [true; 2]);
     let stderr = job.load().expect(0).stderr;
+    assert_eq!(warns_of_the_key(&job), [true; 2]);
     for part in ["`_key`", "`records.key = false`", "`_headers`"] {
         assert_has(&stderr, part);
     }
@@ -98,6 +121,7 @@ fn a_dropped_field_that_is_also_the_key_can_be_left_out_without_losing_verify() 
     );
     assert_eq!(job.select("_key"), json!([["b'a@example.com'"], [null]]));
     job.prove(2, "without the key");
+    assert_eq!(warns_of_the_key(&job), [false; 2]);
     add();
     assert!(!job.load().expect(0).stderr.contains("_key"));
     job.edit("key = false", "key = false\ntombstones = 'write'");
@@ -105,11 +129,84 @@ fn a_dropped_field_that_is_also_the_key_can_be_left_out_without_losing_verify() 
 }
 
 #[test]
-fn a_schema_table_with_only_key_is_refused_where_it_would_drop_the_columns() {
-    let broker = OurBroker::holding(&[r#"{"a":1}"#, r#"{"a":2}"#]);
-    let job = Job::smallest(&broker.address, "t");
-    job.edit("[output]", "[schema]\nkey = false\n[output]");
-    job.load().expect(2).says(&["records.key = false"]);
-    job.edit("[schema]\nkey", "[records]\nkey");
-    assert_eq!(job.load().expect(0).rows(), 2);
+fn a_schema_table_without_columns_adds_its_keys_to_the_inferred_ones() {
+    let coordinates = "_topic _partition _offset _timestamp";
+    for (key, others) in [
+        ("", format!("_rest {coordinates} _key")),
+        (
+            "headers = true",
+            format!("_rest {coordinates} _key _headers"),
+        ),
+        ("key = false", format!("_rest {coordinates}")),
+        ("coordinates = false", "_rest".to_owned()),
+        ("rest_column = 'more'", format!("more {coordinates} _key")),
+    ] {
+        let (broker, old) = smallest(&[r#"{"a":1}"#]);
+        old.load().expect(0);
+        let new = Job::smallest(&broker.address, "t");
+        for job in [&old, &new] {
+            job.edit("# inferred", &format!("[schema]\n{key}"));
+        }
+        assert_eq!(loaded_names(&new), format!("a {others}"));
+        broker.add(&[r#"{"a":2,"b":3}"#]);
+        assert_eq!(loaded_names(&new), format!("a {others} b"));
+        assert_eq!(loaded_columns(&old), ["a int64", "b int64"], "{key}");
+    }
+}
+
+/// Loads, and returns the names of the new file's top-level columns.
+fn loaded_names(job: &Job) -> String {
+    let manifest = job.load().expect(0).manifest().clone();
+    let schema: TableSchema = serde_json::from_value(manifest["schema"].clone()).unwrap();
+    let fields = schema.to_arrow().fields().clone();
+    let names: Vec<_> = fields.iter().map(|field| field.name().as_str()).collect();
+    names.join(" ")
+}
+
+#[test]
+fn a_dataset_without_columns_keeps_none_and_is_told_how_to_get_some() {
+    // With `columns = []`, a run is the one that release 0.7.0 made without that key.
+    for was_inferred in [false, true] {
+        let (broker, job) = smallest(&[r#"{"a":0}"#]);
+        if was_inferred {
+            job.load().expect(0);
+        }
+        job.edit(
+            "# inferred",
+            "[schema]\nrest_column = '_rest'\ncolumns = []",
+        );
+        broker.add(&[r#"{"a":1}"#]);
+        assert!(!job.load().expect(0).stderr.contains("WARN"));
+        job.edit("columns = []", "");
+        broker.add(&[r#"{"a":2}"#]);
+        let stderr = job.load().expect(0).stderr;
+        assert_has(&stderr, "no column for any field");
+        assert_eq!(job.select("_rest")[2], json!([r#"{"a":2}"#]));
+
+        assert_has(&stderr, "logferry rewind --to 0");
+        job.prints("rewind", &["--to", "0"]);
+        job.load().expect(0);
+        assert_eq!(job.select("a"), json!([[0], [1], [2]]));
+    }
+}
+
+#[test]
+fn a_setting_that_is_removed_from_an_inferring_job_has_its_effect_named() {
+    for (setting, warning, has_key) in [
+        ("[records]\nkey = false", "this run stores it", true),
+        ("[records]\nheaders = true", "set `records.headers`", true),
+        (
+            "[schema]\ncoordinates = false",
+            "set `schema.coordinates`",
+            false,
+        ),
+    ] {
+        let (broker, job) = smallest(&[r#"{"a":1}"#]);
+        job.edit("# inferred", setting);
+        assert!(!job.load().expect(0).stderr.contains("WARN"));
+        job.edit(setting, "");
+        broker.add(&[r#"{"a":2}"#]);
+        assert_has(&job.load_with(&["--dry-run"]).expect(0).stderr, warning);
+        assert_eq!(loaded_names(&job).contains("_key"), has_key, "{setting}");
+    }
 }

@@ -25,7 +25,7 @@ pub struct RecordsConfig {
     pub format: RecordFormat,
     /// Adds the column `_headers`. Default: true for `text` and `raw`.
     pub headers: Option<bool>,
-    /// Stores the record's key in the column `_key`. Default: true, or as in the newest run if the job has no `[schema]`.
+    /// Stores the record's key in the column `_key`. Default: true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<bool>,
     /// The way in which an Avro record names its schema. Default `registry`.

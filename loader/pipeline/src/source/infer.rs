@@ -17,6 +17,7 @@ use loader_dataset::plan::PlannedPartition;
 pub use self::proposal::{JobProposal, propose};
 use self::sample::Stretch;
 pub(crate) use self::warnings::warnings_of_run;
+pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan};
 use crate::columns::{REST, TableSchema};
 use crate::decode::ValueFormat;
 use crate::error::Error;
@@ -95,6 +96,9 @@ impl<'a> Survey<'a> {
         if let Some(pinned) = self.pinned {
             found.schema.adopt_units(&pinned.schema.units);
             found.schema = found.schema.ordered_after(pinned.schema);
+            found
+                .warnings
+                .extend(self.warnings_of_defaults(pinned.schema, &found.schema));
         }
         Ok(found)
     }
@@ -113,28 +117,41 @@ impl<'a> Survey<'a> {
         Ok(Description::exact(format, schema))
     }
 
-    /// Returns the declared schema, or else the pinned one, or else one without columns.
+    /// Returns the job's `[schema]`, with the pinned columns if it declares none; or else the pinned schema.
     fn base(&self) -> TableSchema {
-        let declared = self.job.schema.as_ref();
-        let known = declared.or_else(|| self.pinned.map(|pinned| pinned.schema));
-        let mut base = known.cloned().unwrap_or_default();
-        if self.job.records.headers.is_some() || !base.headers {
-            base.headers = self.job.records.has_headers();
+        let (records, pinned) = (&self.job.records, self.pinned.map(|pinned| pinned.schema));
+        let mut base = match &self.job.schema {
+            Some(table) => table.clone(),
+            None => {
+                let mut inherited = pinned.cloned().unwrap_or_default();
+                inherited.key = true;
+                // Only the job states units here; the newest run's follow once the columns are known.
+                inherited.units.clear();
+                inherited
+            }
+        };
+        if let Some(pinned) = pinned.filter(|_| !self.job.declares_columns()) {
+            base.columns.clone_from(&pinned.columns);
+            base.rest_column = base.rest_column.or_else(|| pinned.rest_column.clone());
         }
-        base.key = self.job.records.key.unwrap_or(base.key);
-        // Only the job states units here; the newest run's follow once the columns are known.
-        if declared.is_none() {
-            base.units.clear();
+        if records.headers.is_some() || !base.headers {
+            base.headers = records.has_headers();
         }
+        base.key = records.key.unwrap_or(base.key);
         base
     }
 
     /// Returns true if samples may add columns: neither this job nor another one has declared them.
     fn may_grow(&self) -> bool {
         let is_inferred = |pinned: Pinned<'_>| {
-            pinned.dataset.schema_inferred || pinned.schema.rest_column.as_deref() == Some(REST)
+            let (dataset, schema) = (pinned.dataset, pinned.schema);
+            // Release 0.7.0 took a `[schema]` without `columns` for an empty list. Such a dataset stays as it is.
+            if self.job.schema.is_some() && schema.columns.is_empty() {
+                return dataset.schema_inferred && dataset.schema.columns.is_empty();
+            }
+            dataset.schema_inferred || schema.rest_column.as_deref() == Some(REST)
         };
-        self.job.schema.is_none() && self.pinned.is_none_or(is_inferred)
+        !self.job.declares_columns() && self.pinned.is_none_or(is_inferred)
     }
 
     /// Samples the new run's ranges, or for a first run the whole logs.

@@ -63,7 +63,7 @@ impl Load {
         self.check(&schema)?;
         let (job, grouping) = (&self.job.name, self.job.grouping.clone());
         let mut dataset = Dataset::new(job, &snapshot.cluster_id, schema, grouping, self.now_ms);
-        dataset.schema_inferred = self.job.schema.is_none();
+        dataset.schema_inferred = !self.job.declares_columns();
         Ok(dataset)
     }
 

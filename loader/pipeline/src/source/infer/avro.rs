@@ -14,6 +14,7 @@ use crate::columns::TableSchema;
 use crate::columns::avro::{AvroColumns, is_among, record_types};
 use crate::decode::ValueFormat;
 use crate::error::Error;
+use crate::source::schemas::Schemas;
 
 /// The limit on the schemas that a plan looks at. The tasks fetch any others.
 const MAX_SAMPLED_IDS: usize = 1_000;
@@ -70,6 +71,26 @@ impl SampledIds {
             Some(Err(reason)) => drop(self.obstacle.get_or_insert(reason)),
             Some(Ok(_)) | None => {}
         }
+    }
+
+    pub(super) async fn look_up(
+        self,
+        schemas: &Schemas<'_>,
+        format: &ValueFormat,
+    ) -> Result<Writers, Error> {
+        let mut writers = Writers {
+            obstacle: self.obstacle,
+            ..Writers::default()
+        };
+        let ids: Vec<_> = self.ids.into_iter().collect();
+        schemas.refuse_reused_ids(&ids).await?;
+        for (id, topic) in ids {
+            match schemas.writer(format, &topic, id).await? {
+                Ok(schema) => writers.schemas.push((id, schema)),
+                Err(reason) => writers.unusable.push((id, reason)),
+            }
+        }
+        Ok(writers)
     }
 }
 
@@ -205,27 +226,7 @@ impl Survey<'_> {
         let mut ids = SampledIds::new(framing);
         self.try_to_sample(&mut |topic, record| ids.add(topic, record))
             .await?;
-        self.look_up(format, ids).await
-    }
-
-    pub(super) async fn look_up(
-        &self,
-        format: &ValueFormat,
-        sampled: SampledIds,
-    ) -> Result<Writers, Error> {
-        let mut writers = Writers {
-            obstacle: sampled.obstacle,
-            ..Writers::default()
-        };
-        let ids: Vec<_> = sampled.ids.into_iter().collect();
-        self.schemas.refuse_reused_ids(&ids).await?;
-        for (id, topic) in ids {
-            match self.schemas.writer(format, &topic, id).await? {
-                Ok(schema) => writers.schemas.push((id, schema)),
-                Err(reason) => writers.unusable.push((id, reason)),
-            }
-        }
-        Ok(writers)
+        ids.look_up(&self.schemas, format).await
     }
 
     /// Returns the record types of the run. Only the job or its reader schema can name a second one.

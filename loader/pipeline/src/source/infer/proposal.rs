@@ -20,7 +20,7 @@ use crate::source::snapshot;
 use crate::transform::TransformError;
 
 /// The decoded bytes at which the trial discards its rows.
-const TRIAL_BYTES: usize = 4 << 20;
+pub(super) const TRIAL_BYTES: usize = 4 << 20;
 
 /// The columns for a new job, and the facts about the sampled records that decide its policies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -99,7 +99,7 @@ pub fn propose<'a>(
     })
 }
 
-fn trial_decoder(found: &Description, writers: &Writers) -> Result<Decoder, Error> {
+pub(super) fn trial_decoder(found: &Description, writers: &Writers) -> Result<Decoder, Error> {
     let mut decoder =
         Decoder::for_format(&found.format, &found.schema).map_err(TransformError::from)?;
     if !found.format.is_json() {

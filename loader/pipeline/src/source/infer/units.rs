@@ -2,9 +2,12 @@
 
 use broker_avro::framing::WireFormat;
 use broker_avro::schema::Schema;
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::record::Record;
 
 use super::avro::{SampledIds, Writers};
 use super::{Description, Pinned, Survey, sample};
+use crate::columns::NumberUnit;
 use crate::decode::ValueFormat;
 use crate::error::{Error, Exit};
 
@@ -31,21 +34,19 @@ impl Survey<'_> {
             if !unknown.is_empty() {
                 // Earlier runs have filled these columns, so the schemas nearest to them decide.
                 let loaded = self.last_writers(pinned, &found.format, framing).await?;
-                found.schema.adopt_units(&earlier.units_in(loaded.iter()));
+                let proven = earlier.units_in(loaded.iter());
+                found.schema.adopt_units(&proven);
                 for schema in all() {
                     found.schema.adopt_units(&earlier.units_in([schema]));
                 }
-            }
-            for (path, unit) in found
-                .schema
-                .units
-                .iter()
-                .filter(|(path, _)| unknown.contains_key(*path))
-            {
-                found.warnings.push(format!(
-                    "column `{path}` keeps its type and holds {unit}, also if the schema changes; to load its field as a time \
-                     or a decimal, declare a column with another name and the same `field`"
-                ));
+                let adopted = found
+                    .schema
+                    .units
+                    .iter()
+                    .filter(|(path, _)| unknown.contains_key(*path));
+                let warnings =
+                    adopted.map(|(path, unit)| warning(path, *unit, !proven.contains_key(path)));
+                found.warnings.extend(warnings);
             }
         }
         let units = found.schema.units_in(all());
@@ -75,15 +76,35 @@ impl Survey<'_> {
         });
         let stretches: Vec<_> = stretches.collect();
         let mut ids = SampledIds::new(framing);
-        let sampled = sample::sample(self.client, self.job, stretches, &mut |topic, record| {
-            ids.add(topic, record);
-        })
-        .await;
-        match sampled {
-            // Retention may remove these records at any time, because they are already loaded.
-            Err(error) if error.exit() == Exit::OffsetsGone => {}
-            sampled => sampled?,
+        for stretch in stretches {
+            let mut add = |topic: &TopicName, record: &Record<'_>| ids.add(topic, record);
+            match sample::sample(self.client, self.job, vec![stretch], &mut add).await {
+                // Retention may remove these records at any time, because they are already loaded.
+                Err(error) if error.exit() == Exit::OffsetsGone => {}
+                sampled => sampled?,
+            }
         }
-        self.look_up(format, ids).await
+        ids.look_up(&self.schemas, format).await
     }
+}
+
+/// Describes the unit that a column of earlier runs gets.
+fn warning(path: &str, unit: NumberUnit, is_guess: bool) -> String {
+    let mut text = format!(
+        "column `{path}` keeps its type and holds {unit}, also if the schema changes; to load its field as a time or a \
+         decimal, declare a column with another name and the same `field`"
+    );
+    if is_guess {
+        let example = match unit {
+            NumberUnit::Scale(_) => "{ scale = 2 }",
+            NumberUnit::Millis => "\"us\"",
+            _ => "\"ms\"",
+        };
+        text += &format!(
+            ". This unit is a guess from the new schemas: the source no longer has the last records that were loaded, \
+             or they name no unit. If earlier runs hold another one, take this run back with `logferry rewind` and state \
+             theirs in `[schema]`, as in `units = {{ {path:?} = {example} }}`"
+        );
+    }
+    text
 }

@@ -1,7 +1,55 @@
-//! Warnings about the values that a published run did not store as its job may suggest.
+//! Warnings about the columns and values that a run does not store as its job may suggest.
 
+use broker_client::Client;
+use futures::future::BoxFuture;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::latest::latest_if_any;
+use loader_dataset::plan::Plan;
+
+use super::avro::{SampledIds, Writers};
+use super::proposal::{TRIAL_BYTES, trial_decoder};
+use super::sample::sample;
+use super::{Description, Survey};
 use crate::columns::TableSchema;
+use crate::decode::ValueFormat;
+use crate::error::{Error, chain};
+use crate::job::JobConfig;
+use crate::source::schemas::Schemas;
 use crate::untaken::{Kind, Untaken};
+
+impl Survey<'_> {
+    /// Returns a warning for each key that the job leaves out, if that may not have the effect that its author expects.
+    pub(super) fn warnings_of_defaults(
+        &self,
+        pinned: &TableSchema,
+        planned: &TableSchema,
+    ) -> Vec<String> {
+        let (job, records) = (self.job, &self.job.records);
+        let is_inherited = job.schema.is_none() && self.may_grow();
+        let rules = [
+            (
+                planned.columns.is_empty() && !job.declares_columns() && !self.may_grow(),
+                "the dataset has no column for any field of the records, and this run keeps it so. To add some, list \
+                 them in `schema.columns`; to load all records again with inferred columns, run `logferry rewind --to 0`; \
+                 to go on without this warning, set `schema.columns = []`",
+            ),
+            (
+                !pinned.key && planned.stores_key() && records.key.is_none(),
+                "the newest run left `_key` out, but this run stores it, because the job does not set `records.key = false`",
+            ),
+            (
+                is_inherited && planned.headers && !records.has_headers(),
+                "the run stores `_headers` because the newest run does; set `records.headers` to true or false",
+            ),
+            (
+                is_inherited && !planned.coordinates,
+                "the run has no coordinate columns because the newest run has none; set `schema.coordinates` to true or false",
+            ),
+        ];
+        let applying = rules.into_iter().filter(|(applies, _)| *applies);
+        applying.map(|(_, warning)| warning.to_owned()).collect()
+    }
+}
 
 /// Returns the warnings for a run with these columns and this account.
 pub(crate) fn warnings_of_run(schema: &TableSchema, untaken: &Untaken) -> Vec<String> {
@@ -13,17 +61,105 @@ pub(crate) fn warnings_of_run(schema: &TableSchema, untaken: &Untaken) -> Vec<St
             untaken.line(Kind::MisfitValues)
         ));
     }
+    warnings.extend(dropped_field_warnings(schema, untaken));
+    warnings
+}
+
+/// Returns a warning for each column that may repeat the fields that a run with this account has dropped.
+#[must_use]
+pub fn dropped_field_warnings(schema: &TableSchema, untaken: &Untaken) -> Vec<String> {
+    match untaken.total(Kind::DroppedFields) {
+        0 => Vec::new(),
+        _ => warnings_of_copies(schema),
+    }
+}
+
+/// Returns the [`dropped_field_warnings`] that a run of `plan` would give, judging by samples of its records. If it has
+/// none, the newest run decides. A failure to find that out is a warning too.
+#[must_use]
+pub fn dropped_field_warnings_of_plan<'a>(
+    client: &'a Client,
+    job: &'a JobConfig,
+    place: &'a DatasetLocation,
+    plan: &'a Plan,
+) -> BoxFuture<'a, Vec<String>> {
+    Box::pin(async move {
+        let warnings = warnings_of_copies(&plan.schema);
+        if warnings.is_empty()
+            || plan.schema.rest_column.is_some()
+            || job.records.whole_format().is_some()
+        {
+            return Vec::new();
+        }
+        match drops_fields(client, job, place, plan).await {
+            Ok(true) => warnings,
+            Ok(false) => Vec::new(),
+            Err(error) => vec![format!(
+                "cannot find out whether the run drops fields: {}",
+                chain(&error)
+            )],
+        }
+    })
+}
+
+async fn drops_fields(
+    client: &Client,
+    job: &JobConfig,
+    place: &DatasetLocation,
+    plan: &Plan,
+) -> Result<bool, Error> {
+    if plan.offsets() == 0 {
+        let newest = latest_if_any(place).await?;
+        return Ok(newest.is_some_and(|run| run.untaken.total(Kind::DroppedFields) > 0));
+    }
+    let ranges = plan
+        .partitions
+        .iter()
+        .map(|p| (&p.topic, p.partition, p.start..p.end));
+    let ranges: Vec<_> = ranges.collect();
+    let mut writers = Writers::default();
+    if let ValueFormat::Avro { framing, .. } = plan.format {
+        let mut ids = SampledIds::new(framing);
+        sample(client, job, ranges.clone(), &mut |topic, record| {
+            ids.add(topic, record);
+        })
+        .await?;
+        let schemas = Schemas::new(
+            &plan.source,
+            job.source.registry.as_ref(),
+            Some(place),
+            None,
+        );
+        writers = ids.look_up(&schemas, &plan.format).await?;
+    }
+    let planned = Description::exact(plan.format.clone(), plan.schema.clone());
+    let (mut decoder, mut drops) = (trial_decoder(&planned, &writers)?, false);
+    sample(client, job, ranges, &mut |_, record| {
+        if let Some(value) = record.value.filter(|_| !drops) {
+            drops = matches!(decoder.decode(value, record.headers), Ok(1..));
+        }
+        if decoder.bytes() > TRIAL_BYTES {
+            drop(decoder.finish());
+        }
+    })
+    .await?;
+    Ok(drops)
+}
+
+fn warnings_of_copies(schema: &TableSchema) -> Vec<String> {
     let copies = [
         (schema.stores_key(), "key", "_key", "records.key"),
         (schema.headers, "headers", "_headers", "records.headers"),
     ];
-    for (is_stored, part, column, setting) in copies {
-        if is_stored && untaken.total(Kind::DroppedFields) > 0 {
-            warnings.push(format!(
-                "the run drops fields, but stores each record's {part} in `{column}`, even where that repeats one of \
-                 them; `{setting} = false` leaves the column out"
-            ));
-        }
-    }
-    warnings
+    let warning = |(_, part, column, setting)| {
+        format!(
+            "the run drops fields, but stores each record's {part} in `{column}`, even where that repeats one of \
+             them; `{setting} = false` leaves the column out"
+        )
+    };
+    copies
+        .into_iter()
+        .filter(|(is_stored, ..)| *is_stored)
+        .map(warning)
+        .collect()
 }

@@ -119,7 +119,7 @@ impl Sink<'_> {
         let mut unfinished = None;
         let temporary = self.root.join("+tmp").join(self.topic.as_str());
         walk(&*self.store, temporary, |file| {
-            unfinished = Some(file.path.clone())
+            unfinished = Some(file.path.clone());
         })
         .await?;
         let Some(file) = unfinished else {
