@@ -202,10 +202,17 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
                 );
             }
             let table = shape.check(session).await.map_err(Failure::from);
-            findings.add(
-                "hive",
-                table.map(|text| text.map_or(Found::Unused, Found::Fine)),
-            );
+            let table = table.map(|text| text.map_or(Found::Unused, Found::Fine));
+            if findings.add("hive", table) {
+                match shape.obstacles(session).await {
+                    Ok(obstacles) => {
+                        for obstacle in obstacles {
+                            findings.add("hive", Ok(Found::Doubtful(obstacle)));
+                        }
+                    }
+                    Err(error) => drop(findings.add("hive", Err(error.into()))),
+                }
+            }
         }
         Err(waiting @ Error::NoRecords { .. }) => {
             findings.add("plan", Ok(Found::Fine(waiting.to_string())));

@@ -95,10 +95,24 @@ fn crc32(bytes: &[u8]) -> [u8; 4] {
 /// Returns the header of a file.
 #[must_use]
 pub fn header(schema: &str, codec: Codec, marker: &Marker) -> Vec<u8> {
+    header_with_metadata(schema, codec, marker, &[])
+}
+
+/// Returns the header of a file, with more keys and their values.
+#[must_use]
+pub fn header_with_metadata(
+    schema: &str,
+    codec: Codec,
+    marker: &Marker,
+    metadata: &[[&str; 2]],
+) -> Vec<u8> {
     let mut header = MAGIC.to_vec();
-    put_count(&mut header, 2);
+    put_count(&mut header, 2 + metadata.len());
     for part in [SCHEMA_KEY, schema.as_bytes(), CODEC_KEY, codec.name()] {
         put_bytes(&mut header, part);
+    }
+    for part in metadata.as_flattened() {
+        put_bytes(&mut header, part.as_bytes());
     }
     put_count(&mut header, 0);
     header.extend(marker);

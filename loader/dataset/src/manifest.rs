@@ -5,6 +5,7 @@
 
 use broker_protocol::record::RecordFingerprint;
 use loader_rows::columns::TableSchema;
+use loader_rows::encode::parquet::Compatibility;
 use loader_rows::partitioner::Grouping;
 use loader_rows::untaken::{Kind, Untaken};
 use std::ops::Range;
@@ -404,6 +405,9 @@ pub struct Manifest {
     /// The format of the data files. Since version 3.
     #[serde(default, skip_serializing_if = "FileFormat::is_parquet")]
     pub file_format: FileFormat,
+    /// The Parquet types of the data files. Since version 4.
+    #[serde(default, skip_serializing_if = "Compatibility::is_standard")]
+    pub compatibility: Compatibility,
 }
 
 impl Document for Manifest {
@@ -412,6 +416,7 @@ impl Document for Manifest {
 
     fn version(&self) -> u32 {
         let own = match self.file_format {
+            _ if !self.compatibility.is_standard() => 4,
             FileFormat::Avro => 3,
             FileFormat::Parquet if self.untaken.is_empty() && self.rewind.is_none() => 1,
             FileFormat::Parquet => 2,
@@ -447,6 +452,7 @@ impl Manifest {
             untaken: Untaken::default(),
             rewind: None,
             file_format: FileFormat::Parquet,
+            compatibility: Compatibility::Standard,
         }
     }
 

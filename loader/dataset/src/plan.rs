@@ -80,7 +80,9 @@ impl Document for Plan {
     const VERSION: u32 = 4;
 
     fn version(&self) -> u32 {
-        let own = if !self.source.writer_subjects.is_empty() {
+        let own = if !self.source.writer_subjects.is_empty()
+            || !self.parquet.compatibility.is_standard()
+        {
             4
         } else if !self.format.is_json() || self.avro_files.is_some() {
             3

@@ -17,4 +17,4 @@ pub use connection::{Kerberos, Settings};
 pub use error::Error;
 pub use metastore::Metastore;
 pub use names::{TableName, addresses, escape, partition_values};
-pub use table::{Column, Definition, Partition, Storage, Table};
+pub use table::{Column, Definition, Partition, Storage, Table, TableChange};

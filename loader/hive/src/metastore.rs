@@ -5,13 +5,16 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use crate::connection::{Connection, Settings};
 use crate::error::Error;
 use crate::names::TableName;
-use crate::table::{Column, Definition, Partition, Table};
+use crate::table::{Column, Definition, Partition, Table, TableChange};
 use crate::thrift::{self, Reply, Struct, Value};
 
 /// The partitions that one call reads. Each comes with all of its columns.
 const PARTITIONS_PER_READ: usize = 100;
 /// The size limit of the columns in one request. A Metastore accepts 100 MiB by default.
 const MOST_REQUEST: usize = 64 << 20;
+
+/// The setting that lets a Metastore refuse a change of type. Each connection may set its own value.
+const TYPE_CHECK: &str = "hive.metastore.disallow.incompatible.col.type.changes";
 
 /// A client for one command. Clones share connections.
 ///
@@ -110,6 +113,13 @@ impl Metastore {
         Ok(unless(1, self.call("get_database", only(database)).await)?.is_some())
     }
 
+    /// Returns the version that the Metastore reports, which is `3.0` for every Hive before 4. Returns `None` if it
+    /// reports none.
+    pub async fn version(&self) -> Result<Option<String>, Error> {
+        let reply = unless(0, self.call("getVersion", Struct::default()).await)?;
+        Ok(reply.map(|reply| reply.text(0)))
+    }
+
     /// Reads a table. Returns `None` if it does not exist.
     pub async fn table(&self, name: &TableName) -> Result<Option<Table>, Error> {
         let reply = unless(2, self.call("get_table_req", only(named(name))).await)?;
@@ -132,14 +142,28 @@ impl Metastore {
     /// Changes the types of these columns, or appends them, in the table and its partitions. Hive cannot select a
     /// field of a struct that a partition lacks.
     pub async fn set_columns(&self, table: &mut Table, columns: &[Column]) -> Result<(), Error> {
-        let changed = table.with_columns(columns);
-        self.call(
-            "alter_table_with_cascade",
-            named(&table.name)
-                .with(3, changed.fields.clone())
-                .with(4, true),
-        )
-        .await?;
+        let change = TableChange {
+            columns: columns.to_vec(),
+            ..TableChange::default()
+        };
+        self.alter(table, &change).await
+    }
+
+    /// Applies a change to the table and its partitions, in one transaction.
+    pub async fn alter(&self, table: &mut Table, change: &TableChange) -> Result<(), Error> {
+        let mut client = self.clone();
+        if change.corrects_types {
+            // A client of its own has one connection, so that the setting applies to this change and to no other.
+            client = Self::new(self.0.settings.clone());
+            client
+                .call("setMetaConf", only(TYPE_CHECK).with(2, "false"))
+                .await?;
+        }
+        let changed = table.changed(change);
+        let arguments = named(&table.name)
+            .with(3, changed.fields.clone())
+            .with(4, true);
+        client.call("alter_table_with_cascade", arguments).await?;
         *table = changed;
         Ok(())
     }

@@ -128,6 +128,20 @@ impl Definition {
     }
 }
 
+/// A change to a table and its partitions.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TableChange {
+    /// The new names of columns, by their old ones.
+    pub renamed: BTreeMap<String, String>,
+    /// The columns to append or to give another type, under their new names.
+    pub columns: Vec<Column>,
+    /// The table properties to set.
+    pub properties: BTreeMap<String, String>,
+    /// True if a new type corrects a wrong one. A Metastore otherwise only widens types.
+    pub corrects_types: bool,
+}
+
 /// A table as the Metastore holds it.
 #[derive(Debug, Clone)]
 pub struct Table {
@@ -193,16 +207,29 @@ impl Table {
             .is_some_and(|creator| creator == LOGFERRY)
     }
 
+    /// Returns a property of the table, or else of its `SerDe`, as Hive's readers see it.
+    #[must_use]
+    pub fn property(&self, key: &str) -> Option<String> {
+        let of_serde = || self.fields.child(STORAGE).child(SERDE).map(3).remove(key);
+        self.fields.map(PARAMETERS).remove(key).or_else(of_serde)
+    }
+
     /// Returns the columns and formats that each partition repeats, and their size in bytes.
     pub(crate) fn storage(&self) -> (Struct, usize) {
         self.fields.child(STORAGE).encoded()
     }
 
-    /// Returns the table with these columns changed or appended. Positions and comments stay.
-    pub(crate) fn with_columns(&self, changed: &[Column]) -> Self {
+    /// Returns the table after a change. Positions and comments stay.
+    #[must_use]
+    pub fn changed(&self, change: &TableChange) -> Self {
         let storage = self.fields.child(STORAGE);
         let mut columns: Vec<Struct> = storage.list(COLUMNS).iter().map(Value::fields).collect();
-        for column in changed {
+        for fields in &mut columns {
+            if let Some(name) = change.renamed.get(&fields.text(1)) {
+                *fields = fields.clone().with(1, &**name);
+            }
+        }
+        for column in &change.columns {
             match columns
                 .iter_mut()
                 .find(|fields| fields.text(1) == column.name)
@@ -214,6 +241,7 @@ impl Table {
         // Spark prefers its own copy of the columns, which would hide the change.
         let mut parameters = self.fields.map(PARAMETERS);
         parameters.retain(|key, _| !key.starts_with("spark.sql.sources.schema"));
+        parameters.extend(change.properties.clone());
         let fields = self
             .fields
             .clone()

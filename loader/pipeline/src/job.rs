@@ -462,6 +462,10 @@ impl JobConfig {
             "`output.avro` needs `output.format = \"avro\"`",
         );
         check(
+            self.output.format.is_parquet() || self.output.parquet.compatibility.is_standard(),
+            "`output.parquet.compatibility` needs `output.format = \"parquet\"`; Hive 3 reads Avro files without it",
+        );
+        check(
             self.records.format != RecordFormat::Avro
                 || !self.audit.as_ref().is_some_and(AuditConfig::has_fields),
             "`audit` cannot read fields of Avro records; use the headers and the record timestamp",

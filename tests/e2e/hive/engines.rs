@@ -2,10 +2,13 @@
 
 use std::process::Command;
 
+use test_support::jars::Jars;
 use test_support::{Metastore, MetastoreOptions, Python, jars};
 
+use super::files::{AVRO, HIVE_3, avro_tables_spell_names_as_their_files_do};
+use super::types::reads_every_type;
 use super::{Shown, all_scenarios};
-use crate::harness::assert_success;
+use crate::harness::{assert_has, assert_success};
 
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/hive/programs");
 /// Set in the copy of a test that runs in its own network namespace.
@@ -63,36 +66,73 @@ fn reads_whole_runs(metastore: &Metastore, dialect: &str, engine: impl Fn() -> C
     );
 }
 
+/// Returns Hive 3's Metastore in the copy of a test that has a network of its own, because it listens on every
+/// address. Outside, it runs that copy and returns `None`. Nothing can be fetched inside.
+fn isolated_metastore_3(test: &str) -> Option<Metastore> {
+    if std::env::var_os(ISOLATED).is_some() {
+        let options = MetastoreOptions {
+            version_3: true,
+            ..Default::default()
+        };
+        return Some(Metastore::start(&options).unwrap());
+    }
+    for jars in [jars::METASTORE_3, jars::METASTORE_4, jars::YARN] {
+        jars.fetch().unwrap();
+    }
+    test_support::python();
+    let mut again = Command::new("unshare");
+    again
+        .args([
+            "--net",
+            "sh",
+            "-c",
+            r#"busybox ip link set lo up && exec "$@""#,
+            "sh",
+        ])
+        .env(ISOLATED, "1")
+        .arg(std::env::current_exe().unwrap())
+        .args(["--ignored", "--nocapture", test]);
+    assert!(again.status().unwrap().success());
+    None
+}
+
+/// Returns the command that runs statements in Hive's engine.
+fn hive_sql(version: Jars, metastore: &Metastore) -> Command {
+    let [hadoop, hive] = [jars::YARN, version].map(|jars| jars.fetch().unwrap());
+    let source = std::fs::read_to_string(format!("{PROGRAMS}/HiveSql.java")).unwrap();
+    let classes =
+        test_support::compile_java("HiveSql", &[("HiveSql.java", &source)], &hive).unwrap();
+    let class_path = format!(
+        "{}:{}/*:{}/*",
+        classes.display(),
+        hadoop.display(),
+        hive.display()
+    );
+    let mut java = test_support::java(1024, &class_path);
+    let packages = [
+        "lang",
+        "net",
+        "util",
+        "util.concurrent",
+        "util.concurrent.atomic",
+    ];
+    java.args(packages.map(|name| format!("--add-opens=java.base/java.{name}=ALL-UNNAMED")));
+    java.args([
+        "-Dfile.encoding=UTF-8",
+        "HiveSql",
+        &metastore.uri(),
+        "scratch",
+    ]);
+    java
+}
+
 #[test]
 #[ignore = "fetches Spark, 450 MB: tests/long hive"]
 fn long_hive_3_and_spark() {
     let python = Python::with_packages("python-spark", &["pyspark==4.2.0"]).unwrap();
-    if std::env::var_os(ISOLATED).is_none() {
-        // Hive 3's Metastore listens on every address. Nothing can be fetched inside the namespace.
-        for jars in [jars::METASTORE_3, jars::METASTORE_4, jars::YARN] {
-            jars.fetch().unwrap();
-        }
-        test_support::python();
-        let mut again = Command::new("unshare");
-        again
-            .args([
-                "--net",
-                "sh",
-                "-c",
-                r#"busybox ip link set lo up && exec "$@""#,
-                "sh",
-            ])
-            .env(ISOLATED, "1");
-        again
-            .arg(std::env::current_exe().unwrap())
-            .args(["--ignored", "long_hive_3_and_spark"]);
-        return assert_success(&again.output().unwrap());
-    }
-    let metastore = Metastore::start(&MetastoreOptions {
-        version_3: true,
-        ..Default::default()
-    })
-    .unwrap();
+    let Some(metastore) = isolated_metastore_3("long_hive_3_and_spark") else {
+        return;
+    };
     all_scenarios(&metastore);
     reads_whole_runs(&metastore, "spark", || {
         let mut spark = python.command();
@@ -106,24 +146,36 @@ fn long_hive_3_and_spark() {
 #[test]
 #[ignore = "fetches Hive, 250 MB: tests/long hive"]
 fn long_hive_itself() {
-    let [hadoop, hive] = [jars::YARN, jars::HIVE].map(|jars| jars.fetch().unwrap());
-    let source = std::fs::read_to_string(format!("{PROGRAMS}/HiveSql.java")).unwrap();
-    let classes =
-        test_support::compile_java("HiveSql", &[("HiveSql.java", &source)], &hive).unwrap();
     let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
-    reads_whole_runs(&metastore, "hive", || {
-        let mut java = test_support::java(
-            1024,
-            &format!(
-                "{}:{}/*:{}/*",
-                classes.display(),
-                hadoop.display(),
-                hive.display()
-            ),
-        );
-        let packages = ["lang", "net", "util", "util.concurrent.atomic"];
-        java.args(packages.map(|name| format!("--add-opens=java.base/java.{name}=ALL-UNNAMED")));
-        java.args(["HiveSql", &metastore.uri(), "scratch"]);
-        java
-    });
+    reads_whole_runs(&metastore, "hive", || hive_sql(jars::HIVE, &metastore));
+}
+
+#[test]
+#[ignore = "fetches Hive, 250 MB: tests/long hive_types"]
+fn long_hive_types_4() {
+    let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
+    for output in ["", HIVE_3, AVRO] {
+        reads_every_type(&metastore, output, || hive_sql(jars::HIVE, &metastore));
+    }
+}
+
+#[test]
+#[ignore = "fetches Hive 3: tests/long hive_types"]
+fn long_hive_types_3() {
+    jars::HIVE_3.fetch().unwrap();
+    let Some(metastore) = isolated_metastore_3("long_hive_types_3") else {
+        return;
+    };
+    let mut shown = Shown::new(&metastore, "proposal");
+    let proposal = "set `output.parquet.compatibility = \"hive3\"`";
+    assert_has(&shown.add().prints("check", &[]), proposal);
+    assert_has(&shown.job.load().expect(0).stderr, proposal);
+    shown
+        .job
+        .edit("[output]\n", &format!("[output]\n{HIVE_3}\n"));
+    assert!(!shown.job.prints("check", &[]).contains("Hive 3"));
+    for output in [HIVE_3, AVRO] {
+        reads_every_type(&metastore, output, || hive_sql(jars::HIVE_3, &metastore));
+    }
+    avro_tables_spell_names_as_their_files_do(&metastore);
 }

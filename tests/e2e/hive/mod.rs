@@ -1,6 +1,8 @@
 //! A real Metastore's table follows loads, kills, prunes and rewinds.
 
 mod engines;
+mod files;
+mod types;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -327,6 +329,8 @@ fn all_scenarios(metastore: &Metastore) {
     somebody_elses_partition_is_kept_only_if_it_is_right(metastore);
     an_outage_delays_only_the_table(metastore);
     each_topic_has_its_table_and_any_value_its_partition(metastore);
+    files::avro_tables_spell_names_as_their_files_do(metastore);
+    files::changes_that_hive_would_misread_are_refused(metastore);
 }
 
 /// One test, because a Metastore takes ten seconds to start.

@@ -34,6 +34,9 @@ public final class MetastoreHelper {
                     System.out.println(column.getName() + " " + column.getType());
                 }
                 break;
+            case "property": // key
+                System.out.println(table.getParameters().get(more.get(0)));
+                break;
             case "partitions":
                 client.get_partition_names(DATABASE, name, (short) -1).forEach(System.out::println);
                 break;
@@ -69,6 +72,11 @@ public final class MetastoreHelper {
             case "location": table.getSd().setLocation(table.getSd().getLocation() + "-other"); break;
             case "managed": table.setTableType("MANAGED_TABLE"); table.getParameters().remove("EXTERNAL"); break;
             case "fewer-columns": table.getSd().getCols().remove(1); break;
+            case "verbatim":
+                table.getParameters().remove("avro.schema.literal");
+                table.getSd().getCols().get(0).setName("user-agent");
+                table.getSd().getCols().get(1).setType("timestamp");
+                break;
             default: throw new IllegalArgumentException("unknown difference " + difference);
         }
     }

@@ -138,6 +138,18 @@ pub const HIVE: Jars = Jars {
     artifacts: &["org.apache.hive:hive-exec:$"],
 };
 
+/// Hive 3's engine. Its own jar holds the rest of Hive.
+pub const HIVE_3: Jars = Jars {
+    name: "hive-exec",
+    version: "3.1.3",
+    artifacts: &[
+        "org.apache.hive:hive-exec:$ org.apache.hive org.pentaho jdk.tools org.apache.hadoop log4j org.slf4j \
+         org.apache.logging.log4j",
+        "org.apache.hadoop:hadoop-common:3.4.2 org.apache.avro",
+        "org.apache.logging.log4j:log4j-core:2.18.0",
+    ],
+};
+
 /// Java Avro, with the codecs of container files.
 pub const AVRO: Jars = Jars {
     name: "avro",

@@ -165,6 +165,7 @@ pub fn compose(
         file_format: plan
             .avro_files
             .map_or(FileFormat::Parquet, |_| FileFormat::Avro),
+        compatibility: plan.parquet.compatibility,
     }
 }
 

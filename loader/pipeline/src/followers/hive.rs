@@ -7,7 +7,11 @@
 //! The manifests are the truth, and [`register`] repairs the table from them, whatever happened before. Partitions
 //! are added only for published runs, because the Metastore creates a missing directory, which would block loads.
 
+mod avro_schema;
+mod columns;
 pub mod ddl;
+pub(crate) mod evolution;
+mod hive3;
 mod shape;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +62,7 @@ pub fn register<'a>(
         };
         failpoint!("hive.before_register");
         let table = Shape::of_run(session.job(), place, &newest)?
-            .establish(metastore)
+            .establish(metastore, place, newest.number)
             .await?;
         let mut shown = ShownRuns::read(metastore.clone(), table).await?;
         shown.catch_up(place, newest.number).await?;

@@ -162,6 +162,7 @@ impl Rewind {
         manifest.cluster_id.clone_from(&newest.cluster_id);
         manifest.complete_before_ms = target.and_then(|run| run.complete_before_ms);
         manifest.file_format = pins.file_format;
+        manifest.compatibility = pins.compatibility;
         manifest.rewind = Some(Rewound {
             to: target.map_or(RunNumber(0), |run| run.number),
             taken_back: history.runs(),

@@ -28,6 +28,12 @@ pub use crate::released::AvroOptions;
 /// The size of a block before compression.
 const BLOCK_BYTES: usize = 256 << 10;
 
+/// Without these keys, Hive 4 takes dates and timestamps before 1582 for Julian ones.
+const KEYS_FOR_HIVE: [[&str; 2]; 2] = [
+    ["writer.proleptic", "true"],
+    ["writer.zone.conversion.legacy", "false"],
+];
+
 /// Options of Avro files.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -56,7 +62,12 @@ impl AvroEncoder {
     pub fn with_settings(schema: &Schema, options: AvroSettings, marker: Marker) -> Self {
         let text = record_type(schema.fields(), &mut 0).to_string();
         Self {
-            header: container::header(&text, options.compression, &marker),
+            header: container::header_with_metadata(
+                &text,
+                options.compression,
+                &marker,
+                &KEYS_FOR_HIVE,
+            ),
             codec: options.compression,
             marker,
             block: Vec::new(),
@@ -153,23 +164,36 @@ fn record_type(fields: &Fields, records: &mut usize) -> Value {
 }
 
 fn field_type(field: &Field, records: &mut usize) -> Value {
-    let logical = |base: &str, name: &str| json!({ "type": base, "logicalType": name });
     let plain = match (field.data_type(), map_value(field)) {
         (_, Some(value)) => json!({ "type": "map", "values": field_type(value, records) }),
         (DataType::List(element), _) => {
             json!({ "type": "array", "items": field_type(element, records) })
         }
         (DataType::Struct(fields), _) => record_type(fields, records),
-        (DataType::Boolean, _) => "boolean".into(),
-        (DataType::Int32, _) => "int".into(),
-        (DataType::Int64, _) => "long".into(),
-        (DataType::Float32, _) => "float".into(),
-        (DataType::Float64, _) => "double".into(),
-        (DataType::Utf8, _) => "string".into(),
-        (DataType::Date32, _) => logical("int", "date"),
-        (DataType::Time32(_), _) => logical("int", "time-millis"),
-        (DataType::Time64(_), _) => logical("long", "time-micros"),
-        (DataType::Timestamp(unit, zone), _) => {
+        (primitive, _) => primitive_type(primitive),
+    };
+    if field.is_nullable() {
+        json!(["null", plain])
+    } else {
+        plain
+    }
+}
+
+/// Returns the Avro schema of a type that contains no other.
+#[must_use]
+pub fn primitive_type(data_type: &DataType) -> Value {
+    let logical = |base: &str, name: &str| json!({ "type": base, "logicalType": name });
+    match data_type {
+        DataType::Boolean => "boolean".into(),
+        DataType::Int32 => "int".into(),
+        DataType::Int64 => "long".into(),
+        DataType::Float32 => "float".into(),
+        DataType::Float64 => "double".into(),
+        DataType::Utf8 => "string".into(),
+        DataType::Date32 => logical("int", "date"),
+        DataType::Time32(_) => logical("int", "time-millis"),
+        DataType::Time64(_) => logical("long", "time-micros"),
+        DataType::Timestamp(unit, zone) => {
             let local = if zone.is_some() { "" } else { "local-" };
             let unit = match unit {
                 TimeUnit::Nanosecond => "nanos",
@@ -178,15 +202,10 @@ fn field_type(field: &Field, records: &mut usize) -> Value {
             };
             logical("long", &format!("{local}timestamp-{unit}"))
         }
-        (DataType::Decimal128(precision, scale), _) => {
+        DataType::Decimal128(precision, scale) => {
             json!({ "type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale })
         }
         _ => "bytes".into(),
-    };
-    if field.is_nullable() {
-        json!(["null", plain])
-    } else {
-        plain
     }
 }
 

@@ -10,6 +10,7 @@
 
 pub mod avro;
 mod dictionary;
+mod hive3;
 mod leaves;
 pub mod parquet;
 mod row_groups;
@@ -17,7 +18,7 @@ mod row_groups;
 use std::fmt::Debug;
 
 use arrow_array::RecordBatch;
-use arrow_schema::ArrowError;
+use arrow_schema::{ArrowError, DataType};
 use bytes::Bytes;
 use thiserror::Error;
 
@@ -40,6 +41,20 @@ pub trait FileEncoder: Send + Debug {
     /// # Errors
     /// Same as [`Self::write_row_group`].
     fn close(self: Box<Self>) -> Result<EncodedTail, EncodeError>;
+}
+
+/// Returns true if `wanted` holds for this type or one inside it.
+pub fn contains_type(data_type: &DataType, wanted: &dyn Fn(&DataType) -> bool) -> bool {
+    wanted(data_type)
+        || match data_type {
+            DataType::List(inner) | DataType::Map(inner, _) => {
+                contains_type(inner.data_type(), wanted)
+            }
+            DataType::Struct(fields) => fields
+                .iter()
+                .any(|field| contains_type(field.data_type(), wanted)),
+            _ => false,
+        }
 }
 
 /// The end of a file.

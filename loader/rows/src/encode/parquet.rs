@@ -13,7 +13,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
-use arrow_schema::{DataType, Schema, SchemaRef};
+use arrow_schema::{DataType, Field, Schema, SchemaRef};
 use bytes::Bytes;
 use bytesize::ByteSize;
 use parquet::arrow::ArrowSchemaConverter;
@@ -21,14 +21,17 @@ use parquet::arrow::arrow_writer::{
     ArrowColumnWriter, ArrowRowGroupWriterFactory, InMemoryPageStoreFactory, PageStoreFactory,
     compute_leaves,
 };
-use parquet::basic::{Compression as Codec, Encoding, GzipLevel, ZstdLevel};
+use parquet::basic::{Compression as Codec, Encoding, GzipLevel, Type as PhysicalType, ZstdLevel};
+use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::types::ColumnPath;
+use parquet::schema::types::{ColumnPath, TypePtr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::dictionary::Sample;
-use super::{EncodeError, EncodedTail, FileEncoder, Leaf, LeafSource, RowGroupCut};
+use super::{
+    EncodeError, EncodedTail, FileEncoder, Leaf, LeafSource, RowGroupCut, contains_type, hive3,
+};
 use crate::quantity::in_bytes;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
@@ -37,6 +40,8 @@ pub use crate::released::ParquetOptions;
 /// The writer name in the footer. Increase the number when the same rows give different bytes. Keep this
 /// format: some readers ignore the statistics of files whose writer name they cannot parse.
 pub const CREATED_BY: &str = "logferry version 3";
+/// The writer name of a file whose footer has keys for Hive.
+const CREATED_WITH_KEYS_BY: &str = "logferry version 4";
 
 /// The page compression. Text form: `none`, `snappy`, `lz4`, `gzip` or `zstd`, the last two with an optional
 /// level: `zstd:1`.
@@ -67,13 +72,48 @@ pub enum DictionaryRule {
     Never,
 }
 
+/// The readers whose Parquet types the files use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Compatibility {
+    /// The types of today's Parquet specification.
+    #[default]
+    Standard,
+    /// Timestamps are `INT96`, and all decimals are byte arrays. Hive 3 reads no others.
+    Hive3,
+}
+
+impl Compatibility {
+    /// Returns true for the default.
+    #[must_use]
+    pub const fn is_standard(&self) -> bool {
+        matches!(self, Self::Standard)
+    }
+
+    /// Returns the Parquet schema for these columns.
+    fn file_type(self, schema: &Schema) -> Result<TypePtr, EncodeError> {
+        let standard = ArrowSchemaConverter::new().convert(schema)?;
+        Ok(match self {
+            Self::Standard => standard.root_schema_ptr(),
+            Self::Hive3 => hive3::file_type(&standard.root_schema_ptr())?,
+        })
+    }
+
+    /// Returns true if a leaf of this type is stored as `INT96`.
+    fn is_int96(self, data_type: &DataType) -> bool {
+        self == Self::Hive3
+            && contains_type(data_type, &|found| matches!(found, DataType::Timestamp(..)))
+    }
+}
+
 /// Options of Parquet files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(from = "WrittenSettings")]
 #[non_exhaustive]
 pub struct ParquetSettings {
     /// Default `zstd:1`, which compresses column pages about as well as level 3 in two thirds of the CPU
-    /// time.
+    /// time. In a job file for [`Compatibility::Hive3`] the default is `snappy`, which needs no native library.
     pub compression: Compression,
     /// A row group ends at this many rows. Default 1,048,576.
     pub row_group_rows: usize,
@@ -88,6 +128,42 @@ pub struct ParquetSettings {
     /// Write integers, dates and timestamps without a dictionary as differences (`DELTA_BINARY_PACKED`):
     /// smaller, but Impala and fastparquet cannot read it. Default false.
     pub delta: bool,
+    /// Default `standard`.
+    #[serde(skip_serializing_if = "Compatibility::is_standard")]
+    pub compatibility: Compatibility,
+}
+
+/// [`ParquetSettings`] as a file has them. The default of one key depends on another.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct WrittenSettings {
+    compression: Option<Compression>,
+    row_group_rows: Option<usize>,
+    #[serde(deserialize_with = "crate::quantity::byte_size::optional")]
+    row_group_bytes: Option<ByteSize>,
+    #[serde(deserialize_with = "crate::quantity::byte_size::optional")]
+    data_page_bytes: Option<ByteSize>,
+    dictionary: DictionaryRule,
+    delta: bool,
+    compatibility: Compatibility,
+}
+
+impl From<WrittenSettings> for ParquetSettings {
+    fn from(written: WrittenSettings) -> Self {
+        let usual = Self::default();
+        Self {
+            compression: written.compression.unwrap_or(match written.compatibility {
+                Compatibility::Standard => usual.compression,
+                Compatibility::Hive3 => Compression::Snappy,
+            }),
+            row_group_rows: written.row_group_rows.unwrap_or(usual.row_group_rows),
+            row_group_bytes: written.row_group_bytes.unwrap_or(usual.row_group_bytes),
+            data_page_bytes: written.data_page_bytes.unwrap_or(usual.data_page_bytes),
+            dictionary: written.dictionary,
+            delta: written.delta,
+            compatibility: written.compatibility,
+        }
+    }
 }
 
 impl Default for ParquetSettings {
@@ -99,6 +175,7 @@ impl Default for ParquetSettings {
             data_page_bytes: ByteSize::mib(1),
             dictionary: DictionaryRule::Auto,
             delta: false,
+            compatibility: Compatibility::Standard,
         }
     }
 }
@@ -112,6 +189,11 @@ impl ParquetSettings {
         let mut problems = Vec::new();
         if let Err(problem) = self.compression.codec() {
             problems.push(problem);
+        }
+        if self.compatibility == Compatibility::Hive3 && self.compression == Compression::Lz4 {
+            problems.push(
+                "Hive 3 cannot read the compression lz4; remove that key, or use gzip".to_owned(),
+            );
         }
         if self.row_group_rows == 0 {
             problems.push("row_group_rows is 0".to_owned());
@@ -197,18 +279,33 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         let mut file = self.take_file(rows, &leaves)?;
         *file.inner_mut() = output;
         let properties = Arc::clone(file.properties());
+        let compatibility = self.options.compatibility;
+        let mut descriptors = file.schema_descr().columns().to_vec().into_iter();
         let mut group = file.next_row_group()?;
         for leaf in &leaves {
-            let mut writers = writers_of(leaf, &properties, pages)?.split_off(leaf.repeated_keys);
+            let is_int96 = compatibility.is_int96(leaf.field.data_type());
+            let field = match is_int96 {
+                true => hive3::int96_field(&leaf.field),
+                false => Field::clone(&leaf.field),
+            };
+            let mut writers = writers_of(&field, compatibility, &properties, pages)?
+                .split_off(leaf.repeated_keys);
             leaf.in_steps(rows, |step| {
-                let columns = compute_leaves(&leaf.field, step)?;
+                let columns = match is_int96 {
+                    true => compute_leaves(&field, &hive3::int96_values(step, &field)?)?,
+                    false => compute_leaves(&field, step)?,
+                };
                 for (values, writer) in columns.iter().skip(leaf.repeated_keys).zip(&mut writers) {
                     writer.write(values)?;
                 }
                 Ok(())
             })?;
-            for writer in writers {
-                writer.close()?.append_to_row_group(&mut group)?;
+            for (writer, column) in writers.into_iter().zip(&mut descriptors) {
+                let mut chunk = writer.close()?;
+                if column.physical_type() == PhysicalType::INT96 {
+                    hive3::relabel(chunk.close_mut(), column)?;
+                }
+                chunk.append_to_row_group(&mut group)?;
             }
         }
         self.rows += group.close()?.num_rows().unsigned_abs();
@@ -235,11 +332,11 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     ) -> Result<SerializedFileWriter<W>, EncodeError> {
         match self.file.take() {
             Some(file) => Ok(file),
-            None => begin(
+            None => Ok(SerializedFileWriter::new(
                 W::default(),
-                &self.schema,
+                self.options.compatibility.file_type(&self.schema)?,
                 Arc::new(self.properties(rows, leaves)?),
-            ),
+            )?),
         }
     }
 
@@ -252,8 +349,15 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         let codec = options.compression.codec();
         let codec = codec.map_err(|problem| EncodeError::Options { problem })?;
         let page = in_bytes(options.data_page_bytes);
+        let keys = self.keys_for_hive();
+        let writer = if keys.is_empty() {
+            CREATED_BY
+        } else {
+            CREATED_WITH_KEYS_BY
+        };
         let mut properties = WriterProperties::builder()
-            .set_created_by(CREATED_BY.to_owned())
+            .set_created_by(writer.to_owned())
+            .set_key_value_metadata(Some(keys).filter(|keys| !keys.is_empty()))
             .set_compression(codec)
             .set_data_page_size_limit(page)
             .set_statistics_enabled(EnabledStatistics::Page)
@@ -271,7 +375,8 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
                 DictionaryRule::Never => false,
             };
             properties = properties.set_column_dictionary_enabled(path.clone(), dictionary);
-            if options.delta && !dictionary && is_integer(field.data_type()) {
+            let is_int96 = options.compatibility.is_int96(field.data_type());
+            if options.delta && !dictionary && is_integer(field.data_type()) && !is_int96 {
                 properties =
                     properties.set_column_encoding(path.clone(), Encoding::DELTA_BINARY_PACKED);
             }
@@ -282,6 +387,22 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             }
         }
         Ok(properties.build())
+    }
+
+    /// Returns the footer's keys. Without them Hive takes dates before 1582 for Julian ones, and may move `INT96`
+    /// timestamps to its own time zone.
+    fn keys_for_hive(&self) -> Vec<KeyValue> {
+        let columns = DataType::Struct(self.schema.fields().clone());
+        let has_dates = contains_type(&columns, &|found| *found == DataType::Date32);
+        let has_int96 = self.options.compatibility.is_int96(&columns);
+        let keys = [
+            (has_dates, "writer.date.proleptic", "true"),
+            (has_int96, "writer.time.zone", "UTC"),
+        ];
+        keys.into_iter()
+            .filter(|(applies, ..)| *applies)
+            .map(|(_, key, value)| KeyValue::new(key.to_owned(), value.to_owned()))
+            .collect()
     }
 }
 
@@ -298,28 +419,17 @@ impl FileEncoder for ParquetEncoder {
     }
 }
 
-fn begin<W: Write + Send>(
-    output: W,
-    schema: &Schema,
-    properties: Arc<WriterProperties>,
-) -> Result<SerializedFileWriter<W>, EncodeError> {
-    let schema = ArrowSchemaConverter::new().convert(schema)?;
-    Ok(SerializedFileWriter::new(
-        output,
-        schema.root_schema_ptr(),
-        properties,
-    )?)
-}
-
 /// The library creates the writers of all columns of a file at once, each with a compressor and a hash table.
 /// A throwaway file with one leaf yields only that leaf's writer.
 fn writers_of(
-    leaf: &Leaf,
+    leaf: &Field,
+    compatibility: Compatibility,
     properties: &Arc<WriterProperties>,
     pages: &Arc<dyn PageStoreFactory>,
 ) -> Result<Vec<ArrowColumnWriter>, EncodeError> {
-    let schema = Arc::new(Schema::new([Arc::clone(&leaf.field)]));
-    let file = begin(std::io::sink(), &schema, Arc::clone(properties))?;
+    let schema = Arc::new(Schema::new(vec![leaf.clone()]));
+    let file_type = compatibility.file_type(&schema)?;
+    let file = SerializedFileWriter::new(std::io::sink(), file_type, Arc::clone(properties))?;
     let factory = ArrowRowGroupWriterFactory::new(&file, schema);
     Ok(factory
         .with_page_store_factory(Arc::clone(pages))

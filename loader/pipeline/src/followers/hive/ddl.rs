@@ -3,7 +3,7 @@
 use arrow_schema::{DataType, Field, TimeUnit};
 use loader_hive::Storage;
 
-use super::Shape;
+use super::{Shape, avro_schema, hive3};
 
 /// A way to spell types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,24 +33,6 @@ impl Dialect {
             _ => format!("'{}'", text.replace('\\', r"\\").replace('\'', r"\'")),
         }
     }
-}
-
-/// Returns true if a Metastore can describe the column. It joins names and types into strings without quotes.
-pub(super) fn is_expressible(field: &Field) -> bool {
-    fn is_plain(data_type: &DataType) -> bool {
-        let is_word =
-            |name: &str| !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || c == '_');
-        match data_type {
-            DataType::List(inner) | DataType::Map(inner, _) => is_plain(inner.data_type()),
-            DataType::Struct(fields) => fields
-                .iter()
-                .all(|field| is_word(field.name()) && is_plain(field.data_type())),
-            _ => true,
-        }
-    }
-    let name = field.name();
-    !name.contains(|c: char| c.is_control() || c.is_whitespace() || ",:;.".contains(c))
-        && is_plain(field.data_type())
 }
 
 /// Spells the type of a column.
@@ -102,7 +84,7 @@ pub(super) fn type_name(data_type: &DataType, dialect: Dialect) -> String {
     if is_trino { trino } else { hive }.to_owned()
 }
 
-fn children(data_type: &DataType) -> impl Iterator<Item = &Field> {
+pub(super) fn children(data_type: &DataType) -> impl Iterator<Item = &Field> {
     let fields = match data_type {
         DataType::Struct(fields) => &fields[..],
         _ => &[],
@@ -113,16 +95,15 @@ fn children(data_type: &DataType) -> impl Iterator<Item = &Field> {
 /// Returns the statements that create the table and register the partitions that exist.
 #[must_use]
 pub fn statements(shape: &Shape, dialect: Dialect) -> String {
-    shape.warn_of_omitted();
+    let shown = shape.columns(dialect, None);
+    shape.warn_of_differences(&shown);
     let column = |name: &str, data_type: &DataType| {
         format!("{} {}", dialect.quoted(name), type_name(data_type, dialect))
     };
-    let fields = shape
-        .fields
-        .fields()
+    let compatibility = shape.output.parquet.compatibility;
+    let columns: Vec<String> = shown
         .iter()
-        .filter(|field| is_expressible(field));
-    let columns: Vec<String> = fields
+        .map(|found| hive3::as_stored(&found.shown, compatibility))
         .map(|field| column(field.name(), field.data_type()))
         .collect();
     let keys: Vec<String> = shape
@@ -156,5 +137,15 @@ pub fn statements(shape: &Shape, dialect: Dialect) -> String {
             "external table {name} (\n  {columns}\n)\npartitioned by ({keys})\nstored as {format}"
         ),
     };
-    format!("create {body}\nlocation {location};\nmsck repair table {name} sync partitions;")
+    let properties = match avro_schema::for_new_table(&shown) {
+        Some(schema) if shape.storage == Storage::Avro && dialect != Dialect::Spark => format!(
+            "\ntblproperties ('{}' = {})",
+            avro_schema::LITERAL,
+            dialect.literal(&schema)
+        ),
+        _ => String::new(),
+    };
+    format!(
+        "create {body}\nlocation {location}{properties};\nmsck repair table {name} sync partitions;"
+    )
 }

@@ -3,14 +3,18 @@
 use arrow_schema::SchemaRef;
 use broker_client::protocol::ids::TopicName;
 use futures::future::BoxFuture;
-use loader_dataset::DatasetLocation;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileFormat, Manifest};
 use loader_dataset::plan::Plan;
-use loader_hive::{Column, Definition, Metastore, Storage, Table, TableName, escape};
+use loader_dataset::{DatasetLocation, Error as DatasetError};
+use loader_hive::{Column, Definition, Metastore, Storage, Table, TableChange, TableName, escape};
 
-use super::ddl::{Dialect, is_expressible, type_name};
+use super::columns::{self, TableColumn};
+use super::ddl::Dialect;
+use super::{avro_schema, hive3};
 use crate::error::Error;
-use crate::job::JobConfig;
+use crate::job::{JobConfig, OutputConfig};
 use crate::run::load::config;
 use crate::run::session::Session;
 use crate::run::targets::TOPIC;
@@ -24,6 +28,8 @@ pub struct Shape {
     /// `run`, then the keys of the grouping. All are strings, because the paths have leading zeros.
     pub(super) keys: Vec<String>,
     pub(super) storage: Storage,
+    /// The settings of the next run's files.
+    pub(super) output: OutputConfig,
 }
 
 impl Shape {
@@ -36,6 +42,7 @@ impl Shape {
             name: table_name(job, run.partitions.first().map(|state| &state.key.topic))?,
             location: place.store.uri(place.layout.root()),
             fields: run.schema.to_arrow(),
+            output: job.output.clone(),
             keys: keys(run.grouping.key_names()),
             storage: if run.file_format == FileFormat::Avro {
                 Storage::Avro
@@ -54,6 +61,7 @@ impl Shape {
             name: table_name(job, plan.partitions.first().map(|planned| &planned.topic))?,
             location: place.store.uri(place.layout.root()),
             fields: plan.schema.to_arrow(),
+            output: job.output.clone(),
             keys: keys(plan.grouping.key_names()),
             storage: if plan.avro_files.is_some() {
                 Storage::Avro
@@ -80,7 +88,7 @@ impl Shape {
                 self.require_database(metastore).await?;
                 return Ok(Some(format!("{} will be created", self.name)));
             };
-            self.changed_columns(&table)?;
+            self.change(&self.columns(Dialect::Metastore, Some(&table)), &table)?;
             Ok(Some(format!("{} fits the dataset", self.name)))
         })
     }
@@ -127,14 +135,44 @@ impl Shape {
         Err(self.misfit(&problem))
     }
 
-    /// Creates the table, or gives it the dataset's columns.
-    pub(super) async fn establish(&self, metastore: &Metastore) -> Result<Table, Error> {
-        self.warn_of_omitted();
+    /// Returns the reasons why the Hive behind the job's Metastore cannot read the next run, each with its remedy.
+    ///
+    /// # Errors
+    /// [`Error::Hive`].
+    pub fn obstacles<'a>(
+        &'a self,
+        session: &'a Session,
+    ) -> BoxFuture<'a, Result<Vec<String>, Error>> {
+        Box::pin(async move {
+            match session.metastore() {
+                Some(metastore) => self.obstacles_behind(metastore).await,
+                None => Ok(Vec::new()),
+            }
+        })
+    }
+
+    async fn obstacles_behind(&self, metastore: &Metastore) -> Result<Vec<String>, Error> {
+        let version = metastore.version().await?.unwrap_or_default();
+        Ok(hive3::obstacles(&version, &self.output, &self.fields))
+    }
+
+    /// Creates the table, or gives it the columns of the dataset, whose newest run is `newest`.
+    pub(super) async fn establish(
+        &self,
+        metastore: &Metastore,
+        place: &DatasetLocation,
+        newest: RunNumber,
+    ) -> Result<Table, Error> {
         let mut table = self.existing(metastore).await?;
+        let mut columns = self.columns(Dialect::Metastore, table.as_ref());
+        self.warn_of_differences(&columns);
         if table.is_none() {
             self.require_database(metastore).await?;
+            for obstacle in self.obstacles_behind(metastore).await? {
+                tracing::warn!("{obstacle}");
+            }
             let definition = Definition {
-                columns: self.columns(),
+                columns: columns.iter().map(TableColumn::to_metastore).collect(),
                 partition_keys: self.partition_keys(),
                 location: self.location.clone(),
                 storage: self.storage,
@@ -143,26 +181,73 @@ impl Shape {
             table = self.existing(metastore).await?;
         }
         let mut table = table.ok_or_else(|| self.misfit("it was dropped during this load"))?;
-        let changed = self.changed_columns(&table)?;
-        if !changed.is_empty() {
-            metastore.set_columns(&mut table, &changed).await?;
+        let mut has_dropped = false;
+        if self.storage == Storage::Avro && avro_schema::is_unset(&table) {
+            has_dropped = self
+                .add_dropped(&mut columns, &table, place, newest)
+                .await?;
+        }
+        let mut change = self.change(&columns, &table)?;
+        if self.storage == Storage::Avro {
+            avro_schema::update(&mut change, &columns, &table, has_dropped);
+        }
+        if change != TableChange::default() {
+            metastore.alter(&mut table, &change).await?;
         }
         Ok(table)
     }
 
-    /// Logs the columns that no table can have.
-    pub(super) fn warn_of_omitted(&self) {
-        for field in self
-            .fields
-            .fields()
-            .iter()
-            .filter(|field| !is_expressible(field))
+    /// Adds the columns that only the table and earlier runs have. Returns true if the table has any.
+    async fn add_dropped(
+        &self,
+        columns: &mut Vec<TableColumn>,
+        table: &Table,
+        place: &DatasetLocation,
+        newest: RunNumber,
+    ) -> Result<bool, Error> {
+        let mut missing = table.columns();
+        missing.retain(|found| !columns.iter().any(|column| column.is_named(&found.name)));
+        let has_dropped = !missing.is_empty();
+        let mut numbers = (1..newest.0).rev();
+        while !missing.is_empty()
+            && let Some(number) = numbers.next()
         {
-            tracing::warn!(
-                "the table {} lacks the column `{}`: Hive cannot spell its name or the name of one of its fields",
-                self.name,
-                field.name()
-            );
+            let fields = match read_manifest(place, RunNumber(number)).await {
+                // A load requires only the newest manifest to be valid.
+                Err(DatasetError::Damaged { .. } | DatasetError::Inconsistent { .. }) => continue,
+                read => read?.schema.to_arrow(),
+            };
+            for column in columns::of(&fields, self.storage, Dialect::Metastore, Some(table)) {
+                if let Some(at) = missing
+                    .iter()
+                    .position(|found| column.is_named(&found.name))
+                {
+                    missing.remove(at);
+                    columns.push(column);
+                }
+            }
+        }
+        Ok(has_dropped)
+    }
+
+    /// Returns the dataset's columns as an engine's table has them.
+    pub(super) fn columns(&self, dialect: Dialect, table: Option<&Table>) -> Vec<TableColumn> {
+        columns::of(&self.fields, self.storage, dialect, table)
+    }
+
+    /// Logs the columns that the table lacks, or shows otherwise than the job names them.
+    pub(super) fn warn_of_differences(&self, columns: &[TableColumn]) {
+        for field in self.fields.fields() {
+            let differences = match columns.iter().find(|column| column.stored == *field) {
+                Some(column) => column.differences(self.storage),
+                None => vec![format!(
+                    "lacks the column `{}`: Hive cannot spell its name or the name of one of its fields",
+                    field.name()
+                )],
+            };
+            for difference in differences {
+                tracing::warn!("the table {} {difference}", self.name);
+            }
         }
     }
 
@@ -177,38 +262,36 @@ impl Shape {
         }
     }
 
-    /// Returns the columns to append or to widen. Only a table that logferry created has its types changed.
-    fn changed_columns(&self, table: &Table) -> Result<Vec<Column>, Error> {
-        let (present, mut changed) = (table.columns(), self.columns());
-        let find = |wanted: &Column| present.iter().find(|column| column.name == wanted.name);
-        changed.retain(|wanted| {
-            !find(wanted)
-                .is_some_and(|found| found.hive_type.eq_ignore_ascii_case(&wanted.hive_type))
-        });
-        match changed
-            .iter()
-            .find_map(|wanted| Some((find(wanted)?, wanted)))
-        {
-            Some((found, wanted)) if !table.is_ours() => Err(self.misfit(&format!(
-                "its column `{}` is {}, not {}",
-                found.name, found.hive_type, wanted.hive_type
-            ))),
-            _ => Ok(changed),
+    /// Returns the columns to append, widen or correct. Only a table that logferry created has its types widened.
+    fn change(&self, columns: &[TableColumn], table: &Table) -> Result<TableChange, Error> {
+        let present = table.columns();
+        let find = |name: &str| present.iter().find(|column| column.name == name);
+        let mut change = TableChange::default();
+        for column in columns {
+            let (wanted, verbatim) = (column.to_metastore(), column.verbatim());
+            let Some(found) = find(&wanted.name).or_else(|| find(&verbatim.name)) else {
+                change.columns.push(wanted);
+                continue;
+            };
+            if found.name != wanted.name {
+                change
+                    .renamed
+                    .insert(found.name.clone(), wanted.name.clone());
+            }
+            if found.hive_type.eq_ignore_ascii_case(&wanted.hive_type) {
+                continue;
+            }
+            if found.hive_type.eq_ignore_ascii_case(&verbatim.hive_type) {
+                change.corrects_types = true;
+            } else if !table.is_ours() {
+                return Err(self.misfit(&format!(
+                    "its column `{}` is {}, not {}",
+                    found.name, found.hive_type, wanted.hive_type
+                )));
+            }
+            change.columns.push(wanted);
         }
-    }
-
-    fn columns(&self) -> Vec<Column> {
-        let fields = self
-            .fields
-            .fields()
-            .iter()
-            .filter(|field| is_expressible(field));
-        fields
-            .map(|field| Column {
-                name: field.name().to_lowercase(),
-                hive_type: type_name(field.data_type(), Dialect::Metastore),
-            })
-            .collect()
+        Ok(change)
     }
 
     fn partition_keys(&self) -> Vec<Column> {

@@ -13,6 +13,7 @@ use loader_dataset::{DatasetLocation, failpoint};
 use super::{Driver, Load};
 use crate::columns::{TableSchema, check_change};
 use crate::error::{Error, Exit};
+use crate::followers::hive;
 use crate::job::JobConfig;
 use crate::partitioner::Grouping;
 use crate::run::claims;
@@ -162,6 +163,9 @@ impl Load {
             (found.format, found.schema, found.guessed);
         if let Some(run) = pins {
             refuse_misfit(&run.schema, &plan.schema)?;
+            for warning in hive::evolution::check(job, run, &plan.schema)? {
+                tracing::warn!(dataset = self.location, "{warning}");
+            }
         }
         self.check(&plan.schema)?;
         Ok(plan)

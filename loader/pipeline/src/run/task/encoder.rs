@@ -12,7 +12,7 @@ use super::held::{HeldRows, WaitingRows};
 use super::spool::{Limit, Spool};
 use crate::encode::EncodeError;
 use crate::encode::avro::AvroEncoder;
-use crate::encode::parquet::ParquetEncoder;
+use crate::encode::parquet::{Compatibility, ParquetEncoder};
 use crate::run::memory::TaskMemory;
 
 pub(super) enum Encoder {
@@ -30,10 +30,17 @@ impl Encoder {
             (Some(options), FileKind::Data) => {
                 Self::Avro(AvroEncoder::with_settings(schema, options, marker(plan)))
             }
-            _ => Self::Parquet(Box::new(ParquetEncoder::with_settings(
-                Arc::clone(schema),
-                &plan.parquet,
-            )?)),
+            _ => {
+                let mut settings = plan.parquet.clone();
+                if kind == FileKind::Rejected {
+                    // No table shows rejected records, so all runs store them alike.
+                    settings.compatibility = Compatibility::Standard;
+                }
+                Self::Parquet(Box::new(ParquetEncoder::with_settings(
+                    Arc::clone(schema),
+                    &settings,
+                )?))
+            }
         })
     }
 

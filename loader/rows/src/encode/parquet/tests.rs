@@ -333,3 +333,47 @@ fn options_are_read_and_refused_by_name() {
     let schema = Arc::new(Schema::empty());
     assert!(ParquetEncoder::in_memory(schema, &wrong).is_err());
 }
+
+#[test]
+fn files_for_hive_3_have_its_types_and_the_same_values() {
+    use arrow_array::{Decimal128Array, TimestampNanosecondArray};
+
+    let settings: ParquetSettings =
+        serde_json::from_str(r#"{"compatibility":"hive3","delta":true}"#).unwrap();
+    let times = TimestampNanosecondArray::from(vec![Some(-1), None, Some(i64::MAX)]);
+    let mut columns = vec![("at".to_owned(), Arc::new(times) as ArrayRef)];
+    for precision in 1..=38 {
+        let most = 10_i128.pow(u32::from(precision)) - 1;
+        let values =
+            Decimal128Array::from(vec![most, -most, 0]).with_precision_and_scale(precision, 1);
+        columns.push((format!("d{precision}"), Arc::new(values.unwrap())));
+    }
+    let batch = RecordBatch::try_from_iter(columns).unwrap();
+    let bytes = file(&batch, &settings, &[3]);
+    assert_eq!(bytes, file(&batch, &settings, &[1]));
+
+    let reader = ParquetRecordBatchReaderBuilder::try_new(Bytes::from(bytes)).unwrap();
+    let (at, decimals) = reader
+        .metadata()
+        .row_group(0)
+        .columns()
+        .split_first()
+        .unwrap();
+    assert_eq!(
+        (at.column_type(), at.compression()),
+        (PhysicalType::INT96, Codec::SNAPPY)
+    );
+    assert!(at.statistics().is_none());
+    assert!(
+        decimals
+            .iter()
+            .all(|chunk| chunk.column_type() == PhysicalType::FIXED_LEN_BYTE_ARRAY)
+    );
+    let read = reader.build().unwrap().next().unwrap().unwrap();
+    assert_eq!(read.columns(), batch.columns());
+    assert!(
+        !serde_json::to_string(&options())
+            .unwrap()
+            .contains("compatibility")
+    );
+}

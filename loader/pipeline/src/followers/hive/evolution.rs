@@ -1,0 +1,141 @@
+//! The changes between runs after which Hive would misread the earlier ones. A table has one type per column, and
+//! Hive converts old files to it.
+
+use loader_dataset::manifest::Manifest;
+
+use crate::columns::{Column, ColumnType, TableSchema};
+use crate::error::Error;
+use crate::job::JobConfig;
+
+/// Compares the next run's files with those of `newest`, and returns warnings.
+///
+/// # Errors
+/// [`Error::Refused`] if the job has a table that would give wrong values or none.
+pub(crate) fn check(
+    job: &JobConfig,
+    newest: &Manifest,
+    planned: &TableSchema,
+) -> Result<Vec<String>, Error> {
+    let mut warnings = Vec::from_iter(compatibility_change(job, newest));
+    if job.hive.is_none() {
+        return Ok(warnings);
+    }
+    let mut comparison = Comparison {
+        is_parquet: newest.file_format.is_parquet(),
+        rounded: Vec::new(),
+        misread: Vec::new(),
+    };
+    for (old, new) in pairs(&newest.schema.columns, &planned.columns) {
+        comparison.compare(
+            &new.name,
+            &old.column_type,
+            &new.column_type,
+            Matching::ByName,
+        );
+    }
+    let Comparison {
+        rounded,
+        mut misread,
+        ..
+    } = comparison;
+    let is_declared = job.declares_columns();
+    if is_declared {
+        misread.extend(rounded);
+    } else {
+        // Producers may promote an int to a double at any time, and small values stay exact.
+        let remedy = |problem| {
+            format!("{problem}; to keep them exact, rewind those runs and load them again")
+        };
+        warnings.extend(rounded.into_iter().map(remedy));
+    }
+    if misread.is_empty() {
+        return Ok(warnings);
+    }
+    let remedy = match is_declared {
+        true => "give the changed column another `name`, and keep its `field`",
+        false => {
+            "set `records.subject_version` to an earlier version, or declare the columns in `[schema]` and give the \
+             changed one another `name`"
+        }
+    };
+    Err(Error::Refused {
+        problem: format!(
+            "the Hive table cannot follow this change: {}",
+            misread.join("; ")
+        ),
+        remedy: remedy.to_owned(),
+    })
+}
+
+fn compatibility_change(job: &JobConfig, newest: &Manifest) -> Option<String> {
+    let next = job.output.parquet.compatibility;
+    let unreadable = if next.is_standard() { "later" } else { "those" };
+    (next != newest.compatibility).then(|| {
+        format!(
+            "`output.parquet.compatibility` has changed, and the runs up to {} keep their files: Hive 3 cannot read \
+             {unreadable} runs, and a query over both kinds needs the time zone UTC; `logferry rewind` and a load \
+             rewrite the runs whose records the source still has",
+            newest.number.directory()
+        )
+    })
+}
+
+/// Pairs the columns that have the same name.
+fn pairs<'a>(
+    old: &'a [Column],
+    new: &'a [Column],
+) -> impl Iterator<Item = (&'a Column, &'a Column)> {
+    old.iter()
+        .filter_map(|old| Some((old, new.iter().find(|new| new.name == old.name)?)))
+}
+
+/// The way in which Hive finds the fields of a struct in a Parquet file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Matching {
+    ByName,
+    /// Everywhere below a map or a list of lists.
+    ByPosition,
+}
+
+struct Comparison {
+    is_parquet: bool,
+    /// The changes after which large values lose digits.
+    rounded: Vec<String>,
+    /// The changes after which any value may be wrong or unreadable.
+    misread: Vec<String>,
+}
+
+impl Comparison {
+    fn compare(&mut self, path: &str, old: &ColumnType, new: &ColumnType, matching: Matching) {
+        use ColumnType::{Decimal, Float64, Int32, Int64, List, Map, Struct, Union};
+        match (old, new) {
+            _ if old == new => {}
+            (List(old_item), List(item)) | (Map(old_item), Map(item)) => {
+                let has_structs = matches!(new, List(_)) && matches!(item.column_type, Struct(_) | Union(_));
+                let matching = if has_structs { matching } else { Matching::ByPosition };
+                self.compare(&format!("{path}[]"), &old_item.column_type, &item.column_type, matching);
+            }
+            (Struct(old), Struct(new)) | (Union(old), Union(new)) => {
+                if self.is_parquet
+                    && matching == Matching::ByPosition
+                    && let Some(dropped) = old.iter().find(|old| new.iter().all(|new| new.name != old.name))
+                {
+                    self.misread.push(format!(
+                        "without `{path}.{}`, Hive would show its earlier values in another field",
+                        dropped.name
+                    ));
+                }
+                for (old, new) in pairs(old, new) {
+                    self.compare(&format!("{path}.{}", new.name), &old.column_type, &new.column_type, matching);
+                }
+            }
+            (Int32, Float64) if self.is_parquet => self.rounded.push(format!(
+                "with `{path}` as float64, Hive rounds the integers of earlier runs that exceed 16,777,216"
+            )),
+            (Int32 | Int64, Decimal { .. }) if !self.is_parquet => self.misread.push(format!(
+                "with `{path}` as a decimal, Hive could not read the Avro files of earlier runs"
+            )),
+            _ => {}
+        }
+    }
+}
