@@ -36,14 +36,14 @@ pub struct BrokerFile {
     pub mirror: Vec<MirrorSection>,
     /// The schema registry that runs inside the broker. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub registry: Option<RegistryTable>,
+    pub registry: Option<EmbeddedRegistryConfig>,
 }
 
 /// `[registry]` in a broker's file. The registry is a client of the broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
-pub struct RegistryTable {
+pub struct EmbeddedRegistryConfig {
     /// The address to listen on. Default `127.0.0.1:8081`.
     pub listen: String,
     /// Its encryption and authentication, with the broker's certificate and users. Default `plaintext`.
@@ -58,7 +58,7 @@ pub struct RegistryTable {
     pub sasl: Option<SaslConfig>,
 }
 
-impl Default for RegistryTable {
+impl Default for EmbeddedRegistryConfig {
     fn default() -> Self {
         Self {
             listen: DEFAULT_LISTEN.to_owned(),

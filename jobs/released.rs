@@ -34,7 +34,7 @@ released_struct! {
     }
 
     #[derive(Debug, Clone, PartialEq, Eq)]
-    RegistrySection => config::RegistryTable: [Default, Serialize, Deserialize] {
+    RegistrySection => config::EmbeddedRegistryConfig: [Default, Serialize, Deserialize] {
         same { listen: String, topic: String, brokers: Vec<String>, tls: Option<TlsConfig>, sasl: Option<SaslConfig> }
         blank |_| Default::default();
     }

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::registry::{secured, warn_if_open};
 use super::topics::topic_name;
 use super::user::UserCommand;
-use crate::config::{self, BrokerFlags, RegistryTable};
+use crate::config::{self, BrokerFlags, EmbeddedRegistryConfig};
 use crate::failure::{Failure, Outcome};
 use crate::mirrors::embedded;
 use crate::shutdown::{self, Hangups};
@@ -153,7 +153,7 @@ async fn serve(
 /// Runs the registry as a client of the broker at `address`.
 async fn serve_registry(
     server: Server,
-    registry: RegistryTable,
+    registry: EmbeddedRegistryConfig,
     mut address: SocketAddr,
     stop: CancellationToken,
 ) -> Result<(), Failure> {
@@ -166,7 +166,7 @@ async fn serve_registry(
         }
         _ => {}
     }
-    let RegistryTable {
+    let EmbeddedRegistryConfig {
         topic,
         mut brokers,
         tls,

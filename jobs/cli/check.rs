@@ -166,7 +166,7 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
     let load = load::load_of(session, &target);
     let location = &load.location;
     let planned = async {
-        let place = session.place(location).await?;
+        let place = session.locate(location).await?;
         let plan = load.dry_run(session).await?;
         let new = if Dataset::read(&place).await?.is_none() {
             "; the dataset does not exist yet"

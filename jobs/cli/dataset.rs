@@ -51,7 +51,7 @@ impl Datasets {
         let session = Session::new(&config::read_job_file(job)?, Patience::default());
         let mut places = Vec::new();
         for Target { location, .. } in in_store(&session).await? {
-            let place = session.place(&location).await?;
+            let place = session.locate(&location).await?;
             places.push((location, place));
         }
         Ok(Opened {

@@ -273,7 +273,7 @@ async fn load_in_turn(session: Session, mut load: Load, turns: Arc<Semaphore>) -
 }
 
 async fn register(session: &Session, load: &Load) -> Result<Option<Registered>, Error> {
-    let place = session.place(&load.location).await?;
+    let place = session.locate(&load.location).await?;
     let registered = load
         .stop
         .run_until_cancelled(hive::register(session, &place))

@@ -9,7 +9,7 @@ use clap::Args;
 use futures::future::BoxFuture;
 
 use super::Brokers;
-use crate::config::RegistryTable;
+use crate::config::EmbeddedRegistryConfig;
 use crate::failure::Outcome;
 use crate::shutdown;
 
@@ -43,7 +43,7 @@ impl RegistryCommand {
 }
 
 /// Gives the registry the broker's certificate, users and ACLs, if its protocol asks for them.
-pub(super) fn secured(server: Server, table: &RegistryTable, broker: &Broker) -> Server {
+pub(super) fn secured(server: Server, table: &EmbeddedRegistryConfig, broker: &Broker) -> Server {
     if table.protocol == SecurityProtocol::Plaintext {
         return server;
     }
@@ -54,7 +54,7 @@ pub(super) fn secured(server: Server, table: &RegistryTable, broker: &Broker) ->
 }
 
 /// Warns if the broker has users or ACLs, but anonymous clients can change its registry.
-pub(super) fn warn_if_open(server: &Server, table: &RegistryTable, broker: &BrokerConfig) {
+pub(super) fn warn_if_open(server: &Server, table: &EmbeddedRegistryConfig, broker: &BrokerConfig) {
     let needs_certificate = broker
         .tls
         .as_ref()

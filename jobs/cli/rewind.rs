@@ -65,7 +65,7 @@ impl RewindCommand {
         let job = config::read_job_file(&self.job)?;
         let session = Session::new(&job, Patience::default());
         let dataset = &self.dataset(&session).await?;
-        let place = session.place(dataset).await?;
+        let place = session.locate(dataset).await?;
         let mut rewind = Rewind::new(job, self.to, load::now_ms());
         let other_jobs = self.also.iter().map(|file| config::read_job_file(file));
         rewind.other_jobs = other_jobs.collect::<Result<_, _>>()?;

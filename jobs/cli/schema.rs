@@ -56,7 +56,7 @@ impl Schema {
     }
 
     async fn one(&self, session: &Session, target: Target) -> Outcome {
-        let (job, place) = (session.job(), session.place(&target.location).await?);
+        let (job, place) = (session.job(), session.locate(&target.location).await?);
         let newest = latest_if_any(&place).await?.filter(|run| run.pins());
         let (shape, warnings, schema) = if let Some(run) = newest {
             let warnings = dropped_field_warnings(&run.schema, &run.untaken);

@@ -64,7 +64,7 @@ impl StatusCommand {
 }
 
 async fn one(session: &Session, target: &Target) -> Result<Status, Error> {
-    let place = session.place(&target.location).await?;
+    let place = session.locate(&target.location).await?;
     status(
         &place,
         session.job(),

@@ -80,7 +80,7 @@ pub(super) async fn directories(session: &Session, targets: &[Target], findings:
     let (mut probed, mut counted) = (BTreeSet::new(), BTreeSet::new());
     for Target { location, .. } in targets {
         let checked = async {
-            let place = session.place(location).await?;
+            let place = session.locate(location).await?;
             let directory = nearest(&place).await?;
             if probed.insert(directory.clone()) {
                 findings.add("write", probe(&place, &directory).await);

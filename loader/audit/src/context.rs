@@ -87,7 +87,7 @@ impl Context {
         file: Name<'_>,
     ) -> Result<Digest, Error> {
         let failed = |error: loader_pipeline::error::Error| Error::dataset(location, error);
-        let place = session.place(location).await.map_err(failed)?;
+        let place = session.locate(location).await.map_err(failed)?;
         let mut digest: Digest = self.state.read(file)?;
         if digest
             .update(&place, &self.rules)

@@ -10,8 +10,7 @@
 //! - `lease`: liveness of drivers; `trash`: safe deletion;
 //! - [`assemble`]: moves the files of the winning attempts into `out-N` and adds the manifest;
 //! - [`publish`]: the rename, rebasing, fencing, and lost responses;
-//! - `steps`: single store operations that retry on transient errors;
-//! - [`prune`]: deletes old data, but never a manifest; [`rewind_cleanup`]: the same for a rewind; `old_run`: their
+//! - [`prune`]: deletes old data, but never a manifest; [`rewind_cleanup`]: the same for a rewind; `run_removal`: their
 //!   shared steps;
 //! - [`markers`]: advisory files for schedulers and `status`;
 //! - [`dataset`]: creates a dataset.
@@ -29,12 +28,11 @@ pub mod dataset;
 pub mod latest;
 mod lease;
 pub mod markers;
-pub mod old_run;
 pub mod prune;
 pub mod publish;
 pub mod rewind_cleanup;
+pub mod run_removal;
 pub mod staging;
-pub mod steps;
 #[cfg(test)]
 mod tests;
 pub mod trash;

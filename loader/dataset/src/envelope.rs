@@ -14,8 +14,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::commit::steps;
 use crate::error::Error;
+use crate::store_ops;
 
 /// A kind of document with its format name and version.
 pub trait Document: Serialize + DeserializeOwned {
@@ -130,12 +130,12 @@ struct EnvelopeIn<'a> {
 /// Computes a CRC-32C in the notation of documents and manifests.
 #[must_use]
 pub fn checksum(bytes: &[u8]) -> String {
-    spell_checksum(crc32c::crc32c(bytes))
+    format_checksum(crc32c::crc32c(bytes))
 }
 
 /// Formats a finished CRC-32C.
 #[must_use]
-pub fn spell_checksum(crc: u32) -> String {
+pub fn format_checksum(crc: u32) -> String {
     format!("crc32c:{crc:08x}")
 }
 
@@ -168,7 +168,10 @@ fn to_json<D: Document>(document: &D) -> Result<Bytes, serde_json::Error> {
 /// # Errors
 /// [`Error::Damaged`] if it is invalid, or any store error.
 pub async fn read<D: Document>(store: &dyn Store, path: &StorePath) -> Result<Option<D>, Error> {
-    opened(path, steps::with_retries(store, || store.read(path)).await)
+    opened(
+        path,
+        store_ops::with_retries(store, || store.read(path)).await,
+    )
 }
 
 /// Like [`read`], but does not retry transient store errors.

@@ -8,7 +8,7 @@ use serde::Serialize;
 pub use self::rejects::{Rejected, fold_rejected};
 use crate::DatasetLocation;
 use crate::commit::dataset::Dataset;
-use crate::commit::latest::{read_manifest, runs};
+use crate::commit::latest::{checked_run_numbers, read_manifest};
 use crate::commit::prune::count_pruned;
 use crate::error::Error;
 use crate::layout::RunNumber;
@@ -45,7 +45,7 @@ impl<'a> Runs<'a> {
     pub fn of(location: &'a DatasetLocation) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
             Dataset::require(location).await?;
-            let left = runs(location).await?;
+            let left = checked_run_numbers(location).await?;
             let pruned = count_pruned(location, &left).await?;
             Ok(Self {
                 location,

@@ -1,12 +1,13 @@
 //! A dataset in a store: its documents, its layout, the commit protocol and the history of its runs.
 //!
 //! ```text
-//! history ─► commit ─► plan, report, manifest ─► envelope, layout
+//! history ─► commit ─► plan, report, manifest ─► envelope, layout ─► store_ops
 //! ```
 //! - [`plan`] describes a run in advance, [`report`] one of its tasks, and [`manifest`] its result;
 //! - [`envelope`] gives each of them a version and a checksum, and [`layout`] a path;
 //! - [`commit`] is the contract: data and offsets become visible by one rename;
-//! - [`history`] lists the published runs.
+//! - [`history`] lists the published runs;
+//! - [`store_ops`] are single store operations that retry on transient errors.
 //!
 //! The crate knows no Kafka client and no job file, and never falls back to an older run.
 //!
@@ -18,7 +19,7 @@
     reason = "the errors of other crates are non-exhaustive, so unlisted variants need a default"
 )]
 
-pub mod blocks;
+pub mod cached_file;
 pub mod commit;
 pub mod envelope;
 mod error;
@@ -28,8 +29,9 @@ pub mod layout;
 pub mod manifest;
 pub mod plan;
 pub mod report;
+mod serde_text;
 pub mod skip;
-mod text;
+pub mod store_ops;
 
 pub use error::Error;
 pub use layout::DatasetLocation;

@@ -38,7 +38,7 @@ pub struct PartitionKey {
     /// The cluster id reported by the brokers.
     pub cluster_id: String,
     /// Topic.
-    #[serde(with = "crate::text")]
+    #[serde(with = "crate::serde_text")]
     pub topic: TopicName,
     /// Partition.
     pub partition: i32,
@@ -58,7 +58,7 @@ pub struct PartitionState {
     #[serde(flatten)]
     pub key: PartitionKey,
     /// Topic id, if the source supports them.
-    #[serde(with = "crate::text::option")]
+    #[serde(with = "crate::serde_text::option")]
     pub topic_id: Option<TopicId>,
     /// First offset of this run; equals `end` if the run did not touch the partition.
     pub start: i64,
@@ -161,7 +161,7 @@ impl OffsetCounts {
 #[non_exhaustive]
 pub struct LoadedRange {
     /// Topic.
-    #[serde(with = "crate::text")]
+    #[serde(with = "crate::serde_text")]
     pub topic: TopicName,
     /// Partition.
     pub partition: i32,
@@ -268,7 +268,7 @@ pub enum FileKind {
 #[serde(deny_unknown_fields)]
 pub struct FileRange {
     /// Topic.
-    #[serde(with = "crate::text")]
+    #[serde(with = "crate::serde_text")]
     pub topic: TopicName,
     /// Partition.
     pub partition: i32,
@@ -283,7 +283,7 @@ pub struct FileRange {
 #[serde(deny_unknown_fields)]
 pub struct AcceptedGap {
     /// Topic.
-    #[serde(with = "crate::text")]
+    #[serde(with = "crate::serde_text")]
     pub topic: TopicName,
     /// Partition.
     pub partition: i32,
@@ -325,7 +325,7 @@ pub enum GapReason {
 #[serde(deny_unknown_fields)]
 pub struct LeftOut {
     /// Topic.
-    #[serde(with = "crate::text")]
+    #[serde(with = "crate::serde_text")]
     pub topic: TopicName,
     /// Partition.
     pub partition: i32,

@@ -163,10 +163,10 @@ pub struct PlannedLimits {
 #[non_exhaustive]
 pub struct PlannedPartition {
     /// Topic.
-    #[serde(with = "crate::text")]
+    #[serde(with = "crate::serde_text")]
     pub topic: TopicName,
     /// Topic id.
-    #[serde(with = "crate::text::option")]
+    #[serde(with = "crate::serde_text::option")]
     pub topic_id: Option<TopicId>,
     /// Partition.
     pub partition: i32,
@@ -207,7 +207,7 @@ pub struct PreviousPosition {
     /// The cluster that the position belongs to. It differs from the source after a confirmed move.
     pub cluster_id: String,
     /// Topic id recorded with it.
-    #[serde(with = "crate::text::option")]
+    #[serde(with = "crate::serde_text::option")]
     pub topic_id: Option<TopicId>,
     /// End of the newest run.
     pub end: i64,
@@ -238,7 +238,7 @@ pub struct Task {
 #[serde(deny_unknown_fields)]
 pub struct TaskRange {
     /// Topic.
-    #[serde(with = "crate::text")]
+    #[serde(with = "crate::serde_text")]
     pub topic: TopicName,
     /// Partition.
     pub partition: i32,

@@ -85,13 +85,13 @@ impl fmt::Display for Skip {
 
 impl Serialize for Skip {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        crate::text::serialize(self, to)
+        crate::serde_text::serialize(self, to)
     }
 }
 
 impl<'de> Deserialize<'de> for Skip {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        crate::text::deserialize(from)
+        crate::serde_text::deserialize(from)
     }
 }
 

@@ -594,7 +594,7 @@ pub mod failpoint {
 pub mod sealed {
     use loader_dataset::envelope;
     pub use loader_dataset::envelope::{
-        Damage, Document, checksum, decode as unseal, spell_checksum,
+        Damage, Document, checksum, decode as unseal, format_checksum as spell_checksum,
     };
     use loader_store::Store;
 
@@ -762,7 +762,7 @@ pub mod commit {
         }
 
         pub async fn runs(place: &Place) -> Result<Vec<RunNumber>, Error> {
-            Ok(new::runs(place).await?)
+            Ok(new::checked_run_numbers(place).await?)
         }
 
         pub async fn newest_number(place: &Place) -> Result<Option<RunNumber>, Error> {
@@ -770,7 +770,7 @@ pub mod commit {
         }
 
         pub async fn newest(place: &Place) -> Result<Option<Manifest>, Error> {
-            exact(new::latest_run(place).await?)
+            exact(new::latest_manifest(place).await?)
         }
 
         pub fn newest_if_any(place: &Place) -> BoxFuture<'_, Result<Option<Manifest>, Error>> {
@@ -1099,7 +1099,7 @@ pub mod session {
         }
 
         pub async fn place(&self, location: &str) -> Result<Place, Error> {
-            self.successor.place(location).await
+            self.successor.locate(location).await
         }
     }
 }

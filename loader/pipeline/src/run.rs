@@ -3,7 +3,7 @@
 //! [`targets`] finds a job's datasets, and a [`session`] holds the connections and threads that their [`load`]s share.
 
 pub mod bench;
-pub(crate) mod claims;
+pub(crate) mod completeness;
 pub(crate) mod engine;
 pub(crate) mod limits;
 pub mod load;

@@ -13,13 +13,13 @@ use loader_store::{EntryKind, StorePath};
 use uuid::Uuid;
 
 use super::staging::Staging;
-use super::steps;
 use crate::DatasetLocation;
 use crate::error::Error;
 use crate::layout::{MANIFEST, RunNumber, SUCCESS};
 use crate::manifest::{FileFormat, LoadedRange, Manifest, PartitionState};
 use crate::plan::{Plan, PlannedPartition};
 use crate::report::{AttemptReport, REPORT};
+use crate::store_ops;
 use crate::{envelope, failpoint};
 
 /// The tasks selected for publishing.
@@ -318,7 +318,7 @@ impl Assembly<'_> {
         for entry in store.list(self.staging.paths().directory()).await? {
             let begun = crate::layout::StagingLayout::out_number(entry.path.name());
             if begun.is_some() && entry.path != self.out {
-                steps::rename_idempotent(&**store, &entry.path, &self.out).await?;
+                store_ops::rename_idempotent(&**store, &entry.path, &self.out).await?;
                 return Ok(());
             }
         }
@@ -327,7 +327,7 @@ impl Assembly<'_> {
 
     /// Creates one directory unless it exists.
     async fn mkdir(&self, path: &StorePath) -> Result<(), Error> {
-        steps::make_directory(&*self.location.store, path)
+        store_ops::make_directory(&*self.location.store, path)
             .await
             .map_err(|e| self.staging.fenced_if_gone(e))
     }
@@ -360,7 +360,7 @@ impl Assembly<'_> {
     /// Moves a file. A missing source is accepted only if the target already exists with the right length.
     async fn move_file(&self, from: &StorePath, to: &StorePath, length: u64) -> Result<(), Error> {
         let store = &self.location.store;
-        let refused = match steps::rename_idempotent(&**store, from, to).await {
+        let refused = match store_ops::rename_idempotent(&**store, from, to).await {
             Ok(()) => return Ok(()),
             Err(error) => error,
         };
@@ -394,17 +394,17 @@ impl Assembly<'_> {
         let store = &self.location.store;
         let staging = self.staging.paths().directory();
         let target = self.out.join(name);
-        let temp_path = steps::write_temp(&**store, staging, name, &bytes)
+        let temp_path = store_ops::write_temp(&**store, staging, name, &bytes)
             .await
             .map_err(|e| self.staging.fenced_if_gone(e))?;
         failpoint!("assemble.document_beside");
-        match steps::rename_idempotent(&**store, &temp_path, &target).await {
+        match store_ops::rename_idempotent(&**store, &temp_path, &target).await {
             Err(loader_store::Error::AlreadyExists { .. }) => {
                 // Left by an assembly for another base or by a dead driver, so move it away first.
                 let old = staging.join(&format!("old-{}{name}", Uuid::new_v4()));
-                steps::rename_idempotent(&**store, &target, &old).await?;
+                store_ops::rename_idempotent(&**store, &target, &old).await?;
                 failpoint!("assemble.document_out");
-                steps::rename_idempotent(&**store, &temp_path, &target).await?;
+                store_ops::rename_idempotent(&**store, &temp_path, &target).await?;
             }
             renamed => renamed.map_err(|e| self.staging.fenced_if_gone(e))?,
         }

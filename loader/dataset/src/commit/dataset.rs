@@ -5,11 +5,11 @@ use loader_rows::partitioner::Grouping;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::steps;
 use crate::DatasetLocation;
 use crate::envelope::{self, Document};
 use crate::error::Error;
 use crate::failpoint;
+use crate::store_ops;
 
 /// `dataset.json`: written once, never changed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -102,12 +102,12 @@ impl Dataset {
         failpoint!("dataset.directories");
         let bytes = envelope::encode(&self)?;
         let hidden = location.layout.hidden();
-        let temp_path = steps::write_temp(&**store, &hidden, TEMP_SUFFIX, &bytes).await?;
+        let temp_path = store_ops::write_temp(&**store, &hidden, TEMP_SUFFIX, &bytes).await?;
         failpoint!("dataset.beside");
-        match steps::rename_idempotent(&**store, &temp_path, &location.layout.dataset()).await {
+        match store_ops::rename_idempotent(&**store, &temp_path, &location.layout.dataset()).await {
             Ok(()) => {}
             Err(loader_store::Error::AlreadyExists { .. }) => {
-                steps::delete(&**store, &temp_path).await?;
+                store_ops::delete(&**store, &temp_path).await?;
             }
             // During a long pause, another load created the dataset and removed the temporary file.
             Err(loader_store::Error::NotFound { .. }) => {}
@@ -137,7 +137,7 @@ pub fn is_same_grouping(one: &Grouping, other: &Grouping) -> bool {
 pub async fn make_directories(location: &DatasetLocation) -> Result<(), Error> {
     for directory in [location.layout.all_staging(), location.layout.trash()] {
         if location.store.stat(&directory).await?.is_none() {
-            steps::make_all_directories(&*location.store, &directory).await?;
+            store_ops::make_all_directories(&*location.store, &directory).await?;
         }
     }
     Ok(())

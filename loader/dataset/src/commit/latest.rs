@@ -7,12 +7,12 @@ use futures::future::BoxFuture;
 use loader_store::StorePath;
 
 use super::dataset::Dataset;
-use super::steps;
 use crate::DatasetLocation;
 use crate::envelope;
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
+use crate::store_ops;
 
 /// The contents of a dataset's directory.
 #[derive(Debug, Default)]
@@ -55,14 +55,14 @@ impl RunListing {
 pub async fn run_numbers(location: &DatasetLocation) -> Result<Vec<RunNumber>, Error> {
     let listing = RunListing::read(location).await?;
     match listing.misspelt.into_iter().next() {
-        Some(path) => Err(misspelt(path)),
+        Some(path) => Err(invalid_run_name(path)),
         None => Ok(listing.numbers),
     }
 }
 
 /// Returns the error for an entry that looks like a run but is none.
 #[must_use]
-pub fn misspelt(path: StorePath) -> Error {
+pub fn invalid_run_name(path: StorePath) -> Error {
     Error::Inconsistent {
         path,
         problem:
@@ -77,18 +77,18 @@ pub fn misspelt(path: StorePath) -> Error {
 /// # Errors
 /// See [`run_numbers`]. Also fails if the highest number is below `last`, because a published run is then
 /// missing.
-pub async fn runs(location: &DatasetLocation) -> Result<Vec<RunNumber>, Error> {
+pub async fn checked_run_numbers(location: &DatasetLocation) -> Result<Vec<RunNumber>, Error> {
     // Read `last` before listing, or a run published in between would appear to be missing.
     let last = read_last(location).await?;
     let numbers = run_numbers(location).await?;
-    match vanished(location, &numbers, last) {
+    match missing_run_error(location, &numbers, last) {
         Some(error) => Err(error),
         None => Ok(numbers),
     }
 }
 
 /// Checks `last` against the existing runs.
-pub fn vanished(
+pub fn missing_run_error(
     location: &DatasetLocation,
     numbers: &[RunNumber],
     last: Option<RunNumber>,
@@ -110,9 +110,9 @@ pub fn vanished(
 /// Returns the highest run number.
 ///
 /// # Errors
-/// See [`runs`].
+/// See [`checked_run_numbers`].
 pub async fn latest_number(location: &DatasetLocation) -> Result<Option<RunNumber>, Error> {
-    Ok(runs(location).await?.last().copied())
+    Ok(checked_run_numbers(location).await?.last().copied())
 }
 
 /// The newest run's manifest.
@@ -120,7 +120,7 @@ pub async fn latest_number(location: &DatasetLocation) -> Result<Option<RunNumbe
 /// # Errors
 /// See [`latest_number`]. A missing or invalid manifest is an error, never a reason to fall back to the
 /// previous run.
-pub async fn latest_run(location: &DatasetLocation) -> Result<Option<Manifest>, Error> {
+pub async fn latest_manifest(location: &DatasetLocation) -> Result<Option<Manifest>, Error> {
     match latest_number(location).await? {
         Some(number) => read_manifest(location, number).await.map(Some),
         None => Ok(None),
@@ -130,11 +130,11 @@ pub async fn latest_run(location: &DatasetLocation) -> Result<Option<Manifest>, 
 /// Returns the newest run, or `None` if there is none or no dataset.
 ///
 /// # Errors
-/// See [`latest_run`].
+/// See [`latest_manifest`].
 pub fn latest_if_any(location: &DatasetLocation) -> BoxFuture<'_, Result<Option<Manifest>, Error>> {
     Box::pin(async move {
         match Dataset::read(location).await? {
-            Some(_) => latest_run(location).await,
+            Some(_) => latest_manifest(location).await,
             None => Ok(None),
         }
     })
@@ -170,7 +170,7 @@ pub async fn read_manifest(
 /// Fails if the file does not contain a run number.
 pub async fn read_last(location: &DatasetLocation) -> Result<Option<RunNumber>, Error> {
     let path = location.layout.last();
-    match steps::with_retries(&*location.store, || location.store.read(&path)).await {
+    match store_ops::with_retries(&*location.store, || location.store.read(&path)).await {
         // `replace` is not atomic on HDFS, so a kill can leave an empty file. Empty means no bound.
         Ok(text) if text.is_empty() => Ok(None),
         Ok(text) => parse_last(&text)

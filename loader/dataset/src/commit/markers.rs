@@ -3,14 +3,14 @@
 use bytes::Bytes;
 
 use super::rewind_cleanup::is_rewound;
-use super::trash::throw_away;
+use super::trash::trash;
 use crate::DatasetLocation;
 use crate::error::Error;
 use crate::manifest::Manifest;
 
 /// Copies the claims of a published run to `.logferry/complete/<hour>/<run>` for schedulers. Advisory: the
 /// manifest holds them.
-pub async fn write_claims(location: &DatasetLocation, manifest: &Manifest) {
+pub async fn mark_complete_hours(location: &DatasetLocation, manifest: &Manifest) {
     for claim in &manifest.complete_hours {
         let directory = location.layout.complete().join(&claim.directory);
         let file = directory.join(&manifest.number.to_string());
@@ -28,14 +28,14 @@ pub async fn write_claims(location: &DatasetLocation, manifest: &Manifest) {
     // The run may have been rewound while this load was paused after its rename.
     if !manifest.complete_hours.is_empty()
         && matches!(is_rewound(location, manifest.number).await, Ok(true))
-        && let Err(error) = withdraw_claims(location, manifest).await
+        && let Err(error) = unmark_complete_hours(location, manifest).await
     {
         tracing::warn!(%error, "cannot remove the completeness markers of a rewound run");
     }
 }
 
 /// Removes the copies of a run's claims, and the directory of each hour that no other run claims.
-pub(super) async fn withdraw_claims(
+pub(super) async fn unmark_complete_hours(
     location: &DatasetLocation,
     manifest: &Manifest,
 ) -> Result<(), Error> {
@@ -47,7 +47,7 @@ pub(super) async fn withdraw_claims(
             listed => listed?,
         };
         let is_alone = claims.iter().all(|claim| claim.name() == name);
-        throw_away(
+        trash(
             location,
             &if is_alone {
                 directory

@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::dataset::{Dataset, make_directories};
-use super::latest::{exists, read_manifest, runs};
-use super::old_run::OldRun;
+use super::latest::{checked_run_numbers, exists, read_manifest};
 use super::rewind_cleanup::{self, is_rewound};
+use super::run_removal::OldRun;
 use super::trash::empty_trash;
 use crate::DatasetLocation;
 use crate::envelope::{self, Document};
@@ -149,7 +149,7 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
     Box::pin(async move {
         Dataset::require(location).await?;
         let mut report = PruneReport::default();
-        let numbers = runs(location).await?;
+        let numbers = checked_run_numbers(location).await?;
         let Some((newest, old)) = numbers.split_last() else {
             return Ok(report);
         };

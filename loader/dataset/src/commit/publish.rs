@@ -14,16 +14,17 @@ use loader_rows::columns::{SchemaChange, check_change};
 
 use super::assemble::{CompletedTasks, assemble, compose};
 use super::dataset::is_same_grouping;
-use super::latest::{exists, latest_run, read_manifest, write_last};
-use super::markers::write_claims;
+use super::latest::{exists, latest_manifest, read_manifest, write_last};
+use super::markers::mark_complete_hours;
+use super::rewind_cleanup;
 use super::staging::Staging;
-use super::{rewind_cleanup, steps};
 use crate::DatasetLocation;
 use crate::error::Error;
 use crate::failpoint;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
 use crate::plan::Plan;
+use crate::store_ops;
 
 /// The maximum renames per publish. A rename is retried after a conflict with another run or a lost response.
 const MAX_RENAMES: u32 = 100;
@@ -55,7 +56,7 @@ pub async fn publish(
             return Ok(published);
         }
         tracing::info!(%number, "another run was published first, rebasing");
-        base = latest_run(location).await?;
+        base = latest_manifest(location).await?;
     }
     Err(Error::Fenced {
         what: format!("{MAX_RENAMES} renames conflicted with another run"),
@@ -79,7 +80,7 @@ pub async fn publish_as(
                 failpoint!("publish.after");
                 write_last(location, manifest.number).await;
                 failpoint!("publish.last_written");
-                write_claims(location, &manifest).await;
+                mark_complete_hours(location, &manifest).await;
                 return Ok(Some(manifest));
             }
         }
@@ -154,7 +155,7 @@ impl Publisher<'_> {
     /// acknowledged write comes first, which orders the check after it.
     async fn resolve_unknown_outcome(&self, number: RunNumber) -> Result<Outcome, Error> {
         let directory = self.staging.paths().directory();
-        match steps::make_fresh_directory(&*self.location.store, directory, "settle-").await {
+        match store_ops::make_fresh_directory(&*self.location.store, directory, "settle-").await {
             Err(loader_store::Error::ParentMissing { .. }) => {
                 return self.check_published(number).await;
             }

@@ -6,9 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::latest::{exists, read_manifest};
-use super::markers::withdraw_claims;
-use super::old_run::OldRun;
-use super::steps;
+use super::markers::unmark_complete_hours;
+use super::run_removal::OldRun;
 use super::trash::empty_trash;
 use crate::DatasetLocation;
 use crate::envelope::{self, Document};
@@ -16,6 +15,7 @@ use crate::error::Error;
 use crate::failpoint;
 use crate::layout::{REWOUND, RunNumber};
 use crate::manifest::{Manifest, RunRef};
+use crate::store_ops;
 
 /// `_rewound.json`: marks a rewound run.
 #[derive(Debug, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(),
         return Ok(());
     };
     // An acknowledged change between two reads proves that the rewind survives a crash of the store.
-    steps::make_fresh_directory(&*location.store, &location.layout.trash(), "confirm-").await?;
+    store_ops::make_fresh_directory(&*location.store, &location.layout.trash(), "confirm-").await?;
     let by = read_run(location, newest.run_ref()).await?.run_ref();
     failpoint!("rewind.confirmed");
     for &run in &rewind.taken_back {
@@ -52,7 +52,7 @@ pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(),
         let old = OldRun::look(location, run.number).await?;
         old.mark(REWOUND, envelope::encode(&RewoundRun { run, by })?)
             .await?;
-        withdraw_claims(location, &manifest).await?;
+        unmark_complete_hours(location, &manifest).await?;
         old.delete_data().await?;
     }
     empty_trash(location).await;

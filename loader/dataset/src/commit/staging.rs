@@ -11,16 +11,16 @@ use loader_store::{Entry, StorePath};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::latest::{exists, latest_run};
+use super::latest::{exists, latest_manifest};
 use super::lease::{self, ExpiredLease, Lease};
-use super::steps;
-use super::trash::{delete_or_leave, discard, empty_trash};
+use super::trash::{delete_or_warn, empty_trash, trash_or_warn};
 use crate::DatasetLocation;
 use crate::error::Error;
 use crate::layout::{DONE, StagingLayout};
 use crate::manifest::BUILD;
 use crate::manifest::Manifest;
 use crate::plan::Plan;
+use crate::store_ops;
 use crate::{envelope, failpoint};
 
 /// The staging directory of the run that this process drives.
@@ -62,7 +62,7 @@ impl Staging {
     async fn make(location: &DatasetLocation, lease_timeout: Duration) -> Result<Self, Error> {
         let run = Uuid::new_v4();
         let paths = location.layout.staging(run);
-        steps::make_directory(&*location.store, paths.directory()).await?;
+        store_ops::make_directory(&*location.store, paths.directory()).await?;
         failpoint!("staging.made");
         let made = location.store.stat(paths.directory()).await?;
         let made_at_ms = made
@@ -80,7 +80,7 @@ impl Staging {
             Ok(()) => Ok(staging),
             Err(error) => {
                 // Otherwise each attempt would use up more of a full quota.
-                discard(location, staging.paths.directory()).await;
+                trash_or_warn(location, staging.paths.directory()).await;
                 Err(error)
             }
         }
@@ -88,7 +88,7 @@ impl Staging {
 
     async fn renew_lease(&self) -> Result<(), Error> {
         let text = lease::text(self.lease_timeout);
-        steps::overwrite(&*self.location.store, &self.paths.lease(), text)
+        store_ops::overwrite(&*self.location.store, &self.paths.lease(), text)
             .await
             .map_err(|e| self.fenced_if_gone(e))
     }
@@ -120,15 +120,15 @@ impl Staging {
         // Create `tasks/` before the plan. Otherwise a run that takes the plan over could find no directory
         // for its tasks and conclude that it was fenced.
         let store = &*self.location.store;
-        steps::make_directory(store, &self.paths.tasks())
+        store_ops::make_directory(store, &self.paths.tasks())
             .await
             .map_err(|e| self.fenced_if_gone(e))?;
         let bytes = envelope::encode(plan)?;
-        let temp_path = steps::write_temp(store, self.paths.directory(), "plan.json", &bytes)
+        let temp_path = store_ops::write_temp(store, self.paths.directory(), "plan.json", &bytes)
             .await
             .map_err(|e| self.fenced_if_gone(e))?;
         failpoint!("plan.beside");
-        steps::rename_idempotent(store, &temp_path, &self.paths.plan())
+        store_ops::rename_idempotent(store, &temp_path, &self.paths.plan())
             .await
             .map_err(|e| self.fenced_if_gone(e))?;
         failpoint!("plan.written");
@@ -141,11 +141,11 @@ impl Staging {
     /// Any store error.
     pub async fn drop_plan(&self) -> Result<(), Error> {
         let store = &*self.location.store;
-        steps::delete(store, &self.paths.plan()).await?;
-        steps::delete(store, &self.paths.tasks()).await?;
+        store_ops::delete(store, &self.paths.plan()).await?;
+        store_ops::delete(store, &self.paths.tasks()).await?;
         for entry in store.list(self.paths.directory()).await? {
             if StagingLayout::out_number(entry.path.name()).is_some() {
-                steps::delete(store, &entry.path).await?;
+                store_ops::delete(store, &entry.path).await?;
             }
         }
         Ok(())
@@ -170,7 +170,7 @@ impl Staging {
     pub async fn discard(mut self) {
         self.end_lease().await;
         failpoint!("staging.before_discard");
-        discard(&self.location, self.paths.directory()).await;
+        trash_or_warn(&self.location, self.paths.directory()).await;
         failpoint!("staging.discarded");
     }
 
@@ -183,7 +183,7 @@ impl Staging {
     /// # Errors
     /// Any store error during the search, after which this run's own directory is discarded. Losing a claim
     /// to another driver is not an error.
-    pub async fn resume(self, fingerprint: &str) -> Result<(Self, Option<TakenOver>), Error> {
+    pub async fn resume(self, fingerprint: &str) -> Result<(Self, Option<ResumedRun>), Error> {
         match self.find_resumable(fingerprint).await {
             Ok(Some((claimed, taken))) => {
                 self.discard().await;
@@ -197,7 +197,7 @@ impl Staging {
         }
     }
 
-    async fn find_resumable(&self, fingerprint: &str) -> Result<Option<(Self, TakenOver)>, Error> {
+    async fn find_resumable(&self, fingerprint: &str) -> Result<Option<(Self, ResumedRun)>, Error> {
         let mut fitting = Vec::new();
         for dead in self.dead().await? {
             let paths = StagingLayout::at(dead.entry.path.clone());
@@ -260,11 +260,11 @@ impl Staging {
     }
 
     /// Accepts a dead run's plan if it belongs to this job and build and continues the newest run.
-    async fn resumed(&self, plan: Plan, fingerprint: &str) -> Result<Option<TakenOver>, Error> {
-        let newest = latest_run(&self.location).await?;
+    async fn resumed(&self, plan: Plan, fingerprint: &str) -> Result<Option<ResumedRun>, Error> {
+        let newest = latest_manifest(&self.location).await?;
         let ours = plan.fingerprint == fingerprint && plan.build == BUILD;
         let stands = ours && plan.continues(newest.as_ref()).is_ok();
-        Ok(stands.then_some(TakenOver { plan, newest }))
+        Ok(stands.then_some(ResumedRun { plan, newest }))
     }
 
     /// Fences a dead run by renaming its directory to a new uuid, which invalidates all of the old driver's
@@ -274,7 +274,7 @@ impl Staging {
         let paths = self.location.layout.staging(run);
         failpoint!("takeover.before_claim");
         if let Err(error) =
-            steps::rename_idempotent(&*self.location.store, dead, paths.directory()).await
+            store_ops::rename_idempotent(&*self.location.store, dead, paths.directory()).await
         {
             tracing::info!(%error, path = %dead, "cannot take over a dead run");
             return Ok(None);
@@ -307,7 +307,7 @@ impl Staging {
         for task in tasks {
             for entry in store.list(&task.path).await? {
                 if entry.path.name() != DONE {
-                    steps::delete(store, &entry.path).await?;
+                    store_ops::delete(store, &entry.path).await?;
                 }
             }
         }
@@ -342,7 +342,7 @@ impl Staging {
         }
         for dead in self.still_dead(useless).await? {
             tracing::info!(path = %dead.path, "removing a dead run");
-            discard(&self.location, &dead.path).await;
+            trash_or_warn(&self.location, &dead.path).await;
         }
         self.clear_leftovers().await;
         Ok(())
@@ -374,7 +374,7 @@ impl Staging {
                 None => is_stale_temp_file(entry),
             };
             if is_left_over {
-                delete_or_leave(&self.location, &entry.path).await;
+                delete_or_warn(&self.location, &entry.path).await;
             }
         }
     }
@@ -493,7 +493,7 @@ struct Dead {
 /// A dead run that now belongs to this driver.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct TakenOver {
+pub struct ResumedRun {
     /// Its plan.
     pub plan: Plan,
     /// The newest manifest, read after the claim.
@@ -586,5 +586,5 @@ async fn wait_for_lease(time: Duration) {
 
 async fn discard_dead_run(location: &DatasetLocation, dead: &StorePath) {
     tracing::warn!(path = %dead, "the quota or disk is full, discarding a dead run instead of resuming it");
-    discard(location, dead).await;
+    trash_or_warn(location, dead).await;
 }

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::assemble::CompletedTasks;
 use super::dataset::Dataset;
-use super::latest::{latest_run, run_numbers};
+use super::latest::{latest_manifest, run_numbers};
 use super::publish::publish;
 use super::staging::Staging;
 use crate::DatasetLocation;
@@ -63,7 +63,7 @@ impl Bench {
 
     /// Stages the smallest publishable run: one that sees its partitions for the first time.
     async fn staged(&self, cluster: &str) -> (Staging, Plan, Option<Manifest>) {
-        let base = latest_run(&self.location).await.unwrap();
+        let base = latest_manifest(&self.location).await.unwrap();
         let plan = first_sight(cluster, base.as_ref());
         let staging = Staging::create(&self.location, JOB, LEASE).await.unwrap();
         staging.write_plan(&plan).await.unwrap();
@@ -261,14 +261,17 @@ async fn a_broken_newest_manifest_is_an_error_and_never_a_fall_back() {
     let path = bench.location.layout.manifest(RunNumber(2)).to_string();
     let sound = std::fs::read(&path).unwrap();
     std::fs::write(&path, &sound[..sound.len() / 2]).unwrap();
-    let error = latest_run(&bench.location).await.unwrap_err();
+    let error = latest_manifest(&bench.location).await.unwrap_err();
     assert!(matches!(error, Error::Damaged { .. }), "{error}");
     std::fs::write(&path, sound).unwrap();
-    latest_run(&bench.location).await.unwrap();
+    latest_manifest(&bench.location).await.unwrap();
 
     // `last` reveals that the newest run is missing.
     std::fs::remove_dir_all(bench.location.layout.run(RunNumber(2)).to_string()).unwrap();
-    let error = latest_run(&bench.location).await.unwrap_err().to_string();
+    let error = latest_manifest(&bench.location)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("was published but is missing"), "{error}");
 }
 
@@ -277,7 +280,10 @@ async fn a_name_that_looks_like_a_run_is_not_passed_over() {
     let bench = Bench::new().await;
     let odd = bench.location.layout.root().join("run=2");
     bench.location.store.mkdir(&odd).await.unwrap();
-    let error = latest_run(&bench.location).await.unwrap_err().to_string();
+    let error = latest_manifest(&bench.location)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("run=2"), "{error}");
 }
 

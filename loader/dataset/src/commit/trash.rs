@@ -6,31 +6,31 @@ use uuid::Uuid;
 use crate::DatasetLocation;
 use crate::failpoint;
 
-/// Discards a directory. Errors are only logged, because the next run retries.
-pub(super) async fn discard(location: &DatasetLocation, directory: &StorePath) {
-    if let Err(error) = throw_away(location, directory).await {
+/// Calls [`trash`]. Errors are only logged, because the next run retries.
+pub(super) async fn trash_or_warn(location: &DatasetLocation, directory: &StorePath) {
+    if let Err(error) = trash(location, directory).await {
         tracing::warn!(%error, path = %directory, "cannot move to the trash");
     }
 }
 
 /// Renames a file or directory into the trash, then deletes it. A failed delete is only logged, because the
 /// next run retries. A missing path is not an error.
-pub(super) async fn throw_away(
+pub(super) async fn trash(
     location: &DatasetLocation,
     path: &StorePath,
 ) -> loader_store::Result<()> {
-    let trash = location.layout.trash().join(&Uuid::new_v4().to_string());
-    match location.store.rename_no_overwrite(path, &trash).await {
+    let target = location.layout.trash().join(&Uuid::new_v4().to_string());
+    match location.store.rename_no_overwrite(path, &target).await {
         Err(loader_store::Error::NotFound { .. }) => return Ok(()),
         renamed => renamed?,
     }
     failpoint!("trash.renamed");
-    delete_or_leave(location, &trash).await;
+    delete_or_warn(location, &target).await;
     Ok(())
 }
 
 /// Deletes an unused path. Errors are only logged, because the next run retries.
-pub async fn delete_or_leave(location: &DatasetLocation, path: &StorePath) {
+pub async fn delete_or_warn(location: &DatasetLocation, path: &StorePath) {
     if let Err(error) = location.store.delete(path).await {
         tracing::warn!(%error, %path, "cannot delete; the next run will retry");
     }
@@ -46,6 +46,6 @@ pub(super) async fn empty_trash(location: &DatasetLocation) {
         }
     };
     for entry in entries {
-        delete_or_leave(location, &entry.path).await;
+        delete_or_warn(location, &entry.path).await;
     }
 }

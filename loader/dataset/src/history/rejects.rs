@@ -10,7 +10,7 @@ use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use tokio::runtime::Handle;
 
 use crate::DatasetLocation;
-use crate::blocks::Blocks;
+use crate::cached_file::CachedFile;
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::PublishedFile;
@@ -58,7 +58,7 @@ pub async fn fold_rejected<S: Send + 'static>(
     let path = directory.try_join(&file.path);
     let path = path.map_err(|error| damaged(directory, &error))?;
     let store = Arc::clone(&location.store);
-    let blocks = Blocks::new(store, path.clone(), file.bytes, Handle::current());
+    let blocks = CachedFile::new(store, path.clone(), file.bytes, Handle::current());
     let fold = move || match read(&blocks, &mut |rejected| visit(&mut state, rejected)) {
         Ok(()) => Ok(state),
         Err(error) => Err(blocks
@@ -72,7 +72,7 @@ pub async fn fold_rejected<S: Send + 'static>(
     })?
 }
 
-fn read(blocks: &Blocks, visit: &mut dyn FnMut(&Rejected<'_>)) -> Result<(), Unreadable> {
+fn read(blocks: &CachedFile, visit: &mut dyn FnMut(&Rejected<'_>)) -> Result<(), Unreadable> {
     let reader = ParquetRecordBatchReaderBuilder::try_new(blocks.clone())?;
     for batch in reader.with_batch_size(BATCH_ROWS).build()? {
         each(&batch?, visit).ok_or("it lacks the columns of rejected records")?;

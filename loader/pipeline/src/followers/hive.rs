@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::{latest_if_any, read_manifest};
-use loader_dataset::commit::old_run::{self, is_removed};
 use loader_dataset::commit::prune::{Catalog, PruneOptions, PruneReport, prune_listed};
+use loader_dataset::commit::run_removal::{self, is_removed};
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
@@ -324,7 +324,7 @@ impl ShownRuns {
     async fn remove(&mut self, place: &DatasetLocation, run: RunNumber) -> Result<(), Error> {
         self.hide(run).await?;
         if is_removed(place, run).await? {
-            old_run::clear_empty(place, run).await?;
+            run_removal::clear_empty(place, run).await?;
         }
         Ok(())
     }

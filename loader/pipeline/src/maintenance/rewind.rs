@@ -11,7 +11,7 @@ mod source;
 use futures::future::BoxFuture;
 use loader_dataset::commit::assemble::CompletedTasks;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
-use loader_dataset::commit::latest::{latest_number, latest_run};
+use loader_dataset::commit::latest::{latest_manifest, latest_number};
 use loader_dataset::commit::prune::Catalog as _;
 use loader_dataset::commit::publish::publish_as;
 use loader_dataset::commit::rewind_cleanup;
@@ -98,7 +98,7 @@ impl Rewind {
     ) -> BoxFuture<'a, Result<RewindReport, Error>> {
         Box::pin(async move {
             Dataset::require(place).await?;
-            let newest = latest_run(place).await?;
+            let newest = latest_manifest(place).await?;
             let last = newest.as_ref().map_or(RunNumber(0), |run| run.number);
             let history = History::read(place, last, self.to).await?;
             let Some(newest) = newest else {

@@ -7,7 +7,7 @@ use broker_client::{Client, IsolationLevel, OffsetSpec};
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::commit::latest::{read_manifest, runs};
+use loader_dataset::commit::latest::{checked_run_numbers, read_manifest};
 use loader_dataset::commit::markers::read_last_checked;
 use loader_dataset::commit::prune::count_pruned;
 use loader_dataset::layout::{RunNumber, StagingLayout};
@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use crate::error::Error;
 use crate::job::{Isolation, JobConfig};
-use crate::run::claims;
+use crate::run::completeness;
 use crate::run::planner::break_after;
 use crate::source::snapshot::{self, SourceSnapshot};
 use crate::untaken::Untaken;
@@ -104,7 +104,7 @@ pub fn status<'a>(
     Box::pin(async move {
         let location = place.store.uri(place.layout.root());
         Dataset::require(place).await?;
-        let numbers = runs(place).await?;
+        let numbers = checked_run_numbers(place).await?;
         let manifest = match numbers.last() {
             Some(newest) => Some(read_manifest(place, *newest).await?),
             None => None,
@@ -136,7 +136,7 @@ pub fn status<'a>(
                 .as_ref()
                 .map(|m| m.left_out.clone())
                 .unwrap_or_default(),
-            complete: manifest.as_ref().and_then(claims::newest),
+            complete: manifest.as_ref().and_then(completeness::newest),
             partitions,
             unavailable: source
                 .iter()

@@ -19,7 +19,9 @@ mod run;
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::commit::latest::{RunListing, misspelt, read_last, read_manifest, vanished};
+use loader_dataset::commit::latest::{
+    RunListing, invalid_run_name, missing_run_error, read_last, read_manifest,
+};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, OffsetCounts};
 use loader_store::StorePath;
@@ -176,7 +178,7 @@ impl Audit<'_> {
             self.add(&layout.dataset(), "is missing");
         }
         for path in listing.misspelt {
-            self.add_error(misspelt(path))?;
+            self.add_error(invalid_run_name(path))?;
         }
         for path in &listing.foreign {
             self.add(
@@ -184,7 +186,7 @@ impl Audit<'_> {
                 "does not belong to the dataset, but is visible to readers",
             );
         }
-        if let Some(error) = vanished(self.place, &listing.numbers, last) {
+        if let Some(error) = missing_run_error(self.place, &listing.numbers, last) {
             self.add_error(error)?;
         }
         self.missing_numbers(&listing.numbers);

@@ -16,9 +16,9 @@ use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::assemble::{CompletedTasks, finished};
 use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::commit::latest::latest_run;
+use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::publish::publish;
-use loader_dataset::commit::staging::{Staging, TakenOver};
+use loader_dataset::commit::staging::{ResumedRun, Staging};
 use loader_dataset::commit::{markers, rewind_cleanup};
 use loader_dataset::manifest::{LeftOut, Manifest};
 use loader_dataset::plan::{Plan, PlannedPartition};
@@ -117,7 +117,7 @@ impl Load {
                 "`engine.spill_dir` is not a directory: {missing}"
             )));
         }
-        session.place(&self.location).await
+        session.locate(&self.location).await
     }
 
     /// Performs one run on the connections and threads of a session of the same job.
@@ -177,7 +177,7 @@ impl Load {
             let place = self.open(session).await?;
             let client = session.client().await?;
             let (dataset, newest) = match Dataset::read(&place).await? {
-                Some(dataset) => (dataset, latest_run(&place).await?),
+                Some(dataset) => (dataset, latest_manifest(&place).await?),
                 None => (self.new_dataset(&client).await?, None),
             };
             let driver = Driver {
@@ -276,10 +276,10 @@ impl Load {
         &self,
         driver: &Driver,
         staging: &Staging,
-        taken: Option<TakenOver>,
+        taken: Option<ResumedRun>,
     ) -> Result<(Plan, Option<Manifest>), Error> {
         staging.clean_up(&self.job.name).await?;
-        if let Some(TakenOver { plan, newest, .. }) = taken {
+        if let Some(ResumedRun { plan, newest, .. }) = taken {
             // The claim served as the acknowledged write between the two reads of the newest run.
             let now = self
                 .plan(driver, Some(staging.paths()), newest.as_ref())
@@ -293,7 +293,7 @@ impl Load {
         let (plan, newest) = self.stored_plan(driver, staging).await?;
         if let Some(manifest) = &newest {
             // A kill right after the rename may have left these undone.
-            markers::write_claims(&driver.place, manifest).await;
+            markers::mark_complete_hours(&driver.place, manifest).await;
             rewind_cleanup::finish(&driver.place, manifest).await?;
         }
         Ok((plan, newest))
@@ -464,7 +464,9 @@ pub(crate) fn config(problem: String) -> Error {
 /// # Errors
 /// Any store error.
 pub async fn open_place(job: &JobConfig, location: &str) -> Result<DatasetLocation, Error> {
-    Session::new(job, Patience::default()).place(location).await
+    Session::new(job, Patience::default())
+        .locate(location)
+        .await
 }
 
 /// Returns a job's retry budget for store errors. Cancelling `stop` ends it.

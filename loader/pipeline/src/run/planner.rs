@@ -17,7 +17,7 @@ pub(crate) use self::positions::break_after;
 use crate::columns::TableSchema;
 use crate::error::Error;
 use crate::job::JobConfig;
-use crate::run::claims;
+use crate::run::completeness;
 use crate::source::connection::planned_source;
 use crate::source::snapshot::SourceSnapshot;
 
@@ -53,7 +53,7 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
         job.limits.task_bytes.as_u64(),
         &bytes_per_offset,
     );
-    let claims = claims::claim(
+    let claims = completeness::claim(
         request,
         &positions.partitions,
         positions.left_out.is_empty(),

@@ -125,7 +125,7 @@ impl Session {
     ///
     /// # Errors
     /// Any store error; [`Error::Config`] for a location that cannot hold a dataset.
-    pub async fn place(&self, location: &str) -> Result<DatasetLocation, Error> {
+    pub async fn locate(&self, location: &str) -> Result<DatasetLocation, Error> {
         let (store, root) = self.stores().open(location).await?;
         let text = root.to_string();
         let inside = |part: &str| part.starts_with("run=") || part == ".logferry";

@@ -211,7 +211,7 @@ fn topic_in(template: &str, name: &str) -> Option<TopicName> {
 
 /// Looks for the topic's dataset. Returns `None` if this user may not look.
 async fn has_dataset(session: &Session, topic: &TopicName) -> Result<Option<bool>, Error> {
-    let Ok(place) = session.place(&location(session.job(), topic)).await else {
+    let Ok(place) = session.locate(&location(session.job(), topic)).await else {
         return Ok(Some(false));
     };
     match place.store.stat(&place.layout.dataset()).await {

@@ -23,10 +23,10 @@ use std::sync::Arc;
 use broker_client::Client;
 use broker_registry::client::RegistrySettings;
 use loader_dataset::commit::staging::{fenced_if_gone, taken_over};
-use loader_dataset::commit::steps;
 use loader_dataset::layout::StagingLayout;
 use loader_dataset::plan::{Plan, Task};
 use loader_dataset::report::{AttemptReport, REPORT};
+use loader_dataset::store_ops;
 use loader_dataset::{DatasetLocation, envelope, failpoint};
 use loader_store::StorePath;
 use uuid::Uuid;
@@ -77,7 +77,9 @@ pub(crate) async fn run_attempt(context: &TaskContext, task: &Task) -> Result<()
     let store = &context.place.store;
     let gone = |error| fenced_if_gone(&context.staging, error);
     for made in [&context.staging.task(task.task), &directory] {
-        steps::make_directory(&**store, made).await.map_err(gone)?;
+        store_ops::make_directory(&**store, made)
+            .await
+            .map_err(gone)?;
     }
     failpoint!("task.started");
 
@@ -87,11 +89,11 @@ pub(crate) async fn run_attempt(context: &TaskContext, task: &Task) -> Result<()
     };
     failpoint!("task.files_closed");
     let bytes = envelope::encode(&report)?;
-    let beside = steps::write_temp(&**store, &directory, REPORT, &bytes)
+    let beside = store_ops::write_temp(&**store, &directory, REPORT, &bytes)
         .await
         .map_err(gone)?;
     failpoint!("task.report_beside");
-    steps::rename_idempotent(&**store, &beside, &directory.join(REPORT))
+    store_ops::rename_idempotent(&**store, &beside, &directory.join(REPORT))
         .await
         .map_err(gone)?;
     failpoint!("task.reported");
@@ -106,7 +108,7 @@ async fn win(context: &TaskContext, task: u32, directory: &StorePath) -> Result<
     let done = context.staging.done(task);
     let mut last = None;
     for _ in 0..3 {
-        let refused = match steps::rename_idempotent(&**store, directory, &done).await {
+        let refused = match store_ops::rename_idempotent(&**store, directory, &done).await {
             Ok(()) | Err(loader_store::Error::AlreadyExists { .. }) => return Ok(()),
             Err(error) => error,
         };

@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use loader_dataset::commit::staging::fenced_if_gone;
-use loader_dataset::commit::steps;
-use loader_dataset::commit::trash::delete_or_leave;
+use loader_dataset::commit::trash::delete_or_warn;
 use loader_dataset::plan::Task;
+use loader_dataset::store_ops;
 use loader_store::StorePath;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
@@ -108,12 +108,12 @@ pub(crate) async fn run(
         };
         // MapReduce leaves its own files, with the copies of `yarn.files`, if its master was killed.
         if let Some(files) = application.end().await {
-            delete_or_leave(&context.place, &files).await;
+            delete_or_warn(&context.place, &files).await;
         }
         result
     }
     .await;
-    delete_or_leave(&context.place, &scratch).await;
+    delete_or_warn(&context.place, &scratch).await;
     result
 }
 
@@ -124,16 +124,16 @@ fn is_past(deadline: Option<Instant>) -> bool {
 /// Stores the job's input: one line per task, and this very build, because another one might write other bytes.
 async fn prepare(context: &TaskContext, scratch: &StorePath, tasks: &[Task]) -> Result<(), Error> {
     let store = &*context.place.store;
-    steps::make_directory(store, &context.staging.failures())
+    store_ops::make_directory(store, &context.staging.failures())
         .await
         .map_err(|e| fenced_if_gone(&context.staging, e))?;
-    steps::make_directory(store, scratch).await?;
+    store_ops::make_directory(store, scratch).await?;
     let plan = store.uri(&context.staging.plan()).replace('\'', r"'\''");
     let lines: String = tasks
         .iter()
         .map(|task| format!("--plan '{plan}' --task {}\n", task.task))
         .collect();
-    steps::overwrite(store, &scratch.join(submit::TASKS), lines.into()).await?;
+    store_ops::overwrite(store, &scratch.join(submit::TASKS), lines.into()).await?;
 
     let unreadable = |source: std::io::Error| Error::Internal {
         what: "cannot read this program's own file".to_owned(),

@@ -15,10 +15,10 @@ use broker_registry::client::{
     Error as RegistryError, Lookup, RegistryClient, RegistrySettings, Timeouts, ambiguity, parsed,
 };
 use loader_dataset::DatasetLocation;
-use loader_dataset::commit::steps;
 use loader_dataset::envelope::{self, Document};
 use loader_dataset::layout::StagingLayout;
 use loader_dataset::plan::PlannedSource;
+use loader_dataset::store_ops;
 use loader_store::StorePath;
 use serde::{Deserialize, Serialize};
 
@@ -322,10 +322,10 @@ impl<'a> Schemas<'a> {
             }
             let bytes = envelope::encode(&StoredSchema(schema.clone()))?;
             let beside =
-                steps::write_temp(store, staging.directory(), "-schema.json", &bytes).await?;
-            steps::make_all_directories(store, &directory).await?;
-            steps::delete(store, &path).await?;
-            match steps::rename_idempotent(store, &beside, &path).await {
+                store_ops::write_temp(store, staging.directory(), "-schema.json", &bytes).await?;
+            store_ops::make_all_directories(store, &directory).await?;
+            store_ops::delete(store, &path).await?;
+            match store_ops::rename_idempotent(store, &beside, &path).await {
                 Err(loader_store::Error::AlreadyExists { .. }) => Ok(()),
                 renamed => renamed.map_err(Error::from),
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::commit::latest::runs;
+use crate::commit::latest::checked_run_numbers;
 use crate::commit::prune::{Keep, PruneOptions, PruneReport, count_pruned, prune};
 use crate::layout::{MANIFEST, PRUNED, SUCCESS};
 
@@ -46,7 +46,7 @@ impl Bench {
     }
 
     async fn pruned(&self) -> usize {
-        let numbers = runs(&self.location).await.unwrap();
+        let numbers = checked_run_numbers(&self.location).await.unwrap();
         count_pruned(&self.location, &numbers).await.unwrap()
     }
 }
@@ -129,7 +129,7 @@ async fn the_pruned_are_counted_with_few_looks() {
             ..KEEP_ONE
         };
         prune(&bench.location, options).await.unwrap();
-        let numbers = runs(&bench.location).await.unwrap();
+        let numbers = checked_run_numbers(&bench.location).await.unwrap();
         let before = bench.faults.calls().len();
         let pruned = count_pruned(&bench.location, &numbers).await.unwrap();
         assert_eq!(pruned, 20 - keep);

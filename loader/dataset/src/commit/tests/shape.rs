@@ -25,7 +25,7 @@ fn reads_of_manifests(calls: &[Call]) -> usize {
 #[tokio::test]
 async fn finding_the_newest_run_lists_once_and_reads_one_manifest() {
     let bench = Bench::with_runs(MANY).await;
-    let calls = bench.calls_of(latest_run(&bench.location)).await;
+    let calls = bench.calls_of(latest_manifest(&bench.location)).await;
     // `last`, the listing, the manifest.
     assert_eq!(
         (calls.len(), reads_of_manifests(&calls)),

@@ -7,7 +7,7 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
 use arrow_array::{Array, RecordBatch, StringArray};
 use arrow_schema::Schema;
-use loader_dataset::blocks::Blocks;
+use loader_dataset::cached_file::CachedFile;
 use loader_dataset::manifest::{FileFormat, FileKind, Manifest, PublishedFile};
 use loader_dataset::{DatasetLocation, envelope};
 use loader_store::StorePath;
@@ -36,7 +36,7 @@ pub(super) async fn check_file(
     audit: Option<Arc<OffsetAudit>>,
 ) -> Result<Vec<Problem>, Error> {
     let store = Arc::clone(&place.store);
-    let blocks = Blocks::new(store, path.clone(), file.bytes, Handle::current());
+    let blocks = CachedFile::new(store, path.clone(), file.bytes, Handle::current());
     let mut inspection = Inspection {
         path: place.store.uri(&path),
         file,
@@ -113,8 +113,8 @@ impl Inspection {
         self.add(format!("cannot be read: {}", crate::error::chain(error)));
     }
 
-    fn run(&mut self, blocks: &Blocks) -> Result<(), Unreadable> {
-        let checksum = envelope::spell_checksum(blocks.crc32c()?);
+    fn run(&mut self, blocks: &CachedFile) -> Result<(), Unreadable> {
+        let checksum = envelope::format_checksum(blocks.crc32c()?);
         if checksum != self.file.checksum {
             let says = &self.file.checksum;
             self.add(format!("has checksum {checksum}, the manifest says {says}"));
@@ -159,7 +159,7 @@ impl Inspection {
     /// Checks the footer, and gives the offsets to the audit.
     fn read_parquet(
         &mut self,
-        blocks: &Blocks,
+        blocks: &CachedFile,
         offsets: &mut FileOffsets,
     ) -> Result<(), Unreadable> {
         let reader = ParquetRecordBatchReaderBuilder::try_new(blocks.clone())?;

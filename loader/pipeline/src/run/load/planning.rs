@@ -3,7 +3,7 @@
 use broker_client::Client;
 use loader_dataset::Error as DatasetError;
 use loader_dataset::commit::dataset::{Dataset, LAYOUT, is_same_grouping, make_directories};
-use loader_dataset::commit::latest::{latest_number, latest_run, read_manifest};
+use loader_dataset::commit::latest::{latest_manifest, latest_number, read_manifest};
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::Manifest;
@@ -16,7 +16,7 @@ use crate::error::{Error, Exit};
 use crate::followers::hive;
 use crate::job::JobConfig;
 use crate::partitioner::Grouping;
-use crate::run::claims;
+use crate::run::completeness;
 use crate::run::planner::{PlanRequest, checked_skips, plan};
 use crate::run::targets::is_matched;
 use crate::source::infer::{self, Pinned, Survey};
@@ -91,7 +91,7 @@ impl Load {
         {
             problems.push(problem.to_string());
         }
-        if self.job.completeness.is_some() && !claims::is_hourly(&self.job.grouping) {
+        if self.job.completeness.is_some() && !completeness::is_hourly(&self.job.grouping) {
             problems.push("`completeness` needs a grouping with one directory per hour".to_owned());
         }
         if problems.is_empty() {
@@ -123,7 +123,7 @@ impl Load {
         if !problems.is_empty() {
             return Err(Error::Config { problems });
         }
-        let complete_at = claims::boundary_ms(&self.job, self.now_ms);
+        let complete_at = completeness::boundary_ms(&self.job, self.now_ms);
         let source = snapshot::take(client, job, &self.topics, newest, complete_at).await?;
         let mut plan = plan(&PlanRequest {
             job,
@@ -223,7 +223,7 @@ impl Load {
         staging: &Staging,
     ) -> Result<(Plan, Option<Manifest>), Error> {
         for _ in 0..MAX_PLANS {
-            let newest = latest_run(&driver.place).await?;
+            let newest = latest_manifest(&driver.place).await?;
             let plan = self
                 .plan(driver, Some(staging.paths()), newest.as_ref())
                 .await?;

@@ -511,7 +511,7 @@ fn hours_become_complete_once_every_log_is_loaded_past_the_grace() {
     // A run without new claims still records the last claimed hour.
     let mut next = loaded(&plan, None);
     next.complete_hours.clear();
-    assert_eq!(claims::newest(&next).as_ref(), Some(hour));
+    assert_eq!(completeness::newest(&next).as_ref(), Some(hour));
     let mut half_loaded = loaded(
         &planned(&job(""), None, &source(&[Ok(log(0, 5)), Ok(log(0, 5))])),
         None,
@@ -541,12 +541,14 @@ fn only_a_grouping_with_one_directory_an_hour_can_claim_hours() {
     let grouping =
         |keys: &str| -> Grouping { toml::from_str(&format!("keys = [{keys}]")).unwrap() };
     let (day, hour) = ("{name='dt', time='%Y-%m-%d'}", "{name='hour', time='%H'}");
-    assert!(claims::is_hourly(&grouping(&format!("{day}, {hour}"))));
-    assert!(!claims::is_hourly(&grouping(day)));
-    assert!(!claims::is_hourly(&grouping(&format!(
+    assert!(completeness::is_hourly(&grouping(&format!(
+        "{day}, {hour}"
+    ))));
+    assert!(!completeness::is_hourly(&grouping(day)));
+    assert!(!completeness::is_hourly(&grouping(&format!(
         "{day}, {hour}, {{name='m', time='%M'}}"
     ))));
-    assert!(!claims::is_hourly(&grouping(&format!(
+    assert!(!completeness::is_hourly(&grouping(&format!(
         "{day}, {{name='c', column='c'}}"
     ))));
 }

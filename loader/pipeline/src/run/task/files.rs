@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use arrow_schema::SchemaRef;
 use broker_client::protocol::ids::TopicName;
-use loader_dataset::envelope::spell_checksum;
+use loader_dataset::envelope::format_checksum;
 use loader_dataset::layout::REJECTED;
 use loader_dataset::manifest::{FileKind, FileRange, PublishedFile};
 use loader_dataset::plan::Task;
@@ -280,7 +280,7 @@ async fn note_closed(
         })
     })?;
     published.bytes = closed.bytes;
-    published.checksum = spell_checksum(closed.crc);
+    published.checksum = format_checksum(closed.crc);
     files.insert(closed.name, published);
     Ok(())
 }

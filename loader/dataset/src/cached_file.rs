@@ -17,7 +17,7 @@ const HELD: usize = 4;
 
 /// A file, for threads that may block. Clones share the blocks.
 #[derive(Debug, Clone)]
-pub struct Blocks {
+pub struct CachedFile {
     file: Arc<Source>,
 }
 
@@ -35,7 +35,7 @@ struct Source {
     failure: Mutex<Option<loader_store::Error>>,
 }
 
-impl Blocks {
+impl CachedFile {
     /// `len` is the length that the store's listing gave.
     pub fn new(store: Arc<dyn Store>, path: StorePath, len: u64, runtime: Handle) -> Self {
         Self::of(store, path, len, runtime, BLOCK)
@@ -69,7 +69,7 @@ impl Blocks {
     /// CRC-32C of the whole file.
     ///
     /// # Errors
-    /// Fails if the store cannot return the whole file; see [`Blocks::failure`].
+    /// Fails if the store cannot return the whole file; see [`CachedFile::failure`].
     pub fn crc32c(&self) -> io::Result<u32> {
         let blocks = self.file.len.div_ceil(self.file.block);
         (0..blocks).try_fold(0, |crc, number| {
@@ -143,13 +143,13 @@ impl Blocks {
     }
 }
 
-impl Length for Blocks {
+impl Length for CachedFile {
     fn len(&self) -> u64 {
         self.file.len
     }
 }
 
-impl ChunkReader for Blocks {
+impl ChunkReader for CachedFile {
     type T = BlockReader;
 
     fn get_read(&self, start: u64) -> parquet::errors::Result<BlockReader> {
@@ -178,7 +178,7 @@ impl ChunkReader for Blocks {
 /// Reads sequentially from a position.
 #[derive(Debug)]
 pub struct BlockReader {
-    blocks: Blocks,
+    blocks: CachedFile,
     at: u64,
 }
 
@@ -208,7 +208,7 @@ mod tests {
         std::fs::write(&path, &content).unwrap();
         let path = StorePath::new(path.to_str().unwrap()).unwrap();
         let store: Arc<dyn Store> = Arc::new(LocalStore::new());
-        let blocks = Blocks::of(store, path, 2_500, Handle::current(), 100);
+        let blocks = CachedFile::of(store, path, 2_500, Handle::current(), 100);
         let expected = content.clone();
         let check = move || {
             assert_eq!(blocks.crc32c().unwrap(), crc32c::crc32c(&expected));

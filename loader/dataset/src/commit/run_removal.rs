@@ -8,7 +8,7 @@ use loader_store::{Entry, StorePath};
 use uuid::Uuid;
 
 use super::latest::exists;
-use super::trash::throw_away;
+use super::trash::trash;
 use crate::DatasetLocation;
 use crate::error::Error;
 use crate::failpoint;
@@ -39,7 +39,7 @@ pub async fn clear_empty(location: &DatasetLocation, number: RunNumber) -> Resul
             }
         }
         if open.is_empty() {
-            throw_away(location, &top.path).await?;
+            trash(location, &top.path).await?;
         }
     }
     Ok(())
@@ -119,7 +119,7 @@ impl<'a> OldRun<'a> {
     /// Deletes everything but the run's documents. The run must be marked.
     pub(super) async fn delete_data(&self) -> Result<(), Error> {
         for entry in self.data() {
-            throw_away(self.location, &entry.path).await?;
+            trash(self.location, &entry.path).await?;
             failpoint!("prune.moved");
         }
         Ok(())

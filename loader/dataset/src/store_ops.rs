@@ -7,6 +7,11 @@
 //!
 //! Retries are limited by [`Store::patience`]. Without patience, each step is tried once.
 
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "internal to logferry; any call to the store can fail"
+)]
+
 use bytes::Bytes;
 use loader_store::{Error, Result, Store, StorePath};
 use uuid::Uuid;
