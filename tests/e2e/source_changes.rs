@@ -59,6 +59,32 @@ fn a_recreated_topic_stops_the_job_until_the_gap_is_accepted() {
 }
 
 #[test]
+fn a_topic_that_is_recreated_with_fewer_partitions_loads_on_and_may_grow_again() {
+    let broker = OurBroker::start();
+    broker.create_topic("events", 3, &[]);
+    broker.produce("events", 1, &events(0, 10, 100));
+    let job = Job::new(&broker.address, "events", "");
+    job.edit("topics", "lag_group = 'lag'\ntopics");
+    job.load().expect(0);
+    assert_success(&broker.topics(&["delete", "events"]));
+    broker.create_topic("events", 1, &[]);
+    broker.produce("events", 0, &events(10, 14, 100));
+    job.load()
+        .expect(66)
+        .says(&["events-1 was loaded to offset 10", "--accept-gap"]);
+    assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 4);
+    broker.produce("events", 0, &events(14, 16, 100));
+    let next = job.load().expect(0);
+    assert_eq!(next.rows(), 2);
+    assert!(!next.stderr.contains("WARN"), "{}", next.stderr);
+
+    assert_success(&broker.topics(&["grow", "events", "--partitions", "2"]));
+    broker.produce("events", 1, &events(16, 19, 100));
+    assert_eq!(job.load().expect(0).rows(), 3);
+    assert_eq!(job.verify()["counts"]["rows"], 19);
+}
+
+#[test]
 fn a_broker_put_back_from_a_backup_is_noticed_though_its_log_has_grown_again() {
     let broker = OurBroker::start();
     broker.create_topic("events", 1, &[]);

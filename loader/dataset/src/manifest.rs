@@ -85,12 +85,12 @@ impl PartitionState {
         }
     }
 
-    /// Returns true if both are positions in one partition, which may have moved to another cluster.
+    /// Returns true if ids show that the position is not in the topic with the id `topic_id`.
     #[must_use]
-    pub fn is_same_partition(&self, other: &Self) -> bool {
-        let is_same_topic = self.topic_id.is_some() && self.topic_id == other.topic_id;
-        (&self.key.topic, self.key.partition) == (&other.key.topic, other.key.partition)
-            && (is_same_topic || self.key.cluster_id == other.key.cluster_id)
+    pub fn is_of_other_topic(&self, topic_id: Option<TopicId>) -> bool {
+        self.topic_id
+            .zip(topic_id)
+            .is_some_and(|(own, other)| own != other)
     }
 }
 
@@ -426,6 +426,33 @@ impl Document for Manifest {
 }
 
 impl Manifest {
+    /// Returns this run's position in the partition that `state` has in `run`, which may be earlier or later.
+    ///
+    /// A move between clusters replaces one key by another. If several did so for one partition, topic ids must tell
+    /// them apart.
+    #[must_use]
+    pub fn counterpart(&self, state: &PartitionState, run: &Self) -> Option<&PartitionState> {
+        if let Some(same) = self.partition(&state.key) {
+            return Some(same);
+        }
+        let here = self.namesakes_missing_in(run, &state.key);
+        match (&here[..], &run.namesakes_missing_in(self, &state.key)[..]) {
+            ([only], [_]) => Some(only),
+            _ => here
+                .into_iter()
+                .find(|other| other.topic_id.is_some() && other.topic_id == state.topic_id),
+        }
+    }
+
+    /// Returns the positions with the topic and partition of `key` whose own keys `other` lacks.
+    fn namesakes_missing_in(&self, other: &Self, key: &PartitionKey) -> Vec<&PartitionState> {
+        let states = self.partitions.iter();
+        states
+            .filter(|state| state.key.partition == key.partition && state.key.topic == key.topic)
+            .filter(|state| other.partition(&state.key).is_none())
+            .collect()
+    }
+
     /// Returns the manifest of a run by this build that has no predecessor, partitions or files.
     #[must_use]
     pub fn new(run: RunRef, schema: TableSchema, grouping: Grouping) -> Self {

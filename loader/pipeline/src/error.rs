@@ -366,8 +366,8 @@ impl std::fmt::Display for LostOffsets {
                     ),
                     GapReason::TopicRecreated => write!(
                         f,
-                        "but the topic was deleted and recreated (or, if it has no id, truncated at an unknown \
-                         offset; offsets now {log_start} to {log_end})"
+                        "but the topic was deleted and recreated, or its log was replaced (offsets now {log_start} to \
+                         {log_end})"
                     ),
                 }
             }
@@ -543,13 +543,7 @@ impl Error {
 }
 
 fn lost_remedy(lost: &[LostOffsets]) -> String {
-    let is_gone = |l: &LostOffsets| {
-        matches!(
-            l,
-            LostOffsets::TopicGone { .. } | LostOffsets::PartitionGone { .. }
-        )
-    };
-    if lost.iter().any(is_gone) {
+    if lost.iter().any(|l| matches!(l, LostOffsets::TopicGone { .. })) {
         "remove the topic from `source.topics` if it is gone for good; its runs are kept".to_owned()
     } else if lost
         .iter()
@@ -577,7 +571,7 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
             LostOffsets::Broken {
                 reason: GapReason::TopicRecreated,
                 ..
-            }
+            } | LostOffsets::PartitionGone { .. }
         )
     }) {
         "run once with --accept-gap, which loads the log from its start, including any records that the dataset \
@@ -657,8 +651,8 @@ fn transform_remedy(error: &TransformError) -> Option<String> {
             "to load the other records, set `records.bad_records = \"reject\"`, which allows 1 % of a run unless \
              you raise `limits.max_rejected_percent`; nothing was published\n     \
              if the event time is outside the window, raise `grouping.max_past` or `grouping.max_future`\n     \
-             if a field changed its type, declare a new column for it, in the form { name = \"price_v2\", \
-             field = \"price\", type = \"float64\" }; `--dry-run` prints inferred columns"
+             if a field changed its type, replace its column by a new one, in the form { name = \"price_v2\", \
+             field = \"price\", type = \"float64\" }; `logferry schema JOB` prints all columns to declare"
         }
         TransformError::Tombstone { .. } => {
             "choose a policy for records without a value: `records.tombstones = \"skip\"`, \"write\" or \

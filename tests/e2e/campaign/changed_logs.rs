@@ -290,8 +290,9 @@ impl Scene {
         }
         self.write(None, refill.max(1), None);
         // A resumed run may first publish what it had read from the old topic.
-        let codes = [(); 2].map(|()| self.job.load().code);
-        assert!(matches!(codes, [0 | 66, 66]), "{codes:?}");
+        let first = self.job.load();
+        assert!(matches!(first.code, 0 | 66), "{}", first.stderr);
+        self.job.load().expect(66);
         self.job.load_with(&["--accept-gap"]).expect(0);
         self.loads += 3;
         self.stops += 1;
@@ -312,10 +313,7 @@ impl Scene {
         self.move_job();
         self.append_some();
         self.catch_up();
-        // Without topic ids, a rewind cannot know that two clusters hold one partition.
-        if self.mirror.is_some() {
-            self.job.prints("rewind", &["--to", &kept]);
-        }
+        self.job.prints("rewind", &["--to", &kept]);
     }
 
     fn restart_copy(&mut self) {

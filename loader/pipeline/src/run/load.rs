@@ -7,6 +7,7 @@
 pub(crate) mod planning;
 mod single_task;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -428,12 +429,16 @@ pub(crate) async fn export_offsets(
         return;
     };
     for topic in topics {
-        let ends = manifest
+        let mut ends: BTreeMap<_, _> = manifest
             .partitions
             .iter()
             .filter(|s| s.key.topic == *topic && s.key.cluster_id == manifest.cluster_id)
             .map(|s| (s.key.partition, s.end))
             .collect();
+        // The dataset keeps a position for each partition that a recreated topic lacks.
+        if let Ok(found) = client.topic(topic).await {
+            ends.retain(|partition, _| found.partitions.iter().any(|p| p.partition == *partition));
+        }
         if let Err(error) = client.commit_offsets(group, topic, &ends).await {
             tracing::warn!(%error, group, %topic, "cannot commit the offsets of the lag group");
         }

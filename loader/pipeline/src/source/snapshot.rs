@@ -176,6 +176,12 @@ struct Asker<'a> {
 /// The maximum number of positions checked concurrently. Each check holds one record batch.
 const MAX_CONCURRENT_CHECKS: usize = 8;
 
+/// Kafka's answer for an epoch that a log never had.
+const UNKNOWN_EPOCH: EpochEnd = EpochEnd {
+    leader_epoch: -1,
+    end_offset: -1,
+};
+
 /// The evidence that a log still continues a position.
 #[derive(Default)]
 struct Continuity {
@@ -207,7 +213,7 @@ impl Asker<'_> {
             Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
             None => Answers::new(),
         };
-        let mut checked = self.check_positions(topic, &led).await?;
+        let mut checked = self.check_positions(metadata).await?;
         let sizes = self.sizes(topic).await;
         let compacted = is_compacted(self.client, topic).await?;
 
@@ -340,16 +346,17 @@ impl Asker<'_> {
     /// trips.
     async fn check_positions(
         &self,
-        topic: &TopicName,
-        partitions: &[i32],
+        metadata: &TopicMetadata,
     ) -> Result<BTreeMap<i32, broker_client::Result<Continuity>>, Error> {
         let copied = match self.previous {
-            Some(_) => self.client.last_copied_epoch(topic).await?,
+            Some(_) => self.client.last_copied_epoch(&metadata.name).await?,
             None => None,
         };
-        let asked = partitions.iter().copied();
-        let answers =
-            asked.map(move |p| async move { (p, self.check_position(topic, p, copied).await) });
+        let led = metadata.partitions.iter().filter(|p| p.leader.is_some());
+        let asked: Vec<_> = led.map(|p| (p.partition, p.leader_epoch)).collect();
+        let answers = asked.into_iter().map(move |(p, current)| async move {
+            (p, self.check_position(metadata, p, current, copied).await)
+        });
         Ok(futures::stream::iter(answers)
             .buffer_unordered(MAX_CONCURRENT_CHECKS)
             .collect()
@@ -358,11 +365,14 @@ impl Asker<'_> {
 
     async fn check_position(
         &self,
-        topic: &TopicName,
+        metadata: &TopicMetadata,
         partition: i32,
+        current_epoch: Option<i32>,
         copied: Option<i32>,
     ) -> broker_client::Result<Continuity> {
-        let Some(state) = self.known(topic, partition) else {
+        let topic = &metadata.name;
+        let state = self.known(topic, partition);
+        let Some(state) = state.filter(|state| !state.is_of_other_topic(metadata.topic_id)) else {
             return Ok(Continuity::default());
         };
         let last_record = match state.last_record {
@@ -379,6 +389,7 @@ impl Asker<'_> {
         let epoch = copied.filter(|_| has_moved).unwrap_or(state.leader_epoch);
         let ask = self.client.epoch_end_if_offered(topic, partition, epoch);
         let after_record = state.last_record.map_or(0, |record| record.offset + 1);
+        let is_other_log = has_moved || last_record == Some(RecordMatch::Different);
         let epoch_end = match (last_record, copied) {
             _ if epoch < 0 => None,
             // Another cluster's epoch means nothing here.
@@ -387,6 +398,10 @@ impl Asker<'_> {
             (Some(RecordMatch::Same), Some(_)) if after_record == state.end => None,
             (Some(RecordMatch::Same), Some(_)) => {
                 ask.await?.filter(|end| end.end_offset >= after_record)
+            }
+            // A cluster's leader would take an epoch beyond its own for a sign that it is behind, and never answer.
+            _ if is_other_log && current_epoch.is_some_and(|current| current < epoch) => {
+                Some(UNKNOWN_EPOCH)
             }
             _ => ask.await?,
         };

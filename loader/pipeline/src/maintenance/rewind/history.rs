@@ -72,14 +72,11 @@ impl History {
     /// The positions after the rewind. A partition that the target does not know goes back to the
     /// offset at which it was first loaded, or is left out if `forget` is set.
     pub(crate) fn positions(&self, forget: bool) -> Vec<PartitionState> {
-        let newest = self.taken_back.last().or(self.target.as_ref());
+        let Some(newest) = self.taken_back.last().or(self.target.as_ref()) else {
+            return Vec::new();
+        };
         let restore = |now: &PartitionState| {
-            let state_in = |run: &Manifest| {
-                run.partitions
-                    .iter()
-                    .find(|then| then.is_same_partition(now))
-                    .cloned()
-            };
+            let state_in = |run: &Manifest| run.counterpart(now, newest).cloned();
             let (end, leader_epoch, last_record) = match self.target.as_ref().and_then(state_in) {
                 Some(then) if then.key == now.key => {
                     (then.end, then.leader_epoch, then.last_record)
@@ -94,10 +91,6 @@ impl History {
             restored.last_record = last_record;
             Some(restored)
         };
-        newest
-            .iter()
-            .flat_map(|run| &run.partitions)
-            .filter_map(restore)
-            .collect()
+        newest.partitions.iter().filter_map(restore).collect()
     }
 }

@@ -197,7 +197,7 @@ impl<'a> Check<'a> {
     fn contiguous(&mut self, before: &Manifest) {
         for old in &before.partitions {
             let now = self.states.get(&old.key).copied();
-            let Some(now) = now.or_else(|| self.moved_to(old)) else {
+            let Some(now) = now.or_else(|| self.manifest.counterpart(old, before)) else {
                 self.add(format!(
                     "{}: listed in {} but not in this run (I1)",
                     old.key,
@@ -215,25 +215,13 @@ impl<'a> Check<'a> {
                     old.end
                 ));
             }
-            let is_another = old.topic_id.is_some() && now.topic_id.is_some();
-            let is_another = is_another && old.topic_id != now.topic_id;
-            if is_another && gap.is_none_or(|gap| gap.reason != GapReason::TopicRecreated) {
+            if old.is_of_other_topic(now.topic_id) && gap.is_none_or(|gap| gap.reason != GapReason::TopicRecreated) {
                 self.add(format!(
                     "{}: the topic id changed, but no gap was accepted (I6)",
                     old.key
                 ));
             }
         }
-    }
-
-    /// Finds the partition under another cluster id, after a confirmed move.
-    fn moved_to(&self, old: &PartitionState) -> Option<&'a PartitionState> {
-        self.manifest.partitions.iter().find(|now| {
-            now.key.topic == old.key.topic
-                && now.key.partition == old.key.partition
-                && now.topic_id == old.topic_id
-                && now.topic_id.is_some()
-        })
     }
 
     fn gap(&self, old: &PartitionState, now: &PartitionState) -> Option<&'a AcceptedGap> {
@@ -255,7 +243,7 @@ impl<'a> Check<'a> {
             let to = to.any(|now| now.start == gap.start);
             let fits = match gap.reason {
                 GapReason::Retention => gap.start > gap.previous_end,
-                GapReason::Truncation => gap.start < gap.previous_end,
+                GapReason::Truncation => gap.start <= gap.previous_end,
                 GapReason::TopicRecreated => true,
             };
             if !(from && to && fits) {

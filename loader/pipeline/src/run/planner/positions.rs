@@ -19,12 +19,27 @@ pub(super) struct Positions {
     pub(super) left_out: Vec<LeftOut>,
 }
 
+impl Positions {
+    fn add(&mut self, decision: Decision, lost: &mut Vec<LostOffsets>) {
+        match decision {
+            Decision::Go(planned) => self.partitions.push(planned),
+            Decision::Jump(planned, gap) => {
+                self.partitions.push(planned);
+                self.accepted_gaps.push(gap);
+            }
+            Decision::Lost(offsets) => lost.push(offsets),
+        }
+    }
+}
+
 pub(super) fn decide(request: &PlanRequest<'_>) -> Result<Positions, Error> {
     let known = Known::new(request)?;
     let mut positions = Positions::default();
     let mut lost = known.missing_topics(request)?;
     for topic in &request.source.topics {
-        lost.extend(known.missing_partitions(topic));
+        for state in known.missing_partitions(topic) {
+            positions.add(decide_missing(state, topic, request.accept_gap), &mut lost);
+        }
         for partition in &topic.partitions {
             let previous = known.state(&topic.topic, partition.partition);
             match &partition.offsets {
@@ -40,14 +55,8 @@ pub(super) fn decide(request: &PlanRequest<'_>) -> Result<Positions, Error> {
                         log,
                         request,
                     };
-                    match at.decide(previous, known.topic_is_new(&topic.topic)) {
-                        Decision::Go(planned) => positions.partitions.push(planned),
-                        Decision::Jump(planned, gap) => {
-                            positions.partitions.push(planned);
-                            positions.accepted_gaps.push(gap);
-                        }
-                        Decision::Lost(offsets) => lost.push(offsets),
-                    }
+                    let decision = at.decide(previous, known.topic_is_new(&topic.topic));
+                    positions.add(decision, &mut lost);
                 }
             }
         }
@@ -153,9 +162,10 @@ impl<'a> Known<'a> {
             .collect())
     }
 
-    fn missing_partitions(&self, topic: &TopicSnapshot) -> Vec<LostOffsets> {
+    fn missing_partitions(&self, topic: &TopicSnapshot) -> Vec<&'a PartitionState> {
         self.states
             .values()
+            .copied()
             .filter(|state| state.key.topic == topic.topic)
             .filter(|state| {
                 !topic
@@ -163,13 +173,36 @@ impl<'a> Known<'a> {
                     .iter()
                     .any(|p| p.partition == state.key.partition)
             })
-            .map(|state| LostOffsets::PartitionGone {
-                topic: state.key.topic.clone(),
-                partition: state.key.partition,
-                previous_end: state.end,
-            })
             .collect()
     }
+}
+
+/// Decides on a partition that a recreated topic lacks. It counts as an empty log, which it is if the topic grows again.
+fn decide_missing(state: &PartitionState, topic: &TopicSnapshot, accept_gap: bool) -> Decision {
+    let (name, partition) = (topic.topic.clone(), state.key.partition);
+    let mut planned = PlannedPartition::new(name.clone(), partition, 0..0);
+    planned.topic_id = topic.topic_id;
+    planned.previous = Some(state.into());
+    if state.end == 0 && !state.is_of_other_topic(topic.topic_id) {
+        return Decision::Go(planned);
+    }
+    // A topic never loses a partition, so under the same id only the broker's metadata can lack it.
+    let is_same_topic = topic.topic_id.is_some() && topic.topic_id == state.topic_id;
+    if accept_gap && !is_same_topic {
+        let gap = AcceptedGap {
+            topic: name,
+            partition,
+            reason: GapReason::TopicRecreated,
+            previous_end: state.end,
+            start: 0,
+        };
+        return Decision::Jump(planned, gap);
+    }
+    Decision::Lost(LostOffsets::PartitionGone {
+        topic: name,
+        partition,
+        previous_end: state.end,
+    })
 }
 
 enum Decision {
@@ -260,14 +293,15 @@ pub(crate) fn break_after(
     topic: &TopicSnapshot,
     log: &LogOffsets,
 ) -> Option<(GapReason, i64)> {
-    if let (Some(then), Some(now)) = (previous.topic_id, topic.topic_id)
-        && then != now
-    {
+    if previous.is_of_other_topic(topic.topic_id) {
         return Some((GapReason::TopicRecreated, log.earliest));
     }
     let truncated = |offset: i64| {
         let resume = offset.clamp(log.earliest, log.end.max(log.earliest));
-        Some((GapReason::Truncation, resume))
+        Some(match resume > previous.end {
+            true => (GapReason::Retention, resume),
+            false => (GapReason::Truncation, resume),
+        })
     };
     // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.
     let epoch_end = log.previous_epoch.map(|epoch| {
@@ -280,11 +314,13 @@ pub(crate) fn break_after(
     let cut = epoch_end.filter(|end| *end < previous.end);
     let is_replaced = log.last_record == Some(RecordMatch::Different);
     let replaced = previous.last_record.filter(|_| is_replaced);
-    // Kafka truncates a log only under a new leader epoch, and a new log starts at offset 0.
+    // Kafka truncates a log only under a new leader epoch, and a new log starts at offset 0. Kafka 2.0 reports no
+    // epoch, so there only records after the cut show a new one.
     let is_new_log = topic.topic_id.is_none()
         && log.last_record != Some(RecordMatch::Same)
         && log.earliest == 0
-        && log.leader_epoch <= previous.leader_epoch.max(0);
+        && log.leader_epoch <= previous.leader_epoch.max(0)
+        && cut.is_none_or(|cut| cut == 0 || cut >= log.end);
     if is_new_log && (cut.is_some() || log.end < previous.end) {
         return Some((GapReason::TopicRecreated, 0));
     }
