@@ -337,7 +337,8 @@ struct JsonRecord<'a> {
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Content<'a> {
-    Parsed(Value),
+    Text(Value),
+    Json(Box<RawValue>),
     Decoded(&'a RawValue),
 }
 
@@ -349,10 +350,12 @@ impl<'a> JsonRecord<'a> {
         decoded: Option<&'a str>,
     ) -> serde_json::Result<Self> {
         let headers = record.headers.iter();
-        let json = || str::from_utf8(record.value?).ok()?.parse().ok();
         let value = match decoded {
             Some(decoded) => Content::Decoded(serde_json::from_str(decoded)?),
-            None => Content::Parsed(json().unwrap_or_else(|| text(record.value))),
+            None => match record.value.and_then(compact_json) {
+                Some(json) => Content::Json(json),
+                None => Content::Text(text(record.value)),
+            },
         };
         Ok(Self {
             topic: topic.as_str(),
@@ -366,6 +369,20 @@ impl<'a> JsonRecord<'a> {
             value,
         })
     }
+}
+
+/// Returns a JSON value without the whitespace between its tokens. Numbers and repeated keys stay as they are written.
+fn compact_json(bytes: &[u8]) -> Option<Box<RawValue>> {
+    let mut json = str::from_utf8(bytes).ok()?.to_owned();
+    // This also refuses what many readers would: lone surrogates and very deep nesting.
+    json.parse::<Value>().ok()?;
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    json.retain(|c| {
+        is_in_string ^= c == '"' && !is_escaped;
+        is_escaped = c == '\\' && !is_escaped;
+        is_in_string || !c.is_ascii_whitespace()
+    });
+    RawValue::from_string(json).ok()
 }
 
 fn text(bytes: Option<&[u8]>) -> Value {

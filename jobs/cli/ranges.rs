@@ -80,8 +80,13 @@ impl std::fmt::Display for Position {
 impl Position {
     fn time_ms(self) -> Option<i64> {
         let Self::Time(time) = self else { return None };
-        Some(time.as_millisecond())
+        Some(next_millisecond(time))
     }
+}
+
+/// Returns the first record timestamp at or after `time`.
+fn next_millisecond(time: jiff::Timestamp) -> i64 {
+    time.as_millisecond() + i64::from(time.subsec_nanosecond() % 1_000_000 > 0)
 }
 
 const TIMES: &str = "a time such as 2026-11-30T12:00:00Z or a day such as 2026-11-30";
@@ -193,7 +198,7 @@ impl Ranges {
                     Position::Latest => log.end,
                     Position::Offset(offset) => offset,
                     Position::Time(time) => {
-                        let at = OffsetSpec::Timestamp(time.as_millisecond());
+                        let at = OffsetSpec::Timestamp(next_millisecond(time));
                         let mut listed =
                             client.list_offsets(topic, &[partition], at, level).await?;
                         match listed.remove(&partition).transpose()? {

@@ -30,6 +30,31 @@ fn times(output: &Output) -> Vec<&str> {
 }
 
 #[test]
+fn json_output_keeps_every_digit_and_key() {
+    let broker = Broker::with_topic(&[]);
+    let value =
+        r#"{ "n": 12345678901234567890123, "n": 0.1234567890123456789012, "s": "a \" b\\" }"#;
+    ends(
+        &broker.produce(format!("{value}\n"), "--partition 0"),
+        0,
+        &[],
+    );
+    let printed = String::from_utf8(run(&broker, "cat t --output json").stdout).unwrap();
+    let compact = r#"{"n":12345678901234567890123,"n":0.1234567890123456789012,"s":"a \" b\\"}"#;
+    assert!(
+        printed.contains(&format!(r#""value":{compact}"#)),
+        "{printed}"
+    );
+}
+
+#[test]
+fn a_bound_between_two_milliseconds_is_not_rounded_down() {
+    let bounds = "--from 2026-11-30T10:05:00.0005Z --to 2026-11-30T10:59:00.0005Z";
+    let selected = run(&broker(), &format!("cat t {bounds} --by-record-time"));
+    assert_eq!(times(&selected), ["10:59"]);
+}
+
+#[test]
 fn times_cut_by_offsets_with_a_note_or_select_each_record() {
     let broker = broker();
     let cut = run(&broker, &format!("cat t {HOUR}"));
