@@ -59,8 +59,10 @@ pub(super) fn warn_if_open(server: &Server, table: &EmbeddedRegistryConfig, brok
         .tls
         .as_ref()
         .is_some_and(|tls| tls.client_auth == ClientAuth::Required);
+    let allows_anonymous =
+        !needs_certificate && (!broker.acls.enabled || broker.acls.allow_everyone_if_no_acl_found);
     let is_open = table.protocol == SecurityProtocol::Plaintext
-        || (table.protocol == SecurityProtocol::Ssl && !broker.acls.enabled && !needs_certificate);
+        || (table.protocol == SecurityProtocol::Ssl && allows_anonymous);
     if is_open && (broker.sasl.is_some() || broker.acls.enabled) {
         tracing::warn!(
             address = %server.address(),

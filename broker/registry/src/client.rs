@@ -262,6 +262,15 @@ impl RegistryClient {
             let stored: Option<Stored> = self.http().json(&path, None).await?;
             let stored = stored
                 .ok_or_else(|| unusable(format!("the registry has no version `{wanted}` of it")))?;
+            // For a subject of the default context, Confluent's registry also answers with a namesake in another one.
+            if let Some(other) = stored.subject.as_deref()
+                && self.settings.context.is_some()
+                && context_of(other) != context_of(subject)
+            {
+                return Err(unusable(format!(
+                    "the registry has it only in another context, as `{other}`"
+                )));
+            }
             let numbers = stored.id.zip(stored.version);
             let (id, version) =
                 numbers.ok_or_else(|| unusable("the registry did not give its id".to_owned()))?;

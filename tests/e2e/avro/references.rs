@@ -237,6 +237,14 @@ fn the_default_context_can_be_chosen_over_a_namesake() {
 }
 
 #[test]
+fn the_default_context_lacks_a_subject_that_only_another_one_has() {
+    let world = with_two_orders(":.dc2:t-value");
+    let job = world.job("subject = 't-value'");
+    job.edit("[records]", "context = '.'\n[records]");
+    job.load().expect(2).says(&["`:.dc2:t-value`"]);
+}
+
+#[test]
 fn a_copy_that_was_stored_without_its_subject_is_checked_against_the_registry() {
     let world = with_two_orders(":.dc2:t-value");
     let job = world.job("subject = 'other-value'");

@@ -222,12 +222,12 @@ impl Call<'_> {
         context: &str,
         wanted: Option<i32>,
     ) -> Result<(i32, Arc<Content>), Refusal> {
-        let is_twin = |known: &&Version| {
+        let has_same_content = |known: &&Version| {
             context_of(&known.subject) == context
                 && known.content.is_same(&content)
                 && wanted.is_none_or(|id| id == known.id)
         };
-        if let Some(version) = self.catalog.all().find(is_twin) {
+        if let Some(version) = self.catalog.all().find(has_same_content) {
             return Ok((version.id, Arc::clone(&version.content)));
         }
         match wanted.or_else(|| self.catalog.highest_id(context).checked_add(1)) {
