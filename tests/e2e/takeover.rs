@@ -186,6 +186,17 @@ fn a_log_that_is_damaged_or_lists_files_elsewhere_gives_no_position_unless_the_j
         .expect(2)
         .says(&["logs-typo/web.clicks is missing"]);
     job.edit("-typo", "");
+    let disagreement = [
+        "web.clicks-1 is 25 by the write-ahead log",
+        "20 by the files",
+    ];
+    write_log(&logs, "1/log", "hdfs://another/connector", &[24]);
+    job.load().expect(2).says(&disagreement);
+    write_log(&logs, "1/log", &topics.display().to_string(), &[24]);
+    let log = logs.join("web.clicks/1/log");
+    let torn = [fs::read(&log).unwrap(), vec![0, 0]].concat();
+    fs::write(log, torn).unwrap();
+    job.load().expect(2).says(&disagreement);
     write(
         &logs.join("web.clicks/1/log"),
         "this is not a log of the sink",

@@ -11,6 +11,7 @@
 
 mod wal;
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -40,11 +41,11 @@ const GROUP_PREFIX: &str = "connect-";
 /// The maximum number of positions that a refusal lists.
 const MAX_LISTED: usize = 200;
 
-const SETTINGS: &str = "name the connector's `topics.dir` after `connect:`, and its `logs.dir` in `source.connect_logs`";
-const BY_FILE: &str = "write each partition's next offset into a file, in lines of the form TOPIC:PARTITION:OFFSET, and \
+const REMEDY_DIRECTORIES: &str = "name the connector's `topics.dir` after `connect:`, and its `logs.dir` in `source.connect_logs`";
+const REMEDY_OFFSETS_FILE: &str = "write each partition's next offset into a file, in lines of the form TOPIC:PARTITION:OFFSET, and \
                        set `source.start = \"offsets:FILE\"`";
 
-/// The sink's traces for one topic.
+/// The sink's files and write-ahead logs for one topic.
 struct Sink<'a> {
     topic: &'a TopicName,
     store: Arc<dyn Store>,
@@ -54,6 +55,8 @@ struct Sink<'a> {
     logged: BTreeMap<i32, (i64, String)>,
     /// The logs that give no position, each as a clause.
     unusable: BTreeMap<i32, String>,
+    /// The last commits of the logs that are damaged or list files elsewhere. They count only if the files agree.
+    doubtful: BTreeMap<i32, (i64, String)>,
 }
 
 /// Returns the offset after the last commit of each partition that has one.
@@ -66,12 +69,19 @@ pub(super) async fn offsets(
 ) -> Result<Offsets, Error> {
     let stores = Stores::new(store_config(job));
     let (store, root) = stores.open(location).await?;
+    if store.stat(&root).await?.is_none() {
+        return Err(Error::Refused {
+            problem: format!("{} does not exist", store.uri(&root)),
+            remedy: format!("{REMEDY_DIRECTORIES}; {NEW_TOPIC}"),
+        });
+    }
     let mut sink = Sink {
         topic,
         store,
         root,
         logged: BTreeMap::new(),
         unusable: BTreeMap::new(),
+        doubtful: BTreeMap::new(),
     };
     sink.refuse_unfinished().await?;
     match &job.source.connect_logs {
@@ -84,28 +94,31 @@ pub(super) async fn offsets(
     let unusable = unknown
         .iter()
         .find_map(|p| Some((*p, sink.unusable.get(p)?.clone())));
-    let trace = match unusable {
+    let evidence = match unusable {
         None => group_offset(client, job, topic, &unknown).await?,
         found => found,
     };
     let directory = sink.store.uri(&sink.directory());
-    if let Some((partition, trace)) = trace {
+    if let Some((partition, evidence)) = evidence {
         return Err(Error::Refused {
             problem: format!(
-                "the position of {topic}-{partition} is unknown: {directory} has no file of it, but {trace}"
+                "the position of {topic}-{partition} is unknown: {directory} has no file of it, but {evidence}"
             ),
-            remedy: format!("{SETTINGS}; or {BY_FILE}{}", listed(topic, &offsets)),
+            remedy: format!(
+                "{REMEDY_DIRECTORIES}; or {REMEDY_OFFSETS_FILE}{}",
+                known_positions_clause(topic, &offsets)
+            ),
         });
     }
     if offsets.is_empty() {
         return Err(Error::Refused {
             problem: format!("{directory} has no file named {topic}+PARTITION+FIRST+LAST"),
             remedy: format!(
-                "{SETTINGS}; if the files are merged or named in another way, {BY_FILE}; {NEW_TOPIC}"
+                "{REMEDY_DIRECTORIES}; if the files are merged or named in another way, {REMEDY_OFFSETS_FILE}; {NEW_TOPIC}"
             ),
         });
     }
-    sink.warn_of_doubts(&offsets, &unknown);
+    sink.warn_of_fallbacks(&offsets, &unknown);
     Ok(offsets)
 }
 
@@ -157,8 +170,8 @@ impl Sink<'_> {
     /// Looks for the default `logs.dir` below each directory that may be the connector's `hdfs.url`.
     async fn read_default_logs(&mut self, partitions: &[i32]) -> Result<(), Error> {
         let (store, directory) = (Arc::clone(&self.store), self.directory());
-        let mut url = Some(self.root.clone());
-        while let Some(parent) = url {
+        let mut ancestor = Some(self.root.clone());
+        while let Some(parent) = ancestor {
             let logs = parent.join(DEFAULT_LOGS).join(self.topic.as_str());
             let read = match store.stat(&logs).await {
                 Ok(Some(found)) if found.is_directory() => {
@@ -177,7 +190,7 @@ impl Sink<'_> {
                 }
                 read => read?,
             }
-            url = parent.parent();
+            ancestor = parent.parent();
         }
         Ok(())
     }
@@ -213,13 +226,20 @@ impl Sink<'_> {
                 LastCommit::Found(file)
                     if within.is_none_or(|directory| is_within(&file.uri, directory)) =>
                 {
+                    if !is_within(&file.uri, &self.directory()) {
+                        self.doubtful.insert(partition, (file.next, log.clone()));
+                    }
                     self.logged.insert(partition, (file.next, log));
                     continue;
                 }
                 LastCommit::Found(file) => {
                     format!("ends with {}, which is in another directory", file.uri)
                 }
-                LastCommit::Damaged => "is damaged".to_owned(),
+                LastCommit::Damaged(next) => {
+                    self.doubtful
+                        .extend(next.map(|next| (partition, (next, log.clone()))));
+                    "is damaged".to_owned()
+                }
             };
             self.unusable
                 .entry(partition)
@@ -238,26 +258,37 @@ impl Sink<'_> {
             }
         })
         .await?;
-        for (partition, (next, log)) in &self.logged {
-            // Either the log is stale, or the files are those of an earlier topic.
-            if let Some(by_files) = offsets
-                .insert(*partition, *next)
-                .filter(|by_files| by_files > next)
-            {
-                return Err(Error::Refused {
-                    problem: format!(
-                        "the position of {topic}-{partition} is {next} by the write-ahead log {log}, but {by_files} by \
-                         the files"
-                    ),
-                    remedy: format!("{SETTINGS}; or {BY_FILE}"),
-                });
+        // Files beyond a log mean that it is stale, or that they are those of an earlier topic.
+        let logs = [
+            (&self.logged, Ordering::Greater),
+            (&self.doubtful, Ordering::Less),
+        ];
+        for (commits, conflict) in logs {
+            for (partition, (next, log)) in commits {
+                if let Some(by_files) = offsets
+                    .get(partition)
+                    .filter(|found| (*found).cmp(next) == conflict)
+                {
+                    return Err(Error::Refused {
+                        problem: format!(
+                            "the position of {topic}-{partition} is {next} by the write-ahead log {log}, but \
+                             {by_files} by the files"
+                        ),
+                        remedy: format!("{REMEDY_DIRECTORIES}; or {REMEDY_OFFSETS_FILE}"),
+                    });
+                }
             }
         }
+        offsets.extend(
+            self.logged
+                .iter()
+                .map(|(partition, (next, _))| (*partition, *next)),
+        );
         Ok(offsets)
     }
 
-    /// Names the partitions whose start rests on less than the sink may know.
-    fn warn_of_doubts(&self, offsets: &Offsets, unknown: &[i32]) {
+    /// Warns of each partition whose position does not come from a write-ahead log.
+    fn warn_of_fallbacks(&self, offsets: &Offsets, unknown: &[i32]) {
         let topic = self.topic;
         let mut unlogged = Vec::new();
         for partition in offsets.keys().filter(|p| !self.logged.contains_key(*p)) {
@@ -323,7 +354,7 @@ async fn group_offset(
 }
 
 /// Returns the end of a remedy: the known positions, as lines for a file of offsets.
-fn listed(topic: &TopicName, offsets: &Offsets) -> String {
+fn known_positions_clause(topic: &TopicName, offsets: &Offsets) -> String {
     let lines = offsets
         .iter()
         .map(|(partition, next)| format!(" {topic}:{partition}:{next}"));

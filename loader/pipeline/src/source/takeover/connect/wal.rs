@@ -31,7 +31,8 @@ pub(super) enum LastCommit {
     /// The log is missing, or has no commit.
     None,
     Found(LastFile),
-    Damaged,
+    /// The log is damaged, after the commit that ends at this offset if it has one.
+    Damaged(Option<i64>),
 }
 
 /// Returns the offset after the file with this name.
@@ -67,7 +68,7 @@ async fn read(
         }
         at += piece.len() as u64;
         if parser.feed(&piece, next_offset).is_err() {
-            return Ok(LastCommit::Damaged);
+            return Ok(parser.damaged());
         }
     }
 }
@@ -83,20 +84,20 @@ struct Parser {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Stop {
+enum ParseError {
     Incomplete,
     Damaged,
 }
 
 impl Parser {
-    fn feed(&mut self, piece: &[u8], next_offset: &NextOffset<'_>) -> Result<(), Stop> {
+    fn feed(&mut self, piece: &[u8], next_offset: &NextOffset<'_>) -> Result<(), ParseError> {
         let mut bytes = std::mem::take(&mut self.unparsed);
         bytes.extend_from_slice(piece);
         let mut rest = bytes.as_slice();
         loop {
             match self.item(rest, next_offset) {
                 Ok(after) => rest = after,
-                Err(Stop::Incomplete) => break,
+                Err(ParseError::Incomplete) => break,
                 Err(damaged) => return Err(damaged),
             }
         }
@@ -109,8 +110,12 @@ impl Parser {
         let is_unwritten = self.marker.is_none() && self.unparsed.len() < MAGIC.len();
         match self.unparsed.is_empty() || is_unwritten {
             true => self.finished.map_or(LastCommit::None, LastCommit::Found),
-            false => LastCommit::Damaged,
+            false => self.damaged(),
         }
+    }
+
+    fn damaged(self) -> LastCommit {
+        LastCommit::Damaged(self.finished.map(|file| file.next))
     }
 
     /// Parses the header, a sync or an entry, and returns the bytes after it.
@@ -118,31 +123,42 @@ impl Parser {
         &mut self,
         bytes: &'b [u8],
         next_offset: &NextOffset<'_>,
-    ) -> Result<&'b [u8], Stop> {
-        let (first, rest) = bytes.split_first_chunk::<4>().ok_or(Stop::Incomplete)?;
+    ) -> Result<&'b [u8], ParseError> {
+        let (first, rest) = bytes
+            .split_first_chunk::<4>()
+            .ok_or(ParseError::Incomplete)?;
         let length = i32::from_be_bytes(*first);
         if self.marker.is_none() || length == -1 {
-            let (marker, rest) = rest.split_first_chunk().ok_or(Stop::Incomplete)?;
+            let (marker, rest) = rest.split_first_chunk().ok_or(ParseError::Incomplete)?;
             let is_intact = self.marker.map_or(first == MAGIC, |known| known == *marker);
             self.marker = Some(*marker);
-            return is_intact.then_some(rest).ok_or(Stop::Damaged);
+            return is_intact.then_some(rest).ok_or(ParseError::Damaged);
         }
         let length = usize::try_from(length)
             .ok()
             .filter(|length| *length <= MAX_ENTRY_BYTES);
-        let length = length.ok_or(Stop::Damaged)?;
-        let (key_length, rest) = rest.split_first_chunk::<4>().ok_or(Stop::Incomplete)?;
-        let (entry, rest) = rest.split_at_checked(length).ok_or(Stop::Incomplete)?;
+        let length = length.ok_or(ParseError::Damaged)?;
+        let (key_length, rest) = rest
+            .split_first_chunk::<4>()
+            .ok_or(ParseError::Incomplete)?;
+        let (entry, rest) = rest
+            .split_at_checked(length)
+            .ok_or(ParseError::Incomplete)?;
         let (key, value) = usize::try_from(i32::from_be_bytes(*key_length))
             .ok()
             .and_then(|at| entry.split_at_checked(at))
             .and_then(|(key, value)| text(key).zip(text(value)))
-            .ok_or(Stop::Damaged)?;
+            .ok_or(ParseError::Damaged)?;
         self.entry(key, value, next_offset)?;
         Ok(rest)
     }
 
-    fn entry(&mut self, key: &str, value: &str, next_offset: &NextOffset<'_>) -> Result<(), Stop> {
+    fn entry(
+        &mut self,
+        key: &str,
+        value: &str,
+        next_offset: &NextOffset<'_>,
+    ) -> Result<(), ParseError> {
         match key {
             "BEGIN" => (self.is_in_commit, self.unfinished) = (true, None),
             "END" => {
@@ -151,7 +167,7 @@ impl Parser {
             }
             _ if self.is_in_commit => {
                 let name = value.rsplit('/').next();
-                let next = name.and_then(next_offset).ok_or(Stop::Damaged)?;
+                let next = name.and_then(next_offset).ok_or(ParseError::Damaged)?;
                 if self.unfinished.as_ref().is_none_or(|file| file.next < next) {
                     let uri = value.to_owned();
                     self.unfinished = Some(LastFile { next, uri });
@@ -188,7 +204,7 @@ mod tests {
     /// The sink's own `WALFile.Writer` wrote this in two sessions: six commits of ten offsets, and two empty ones.
     const SAMPLE: &[u8] = include_bytes!("../../../../../../tests/samples/connect-wal/log");
 
-    fn parse(bytes: &[u8], piece_bytes: usize) -> Result<Option<i64>, Stop> {
+    fn parse(bytes: &[u8], piece_bytes: usize) -> Result<Option<i64>, ParseError> {
         let topic = "web.clicks".parse().unwrap();
         let next_offset = |name: &str| super::super::position(&topic, name).map(|(_, next)| next);
         let mut parser = Parser::default();
@@ -198,7 +214,7 @@ mod tests {
         match parser.finish() {
             LastCommit::None => Ok(None),
             LastCommit::Found(file) => Ok(Some(file.next)),
-            LastCommit::Damaged => Err(Stop::Damaged),
+            LastCommit::Damaged(_) => Err(ParseError::Damaged),
         }
     }
 
@@ -215,7 +231,10 @@ mod tests {
         let mut positions: Vec<_> = cuts.map(Option::unwrap_or_default).collect();
         positions.dedup();
         assert_eq!(positions, [0, 10, 20, 30, 40, 50, 60]);
-        assert_eq!(parse(&SAMPLE[..SAMPLE.len() - 1], 4096), Err(Stop::Damaged));
+        assert_eq!(
+            parse(&SAMPLE[..SAMPLE.len() - 1], 4096),
+            Err(ParseError::Damaged)
+        );
     }
 
     #[test]
@@ -223,7 +242,7 @@ mod tests {
         for at in [3, 4, 20, 23, 27, 28] {
             let mut bytes = SAMPLE.to_vec();
             bytes[at] ^= 0x40;
-            assert_eq!(parse(&bytes, 4096), Err(Stop::Damaged), "byte {at}");
+            assert_eq!(parse(&bytes, 4096), Err(ParseError::Damaged), "byte {at}");
         }
     }
 }
