@@ -6,8 +6,10 @@ use test_support::{Kafka, KafkaOptions, TransactionEnd, kafka, random_topic, wai
 
 use crate::audit::sites::{Offline, back_up, restore};
 use crate::harness::{
-    Job, Loaded, OurBroker, asleep_at, assert_success, events, now_ms, pause, produce, wake,
+    Job, Loaded, OurBroker, asleep_at, assert_success, events, logferry, now_ms, pause, produce,
+    wake,
 };
+use crate::mirror::{end_of, mirror_of, wait_for};
 use crate::mirror_load::cluster_id;
 
 fn fill(brokers: &str, topic: &str, from: u64, to: u64) {
@@ -65,11 +67,7 @@ fn a_dataset_moves_from_a_copy_with_its_own_epochs_to_the_source_and_back() {
     assert_eq!(job.load().expect(0).rows(), 200);
 
     let (of_copy, of_live) = (cluster_id(&copy), cluster_id(&live.address));
-    job.edit(&copy, &live.address);
-    job.edit(
-        "[source]\n",
-        &format!("[source]\ncontinues_cluster = '{of_copy}'\n"),
-    );
+    move_job(&job, &copy, &live.address);
     fill(&live.address, "t", 200, 300);
     assert_eq!(job.load().expect(0).rows(), 100);
 
@@ -79,6 +77,63 @@ fn a_dataset_moves_from_a_copy_with_its_own_epochs_to_the_source_and_back() {
     offline.settle();
     assert_eq!(job.load().expect(0).rows(), 100);
     job.prove(400, "after two moves");
+}
+
+/// Points a job at the brokers `to`, whose cluster continues that of `from`.
+fn move_job(job: &Job, from: &str, to: &str) {
+    job.edit(from, to);
+    let continues = format!("[source]\ncontinues_cluster = '{}'\n", cluster_id(from));
+    job.edit("[source]\n", &continues);
+}
+
+fn promote(copy: &OurBroker, topic: &str) {
+    let mut promote = logferry();
+    promote.args(["mirror", "promote", "--brokers", &copy.address, topic]);
+    assert_success(&promote.output().unwrap());
+}
+
+#[test]
+fn a_failover_to_a_copy_that_has_outgrown_the_position_resumes_where_the_copying_ended() {
+    let (kafka, topic) = (kafka(), random_topic("failover"));
+    kafka.create_topic(&topic, 1, 1, &[]).unwrap();
+    fill(kafka.bootstrap(), &topic, 0, 100);
+    let copy = mirror_of(kafka, &[&topic]);
+    wait_for(&copy, &topic, 0, 100);
+    promote(&copy, &topic);
+    fill(kafka.bootstrap(), &topic, 100, 110);
+    let job = Job::new(kafka.bootstrap(), &topic, "");
+    job.load().expect(0);
+    fill(&copy.address, &topic, 200, 230);
+    move_job(&job, kafka.bootstrap(), &copy.address);
+    job.load().expect(66).says(&["truncated to offset 100"]);
+    assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 30);
+}
+
+#[test]
+fn a_move_back_notices_a_transaction_that_only_the_promoted_copy_aborted() {
+    let (kafka, topic) = (kafka(), random_topic("aborted"));
+    kafka.create_topic(&topic, 1, 1, &[]).unwrap();
+    fill(kafka.bootstrap(), &topic, 0, 10);
+    let open = TransactionEnd::Open;
+    kafka
+        .transaction_of(&topic, 0, &events(10, 15, 100), open)
+        .unwrap();
+    let copy = mirror_of(kafka, &[&topic]);
+    wait_for(&copy, &topic, 0, 15);
+    promote(&copy, &topic);
+    wait_for(&copy, &topic, 0, 16);
+    let job = Job::new(&copy.address, &topic, "");
+    assert_eq!(job.load().expect(0).rows(), 10);
+
+    kafka
+        .finish_transactions(&topic, TransactionEnd::Commit)
+        .unwrap();
+    let is_committed = || end_of(kafka.bootstrap(), &topic, 0) == 16;
+    wait_until(Duration::from_secs(60), is_committed).unwrap();
+    move_job(&job, &copy.address, kafka.bootstrap());
+    job.load().expect(66).says(&["truncated to offset 10"]);
+    assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 5);
+    job.verify();
 }
 
 #[test]

@@ -436,7 +436,8 @@ pub(crate) async fn export_offsets(
             .map(|s| (s.key.partition, s.end))
             .collect();
         // The dataset keeps a position for each partition that a recreated topic lacks.
-        if let Ok(found) = client.topic(topic).await {
+        let found = client.topics(Some(std::slice::from_ref(topic))).await;
+        for found in found.iter().flatten().filter(|found| found.error.is_none()) {
             ends.retain(|partition, _| found.partitions.iter().any(|p| p.partition == *partition));
         }
         if let Err(error) = client.commit_offsets(group, topic, &ends).await {

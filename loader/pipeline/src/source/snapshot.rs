@@ -3,6 +3,8 @@
 //! This module only queries; [`crate::run::planner`] decides. An unavailable partition is recorded as such, and its
 //! offsets are never guessed.
 
+mod continuity;
+
 use std::collections::BTreeMap;
 
 use broker_client::protocol::error_code::ErrorCode;
@@ -10,10 +12,10 @@ use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{
     Client, EpochEnd, IsolationLevel, ListedOffset, OffsetSpec, RecordMatch, TopicMetadata,
 };
-use futures::StreamExt as _;
 use loader_dataset::manifest::{LeftOut, Manifest, PartitionKey};
 use loader_dataset::plan::Isolation;
 
+use self::continuity::Continuity;
 use crate::error::Error;
 use crate::job::{JobConfig, StartAt};
 use crate::source::takeover;
@@ -173,22 +175,6 @@ struct Asker<'a> {
     complete_at_ms: Option<i64>,
 }
 
-/// The maximum number of positions checked concurrently. Each check holds one record batch.
-const MAX_CONCURRENT_CHECKS: usize = 8;
-
-/// Kafka's answer for an epoch that a log never had.
-const UNKNOWN_EPOCH: EpochEnd = EpochEnd {
-    leader_epoch: -1,
-    end_offset: -1,
-};
-
-/// The evidence that a log still continues a position.
-#[derive(Default)]
-struct Continuity {
-    last_record: Option<RecordMatch>,
-    epoch_end: Option<EpochEnd>,
-}
-
 type Answers = BTreeMap<i32, Result<ListedOffset, broker_client::Error>>;
 
 impl Asker<'_> {
@@ -213,7 +199,7 @@ impl Asker<'_> {
             Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
             None => Answers::new(),
         };
-        let mut checked = self.check_positions(metadata).await?;
+        let mut checked = self.check_positions(metadata, &ends).await?;
         let sizes = self.sizes(topic).await;
         let compacted = is_compacted(self.client, topic).await?;
 
@@ -340,75 +326,6 @@ impl Asker<'_> {
             .into_iter()
             .map(|(p, answer)| (p, answer.map(|at| (at.offset >= 0).then_some(at.offset))))
             .collect())
-    }
-
-    /// Checks the positions concurrently, so that a thousand partitions do not take a thousand sequential round
-    /// trips.
-    async fn check_positions(
-        &self,
-        metadata: &TopicMetadata,
-    ) -> Result<BTreeMap<i32, broker_client::Result<Continuity>>, Error> {
-        let copied = match self.previous {
-            Some(_) => self.client.last_copied_epoch(&metadata.name).await?,
-            None => None,
-        };
-        let led = metadata.partitions.iter().filter(|p| p.leader.is_some());
-        let asked: Vec<_> = led.map(|p| (p.partition, p.leader_epoch)).collect();
-        let answers = asked.into_iter().map(move |(p, current)| async move {
-            (p, self.check_position(metadata, p, current, copied).await)
-        });
-        Ok(futures::stream::iter(answers)
-            .buffer_unordered(MAX_CONCURRENT_CHECKS)
-            .collect()
-            .await)
-    }
-
-    async fn check_position(
-        &self,
-        metadata: &TopicMetadata,
-        partition: i32,
-        current_epoch: Option<i32>,
-        copied: Option<i32>,
-    ) -> broker_client::Result<Continuity> {
-        let topic = &metadata.name;
-        let state = self.known(topic, partition);
-        let Some(state) = state.filter(|state| !state.is_of_other_topic(metadata.topic_id)) else {
-            return Ok(Continuity::default());
-        };
-        let last_record = match state.last_record {
-            None => None,
-            Some(record) => Some(
-                match self.client.match_record(topic, partition, record).await {
-                    // `status` needs only the right to describe the topic.
-                    Err(error) if is_denied(&error) => RecordMatch::Unknown,
-                    found => found?,
-                },
-            ),
-        };
-        let has_moved = state.key.cluster_id != self.cluster_id;
-        let epoch = copied.filter(|_| has_moved).unwrap_or(state.leader_epoch);
-        let ask = self.client.epoch_end_if_offered(topic, partition, epoch);
-        let after_record = state.last_record.map_or(0, |record| record.offset + 1);
-        let is_other_log = has_moved || last_record == Some(RecordMatch::Different);
-        let epoch_end = match (last_record, copied) {
-            _ if epoch < 0 => None,
-            // Another cluster's epoch means nothing here.
-            (Some(RecordMatch::Same | RecordMatch::Different), None) if has_moved => None,
-            // A copy gets new epochs when it is copied again, so they count only for the offsets after the record.
-            (Some(RecordMatch::Same), Some(_)) if after_record == state.end => None,
-            (Some(RecordMatch::Same), Some(_)) => {
-                ask.await?.filter(|end| end.end_offset >= after_record)
-            }
-            // A cluster's leader would take an epoch beyond its own for a sign that it is behind, and never answer.
-            _ if is_other_log && current_epoch.is_some_and(|current| current < epoch) => {
-                Some(UNKNOWN_EPOCH)
-            }
-            _ => ask.await?,
-        };
-        Ok(Continuity {
-            last_record,
-            epoch_end,
-        })
     }
 }
 

@@ -53,7 +53,9 @@ pub(super) async fn prove_reloadable(
                 topic: range.topic.clone(),
                 partition: range.partition,
             };
-            let now = run.partition(&key).and_then(|then| newest.counterpart(then, run));
+            let now = run
+                .partition(&key)
+                .and_then(|then| newest.counterpart(then, run));
             let now = now.ok_or_else(|| Error::NotReloadable {
                 problem: format!("{name} loaded {key}, which the newest run does not list"),
             })?;

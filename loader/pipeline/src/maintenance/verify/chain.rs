@@ -215,7 +215,9 @@ impl<'a> Check<'a> {
                     old.end
                 ));
             }
-            if old.is_of_other_topic(now.topic_id) && gap.is_none_or(|gap| gap.reason != GapReason::TopicRecreated) {
+            if old.is_of_other_topic(now.topic_id)
+                && gap.is_none_or(|gap| gap.reason != GapReason::TopicRecreated)
+            {
                 self.add(format!(
                     "{}: the topic id changed, but no gap was accepted (I6)",
                     old.key

@@ -271,7 +271,14 @@ fn the_last_record_and_the_epochs_decide_where_a_broken_log_resumes() {
         (false, Unknown, 0..5, 0, 5, Some((TopicRecreated, 0))),
         (false, Unknown, 0..5, 1, 5, Some((Truncation, 5))),
         (false, Different, 0..30, -1, 10, Some((Truncation, 10))),
-        (true, Unknown, 25..30, 1, 10, Some((GapReason::Retention, 25))),
+        (
+            true,
+            Unknown,
+            25..30,
+            1,
+            10,
+            Some((GapReason::Retention, 25)),
+        ),
         (false, Unknown, 2..5, 0, 5, Some((Truncation, 5))),
         (false, Same, 0..18, 0, 18, Some((Truncation, 18))),
     ];
