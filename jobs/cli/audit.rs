@@ -134,7 +134,7 @@ impl Hours {
         if self.have_other_time {
             warn(
                 "the audit and the directories may use different times; set `audit.time_field` to the field of the \
-                 first `grouping.event_time`",
+                 first `grouping.event_time`, and let the producers count by that time",
             );
         }
         Ok(Question {

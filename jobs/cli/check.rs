@@ -204,10 +204,10 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
             let table = shape.check(session).await.map_err(Failure::from);
             let table = table.map(|text| text.map_or(Found::Unused, Found::Fine));
             if findings.add("hive", table) {
-                match shape.obstacles(session).await {
-                    Ok(obstacles) => {
-                        for obstacle in obstacles {
-                            findings.add("hive", Ok(Found::Doubtful(obstacle)));
+                match shape.hive3_warnings(session).await {
+                    Ok(warnings) => {
+                        for warning in warnings {
+                            findings.add("hive", Ok(Found::Doubtful(warning)));
                         }
                     }
                     Err(error) => drop(findings.add("hive", Err(error.into()))),

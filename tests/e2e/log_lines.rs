@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::avro::{Governed, framed, register, send};
+use crate::avro::{Governed, framed, send};
 use crate::harness::{Job, OurBroker, assert_has, logferry};
 
 /// A name that would start lines of its own, and the way in which messages show it.
@@ -73,15 +73,12 @@ fn a_field_name_forges_no_line_in_warnings_reports_or_errors() {
 #[test]
 fn the_name_of_an_avro_type_forges_no_line() {
     let world = Governed::start();
-    for (id, name) in [(1, "Plain"), (2, FORGING)] {
-        let field = json!({"name": "n", "type": "long"});
-        let schema = json!({"type": "record", "name": name, "fields": [field]});
-        let (_, answer) = register(&world.registry, &format!("s{id}"), &schema);
-        assert_eq!(answer["id"], id, "{answer}");
-        send(&world.broker, &[framed(id, &[2])]);
-    }
-    let job = world.job("");
-    shows_escaped(&mut job.load_command(&[]), 2);
+    send(&world.broker, &[framed(1, &[2])]);
+    let file = world.broker.folder().join("reader.avsc");
+    let schema = json!({"type": "record", "name": FORGING, "fields": []});
+    std::fs::write(&file, schema.to_string()).unwrap();
+    let job = world.job(&format!("schema_file = {file:?}"));
+    shows_escaped(job.command("load").arg("--create"), 2);
     shows_escaped(&mut job.command("check"), 2);
 }
 

@@ -113,7 +113,10 @@ impl Cluster {
         &self,
         topic: &TopicName,
     ) -> Result<(LogRanges, Option<i64>), Error> {
-        // In this order, neither new records nor a transaction that ends meanwhile change the answer.
+        if self.isolation == IsolationLevel::ReadUncommitted {
+            return Ok((self.logs(topic).await?, None));
+        }
+        // The high watermarks come first: a stable offset that is read later and is still lower proves an open transaction.
         let written = self.logs_at(topic, IsolationLevel::ReadUncommitted).await?;
         let logs = self.logs(topic).await?;
         failpoint!("audit.logs_listed");

@@ -543,7 +543,10 @@ impl Error {
 }
 
 fn lost_remedy(lost: &[LostOffsets]) -> String {
-    if lost.iter().any(|l| matches!(l, LostOffsets::TopicGone { .. })) {
+    if lost
+        .iter()
+        .any(|l| matches!(l, LostOffsets::TopicGone { .. }))
+    {
         "remove the topic from `source.topics` if it is gone for good; its runs are kept".to_owned()
     } else if lost
         .iter()

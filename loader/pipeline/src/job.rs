@@ -419,6 +419,28 @@ impl JobConfig {
             .then(|| "`records.headers` and `schema.headers` contradict each other".to_owned())
     }
 
+    /// Returns a problem for each key that has no effect without another.
+    fn ineffective_keys(&self) -> impl Iterator<Item = &'static str> {
+        let (source, output) = (&self.source, &self.output);
+        let rules = [
+            (
+                output.format.is_parquet() && output.avro != AvroSettings::default(),
+                "`output.avro` needs `output.format = \"avro\"`",
+            ),
+            (
+                !output.format.is_parquet() && !output.parquet.compatibility.is_standard(),
+                "`output.parquet.compatibility` needs `output.format = \"parquet\"`; Hive 3 reads Avro files without it",
+            ),
+            (
+                source.connect_logs.is_some() && !matches!(source.start, StartAt::Connect(_)),
+                "`source.connect_logs` needs `source.start = \"connect:…\"`",
+            ),
+        ];
+        rules
+            .into_iter()
+            .filter_map(|(is_broken, problem)| is_broken.then_some(problem))
+    }
+
     /// Runs the checks that need neither a dataset nor a source.
     ///
     /// # Errors
@@ -428,6 +450,7 @@ impl JobConfig {
         problems.extend(self.source.topic_problems());
         problems.extend(services::problems(self));
         problems.extend(self.schema_problem());
+        problems.extend(self.ineffective_keys().map(str::to_owned));
         problems.extend(self.audit.iter().flat_map(AuditConfig::problems));
         let mut check = |fits: bool, problem: &str| {
             if !fits {
@@ -457,14 +480,6 @@ impl JobConfig {
             "`source.request_timeout` is 0",
         );
         check(!self.output.dataset.is_empty(), "`output.dataset` is empty");
-        check(
-            self.output.format == FileFormat::Avro || self.output.avro == AvroSettings::default(),
-            "`output.avro` needs `output.format = \"avro\"`",
-        );
-        check(
-            self.output.format.is_parquet() || self.output.parquet.compatibility.is_standard(),
-            "`output.parquet.compatibility` needs `output.format = \"parquet\"`; Hive 3 reads Avro files without it",
-        );
         check(
             self.records.format != RecordFormat::Avro
                 || !self.audit.as_ref().is_some_and(AuditConfig::has_fields),

@@ -176,14 +176,14 @@ fn a_dataset_without_columns_keeps_none_and_is_told_how_to_get_some() {
             "[schema]\nrest_column = '_rest'\ncolumns = []",
         );
         broker.add(&[r#"{"a":1}"#]);
-        assert!(!job.load().expect(0).stderr.contains("WARN"));
+        assert!(!job.load().expect(0).stderr.contains("no column for any"));
         job.edit("columns = []", "");
         broker.add(&[r#"{"a":2}"#]);
         let stderr = job.load().expect(0).stderr;
         assert_has(&stderr, "no column for any field");
         assert_eq!(job.select("_rest")[2], json!([r#"{"a":2}"#]));
 
-        assert_has(&stderr, "logferry rewind --to 0");
+        assert_has(&stderr, "logferry rewind JOB --to 0");
         job.prints("rewind", &["--to", "0"]);
         job.load().expect(0);
         assert_eq!(job.select("a"), json!([[0], [1], [2]]));
@@ -209,4 +209,65 @@ fn a_setting_that_is_removed_from_an_inferring_job_has_its_effect_named() {
         assert_has(&job.load_with(&["--dry-run"]).expect(0).stderr, warning);
         assert_eq!(loaded_names(&job).contains("_key"), has_key, "{setting}");
     }
+}
+
+#[test]
+fn a_field_that_a_later_job_left_out_is_announced_and_stays_out() {
+    let record = r#"{"id":1,"email":"a@example.com"}"#;
+    let (broker, job) = smallest(&[record]);
+    let inferring = std::fs::read_to_string(&job.file).unwrap();
+    job.load().expect(0);
+    declare(&job, "{name='id', type='int64'}");
+    broker.add(&[record]);
+    for mut command in [job.command("check"), job.load_command(&["--dry-run"])] {
+        let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
+        assert_has(&stderr, "the run drops the columns `email`, `_rest`");
+    }
+    job.load().expect(0);
+    std::fs::write(&job.file, inferring).unwrap();
+    broker.add(&[record]);
+    assert_eq!(loaded_leaves(&job), format!("id {COORDINATES}"));
+}
+
+#[test]
+fn columns_that_are_inferred_despite_a_schema_table_need_version_4() {
+    let (_broker, job) = smallest(&[r#"{"id":1}"#]);
+    job.edit("# inferred", "[schema]\nheaders = true");
+    job.load().expect(0);
+    let manifest = std::path::Path::new(&job.dataset).join("run=000001/_manifest.json");
+    assert_has(&std::fs::read_to_string(manifest).unwrap(), "\"version\":4");
+}
+
+#[test]
+fn a_name_in_another_case_is_the_same_column_and_keeps_its_type() {
+    let (broker, job) = smallest(&[r#"{"price":1}"#]);
+    declare(&job, "{name='price', type='int64'}");
+    job.load().expect(0);
+    broker.add(&[r#"{"price":1.5}"#]);
+    job.edit(
+        "'price', type='int64'",
+        "'Price', field='price', type='float64'",
+    );
+    job.load().expect(2).says(&["`Price`", "int64"]);
+}
+
+#[test]
+fn naming_a_rest_column_changes_neither_declared_nor_inferred_columns() {
+    let (broker, job) = smallest(&[r#"{"id":1}"#]);
+    declare(&job, "{name='id', type='int64'}");
+    job.load().expect(0);
+    job.edit(
+        "columns = [{name='id', type='int64'}]",
+        "rest_column = '_rest'",
+    );
+    for _ in 0..2 {
+        broker.add(&[r#"{"id":2,"email":"a@example.com"}"#]);
+        assert_eq!(loaded_leaves(&job), format!("id {COORDINATES} _rest"));
+    }
+
+    job.edit("'_rest'", "'payload'");
+    job.prints("rewind", &["--to", "0"]);
+    job.load().expect(0);
+    broker.add(&[r#"{"id":1.5,"later":1}"#]);
+    assert_has(&loaded_leaves(&job), " later");
 }

@@ -89,6 +89,12 @@ pub(super) fn changes_that_hive_would_misread_are_refused(metastore: &Metastore)
             "decimal(12,2)",
             "could not read the Avro files",
         ),
+        (
+            AVRO,
+            "struct<id: int32>",
+            "struct<ID: int32>",
+            "would read null",
+        ),
     ];
     for (number, (output, before, after, problem)) in cases.into_iter().enumerate() {
         let broker = OurBroker::holding(&["{}"]);

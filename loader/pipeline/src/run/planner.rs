@@ -96,9 +96,11 @@ pub(crate) fn fingerprint(job: &JobConfig) -> Result<String, Error> {
         audit: None,
         ..job.clone()
     };
-    let text = serde_json::to_vec(&shape).map_err(|source| Error::Internal {
-        what: "cannot serialize the job as JSON".to_owned(),
-        source: Some(Box::new(source)),
+    let text = serde_json::to_vec(&(shape, job.schema_omits_columns)).map_err(|source| {
+        Error::Internal {
+            what: "cannot serialize the job as JSON".to_owned(),
+            source: Some(Box::new(source)),
+        }
     })?;
     Ok(envelope::checksum(&text))
 }

@@ -93,12 +93,16 @@ impl<'a> Survey<'a> {
     pub(crate) async fn describe(&self) -> Result<Description, Error> {
         let mut found = self.describe_unordered().await?;
         found.schema.file_order.clear();
+        found.schema.inferred = self.infers_despite_schema();
         if let Some(pinned) = self.pinned {
             found.schema.adopt_units(&pinned.schema.units);
             found.schema = found.schema.ordered_after(pinned.schema);
             found
                 .warnings
                 .extend(self.warnings_of_defaults(pinned.schema, &found.schema));
+            found
+                .warnings
+                .extend(warnings::dropped_columns(pinned.schema, &found.schema));
         }
         Ok(found)
     }
@@ -149,9 +153,27 @@ impl<'a> Survey<'a> {
             if self.job.schema.is_some() && schema.columns.is_empty() {
                 return dataset.schema_inferred && dataset.schema.columns.is_empty();
             }
-            dataset.schema_inferred || schema.rest_column.as_deref() == Some(REST)
+            // Only a job that declares its columns can drop the rest column.
+            let has_dropped_rest =
+                dataset.schema.rest_column.is_some() && schema.rest_column.is_none();
+            let declared = self.job.schema.as_ref();
+            let names_rest = declared.is_some_and(|table| table.rest_column.is_some());
+            (dataset.schema_inferred && !has_dropped_rest)
+                || (schema.rest_column.as_deref() == Some(REST) && !names_rest)
         };
-        !self.job.declares_columns() && self.pinned.is_none_or(is_inferred)
+        !self.job.declares_columns()
+            && self
+                .pinned
+                .is_none_or(|pinned| pinned.schema.inferred || is_inferred(pinned))
+    }
+
+    /// Returns true if the job has a `[schema]` without columns, and samples or a reader schema supply them.
+    fn infers_despite_schema(&self) -> bool {
+        let records = &self.job.records;
+        let declared = self.job.schema.as_ref();
+        declared.is_some_and(|schema| schema.columns.is_empty())
+            && records.whole_format().is_none()
+            && (records.has_reader_schema() || self.may_grow())
     }
 
     /// Samples the new run's ranges, or for a first run the whole logs.

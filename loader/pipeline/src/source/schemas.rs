@@ -31,8 +31,8 @@ const REVALIDATION_TIMEOUTS: Timeouts = Timeouts {
     retries: Duration::ZERO,
 };
 
-/// The same for a copy without its subject, which may be another context's schema.
-const MIGRATION_TIMEOUTS: Timeouts = Timeouts {
+/// The time limits for checking a copy that 0.7.0 stored without its subject, which may be another context's schema.
+const UNSCOPED_COPY_TIMEOUTS: Timeouts = Timeouts {
     request: Duration::from_secs(10),
     retries: Duration::from_secs(10),
 };
@@ -123,7 +123,8 @@ impl<'a> Schemas<'a> {
         let fetched = match self.stored_id(registry, id, &subjects).await? {
             Some((found, schema)) if found == name => return Ok(Ok(schema)),
             Some((found, schema)) => {
-                let patient = RegistryClient::new(registry.settings().clone(), MIGRATION_TIMEOUTS);
+                let patient =
+                    RegistryClient::new(registry.settings().clone(), UNSCOPED_COPY_TIMEOUTS);
                 let answer = self.revalidate(&patient, id, &subjects, (&found, &schema));
                 let Some(Ok(confirmed)) = answer.await? else {
                     tracing::warn!(

@@ -323,7 +323,29 @@ pub fn check_change(
     old: &TableSchema,
     new: &TableSchema,
 ) -> Result<Vec<SchemaChange>, SchemaProblems> {
-    let mut comparison = Comparison::default();
+    compare(Comparison::default(), old, new)
+}
+
+/// Like [`check_change`], but takes names that differ only in case for one column, as Hive and `DuckDB` do.
+///
+/// # Errors
+/// Every change that is not allowed, naming its column.
+pub fn check_change_ignoring_case(
+    old: &TableSchema,
+    new: &TableSchema,
+) -> Result<Vec<SchemaChange>, SchemaProblems> {
+    let comparison = Comparison {
+        ignores_case: true,
+        ..Comparison::default()
+    };
+    compare(comparison, old, new)
+}
+
+fn compare(
+    mut comparison: Comparison,
+    old: &TableSchema,
+    new: &TableSchema,
+) -> Result<Vec<SchemaChange>, SchemaProblems> {
     comparison.columns("", &old.columns, &new.columns);
     let coordinates = |schema: &TableSchema| {
         let names: &[&str] = if schema.coordinates {
@@ -354,6 +376,7 @@ pub fn check_change(
 
 #[derive(Default)]
 struct Comparison {
+    ignores_case: bool,
     changes: Vec<SchemaChange>,
     problems: Vec<SchemaProblem>,
 }
@@ -369,11 +392,16 @@ impl Comparison {
     }
 
     fn columns(&mut self, prefix: &str, old: &[Column], new: &[Column]) {
-        let before: HashMap<_, _> = old.iter().map(|column| (&column.name, column)).collect();
-        let after: HashSet<_> = new.iter().map(|column| &column.name).collect();
+        let ignores_case = self.ignores_case;
+        let name = |column: &Column| match ignores_case {
+            true => column.name.to_lowercase(),
+            false => column.name.clone(),
+        };
+        let before: HashMap<_, _> = old.iter().map(|column| (name(column), column)).collect();
+        let after: HashSet<_> = new.iter().map(name).collect();
         for column in new {
             let path = format!("{prefix}{}", column.name);
-            match before.get(&column.name) {
+            match before.get(&name(column)) {
                 Some(before) => self.column(path, before, column),
                 None if column.nullable => self.changes.push(SchemaChange::Added { column: path }),
                 None => self
@@ -382,7 +410,7 @@ impl Comparison {
             }
         }
         for column in old {
-            if !after.contains(&column.name) {
+            if !after.contains(&name(column)) {
                 let path = format!("{prefix}{}", column.name);
                 self.changes.push(SchemaChange::Dropped { column: path });
             }

@@ -21,7 +21,9 @@ use std::sync::Arc;
 use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use serde::{Deserialize, Serialize};
 
-pub use check::{SchemaChange, SchemaProblem, SchemaProblems, check_change};
+pub use check::{
+    SchemaChange, SchemaProblem, SchemaProblems, check_change, check_change_ignoring_case,
+};
 pub use grow::{MAX_INFERRED_COLUMNS, REST};
 pub use infer::{Inferred, Sampler, infer};
 pub use text::InvalidColumnType;
@@ -76,6 +78,10 @@ pub struct TableSchema {
     /// version 4.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub file_order: Vec<String>,
+    /// True if the columns were inferred although the job has a `[schema]`. Release 0.7.0 would drop them all. Since
+    /// version 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inferred: bool,
 }
 
 /// One column.
@@ -174,6 +180,7 @@ impl Default for TableSchema {
             key: true,
             units: BTreeMap::new(),
             file_order: Vec::new(),
+            inferred: false,
         }
     }
 }

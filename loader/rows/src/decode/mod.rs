@@ -147,6 +147,12 @@ impl Decoder {
         }
     }
 
+    /// Returns true if the record just decoded has a value other than null that no column takes.
+    #[must_use]
+    pub const fn has_leftover_values(&self) -> bool {
+        !self.rows.scratch.counters.hits.is_empty()
+    }
+
     /// Counts the leftovers of the record just decoded; `sample` names the record.
     #[inline]
     pub(crate) fn count_leftovers(&mut self, sample: impl Fn() -> String) {

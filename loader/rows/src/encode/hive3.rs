@@ -112,18 +112,18 @@ fn timestamps<T: ArrowTimestampType>(
     per_second: i64,
 ) -> Result<ArrayRef, ArrowError> {
     let per_day = per_second * DAY_SECONDS;
-    let mut spelt = FixedSizeBinaryBuilder::with_capacity(values.len(), INT96_BYTES);
+    let mut encoded = FixedSizeBinaryBuilder::with_capacity(values.len(), INT96_BYTES);
     for value in values.as_primitive::<T>() {
         let Some(value) = value else {
-            spelt.append_null();
+            encoded.append_null();
             continue;
         };
         let nanos = value.rem_euclid(per_day) * (SECOND_NANOS / per_second);
         let day = (value.div_euclid(per_day) + EPOCH_DAY).clamp(i32::MIN.into(), i32::MAX.into());
         let both = (i128::from(day) << 64 | i128::from(nanos)).to_le_bytes();
-        spelt.append_value(both.split_at(12).0)?;
+        encoded.append_value(both.split_at(12).0)?;
     }
-    Ok(Arc::new(spelt.finish()))
+    Ok(Arc::new(encoded.finish()))
 }
 
 /// Declares a chunk of byte arrays as the `INT96` column. It loses its statistics, because `INT96` has no order.

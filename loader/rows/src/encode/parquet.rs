@@ -41,7 +41,7 @@ pub use crate::released::ParquetOptions;
 /// format: some readers ignore the statistics of files whose writer name they cannot parse.
 pub const CREATED_BY: &str = "logferry version 3";
 /// The writer name of a file whose footer has keys for Hive.
-const CREATED_WITH_KEYS_BY: &str = "logferry version 4";
+const CREATED_BY_V4: &str = "logferry version 4";
 
 /// The page compression. Text form: `none`, `snappy`, `lz4`, `gzip` or `zstd`, the last two with an optional
 /// level: `zstd:1`.
@@ -109,7 +109,7 @@ impl Compatibility {
 
 /// Options of Parquet files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "WrittenSettings")]
+#[serde(from = "RawParquetSettings")]
 #[non_exhaustive]
 pub struct ParquetSettings {
     /// Default `zstd:1`, which compresses column pages about as well as level 3 in two thirds of the CPU
@@ -136,7 +136,7 @@ pub struct ParquetSettings {
 /// [`ParquetSettings`] as a file has them. The default of one key depends on another.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct WrittenSettings {
+struct RawParquetSettings {
     compression: Option<Compression>,
     row_group_rows: Option<usize>,
     #[serde(deserialize_with = "crate::quantity::byte_size::optional")]
@@ -148,8 +148,8 @@ struct WrittenSettings {
     compatibility: Compatibility,
 }
 
-impl From<WrittenSettings> for ParquetSettings {
-    fn from(written: WrittenSettings) -> Self {
+impl From<RawParquetSettings> for ParquetSettings {
+    fn from(written: RawParquetSettings) -> Self {
         let usual = Self::default();
         Self {
             compression: written.compression.unwrap_or(match written.compatibility {
@@ -353,7 +353,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         let writer = if keys.is_empty() {
             CREATED_BY
         } else {
-            CREATED_WITH_KEYS_BY
+            CREATED_BY_V4
         };
         let mut properties = WriterProperties::builder()
             .set_created_by(writer.to_owned())

@@ -35,7 +35,7 @@ pub(super) fn of(
         let mut shown = Field::clone(stored);
         if storage == Storage::Avro {
             shown = with_avro_names(&shown).with_name(name);
-            // Hive reads local milliseconds rightly if it runs in UTC, so a table that has them keeps them.
+            // Hive reads local milliseconds correctly if it runs in UTC, so a table that has them keeps them.
             let keeps_local = present.contains(&to_metastore(&shown))
                 && !contains_type(shown.data_type(), &is_finer_than_millis);
             if dialect != Dialect::Spark && !keeps_local {
@@ -63,7 +63,7 @@ impl TableColumn {
     }
 
     /// Returns the column with the job's own name and type, as release 0.7 registered it for any format.
-    pub(super) fn verbatim(&self) -> Column {
+    pub(super) fn as_declared(&self) -> Column {
         to_metastore(&self.stored)
     }
 
@@ -77,7 +77,7 @@ impl TableColumn {
     /// Describes what a query must know about this column. Each text continues "the table".
     pub(super) fn differences(&self, storage: Storage) -> Vec<String> {
         let (name, shown, mut found) = (self.stored.name(), self.to_metastore(), Vec::new());
-        if shown != self.verbatim() {
+        if shown != self.as_declared() {
             found.push(format!(
                 "shows the column `{name}` as `{} {}`: in Avro files, Hive reads only plain names and the \
                  timestamps of `timestamp_ms`, so other names are escaped and other timestamps are numbers",

@@ -25,20 +25,19 @@ pub(crate) fn check(
         rounded: Vec::new(),
         misread: Vec::new(),
     };
-    for (old, new) in pairs(&newest.schema.columns, &planned.columns) {
-        comparison.compare(
-            &new.name,
-            &old.column_type,
-            &new.column_type,
-            Matching::ByName,
-        );
-    }
+    comparison.compare_fields(
+        "",
+        &newest.schema.columns,
+        &planned.columns,
+        Matching::ByName,
+    );
     let Comparison {
         rounded,
         mut misread,
         ..
     } = comparison;
-    let is_declared = job.declares_columns();
+    let declared = job.schema.as_ref();
+    let is_declared = declared.is_some_and(|schema| !schema.columns.is_empty());
     if is_declared {
         misread.extend(rounded);
     } else {
@@ -80,13 +79,9 @@ fn compatibility_change(job: &JobConfig, newest: &Manifest) -> Option<String> {
     })
 }
 
-/// Pairs the columns that have the same name.
-fn pairs<'a>(
-    old: &'a [Column],
-    new: &'a [Column],
-) -> impl Iterator<Item = (&'a Column, &'a Column)> {
-    old.iter()
-        .filter_map(|old| Some((old, new.iter().find(|new| new.name == old.name)?)))
+/// Returns true if Hive takes both for one column.
+fn is_same_name(one: &Column, other: &Column) -> bool {
+    one.name.eq_ignore_ascii_case(&other.name)
 }
 
 /// The way in which Hive finds the fields of a struct in a Parquet file.
@@ -106,6 +101,22 @@ struct Comparison {
 }
 
 impl Comparison {
+    fn compare_fields(&mut self, prefix: &str, old: &[Column], new: &[Column], matching: Matching) {
+        for old in old {
+            let Some(new) = new.iter().find(|new| is_same_name(old, new)) else {
+                continue;
+            };
+            let path = format!("{prefix}{}", new.name);
+            if !self.is_parquet && old.name != new.name {
+                self.misread.push(format!(
+                    "with `{path}` for `{}`, Hive would read null in the Avro files of earlier runs",
+                    old.name
+                ));
+            }
+            self.compare(&path, &old.column_type, &new.column_type, matching);
+        }
+    }
+
     fn compare(&mut self, path: &str, old: &ColumnType, new: &ColumnType, matching: Matching) {
         use ColumnType::{Decimal, Float64, Int32, Int64, List, Map, Struct, Union};
         match (old, new) {
@@ -118,16 +129,14 @@ impl Comparison {
             (Struct(old), Struct(new)) | (Union(old), Union(new)) => {
                 if self.is_parquet
                     && matching == Matching::ByPosition
-                    && let Some(dropped) = old.iter().find(|old| new.iter().all(|new| new.name != old.name))
+                    && let Some(dropped) = old.iter().find(|old| !new.iter().any(|new| is_same_name(old, new)))
                 {
                     self.misread.push(format!(
                         "without `{path}.{}`, Hive would show its earlier values in another field",
                         dropped.name
                     ));
                 }
-                for (old, new) in pairs(old, new) {
-                    self.compare(&format!("{path}.{}", new.name), &old.column_type, &new.column_type, matching);
-                }
+                self.compare_fields(&format!("{path}."), old, new, matching);
             }
             (Int32, Float64) if self.is_parquet => self.rounded.push(format!(
                 "with `{path}` as float64, Hive rounds the integers of earlier runs that exceed 16,777,216"

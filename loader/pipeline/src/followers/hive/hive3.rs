@@ -12,7 +12,7 @@ use crate::job::OutputConfig;
 const INTEGER_DIGITS: u8 = 18;
 
 /// Returns the reasons why the Hive of a Metastore with this version cannot read these columns, each with its remedy.
-pub(super) fn obstacles(version: &str, output: &OutputConfig, schema: &Schema) -> Vec<String> {
+pub(super) fn warnings(version: &str, output: &OutputConfig, schema: &Schema) -> Vec<String> {
     let major = version
         .split('.')
         .next()
@@ -22,14 +22,17 @@ pub(super) fn obstacles(version: &str, output: &OutputConfig, schema: &Schema) -
     }
     let parquet = &output.parquet;
     let is_standard = output.format.is_parquet() && parquet.compatibility.is_standard();
-    let is_modern = |leaf: &DataType| {
+    let needs_legacy_type = |leaf: &DataType| {
         matches!(
             leaf,
             DataType::Timestamp(..) | DataType::Decimal128(..=INTEGER_DIGITS, _)
         )
     };
-    let needs_types =
-        is_standard && contains_type(&DataType::Struct(schema.fields().clone()), &is_modern);
+    let needs_types = is_standard
+        && contains_type(
+            &DataType::Struct(schema.fields().clone()),
+            &needs_legacy_type,
+        );
     let codec = match parquet.compression {
         _ if !output.format.is_parquet() => (output.avro.compression == Codec::Zstandard).then_some(
             "cannot read Avro files with zstandard; set `output.avro.compression = \"deflate\"`",
@@ -68,7 +71,7 @@ mod tests {
     /// Returns the settings that are proposed for the coordinate columns.
     fn proposed(version: &str, settings: &str) -> Vec<String> {
         let output = toml::from_str(&format!("dataset = 'd'\n{settings}")).unwrap();
-        let found = obstacles(version, &output, &TableSchema::default().to_arrow());
+        let found = warnings(version, &output, &TableSchema::default().to_arrow());
         let setting = |text: &String| text.rsplit('`').nth(1).unwrap().replace("output.", "");
         found.iter().map(setting).collect()
     }

@@ -88,8 +88,17 @@ impl Shape {
                 self.require_database(metastore).await?;
                 return Ok(Some(format!("{} will be created", self.name)));
             };
-            self.change(&self.columns(Dialect::Metastore, Some(&table)), &table)?;
-            Ok(Some(format!("{} fits the dataset", self.name)))
+            let change = self.change(&self.columns(Dialect::Metastore, Some(&table)), &table)?;
+            Ok(Some(
+                if change.corrects_types || !change.renamed.is_empty() {
+                    format!(
+                        "the next load corrects the names or types of columns that Hive misreads in {}",
+                        self.name
+                    )
+                } else {
+                    format!("{} fits the dataset", self.name)
+                },
+            ))
         })
     }
 
@@ -98,7 +107,7 @@ impl Shape {
         let Some(table) = metastore.table(&self.name).await? else {
             return Ok(None);
         };
-        let spelt = |keys: &[Column]| {
+        let format_keys = |keys: &[Column]| {
             keys.iter()
                 .map(|key| format!("{} {}", key.name, key.hive_type))
                 .collect::<Vec<_>>()
@@ -126,8 +135,8 @@ impl Shape {
         } else if table.partition_keys() != self.partition_keys() {
             format!(
                 "it is partitioned by ({}), not ({})",
-                spelt(&table.partition_keys()),
-                spelt(&self.partition_keys())
+                format_keys(&table.partition_keys()),
+                format_keys(&self.partition_keys())
             )
         } else {
             return Ok(Some(table));
@@ -139,21 +148,21 @@ impl Shape {
     ///
     /// # Errors
     /// [`Error::Hive`].
-    pub fn obstacles<'a>(
+    pub fn hive3_warnings<'a>(
         &'a self,
         session: &'a Session,
     ) -> BoxFuture<'a, Result<Vec<String>, Error>> {
         Box::pin(async move {
             match session.metastore() {
-                Some(metastore) => self.obstacles_behind(metastore).await,
+                Some(metastore) => self.hive3_warnings_from(metastore).await,
                 None => Ok(Vec::new()),
             }
         })
     }
 
-    async fn obstacles_behind(&self, metastore: &Metastore) -> Result<Vec<String>, Error> {
+    async fn hive3_warnings_from(&self, metastore: &Metastore) -> Result<Vec<String>, Error> {
         let version = metastore.version().await?.unwrap_or_default();
-        Ok(hive3::obstacles(&version, &self.output, &self.fields))
+        Ok(hive3::warnings(&version, &self.output, &self.fields))
     }
 
     /// Creates the table, or gives it the columns of the dataset, whose newest run is `newest`.
@@ -168,8 +177,8 @@ impl Shape {
         self.warn_of_differences(&columns);
         if table.is_none() {
             self.require_database(metastore).await?;
-            for obstacle in self.obstacles_behind(metastore).await? {
-                tracing::warn!("{obstacle}");
+            for warning in self.hive3_warnings_from(metastore).await? {
+                tracing::warn!("{warning}");
             }
             let definition = Definition {
                 columns: columns.iter().map(TableColumn::to_metastore).collect(),
@@ -268,8 +277,8 @@ impl Shape {
         let find = |name: &str| present.iter().find(|column| column.name == name);
         let mut change = TableChange::default();
         for column in columns {
-            let (wanted, verbatim) = (column.to_metastore(), column.verbatim());
-            let Some(found) = find(&wanted.name).or_else(|| find(&verbatim.name)) else {
+            let (wanted, declared) = (column.to_metastore(), column.as_declared());
+            let Some(found) = find(&wanted.name).or_else(|| find(&declared.name)) else {
                 change.columns.push(wanted);
                 continue;
             };
@@ -281,7 +290,7 @@ impl Shape {
             if found.hive_type.eq_ignore_ascii_case(&wanted.hive_type) {
                 continue;
             }
-            if found.hive_type.eq_ignore_ascii_case(&verbatim.hive_type) {
+            if found.hive_type.eq_ignore_ascii_case(&declared.hive_type) {
                 change.corrects_types = true;
             } else if !table.is_ours() {
                 return Err(self.misfit(&format!(

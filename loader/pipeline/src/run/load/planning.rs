@@ -11,7 +11,7 @@ use loader_dataset::plan::Plan;
 use loader_dataset::{DatasetLocation, failpoint};
 
 use super::{Driver, Load};
-use crate::columns::{TableSchema, check_change};
+use crate::columns::{TableSchema, check_change_ignoring_case};
 use crate::error::{Error, Exit};
 use crate::followers::hive;
 use crate::job::JobConfig;
@@ -117,7 +117,7 @@ impl Load {
         );
         if pins.is_some_and(|run| run.file_format != job.output.format) {
             let problem = "`output.format` differs from the dataset's files; use a new dataset, or start over with \
-                           `logferry rewind --to 0`";
+                           `logferry rewind JOB --to 0`";
             problems.push(problem.to_owned());
         }
         if !problems.is_empty() {
@@ -253,12 +253,12 @@ pub(crate) fn contradictions(
     if pins.is_some_and(|(_, grouping)| !is_same_grouping(grouping, &job.grouping)) {
         problems.push(
             "`grouping` (keys, event_time, zone) differs from the dataset's, which was fixed by its \
-             first run; use a new dataset, or start over with `logferry rewind --to 0`"
+             first run; use a new dataset, or start over with `logferry rewind JOB --to 0`"
                 .to_owned(),
         );
     }
     if let (Some(declared), Some((columns, _))) = (&job.schema, pins)
-        && let Err(refused) = check_change(columns, declared)
+        && let Err(refused) = check_change_ignoring_case(columns, declared)
     {
         problems.extend(refused.0.iter().map(ToString::to_string));
     }
@@ -273,7 +273,7 @@ pub(crate) fn contradictions(
 
 /// Refuses columns from a reader schema that earlier runs contradict. Declared columns were checked before.
 fn refuse_misfit(pinned: &TableSchema, planned: &TableSchema) -> Result<(), Error> {
-    check_change(pinned, planned).map(drop).map_err(|refused| Error::Refused {
+    check_change_ignoring_case(pinned, planned).map(drop).map_err(|refused| Error::Refused {
         problem: format!("the reader schema does not fit the dataset's columns: {refused}"),
         remedy: "set `records.subject_version` to an earlier version, or declare the columns in `[schema]`; the \
                  newest `_manifest.json` lists the current ones"

@@ -10,7 +10,7 @@ use super::avro::{SampledIds, Writers};
 use super::proposal::{TRIAL_BYTES, trial_decoder};
 use super::sample::sample;
 use super::{Description, Survey};
-use crate::columns::TableSchema;
+use crate::columns::{SchemaChange, TableSchema, check_change};
 use crate::decode::ValueFormat;
 use crate::error::{Error, chain};
 use crate::job::JobConfig;
@@ -18,7 +18,7 @@ use crate::source::schemas::Schemas;
 use crate::untaken::{Kind, Untaken};
 
 impl Survey<'_> {
-    /// Returns a warning for each key that the job leaves out, if that may not have the effect that its author expects.
+    /// Returns a warning for each omitted key whose default may surprise the job's author.
     pub(super) fn warnings_of_defaults(
         &self,
         pinned: &TableSchema,
@@ -30,7 +30,7 @@ impl Survey<'_> {
             (
                 planned.columns.is_empty() && !job.declares_columns() && !self.may_grow(),
                 "the dataset has no column for any field of the records, and this run keeps it so. To add some, list \
-                 them in `schema.columns`; to load all records again with inferred columns, run `logferry rewind --to 0`; \
+                 them in `schema.columns`; to load all records again with inferred columns, run `logferry rewind JOB --to 0`; \
                  to go on without this warning, set `schema.columns = []`",
             ),
             (
@@ -51,13 +51,31 @@ impl Survey<'_> {
     }
 }
 
-/// Returns the warnings for a run with these columns and this account.
+/// Names the columns that a run drops, before it publishes anything.
+pub(super) fn dropped_columns(pinned: &TableSchema, planned: &TableSchema) -> Option<String> {
+    let dropped = check_change(pinned, planned).ok()?.into_iter();
+    let dropped: Vec<_> = dropped
+        .filter_map(|change| match change {
+            SchemaChange::Dropped { column } => Some(format!("`{column}`")),
+            SchemaChange::Added { .. } | SchemaChange::Widened { .. } => None,
+        })
+        .collect();
+    (!dropped.is_empty()).then(|| {
+        format!(
+            "the run drops the columns {}; earlier runs keep them",
+            dropped.join(", ")
+        )
+    })
+}
+
+/// Returns the warnings for a run with these columns and these counts of untaken values.
 pub(crate) fn warnings_of_run(schema: &TableSchema, untaken: &Untaken) -> Vec<String> {
     let mut warnings = Vec::new();
     if untaken.total(Kind::MisfitValues) > 0 {
         warnings.push(format!(
-            "{}. Their columns are null in these rows. To load them into a column, declare one with another name and \
-             the same `field`; to fail instead, set `limits.max_untaken = {{ misfit_values = 0 }}`",
+            "{}. Their columns are null in these rows. To load such values into a column, paste all that \
+             `logferry schema JOB` prints into the job, which makes every column strict, and replace that column by one \
+             with another `name`, its `field` and the new type; to fail instead, set `limits.max_untaken = {{ misfit_values = 0 }}`",
             untaken.line(Kind::MisfitValues)
         ));
     }
@@ -65,12 +83,12 @@ pub(crate) fn warnings_of_run(schema: &TableSchema, untaken: &Untaken) -> Vec<St
     warnings
 }
 
-/// Returns a warning for each column that may repeat the fields that a run with this account has dropped.
+/// Returns a warning for each column that may repeat the fields that a run has dropped.
 #[must_use]
 pub fn dropped_field_warnings(schema: &TableSchema, untaken: &Untaken) -> Vec<String> {
     match untaken.total(Kind::DroppedFields) {
         0 => Vec::new(),
-        _ => warnings_of_copies(schema),
+        _ => key_and_header_warnings(schema),
     }
 }
 
@@ -84,7 +102,7 @@ pub fn dropped_field_warnings_of_plan<'a>(
     plan: &'a Plan,
 ) -> BoxFuture<'a, Vec<String>> {
     Box::pin(async move {
-        let warnings = warnings_of_copies(&plan.schema);
+        let warnings = key_and_header_warnings(&plan.schema);
         if warnings.is_empty()
             || plan.schema.rest_column.is_some()
             || job.records.whole_format().is_some()
@@ -136,7 +154,8 @@ async fn drops_fields(
     let (mut decoder, mut drops) = (trial_decoder(&planned, &writers)?, false);
     sample(client, job, ranges, &mut |_, record| {
         if let Some(value) = record.value.filter(|_| !drops) {
-            drops = matches!(decoder.decode(value, record.headers), Ok(1..));
+            drops = matches!(decoder.decode(value, record.headers), Ok(1..))
+                && decoder.has_leftover_values();
         }
         if decoder.bytes() > TRIAL_BYTES {
             drop(decoder.finish());
@@ -146,7 +165,7 @@ async fn drops_fields(
     Ok(drops)
 }
 
-fn warnings_of_copies(schema: &TableSchema) -> Vec<String> {
+fn key_and_header_warnings(schema: &TableSchema) -> Vec<String> {
     let copies = [
         (schema.stores_key(), "key", "_key", "records.key"),
         (schema.headers, "headers", "_headers", "records.headers"),
