@@ -13,6 +13,9 @@ use crate::harness::{assert_has, assert_success};
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/hive/programs");
 /// Set in the copy of a test that runs in its own network namespace.
 const ISOLATED: &str = "LOGFERRY_TEST_ISOLATED";
+/// The values of `hive.fetch.task.conversion`. Hive 3 starts a map task only on Java 8.
+const DIRECTLY: &str = "more";
+const IN_MAP_TASK: &str = "none";
 
 /// Has an engine read a table before and after a killed load catches up, and through printed statements.
 fn reads_whole_runs(metastore: &Metastore, dialect: &str, engine: impl Fn() -> Command) {
@@ -155,7 +158,9 @@ fn long_hive_itself() {
 fn long_hive_types_4() {
     let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
     for output in ["", HIVE_3, AVRO] {
-        reads_every_type(&metastore, output, || hive_sql(jars::HIVE, &metastore));
+        reads_every_type(&metastore, output, &[DIRECTLY, IN_MAP_TASK], || {
+            hive_sql(jars::HIVE, &metastore)
+        });
     }
 }
 
@@ -175,7 +180,9 @@ fn long_hive_types_3() {
         .edit("[output]\n", &format!("[output]\n{HIVE_3}\n"));
     assert!(!shown.job.prints("check", &[]).contains("Hive 3"));
     for output in [HIVE_3, AVRO] {
-        reads_every_type(&metastore, output, || hive_sql(jars::HIVE_3, &metastore));
+        reads_every_type(&metastore, output, &[DIRECTLY], || {
+            hive_sql(jars::HIVE_3, &metastore)
+        });
     }
     avro_tables_spell_names_as_their_files_do(&metastore);
 }

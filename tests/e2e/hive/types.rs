@@ -133,6 +133,9 @@ impl Case {
             "binary" => format!("hex({path})"),
             "time_ms" => format!("epoch_ms({path}::time)"),
             "time_us" => format!("epoch_us({path}::time)"),
+            name if name.ends_with("_ns") => {
+                format!("make_timestamp(epoch_ns({path}::timestamp_ns) // 1000)")
+            }
             name if name.contains("timestamp") => format!("make_timestamp(epoch_us({path}))"),
             _ => path,
         };
@@ -170,9 +173,14 @@ fn assert_duckdb_agrees(job: &Job, cases: &[Case]) {
     }
 }
 
-/// Loads two runs with these keys of `[output]`. Hive reads them directly and in a map task, from the registered
-/// table and from the one that `schema --ddl` prints.
-pub(super) fn reads_every_type(metastore: &Metastore, output: &str, engine: impl Fn() -> Command) {
+/// Loads two runs with these keys of `[output]`. Hive reads them from the registered table and from the one that
+/// `schema --ddl` prints, and once with each of these values of `hive.fetch.task.conversion`.
+pub(super) fn reads_every_type(
+    metastore: &Metastore,
+    output: &str,
+    conversions: &[&str],
+    engine: impl Fn() -> Command,
+) {
     let cases = Case::all();
     let broker = OurBroker::holding(&records(&cases));
     let table = match output {
@@ -189,7 +197,7 @@ pub(super) fn reads_every_type(metastore: &Metastore, output: &str, engine: impl
         declared.join(", ")
     );
     let job = job(&broker, output, &columns, &hive(&metastore.uri(), table));
-    job.load().expect(0);
+    let is_warned_of = job.load().expect(0).stderr.contains("before 1582");
     if output != AVRO {
         assert_duckdb_agrees(&job, &cases);
     }
@@ -218,19 +226,22 @@ pub(super) fn reads_every_type(metastore: &Metastore, output: &str, engine: impl
     let mut hive = engine();
     hive.current_dir(job.dir.path()).env("TZ", "UTC");
     hive.args(ddl.trim().split_terminator(';'));
-    hive.args([select("_by_hand"), select(""), names.clone()]);
-    hive.args([
-        "set hive.fetch.task.conversion=none".to_owned(),
-        select(""),
-        names,
-    ]);
+    hive.arg(select("_by_hand"));
+    for conversion in conversions {
+        hive.arg(format!("set hive.fetch.task.conversion={conversion}"));
+        hive.args([&select(""), &names]);
+    }
     let printed = hive.output().unwrap();
     assert_success(&printed);
 
     let text = String::from_utf8(printed.stdout).unwrap();
     assert!(!text.contains("failed: "), "{table}: {text}");
     for names in ["names\tcurl\t7\tNULL\n", "names\tcurl\tNULL\t8\n"] {
-        assert_eq!(text.matches(names).count(), 2 * ROWS, "{table}: {text}");
+        assert_eq!(
+            text.matches(names).count(),
+            conversions.len() * ROWS,
+            "{table}: {text}"
+        );
     }
     let (mut wrong, mut compared) = (Map::new(), 0);
     for line in text.lines() {
@@ -239,7 +250,11 @@ pub(super) fn reads_every_type(metastore: &Metastore, output: &str, engine: impl
             continue;
         };
         for (case, found) in cases.iter().zip(cells) {
-            let expected = case.expected(offset % ROWS, output);
+            let mut expected = case.expected(offset % ROWS, output);
+            // The manual and `check` say that Hive 4 reads `INT96` in the Julian calendar.
+            if is_warned_of && expected == "0001-01-01 00:00:00" {
+                expected = "0001-01-03 00:00:00";
+            }
             if found != expected {
                 wrong.insert(case.column_type(), json!([found, expected]));
             }
@@ -247,7 +262,11 @@ pub(super) fn reads_every_type(metastore: &Metastore, output: &str, engine: impl
         }
     }
     assert!(wrong.is_empty(), "{table}: {}", Value::Object(wrong));
-    assert_eq!(compared, 3 * 2 * ROWS * cases.len(), "{table}: {text}");
+    assert_eq!(
+        compared,
+        (1 + conversions.len()) * 2 * ROWS * cases.len(),
+        "{table}: {text}"
+    );
     eprintln!(
         "{table}: {} types in {} places, {compared} values agree",
         TYPES.len(),

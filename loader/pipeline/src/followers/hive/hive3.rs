@@ -11,16 +11,23 @@ use crate::job::OutputConfig;
 /// The most digits of a decimal that Parquet stores as an integer.
 const INTEGER_DIGITS: u8 = 18;
 
+const SHIFTED_BY_HIVE_4: &str = "the Metastore belongs to Hive 4 or newer, which shifts timestamps before 1582 in files for \
+                                 Hive 3; unless Hive 3 queries the table, remove `output.parquet.compatibility`";
+
 /// Returns the reasons why the Hive of a Metastore with this version cannot read these columns, each with its remedy.
 pub(super) fn warnings(version: &str, output: &OutputConfig, schema: &Schema) -> Vec<String> {
     let major = version
         .split('.')
         .next()
         .and_then(|major| major.parse::<u32>().ok());
-    if major.is_none_or(|major| major > 3) {
-        return Vec::new();
-    }
     let parquet = &output.parquet;
+    match major {
+        Some(..=3) => {}
+        Some(_) if !parquet.compatibility.is_standard() => {
+            return vec![SHIFTED_BY_HIVE_4.to_owned()];
+        }
+        _ => return Vec::new(),
+    }
     let is_standard = output.format.is_parquet() && parquet.compatibility.is_standard();
     let needs_legacy_type = |leaf: &DataType| {
         matches!(
@@ -95,6 +102,7 @@ mod tests {
             proposed("3.0", "format = 'avro'\navro.compression = 'zstandard'"),
             ["avro.compression = \"deflate\""]
         );
+        assert_eq!(proposed("4.0.1", types), ["parquet.compatibility"]);
         for (version, settings) in [
             ("3.0", types),
             ("3.0", "format = 'avro'"),

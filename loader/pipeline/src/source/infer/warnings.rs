@@ -75,7 +75,7 @@ pub(crate) fn warnings_of_run(schema: &TableSchema, untaken: &Untaken) -> Vec<St
         warnings.push(format!(
             "{}. Their columns are null in these rows. To load such values into a column, paste all that \
              `logferry schema JOB` prints into the job, which makes every column strict, and replace that column by one \
-             with another `name`, its `field` and the new type; to fail instead, set `limits.max_untaken = {{ misfit_values = 0 }}`",
+             with another `name`, its `field` and the new type. To load these rows again, rewind the run. To fail instead, set `limits.max_untaken = {{ misfit_values = 0 }}`",
             untaken.line(Kind::MisfitValues)
         ));
     }
