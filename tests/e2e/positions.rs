@@ -118,22 +118,23 @@ fn a_move_back_notices_a_transaction_that_only_the_promoted_copy_aborted() {
     kafka
         .transaction_of(&topic, 0, &events(10, 15, 100), open)
         .unwrap();
+    fill(kafka.bootstrap(), &topic, 15, 16);
     let copy = mirror_of(kafka, &[&topic]);
-    wait_for(&copy, &topic, 0, 15);
-    promote(&copy, &topic);
     wait_for(&copy, &topic, 0, 16);
+    promote(&copy, &topic);
+    wait_for(&copy, &topic, 0, 17);
     let job = Job::new(&copy.address, &topic, "");
-    assert_eq!(job.load().expect(0).rows(), 10);
+    assert_eq!(job.load().expect(0).rows(), 11);
 
     kafka
         .finish_transactions(&topic, TransactionEnd::Commit)
         .unwrap();
-    let is_committed = || end_of(kafka.bootstrap(), &topic, 0) == 16;
+    let is_committed = || end_of(kafka.bootstrap(), &topic, 0) == 17;
     wait_until(Duration::from_secs(60), is_committed).unwrap();
     move_job(&job, &copy.address, kafka.bootstrap());
-    job.load().expect(66).says(&["truncated to offset 10"]);
-    assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 5);
-    job.verify();
+    job.load().expect(66).says(&["truncated to offset 0"]);
+    assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 16);
+    assert_eq!(job.verify()["reread_offsets"], 17);
 }
 
 #[test]

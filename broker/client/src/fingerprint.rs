@@ -46,15 +46,11 @@ impl Client {
         partition: i32,
         expected: RecordFingerprint,
     ) -> Result<RecordMatch> {
-        let found = self.batch_at(topic, partition, expected.offset).await;
-        let batch = match found {
-            Ok(Some(batch)) => batch,
-            Ok(None) => return Ok(RecordMatch::Unknown),
-            Err(error @ (Error::CorruptBatch { .. } | Error::BatchTooLarge { .. })) => {
-                debug!(error = in_full(&error), "cannot read a record to compare");
-                return Ok(RecordMatch::Unknown);
-            }
-            Err(error) => return Err(error),
+        let Some(batch) = self
+            .readable_batch_at(topic, partition, expected.offset)
+            .await?
+        else {
+            return Ok(RecordMatch::Unknown);
         };
         if batch.header().is_control() {
             return Ok(RecordMatch::Different);
@@ -66,6 +62,31 @@ impl Client {
                 Ok(Some(found)) if found == expected => RecordMatch::Same,
                 Ok(Some(_)) => RecordMatch::Different,
                 Ok(None) | Err(_) => RecordMatch::Unknown,
+            },
+        )
+    }
+
+    /// Like [`Self::match_record`], for the [marker](RecordFingerprint::of_abort_marker) of an aborted transaction.
+    ///
+    /// # Errors
+    /// Those of [`Self::match_record`].
+    pub async fn match_abort_marker(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        expected: RecordFingerprint,
+    ) -> Result<RecordMatch> {
+        let batch = self
+            .readable_batch_at(topic, partition, expected.offset)
+            .await?;
+        // Compaction may leave a marker's batch without its record.
+        Ok(
+            match batch.filter(|batch| batch.header().records_count > 0) {
+                None => RecordMatch::Unknown,
+                Some(batch) if RecordFingerprint::of_abort_marker(&batch) == Some(expected) => {
+                    RecordMatch::Same
+                }
+                Some(_) => RecordMatch::Different,
             },
         )
     }
@@ -102,6 +123,22 @@ impl Client {
             Ok(value) => Ok(value.and_then(|value| value.parse().ok())),
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Like [`Self::batch_at`], but takes a corrupt or oversized batch for a missing one.
+    async fn readable_batch_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<RecordBatch>> {
+        match self.batch_at(topic, partition, offset).await {
+            Err(error @ (Error::CorruptBatch { .. } | Error::BatchTooLarge { .. })) => {
+                debug!(error = in_full(&error), "cannot read a record to compare");
+                Ok(None)
+            }
+            found => found,
         }
     }
 

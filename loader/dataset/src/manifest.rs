@@ -69,6 +69,9 @@ pub struct PartitionState {
     /// The last data record that was read before `end`, which identifies the log. Builds before 0.8.0 ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_record: Option<RecordFingerprint>,
+    /// The last marker after that record that aborted a transaction. Another cluster may have committed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_abort: Option<RecordFingerprint>,
 }
 
 impl PartitionState {
@@ -82,6 +85,7 @@ impl PartitionState {
             end: offset,
             leader_epoch: -1,
             last_record: None,
+            last_abort: None,
         }
     }
 
@@ -426,33 +430,6 @@ impl Document for Manifest {
 }
 
 impl Manifest {
-    /// Returns this run's position in the partition that `state` has in `run`, which may be earlier or later.
-    ///
-    /// A move between clusters replaces one key by another. If several did so for one partition, topic ids must tell
-    /// them apart.
-    #[must_use]
-    pub fn counterpart(&self, state: &PartitionState, run: &Self) -> Option<&PartitionState> {
-        if let Some(same) = self.partition(&state.key) {
-            return Some(same);
-        }
-        let here = self.namesakes_missing_in(run, &state.key);
-        match (&here[..], &run.namesakes_missing_in(self, &state.key)[..]) {
-            ([only], [_]) => Some(only),
-            _ => here
-                .into_iter()
-                .find(|other| other.topic_id.is_some() && other.topic_id == state.topic_id),
-        }
-    }
-
-    /// Returns the positions with the topic and partition of `key` whose own keys `other` lacks.
-    fn namesakes_missing_in(&self, other: &Self, key: &PartitionKey) -> Vec<&PartitionState> {
-        let states = self.partitions.iter();
-        states
-            .filter(|state| state.key.partition == key.partition && state.key.topic == key.topic)
-            .filter(|state| other.partition(&state.key).is_none())
-            .collect()
-    }
-
     /// Returns the manifest of a run by this build that has no predecessor, partitions or files.
     #[must_use]
     pub fn new(run: RunRef, schema: TableSchema, grouping: Grouping) -> Self {
@@ -504,6 +481,36 @@ impl Manifest {
     #[must_use]
     pub fn partition(&self, key: &PartitionKey) -> Option<&PartitionState> {
         self.partitions.iter().find(|state| state.key == *key)
+    }
+
+    /// Returns this manifest's position for the partition of `state`, a position of an earlier or later `run`.
+    ///
+    /// A move between clusters replaces one key by another. If several did so for one partition, topic ids must tell
+    /// them apart.
+    #[must_use]
+    pub fn counterpart(&self, state: &PartitionState, run: &Self) -> Option<&PartitionState> {
+        if let Some(same) = self.partition(&state.key) {
+            return Some(same);
+        }
+        let here = self.same_partition_absent_from(run, &state.key);
+        match (
+            &here[..],
+            &run.same_partition_absent_from(self, &state.key)[..],
+        ) {
+            ([only], [_]) => Some(only),
+            _ => here
+                .into_iter()
+                .find(|other| other.topic_id.is_some() && other.topic_id == state.topic_id),
+        }
+    }
+
+    /// Returns the positions with the topic and partition of `key` whose own keys `other` lacks.
+    fn same_partition_absent_from(&self, other: &Self, key: &PartitionKey) -> Vec<&PartitionState> {
+        let states = self.partitions.iter();
+        states
+            .filter(|state| state.key.partition == key.partition && state.key.topic == key.topic)
+            .filter(|state| other.partition(&state.key).is_none())
+            .collect()
     }
 
     /// Returns the offsets that the operator skipped in this run, sorted.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use broker_protocol::ids::{TopicId, TopicName};
-use broker_protocol::record::RecordFingerprint;
 use loader_rows::columns::TableSchema;
 use loader_rows::decode::ValueFormat;
 use loader_rows::encode::avro::AvroSettings;
@@ -311,15 +310,11 @@ impl Plan {
             || self.partitions.iter().any(|p| p.previous.is_none())
     }
 
-    /// Returns the last record of a position, unless this plan leaves that position by a gap.
+    /// Returns true if this plan accepts a gap in the partition, whatever its cluster.
     #[must_use]
-    pub fn continued_record(&self, position: &PartitionState) -> Option<RecordFingerprint> {
-        let key = &position.key;
-        let is_its_gap =
-            |gap: &AcceptedGap| gap.topic == key.topic && gap.partition == key.partition;
-        position
-            .last_record
-            .filter(|_| !self.accepted_gaps.iter().any(is_its_gap))
+    pub fn has_gap(&self, key: &PartitionKey) -> bool {
+        let mut gaps = self.accepted_gaps.iter();
+        gaps.any(|gap| gap.topic == key.topic && gap.partition == key.partition)
     }
 
     /// Number of offsets in all ranges.

@@ -37,20 +37,18 @@ pub struct AttemptReport {
     /// The last data record of each range that has one, by partition. A task reads one topic. Since version 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub last_records: BTreeMap<i32, RecordFingerprint>,
+    /// The same for the markers of aborted transactions. Since version 3.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_aborts: BTreeMap<i32, RecordFingerprint>,
 }
 
 impl AttemptReport {
-    /// Returns the last data record that the task read in a partition.
+    /// Returns true if the task has read `topic`.
     #[must_use]
-    pub fn last_record(&self, topic: &TopicName, partition: i32) -> Option<RecordFingerprint> {
-        let is_of_topic = self
-            .ranges
+    pub fn has_read(&self, topic: &TopicName) -> bool {
+        self.ranges
             .first()
-            .is_some_and(|range| range.topic == *topic);
-        self.last_records
-            .get(&partition)
-            .copied()
-            .filter(|_| is_of_topic)
+            .is_some_and(|range| range.topic == *topic)
     }
 
     /// Returns true if it reports on exactly the ranges of `task`.
@@ -80,7 +78,7 @@ impl Document for AttemptReport {
     const VERSION: u32 = 3;
 
     fn version(&self) -> u32 {
-        if !self.last_records.is_empty() {
+        if !self.last_records.is_empty() || !self.last_aborts.is_empty() {
             3
         } else if self.untaken.is_empty() {
             1

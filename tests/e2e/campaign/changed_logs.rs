@@ -225,7 +225,13 @@ impl Scene {
                 }
                 self.maybe_kill_a_load();
             }
-            Change::Transaction(end) => drop(self.write(None, 4, Some(end))),
+            Change::Transaction(end) => {
+                self.write(None, 4, Some(end));
+                if self.mirror.is_none() {
+                    // Each side has written a marker of its own, which a position must not end with.
+                    self.append_some();
+                }
+            }
             Change::Skip => {
                 self.append_some();
                 let from = self.end;

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use crc32c::{crc32c, crc32c_append};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{Record, RecordBatch, Result};
+use super::{ControlType, Record, RecordBatch, Result};
 
 /// A record's offset and a checksum of its time, key and value. Its text is `OFFSET:CHECKSUM`, with the checksum
 /// as eight hexadecimal digits.
@@ -44,6 +44,20 @@ impl RecordFingerprint {
             checksum = crc32c_append(checksum, field.unwrap_or_default());
         }
         Self::new(record.offset, checksum)
+    }
+
+    /// Returns the fingerprint of the marker in a batch that aborts a transaction; `None` for any other batch, or an
+    /// unreadable one.
+    #[must_use]
+    pub fn of_abort_marker(batch: &RecordBatch) -> Option<Self> {
+        /// A marker has a few bytes.
+        const MAX_BYTES: usize = 1 << 16;
+        if batch.control_type().ok()? != Some(ControlType::Abort) {
+            return None;
+        }
+        let records = batch.records(MAX_BYTES).ok()?;
+        let marker = (&records).into_iter().next()?.ok()?;
+        Some(Self::of(&marker))
     }
 
     /// Returns the fingerprint of a batch's last record within `offsets`; `None` for a control batch, or if no record

@@ -72,8 +72,21 @@ impl CompletedTasks {
         &self,
         planned: &PlannedPartition,
     ) -> impl DoubleEndedIterator<Item = RecordFingerprint> {
-        let reports = self.reports.values();
-        reports.filter_map(|report| report.last_record(&planned.topic, planned.partition))
+        let reports = self
+            .reports
+            .values()
+            .filter(|report| report.has_read(&planned.topic));
+        reports.filter_map(|report| report.last_records.get(&planned.partition).copied())
+    }
+
+    /// Returns the last marker of an aborted transaction that the tasks read in a partition.
+    fn last_abort(&self, planned: &PlannedPartition) -> Option<RecordFingerprint> {
+        let mut reports = self
+            .reports
+            .values()
+            .filter(|report| report.has_read(&planned.topic))
+            .rev();
+        reports.find_map(|report| report.last_aborts.get(&planned.partition).copied())
     }
 
     /// Sums the untaken data of the tasks.
@@ -125,8 +138,17 @@ pub fn compose(
             .iter()
             .find(|r| r.topic == planned.topic && r.partition == planned.partition);
         let mut state = moved_state(planned, loaded, before.as_ref(), key.clone());
+        let continued = before.as_ref().filter(|before| !plan.has_gap(&before.key));
         let read = completed.records_read(planned).next_back();
-        state.last_record = read.or_else(|| plan.continued_record(before.as_ref()?));
+        state.last_record = read.or_else(|| continued?.last_record);
+        let abort = completed
+            .last_abort(planned)
+            .or_else(|| continued?.last_abort);
+        state.last_abort = abort.filter(|abort| {
+            state
+                .last_record
+                .is_some_and(|last| last.offset < abort.offset)
+        });
         partitions.insert(key, state);
     }
     let mut files: Vec<_> = completed
@@ -211,7 +233,10 @@ fn moved_state(
         _ if loaded.is_some_and(|range| range.counts.skipped > 0) => planned.leader_epoch,
         (Some(epoch), _) => epoch,
         // Nothing was read, so the previous epoch still holds unless there is a gap or it is another cluster's.
-        (None, Some(before)) if before.end == planned.start && before.key == key => {
+        (None, Some(before))
+            if (before.end, before.topic_id) == (planned.start, planned.topic_id)
+                && before.key == key =>
+        {
             before.leader_epoch
         }
         (None, Some(_)) => -1,
@@ -224,6 +249,7 @@ fn moved_state(
         end: loaded.map_or(planned.start, |range| range.end),
         leader_epoch: epoch,
         last_record: None,
+        last_abort: None,
     }
 }
 

@@ -28,7 +28,7 @@ use loader_store::{Patience, StoreConfig};
 use tokio_util::sync::CancellationToken;
 
 pub use self::single_task::SingleTask;
-use crate::columns::check_change;
+use crate::columns::check_change_ignoring_case;
 use crate::error::Error;
 use crate::job::{EngineConfig, JobConfig};
 use crate::quantity::in_bytes;
@@ -352,7 +352,8 @@ impl Load {
         confirm_topics(&driver.client, &plan).await?;
         confirm_records(&driver.client, &plan, &selection, newest.as_ref()).await?;
         let pins = newest.as_ref().filter(|run| run.pins());
-        let changes = pins.and_then(|run| check_change(&run.schema, &plan.schema).ok());
+        let changes =
+            pins.and_then(|run| check_change_ignoring_case(&run.schema, &plan.schema).ok());
         let manifest = publish(&driver.place, staging, &plan, &selection, newest).await?;
         self.progress.published(&manifest);
         for change in changes.iter().flatten() {
@@ -397,7 +398,9 @@ async fn confirm_records(
         let first_read = completed.records_read(planned).next()?;
         let position =
             base.and_then(|run| run.partition(&plan.key(&planned.topic, planned.partition)));
-        let continued = position.and_then(|position| plan.continued_record(position));
+        let continued = position
+            .filter(|position| !plan.has_gap(&position.key))
+            .and_then(|position| position.last_record);
         Some((planned.partition, continued.unwrap_or(first_read)))
     };
     for partitions in plan.partitions.chunk_by(|a, b| a.topic == b.topic) {

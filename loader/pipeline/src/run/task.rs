@@ -210,9 +210,13 @@ fn report(
     let mut report = AttemptReport::default();
     for range in &mut ranges {
         untaken.merge(&range.untaken);
+        let by_partition = |last| (range.loaded.partition, last);
         report
             .last_records
-            .extend(range.last_record.map(|last| (range.loaded.partition, last)));
+            .extend(range.last_record.map(by_partition));
+        report
+            .last_aborts
+            .extend(range.last_abort.map(by_partition));
         let nothing = Counts::default();
         let counts = written
             .counts

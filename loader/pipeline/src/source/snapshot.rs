@@ -199,7 +199,7 @@ impl Asker<'_> {
             Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
             None => Answers::new(),
         };
-        let mut checked = self.check_positions(metadata, &ends).await?;
+        let mut checked = self.check_positions(metadata).await?;
         let sizes = self.sizes(topic).await;
         let compacted = is_compacted(self.client, topic).await?;
 

@@ -77,18 +77,19 @@ impl History {
         };
         let restore = |now: &PartitionState| {
             let state_in = |run: &Manifest| run.counterpart(now, newest).cloned();
-            let (end, leader_epoch, last_record) = match self.target.as_ref().and_then(state_in) {
-                Some(then) if then.key == now.key => {
-                    (then.end, then.leader_epoch, then.last_record)
-                }
-                // The dataset has moved since, and the other cluster's epoch means nothing in this one.
-                Some(then) => (then.end, -1, then.last_record),
+            let mut restored = match self.target.as_ref().and_then(state_in) {
+                Some(then) => then,
                 None if forget => return None,
-                None => (self.taken_back.iter().find_map(state_in)?.start, -1, None),
+                None => {
+                    let first = self.taken_back.iter().find_map(state_in)?;
+                    PartitionState::new(now.key.clone(), first.start)
+                }
             };
-            let mut restored = now.clone();
-            (restored.start, restored.end, restored.leader_epoch) = (end, end, leader_epoch);
-            restored.last_record = last_record;
+            if restored.key != now.key {
+                // The dataset has moved since, and the other cluster's epoch means nothing in this one.
+                (restored.key, restored.leader_epoch) = (now.key.clone(), -1);
+            }
+            (restored.start, restored.topic_id) = (restored.end, now.topic_id);
             Some(restored)
         };
         newest.partitions.iter().filter_map(restore).collect()

@@ -11,7 +11,7 @@ use broker_client::protocol::record::{
 };
 use broker_client::{BatchKind, FetchOptions, FetchedBatch, IsolationLevel, RangeFetch};
 use loader_dataset::manifest::LoadedRange;
-use loader_dataset::plan::TaskRange;
+use loader_dataset::plan::{Isolation, TaskRange};
 use loader_dataset::skip::{self, Skip};
 
 use super::TaskContext;
@@ -146,6 +146,12 @@ impl<'a> RangeReader<'a> {
             return Ok(None);
         };
         let whole = wanted == (header.base_offset..header.next_offset());
+        if kind == BatchKind::Control
+            && self.context.plan.source.isolation == Isolation::ReadCommitted
+        {
+            self.tally.last_abort =
+                RecordFingerprint::of_abort_marker(batch).or(self.tally.last_abort);
+        }
         if kind != BatchKind::Data && whole {
             let records = u64::try_from(header.records_count).unwrap_or(0);
             self.tally
@@ -243,6 +249,8 @@ pub(super) struct Tally {
     pub(super) untaken: Untaken,
     /// The last data record that was read.
     pub(super) last_record: Option<RecordFingerprint>,
+    /// The last marker of a transaction whose records were left out.
+    pub(super) last_abort: Option<RecordFingerprint>,
     position: i64,
     /// End of the part that is being read.
     part_end: i64,
@@ -256,6 +264,7 @@ impl Tally {
             loaded: LoadedRange::new(range.topic.clone(), range.partition, range.start..range.end),
             untaken: Untaken::default(),
             last_record: None,
+            last_abort: None,
             position: range.start,
             part_end: range.end,
             data: 0,
