@@ -72,6 +72,11 @@ fn a_topic_that_is_recreated_with_fewer_partitions_loads_on_and_may_grow_again()
     job.load()
         .expect(66)
         .says(&["events-1 was loaded to offset 10", "--accept-gap"]);
+    assert!(
+        job.status()
+            .to_string()
+            .contains("the partition no longer exists")
+    );
     assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 4);
     broker.produce("events", 0, &events(14, 16, 100));
     let next = job.load().expect(0);

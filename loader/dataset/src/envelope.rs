@@ -33,7 +33,11 @@ pub trait Document: Serialize + DeserializeOwned {
 /// The oldest version of the documents that can describe these columns and this grouping.
 pub(crate) fn version_for(schema: &TableSchema, grouping: &Grouping) -> u32 {
     use ColumnType as C;
-    if !schema.key || schema.inferred || !schema.units.is_empty() || !schema.file_order.is_empty() {
+    if !schema.key
+        || schema.inferred_despite_table
+        || !schema.units.is_empty()
+        || !schema.file_order.is_empty()
+    {
         return 4;
     }
     let has = |wanted: &dyn Fn(&C) -> bool| {

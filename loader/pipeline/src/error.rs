@@ -550,6 +550,13 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
         "remove the topic from `source.topics` if it is gone for good; its runs are kept".to_owned()
     } else if lost
         .iter()
+        .any(|l| matches!(l, LostOffsets::PartitionGone { .. }))
+    {
+        "if the topic was recreated, run once with --accept-gap, which loads it from its start; otherwise check \
+         `source.continues_cluster`, wait until a copy has the partition, or restore it with `logferry topics grow`"
+            .to_owned()
+    } else if lost
+        .iter()
         .all(|l| matches!(l, LostOffsets::StartMissed { .. }))
     {
         "check that `source.start` belongs to this cluster; to start at the nearest offset of the log instead, run \
@@ -574,7 +581,7 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
             LostOffsets::Broken {
                 reason: GapReason::TopicRecreated,
                 ..
-            } | LostOffsets::PartitionGone { .. }
+            }
         )
     }) {
         "run once with --accept-gap, which loads the log from its start, including any records that the dataset \

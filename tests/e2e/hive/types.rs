@@ -173,6 +173,34 @@ fn assert_duckdb_agrees(job: &Job, cases: &[Case]) {
     }
 }
 
+/// Returns the types that Hive printed wrongly, and the number of values that it printed.
+fn compare(
+    text: &str,
+    cases: &[Case],
+    output: &str,
+    is_julian: bool,
+) -> (Map<String, Value>, usize) {
+    let (mut wrong, mut compared) = (Map::new(), 0);
+    for line in text.lines() {
+        let mut cells = line.split('\t');
+        let Ok(offset) = cells.next().unwrap().parse::<usize>() else {
+            continue;
+        };
+        for (case, found) in cases.iter().zip(cells) {
+            let mut expected = case.expected(offset % ROWS, output);
+            // The manual and `check` say that Hive 4 reads `INT96` in the Julian calendar.
+            if is_julian && expected == "0001-01-01 00:00:00" {
+                expected = "0001-01-03 00:00:00";
+            }
+            if found != expected {
+                wrong.insert(case.column_type(), json!([found, expected]));
+            }
+            compared += 1;
+        }
+    }
+    (wrong, compared)
+}
+
 /// Loads two runs with these keys of `[output]`. Hive reads them from the registered table and from the one that
 /// `schema --ddl` prints, and once with each of these values of `hive.fetch.task.conversion`.
 pub(super) fn reads_every_type(
@@ -197,7 +225,7 @@ pub(super) fn reads_every_type(
         declared.join(", ")
     );
     let job = job(&broker, output, &columns, &hive(&metastore.uri(), table));
-    let is_warned_of = job.load().expect(0).stderr.contains("before 1582");
+    let is_julian = job.load().expect(0).stderr.contains("before 1582");
     if output != AVRO {
         assert_duckdb_agrees(&job, &cases);
     }
@@ -243,24 +271,7 @@ pub(super) fn reads_every_type(
             "{table}: {text}"
         );
     }
-    let (mut wrong, mut compared) = (Map::new(), 0);
-    for line in text.lines() {
-        let mut cells = line.split('\t');
-        let Ok(offset) = cells.next().unwrap().parse::<usize>() else {
-            continue;
-        };
-        for (case, found) in cases.iter().zip(cells) {
-            let mut expected = case.expected(offset % ROWS, output);
-            // The manual and `check` say that Hive 4 reads `INT96` in the Julian calendar.
-            if is_warned_of && expected == "0001-01-01 00:00:00" {
-                expected = "0001-01-03 00:00:00";
-            }
-            if found != expected {
-                wrong.insert(case.column_type(), json!([found, expected]));
-            }
-            compared += 1;
-        }
-    }
+    let (wrong, compared) = compare(&text, &cases, output, is_julian);
     assert!(wrong.is_empty(), "{table}: {}", Value::Object(wrong));
     assert_eq!(
         compared,

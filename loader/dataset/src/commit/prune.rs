@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::dataset::{Dataset, make_directories};
 use super::latest::{checked_run_numbers, exists, read_manifest};
 use super::rewind_cleanup::{self, is_rewound};
-use super::run_removal::RunRemoval;
+use super::run_removal::RemovableRun;
 use super::trash::empty_trash;
 use crate::DatasetLocation;
 use crate::envelope::{self, Document};
@@ -167,7 +167,7 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
             Keep::Younger(_) => oldest_kept(location, &numbers, 1).await?,
         };
         for number in old {
-            let run = RunRemoval::look(location, *number).await?;
+            let run = RemovableRun::look(location, *number).await?;
             let is_marked = run.entry(PRUNED).is_some();
             if is_marked && !run.has_data() {
                 report.pruned_before += 1;
@@ -253,7 +253,7 @@ async fn oldest_kept(
 }
 
 /// Returns true if a run is too young to prune. A restored copy is judged by its modification times.
-fn is_young(run: &RunRemoval<'_>, keep: Keep, now_ms: i64) -> bool {
+fn is_young(run: &RemovableRun<'_>, keep: Keep, now_ms: i64) -> bool {
     let Keep::Younger(age) = keep else {
         return false;
     };

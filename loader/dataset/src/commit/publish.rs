@@ -10,7 +10,7 @@
 //!            source still there and target free ──────────────► the same rename again
 //! ```
 
-use loader_rows::columns::{SchemaChange, check_change};
+use loader_rows::columns::{SchemaChange, check_change_ignoring_case};
 
 use super::assemble::{CompletedTasks, assemble, compose};
 use super::dataset::is_same_grouping;
@@ -100,7 +100,7 @@ fn check_base(plan: &Plan, base: Option<&Manifest>) -> Result<(), Error> {
         return Ok(());
     };
     let is_dropped = |change: &SchemaChange| matches!(change, SchemaChange::Dropped { .. });
-    let keeps_columns = check_change(&other.schema, &plan.schema)
+    let keeps_columns = check_change_ignoring_case(&other.schema, &plan.schema)
         .is_ok_and(|changes| !changes.iter().any(is_dropped));
     if keeps_columns && is_same_grouping(&other.grouping, &plan.grouping) {
         return Ok(());

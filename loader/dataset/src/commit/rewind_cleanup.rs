@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::latest::{exists, read_manifest};
 use super::markers::unmark_complete_hours;
-use super::run_removal::RunRemoval;
+use super::run_removal::RemovableRun;
 use super::trash::empty_trash;
 use crate::DatasetLocation;
 use crate::envelope::{self, Document};
@@ -49,7 +49,7 @@ pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(),
     failpoint!("rewind.confirmed");
     for &run in &rewind.taken_back {
         let manifest = read_run(location, run).await?;
-        let old = RunRemoval::look(location, run.number).await?;
+        let old = RemovableRun::look(location, run.number).await?;
         old.mark(REWOUND, envelope::encode(&RewoundRun { run, by })?)
             .await?;
         unmark_complete_hours(location, &manifest).await?;

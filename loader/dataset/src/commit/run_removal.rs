@@ -25,7 +25,7 @@ pub async fn is_removed(location: &DatasetLocation, number: RunNumber) -> Result
 
 /// Deletes those directories of a run that contain no file at any depth, so it cannot lose data.
 pub async fn clear_empty(location: &DatasetLocation, number: RunNumber) -> Result<(), Error> {
-    for top in RunRemoval::look(location, number)
+    for top in RemovableRun::look(location, number)
         .await?
         .data()
         .filter(|entry| entry.is_directory())
@@ -46,13 +46,13 @@ pub async fn clear_empty(location: &DatasetLocation, number: RunNumber) -> Resul
 }
 
 /// A listing of a run other than the newest.
-pub(super) struct RunRemoval<'a> {
+pub(super) struct RemovableRun<'a> {
     location: &'a DatasetLocation,
     directory: StorePath,
     entries: Vec<Entry>,
 }
 
-impl<'a> RunRemoval<'a> {
+impl<'a> RemovableRun<'a> {
     pub(super) async fn look(
         location: &'a DatasetLocation,
         number: RunNumber,

@@ -209,6 +209,17 @@ fn unavailable(
     all.extend(
         gone.map(|(topic, partition)| entry(topic, *partition, "the topic no longer exists")),
     );
+    for found in &source.topics {
+        let beyond = i32::try_from(found.partitions.len()).unwrap_or(i32::MAX);
+        let missing = known.range((&found.topic, beyond)..=(&found.topic, i32::MAX));
+        all.extend(
+            missing
+                .filter(|(_, state)| state.end > 0)
+                .map(|((topic, partition), _)| {
+                    entry(topic, *partition, "the partition no longer exists")
+                }),
+        );
+    }
     for (topic, partition, log) in source.logs() {
         if known
             .get(&(&topic.topic, partition))

@@ -93,7 +93,7 @@ impl<'a> Survey<'a> {
     pub(crate) async fn describe(&self) -> Result<Description, Error> {
         let mut found = self.describe_unordered().await?;
         found.schema.file_order.clear();
-        found.schema.inferred = self.infers_despite_schema();
+        found.schema.inferred_despite_table = self.infers_despite_table();
         if let Some(pinned) = self.pinned {
             found.schema.adopt_units(&pinned.schema.units);
             found.schema = found.schema.ordered_after(pinned.schema);
@@ -147,31 +147,39 @@ impl<'a> Survey<'a> {
 
     /// Returns true if samples may add columns: neither this job nor another one has declared them.
     fn may_grow(&self) -> bool {
-        let is_inferred = |pinned: Pinned<'_>| {
-            let (dataset, schema) = (pinned.dataset, pinned.schema);
-            // Release 0.7.0 took a `[schema]` without `columns` for an empty list. Such a dataset stays as it is.
-            if self.job.schema.is_some() && schema.columns.is_empty() {
-                return dataset.schema_inferred && dataset.schema.columns.is_empty();
-            }
-            // Only a job that declares its columns can drop the rest column.
-            let has_dropped_rest =
-                dataset.schema.rest_column.is_some() && schema.rest_column.is_none();
-            let declared = self.job.schema.as_ref();
-            let names_rest = declared.is_some_and(|table| table.rest_column.is_some());
-            (dataset.schema_inferred && !has_dropped_rest)
-                || (schema.rest_column.as_deref() == Some(REST) && !names_rest)
+        if self.job.declares_columns() {
+            return false;
+        }
+        let Some(Pinned {
+            dataset, schema, ..
+        }) = self.pinned
+        else {
+            return true;
         };
-        !self.job.declares_columns()
-            && self
-                .pinned
-                .is_none_or(|pinned| pinned.schema.inferred || is_inferred(pinned))
+        let table = self.job.schema.as_ref();
+        if schema.inferred_despite_table {
+            return true;
+        }
+        // Release 0.7.0 took a `[schema]` without `columns` for an empty list. Such a dataset stays as it is.
+        if table.is_some() && schema.columns.is_empty() {
+            return dataset.schema_inferred && dataset.schema.columns.is_empty();
+        }
+        // Inference adds the column `_rest`, and never drops a rest column.
+        let has_dropped_rest = dataset.schema.rest_column.is_some() && schema.rest_column.is_none();
+        let names_rest = table.is_some_and(|table| table.rest_column.is_some());
+        (dataset.schema_inferred && !has_dropped_rest)
+            || (schema.rest_column.as_deref() == Some(REST) && !names_rest)
     }
 
-    /// Returns true if the job has a `[schema]` without columns, and samples or a reader schema supply them.
-    fn infers_despite_schema(&self) -> bool {
+    /// Returns true if samples or a reader schema supply the columns, although this job or the one that began with them
+    /// has a `[schema]`.
+    fn infers_despite_table(&self) -> bool {
         let records = &self.job.records;
-        let declared = self.job.schema.as_ref();
-        declared.is_some_and(|schema| schema.columns.is_empty())
+        let is_marked = self
+            .pinned
+            .is_some_and(|pinned| pinned.schema.inferred_despite_table);
+        let table = self.job.schema.as_ref();
+        table.map_or(is_marked, |table| table.columns.is_empty())
             && records.whole_format().is_none()
             && (records.has_reader_schema() || self.may_grow())
     }

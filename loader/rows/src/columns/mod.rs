@@ -81,7 +81,7 @@ pub struct TableSchema {
     /// True if the columns were inferred although the job has a `[schema]`. Release 0.7.0 would drop them all. Since
     /// version 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub inferred: bool,
+    pub inferred_despite_table: bool,
 }
 
 /// One column.
@@ -180,7 +180,7 @@ impl Default for TableSchema {
             key: true,
             units: BTreeMap::new(),
             file_order: Vec::new(),
-            inferred: false,
+            inferred_despite_table: false,
         }
     }
 }

@@ -81,7 +81,7 @@ fn compatibility_change(job: &JobConfig, newest: &Manifest) -> Option<String> {
 
 /// Returns true if Hive takes both for one column.
 fn is_same_name(one: &Column, other: &Column) -> bool {
-    one.name.eq_ignore_ascii_case(&other.name)
+    one.name.to_lowercase() == other.name.to_lowercase()
 }
 
 /// The way in which Hive finds the fields of a struct in a Parquet file.

@@ -8,7 +8,7 @@ use loader_dataset::manifest::{
     AcceptedGap, FileKind, GapReason, LoadedRange, Manifest, PartitionKey, PartitionState,
 };
 
-use crate::columns::check_change;
+use crate::columns::{check_change, check_change_ignoring_case};
 use crate::untaken::Kind;
 
 /// Checks one manifest, and that it continues the previous one. `before` is `None` for the first run and
@@ -31,7 +31,9 @@ pub(super) fn check_chain(manifest: &Manifest, before: Option<&Manifest>) -> Vec
         check.contiguous(before);
         check.gaps(before);
         if before.pins()
-            && let Err(refused) = check_change(&before.schema, &manifest.schema)
+            // Release 0.7.0 took a name in another case for another column.
+            && check_change(&before.schema, &manifest.schema).is_err()
+            && let Err(refused) = check_change_ignoring_case(&before.schema, &manifest.schema)
         {
             let refused = refused.0.iter().map(ToString::to_string);
             check.problems.extend(refused.map(|problem| {

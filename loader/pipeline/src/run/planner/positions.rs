@@ -38,7 +38,9 @@ pub(super) fn decide(request: &PlanRequest<'_>) -> Result<Positions, Error> {
     let mut lost = known.missing_topics(request)?;
     for topic in &request.source.topics {
         for state in known.missing_partitions(topic) {
-            positions.add(decide_missing(state, topic, request.accept_gap), &mut lost);
+            let may_jump =
+                request.accept_gap && !known.is_of_other_cluster(state, &request.source.cluster_id);
+            positions.add(decide_missing(state, topic, may_jump), &mut lost);
         }
         for partition in &topic.partitions {
             let previous = known.state(&topic.topic, partition.partition);
@@ -135,6 +137,14 @@ impl<'a> Known<'a> {
         self.states.get(&(topic, partition)).copied()
     }
 
+    /// Returns true if the topic has positions in the cluster `ours`, and `state` is not one of them.
+    fn is_of_other_cluster(&self, state: &PartitionState, ours: &str) -> bool {
+        let mut states = self.states.values();
+        state.key.cluster_id != ours
+            && states
+                .any(|other| other.key.topic == state.key.topic && other.key.cluster_id == ours)
+    }
+
     fn topic_is_new(&self, topic: &TopicName) -> bool {
         !self.states.keys().any(|(known, _)| *known == topic)
     }
@@ -177,7 +187,8 @@ impl<'a> Known<'a> {
     }
 }
 
-/// Decides on a partition that a recreated topic lacks. It counts as an empty log, which it is if the topic grows again.
+/// Decides on a partition that a recreated topic lacks. It counts as an empty log, so that it starts at 0 if the topic
+/// grows again.
 fn decide_missing(state: &PartitionState, topic: &TopicSnapshot, accept_gap: bool) -> Decision {
     let (name, partition) = (topic.topic.clone(), state.key.partition);
     let mut planned = PlannedPartition::new(name.clone(), partition, 0..0);
@@ -186,7 +197,7 @@ fn decide_missing(state: &PartitionState, topic: &TopicSnapshot, accept_gap: boo
     if state.end == 0 && !state.is_of_other_topic(topic.topic_id) {
         return Decision::Go(planned);
     }
-    // A topic never loses a partition, so under the same id only the broker's metadata can lack it.
+    // Under the same id, these brokers are behind, and the partition's records may come back.
     let is_same_topic = topic.topic_id.is_some() && topic.topic_id == state.topic_id;
     if accept_gap && !is_same_topic {
         let gap = AcceptedGap {
@@ -315,7 +326,7 @@ pub(crate) fn break_after(
     let is_replaced = log.last_record == Some(RecordMatch::Different);
     let replaced = previous.last_record.filter(|_| is_replaced);
     // Kafka truncates a log only under a new leader epoch, and a new log starts at offset 0. Kafka 2.0 reports no
-    // epoch, so there only records after the cut show a new one.
+    // epoch, so there only records after the cut show that the leader has changed.
     let is_new_log = topic.topic_id.is_none()
         && log.last_record != Some(RecordMatch::Same)
         && log.earliest == 0

@@ -358,6 +358,29 @@ fn a_loaded_topic_that_is_gone_is_lost_and_a_new_one_that_never_was_is_a_mistake
 }
 
 #[test]
+fn a_missing_partition_is_given_up_only_for_a_recreated_topic() {
+    let (mut job, schema) = (job(""), schema());
+    let both = source(&[Ok(log(0, 20)), Ok(log(0, 20))]);
+    let manifest = loaded(&planned(&job, None, &both), None);
+    let accepting = |job: &JobConfig, manifest: &Manifest, source: &SourceSnapshot| {
+        let mut request = request(job, &schema, Some(manifest), source);
+        request.accept_gap = true;
+        plan(&request)
+    };
+    let mut one = source(&[Ok(log(0, 20))]);
+    assert_eq!(lost(accepting(&job, &manifest, &one)).len(), 1);
+    one.topics[0].topic_id = Some(TopicId(Uuid::from_u128(2)));
+    let recreated = accepting(&job, &manifest, &one).unwrap();
+    assert_eq!(ranges(&recreated), [(0, 0, 20), (1, 0, 0)]);
+
+    // An unrelated cluster, whose job wrongly claims to continue the first one.
+    one.cluster_id = "other".to_owned();
+    let manifest = loaded(&planned(&job, Some(&manifest), &one), Some(&manifest));
+    job.source.continues_cluster = Some("c".to_owned());
+    assert_eq!(lost(accepting(&job, &manifest, &one)).len(), 1);
+}
+
+#[test]
 fn a_topic_that_moved_to_another_cluster_needs_a_word() {
     let mut job = job("");
     let manifest = loaded(&planned(&job, None, &source(&[Ok(log(0, 20))])), None);

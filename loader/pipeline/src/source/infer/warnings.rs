@@ -10,7 +10,7 @@ use super::avro::{SampledIds, Writers};
 use super::proposal::{TRIAL_BYTES, trial_decoder};
 use super::sample::sample;
 use super::{Description, Survey};
-use crate::columns::{SchemaChange, TableSchema, check_change};
+use crate::columns::{SchemaChange, TableSchema, check_change_ignoring_case};
 use crate::decode::ValueFormat;
 use crate::error::{Error, chain};
 use crate::job::JobConfig;
@@ -53,7 +53,9 @@ impl Survey<'_> {
 
 /// Names the columns that a run drops, before it publishes anything.
 pub(super) fn dropped_columns(pinned: &TableSchema, planned: &TableSchema) -> Option<String> {
-    let dropped = check_change(pinned, planned).ok()?.into_iter();
+    let dropped = check_change_ignoring_case(pinned, planned)
+        .ok()?
+        .into_iter();
     let dropped: Vec<_> = dropped
         .filter_map(|change| match change {
             SchemaChange::Dropped { column } => Some(format!("`{column}`")),

@@ -258,33 +258,40 @@ impl Sink<'_> {
             }
         })
         .await?;
-        // Files beyond a log mean that it is stale, or that they are those of an earlier topic.
-        let logs = [
-            (&self.logged, Ordering::Greater),
-            (&self.doubtful, Ordering::Less),
-        ];
-        for (commits, conflict) in logs {
-            for (partition, (next, log)) in commits {
-                if let Some(by_files) = offsets
-                    .get(partition)
-                    .filter(|found| (*found).cmp(next) == conflict)
-                {
-                    return Err(Error::Refused {
-                        problem: format!(
-                            "the position of {topic}-{partition} is {next} by the write-ahead log {log}, but \
-                             {by_files} by the files"
-                        ),
-                        remedy: format!("{REMEDY_DIRECTORIES}; or {REMEDY_OFFSETS_FILE}"),
-                    });
-                }
-            }
-        }
+        // Either the log is stale, or the files are those of an earlier topic.
+        self.refuse_conflict(&self.logged, &offsets, Ordering::Greater)?;
+        // Either the newest files were merged, or the log is another connector's.
+        self.refuse_conflict(&self.doubtful, &offsets, Ordering::Less)?;
         offsets.extend(
             self.logged
                 .iter()
                 .map(|(partition, (next, _))| (*partition, *next)),
         );
         Ok(offsets)
+    }
+
+    /// Refuses a partition whose position by the files compares with its logged one as `conflict`.
+    fn refuse_conflict(
+        &self,
+        logged: &BTreeMap<i32, (i64, String)>,
+        by_files: &Offsets,
+        conflict: Ordering,
+    ) -> Result<(), Error> {
+        for (partition, (next, log)) in logged {
+            if let Some(found) = by_files
+                .get(partition)
+                .filter(|found| (*found).cmp(next) == conflict)
+            {
+                return Err(Error::Refused {
+                    problem: format!(
+                        "the position of {}-{partition} is {next} by the write-ahead log {log}, but {found} by the files",
+                        self.topic
+                    ),
+                    remedy: format!("{REMEDY_DIRECTORIES}; or {REMEDY_OFFSETS_FILE}"),
+                });
+            }
+        }
+        Ok(())
     }
 
     /// Warns of each partition whose position does not come from a write-ahead log.
