@@ -306,7 +306,7 @@ impl Journal {
 }
 
 fn too_late() -> Refusal {
-    Refusal::store("the brokers did not answer in time")
+    Refusal::store("the brokers did not answer in time, or earlier changes took too long")
 }
 
 fn unusable(topic: &TopicName, problem: &str) -> Error {

@@ -1,7 +1,7 @@
 //! Elections after all last members went down uncleanly, while another replica's log ends in a later epoch (R7).
 
 use super::{Cluster, LONG, ORDERS, backup, orders, settings};
-use crate::support::{batch, produce_request};
+use crate::support::{batch, eventually, produce_request};
 
 #[tokio::test]
 async fn an_uncommitted_record_of_a_later_epoch_does_not_outrank_a_committed_one() {
@@ -14,6 +14,10 @@ async fn an_uncommitted_record_of_a_later_epoch_does_not_outrank_a_committed_one
 
     // Broker 3 leads for a moment, and takes a record that nobody copies.
     cluster.start(&[3]).await;
+    eventually("the stopped leader has lost its partition", async || {
+        (cluster.described(3).await?.leader_id == -1).then_some(())
+    })
+    .await;
     let client = cluster.client().await;
     client.elect_unclean(&orders(), 0).await.unwrap();
     cluster.settles(3, &[3]).await;
