@@ -133,6 +133,13 @@ fn a_move_back_notices_a_transaction_that_only_the_promoted_copy_aborted() {
     wait_until(Duration::from_secs(60), is_committed).unwrap();
     move_job(&job, &copy.address, kafka.bootstrap());
     job.load().expect(66).says(&["truncated to offset 0"]);
+    job.edit("[source]", "[audit]\nallow_unmarked = true\n[source]");
+    let mut audit = job.command("audit");
+    audit
+        .args(["--window", "1s", "--grace", "1s", "--state"])
+        .arg(job.dir.path().join("state"));
+    let doubts = || String::from_utf8_lossy(&audit.output().unwrap().stdout).contains("may lack");
+    wait_until(Duration::from_secs(30), doubts).unwrap();
     assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 16);
     assert_eq!(job.verify()["reread_offsets"], 17);
 }

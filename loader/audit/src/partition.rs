@@ -48,6 +48,13 @@ impl PartitionLog<'_> {
         found.await.map_err(|error| self.failure(error))
     }
 
+    /// Returns true if the log has something else at the offset of this abort marker.
+    pub(crate) async fn lacks_abort(&self, marker: RecordFingerprint) -> Result<bool, Error> {
+        let client = &self.cluster.client;
+        let found = client.match_abort_marker(self.topic, self.partition, marker);
+        Ok(found.await.map_err(|error| self.failure(error))? == RecordMatch::Different)
+    }
+
     /// Returns true if the log is provably not the one in which `last` was the last record before `next`.
     pub(crate) async fn is_rewritten(
         &self,

@@ -20,6 +20,8 @@ pub(crate) struct DatasetPosition<'a> {
     pub(crate) end: u64,
     /// The last record that was loaded, if the manifest names it.
     pub(crate) last_record: Option<RecordFingerprint>,
+    /// The marker after that record that aborted a transaction, which another cluster may have committed.
+    pub(crate) last_abort: Option<RecordFingerprint>,
     /// The cluster that was read, to which alone the epoch applies.
     pub(crate) cluster_id: &'a str,
     pub(crate) leader_epoch: i32,
@@ -45,6 +47,14 @@ pub(crate) async fn first_uncertain_offsets(
             } else if let Some((source, _)) = copies.iter().find(|(_, log)| log.contains(&offset)) {
                 found = source.match_record(last).await?;
             }
+        }
+        if let Some(abort) = position.last_abort
+            && let Some((source, _)) = copies
+                .iter()
+                .find(|(_, log)| log.contains(&unsigned(abort.offset)))
+            && source.lacks_abort(abort).await?
+        {
+            found = RecordMatch::Different;
         }
         let mut sources = copies.iter().map(|(source, _)| source);
         let loaded =

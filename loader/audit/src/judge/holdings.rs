@@ -80,6 +80,7 @@ impl<'a> Dataset<'a> {
             let position = DatasetPosition {
                 end: unsigned(state.end),
                 last_record: state.last_record,
+                last_abort: state.last_abort,
                 cluster_id: &state.key.cluster_id,
                 leader_epoch: state.leader_epoch,
             };
