@@ -1,7 +1,7 @@
 //! The Parquet types that Hive 3 reads: timestamps as `INT96`, and all decimals as byte arrays.
 //!
-//! The library cannot write Arrow values as `INT96`. Plain `INT96` pages equal those of a fixed array of twelve bytes,
-//! so a timestamp is encoded as such an array, and its column chunk is then relabelled.
+//! The library cannot write Arrow values as `INT96`. Parquet stores `INT96` like a fixed array of twelve bytes,
+//! so this module encodes a timestamp as such an array, and then relabels its column chunk.
 
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use crate::columns::{Column, ColumnType, TableSchema};
 use crate::error::Error;
 use crate::job::JobConfig;
 
-/// Compares the next run's files with those of `newest`, and returns warnings.
+/// Compares the next run's files with the newest run's files, and returns warnings.
 ///
 /// # Errors
 /// [`Error::Refused`] if the job has a table that would give wrong values or none.

@@ -258,7 +258,7 @@ impl Sink<'_> {
             }
         })
         .await?;
-        // Either the log is stale, or the files are those of an earlier topic.
+        // Either the log is stale, or the files belong to an earlier topic.
         self.refuse_conflict(&self.logged, &offsets, Ordering::Greater)?;
         // Either the newest files were merged, or the log is another connector's.
         self.refuse_conflict(&self.doubtful, &offsets, Ordering::Less)?;
