@@ -229,7 +229,19 @@ fn a_partition_that_only_a_connectors_group_knows_is_refused_and_the_advice_work
         &[(0, 5), (2, 0)],
     );
     job.load_with(&["--dry-run"]).expect(0);
-    commit(&broker.address, "connect-hdfs", "web.clicks", &[(2, 30)]);
+    // The newest files of a partition may have been merged.
+    commit(&broker.address, "connect-hdfs", "web.clicks", &[(1, 25)]);
+    job.load().expect(2).says(&[
+        "web.clicks-1",
+        "end before offset 20",
+        "has committed offset 25",
+    ]);
+    commit(
+        &broker.address,
+        "connect-hdfs",
+        "web.clicks",
+        &[(1, 20), (2, 30)],
+    );
     let refused = job.load().expect(2);
     refused.says(&[
         "web.clicks-2",

@@ -88,21 +88,31 @@ pub(super) async fn offsets(
         Some(logs) => sink.read_named_logs(&stores, logs, partitions).await?,
         None => sink.read_default_logs(partitions).await?,
     }
-    let offsets = sink.positions().await?;
+    let mut offsets = sink.positions().await?;
     let mut unknown = partitions.to_vec();
     unknown.retain(|partition| !offsets.contains_key(partition));
     let unusable = unknown
         .iter()
         .find_map(|p| Some((*p, sink.unusable.get(p)?.clone())));
+    let mut unlogged = partitions.to_vec();
+    unlogged.retain(|partition| !sink.logged.contains_key(partition));
+    let ahead = groups_ahead(client, job, (topic, &unlogged), &offsets).await?;
     let evidence = match unusable {
-        None => group_offset(client, job, topic, &unknown).await?,
+        None => ahead
+            .first_key_value()
+            .map(|(partition, clause)| (*partition, clause.clone())),
         found => found,
     };
     let directory = sink.store.uri(&sink.directory());
     if let Some((partition, evidence)) = evidence {
+        let files = match offsets.get(&partition) {
+            Some(next) => format!("its files in {directory} end before offset {next}"),
+            None => format!("{directory} has no file of it"),
+        };
+        offsets.retain(|partition, _| !ahead.contains_key(partition));
         return Err(Error::Refused {
             problem: format!(
-                "the position of {topic}-{partition} is unknown: {directory} has no file of it, but {evidence}"
+                "the position of {topic}-{partition} is unknown: {files}, but {evidence}"
             ),
             remedy: format!(
                 "{REMEDY_DIRECTORIES}; or {REMEDY_OFFSETS_FILE}{}",
@@ -321,15 +331,16 @@ impl Sink<'_> {
     }
 }
 
-/// Returns one of `partitions` from which a connector has read, with a clause that says so.
-async fn group_offset(
+/// Returns those of `partitions` in which a connector has read beyond the files, each with a clause that says so.
+async fn groups_ahead(
     client: &Client,
     job: &JobConfig,
-    topic: &TopicName,
-    partitions: &[i32],
-) -> Result<Option<(i32, String)>, Error> {
+    (topic, partitions): (&TopicName, &[i32]),
+    by_files: &Offsets,
+) -> Result<BTreeMap<i32, String>, Error> {
+    let mut ahead = BTreeMap::new();
     if partitions.is_empty() {
-        return Ok(None);
+        return Ok(ahead);
     }
     // A load needs no right on other groups.
     let unless_denied = |error: broker_client::Error| match error.root() {
@@ -349,15 +360,16 @@ async fn group_offset(
         for (partition, offset) in
             committed.or_else(|error| unless_denied(error).map(|()| BTreeMap::new()))?
         {
-            if let Some(offset @ 1..) = offset {
-                return Ok(Some((
+            let written = by_files.get(&partition).copied().unwrap_or(0);
+            if let Some(offset) = offset.filter(|offset| *offset > written) {
+                ahead.insert(
                     partition,
                     format!("the group `{group}` has committed offset {offset}"),
-                )));
+                );
             }
         }
     }
-    Ok(None)
+    Ok(ahead)
 }
 
 /// Returns the end of a remedy: the known positions, as lines for a file of offsets.
