@@ -18,7 +18,8 @@ use tempfile::TempDir;
 
 /// The binary under test.
 pub(crate) fn logferry() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_logferry"));
+    let other = std::env::var_os("LOGFERRY_TEST_BINARY");
+    let mut command = Command::new(other.unwrap_or_else(|| env!("CARGO_BIN_EXE_logferry").into()));
     command.stdin(Stdio::null());
     command
 }

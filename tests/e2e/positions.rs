@@ -110,6 +110,26 @@ fn a_failover_to_a_copy_that_has_outgrown_the_position_resumes_where_the_copying
 }
 
 #[test]
+fn a_move_back_from_a_promoted_copy_skips_nothing_that_only_the_source_has() {
+    let mut live = OurBroker::holding(&events(0, 100, 100));
+    let mut offline = Offline::start(&live);
+    offline.settle();
+    let job = Job::new(&offline.broker.address, "t", "");
+    job.load().expect(0);
+    offline.roll(false);
+    fill(&live.address, "t", 100, 110);
+    promote(&offline.broker, "t");
+    fill(&offline.broker.address, "t", 110, 140);
+    job.load().expect(0);
+
+    back_up(&mut live);
+    fill(&live.address, "t", 140, 145);
+    move_job(&job, &offline.broker.address, &live.address);
+    job.load().expect(66).says(&["truncated to offset 100"]);
+    assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 15);
+}
+
+#[test]
 fn a_move_back_notices_a_transaction_that_only_the_promoted_copy_aborted() {
     let (kafka, topic) = (kafka(), random_topic("aborted"));
     kafka.create_topic(&topic, 1, 1, &[]).unwrap();

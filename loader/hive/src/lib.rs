@@ -10,6 +10,7 @@ mod connection;
 mod error;
 mod metastore;
 mod names;
+mod released;
 mod table;
 mod thrift;
 

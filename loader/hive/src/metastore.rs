@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use crate::connection::{Connection, Settings};
 use crate::error::Error;
 use crate::names::TableName;
-use crate::table::{Column, Definition, Partition, Table, TableChange};
+use crate::table::{Definition, Partition, Table, TableChange};
 use crate::thrift::{self, Reply, Struct, Value};
 
 /// The partitions that one call reads. Each comes with all of its columns.
@@ -137,16 +137,6 @@ impl Metastore {
     ) -> Result<(), Error> {
         let table = definition.to_thrift(name, &self.0.settings.user);
         unless(1, self.call("create_table", only(table)).await).map(drop)
-    }
-
-    /// Changes the types of these columns, or appends them, in the table and its partitions. Hive cannot select a
-    /// field of a struct that a partition lacks.
-    pub async fn set_columns(&self, table: &mut Table, columns: &[Column]) -> Result<(), Error> {
-        let change = TableChange {
-            columns: columns.to_vec(),
-            ..TableChange::default()
-        };
-        self.alter(table, &change).await
     }
 
     /// Applies a change to the table and its partitions, in one transaction.

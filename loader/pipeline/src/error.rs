@@ -361,8 +361,8 @@ impl std::fmt::Display for LostOffsets {
                     ),
                     GapReason::Truncation => write!(
                         f,
-                        "but the log was truncated to offset {start} (log end now {log_end}): the records \
-                         loaded from that offset on are no longer in the log"
+                        "but the log was truncated to offset {start} (log end now {log_end}): from that \
+                         offset on, it may hold other records than were loaded"
                     ),
                     GapReason::TopicRecreated => write!(
                         f,

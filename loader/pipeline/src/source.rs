@@ -1,6 +1,7 @@
 //! Queries to a job's source: the ends of its logs, samples of its records, and their Avro schemas.
 
 pub(crate) mod connection;
+pub mod continuity;
 pub mod infer;
 pub(crate) mod schemas;
 pub mod snapshot;

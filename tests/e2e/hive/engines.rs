@@ -157,7 +157,7 @@ fn long_hive_itself() {
 #[ignore = "fetches Hive, 250 MB: tests/long hive_types"]
 fn long_hive_types_4() {
     let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
-    for output in ["", HIVE_3, AVRO] {
+    for output in ["", AVRO] {
         reads_every_type(&metastore, output, &[DIRECTLY, IN_MAP_TASK], || {
             hive_sql(jars::HIVE, &metastore)
         });

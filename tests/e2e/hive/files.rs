@@ -160,3 +160,21 @@ fn files_for_hive_3_hold_the_same_values_and_a_switch_is_announced() {
         .expect(2)
         .says(&["`output.parquet.compatibility` needs"]);
 }
+
+/// Needs the Metastore of Hive 4.
+pub(super) fn timestamps_for_hive_3_are_refused(metastore: &Metastore) {
+    let broker = OurBroker::holding(&[r#"{"at":["0001-01-01T00:00:00Z"]}"#]);
+    let table = hive(&metastore.uri(), "shifted");
+    let job = job(
+        &broker,
+        HIVE_3,
+        "{name='at', type='list<timestamp_ms>'}",
+        &table,
+    );
+    job.load().expect(2).says(&[
+        "before 1582 in column `at`",
+        "remove `output.parquet.compatibility`",
+    ]);
+    job.edit(HIVE_3, "");
+    assert_eq!(job.load().expect(0).rows(), 1);
+}

@@ -336,7 +336,9 @@ fn all_scenarios(metastore: &Metastore) {
 /// One test, because a Metastore takes ten seconds to start.
 #[test]
 fn the_table_follows_the_dataset() {
-    all_scenarios(&Metastore::start(&MetastoreOptions::default()).unwrap());
+    let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
+    all_scenarios(&metastore);
+    files::timestamps_for_hive_3_are_refused(&metastore);
 }
 
 #[test]

@@ -174,12 +174,7 @@ fn assert_duckdb_agrees(job: &Job, cases: &[Case]) {
 }
 
 /// Returns the types that Hive printed wrongly, and the number of values that it printed.
-fn compare(
-    text: &str,
-    cases: &[Case],
-    output: &str,
-    is_julian: bool,
-) -> (Map<String, Value>, usize) {
+fn compare(text: &str, cases: &[Case], output: &str) -> (Map<String, Value>, usize) {
     let (mut wrong, mut compared) = (Map::new(), 0);
     for line in text.lines() {
         let mut cells = line.split('\t');
@@ -187,11 +182,7 @@ fn compare(
             continue;
         };
         for (case, found) in cases.iter().zip(cells) {
-            let mut expected = case.expected(offset % ROWS, output);
-            // The manual and `check` say that Hive 4 reads `INT96` in the Julian calendar.
-            if is_julian && expected == "0001-01-01 00:00:00" {
-                expected = "0001-01-03 00:00:00";
-            }
+            let expected = case.expected(offset % ROWS, output);
             if found != expected {
                 wrong.insert(case.column_type(), json!([found, expected]));
             }
@@ -225,7 +216,7 @@ pub(super) fn reads_every_type(
         declared.join(", ")
     );
     let job = job(&broker, output, &columns, &hive(&metastore.uri(), table));
-    let is_julian = job.load().expect(0).stderr.contains("before 1582");
+    job.load().expect(0);
     if output != AVRO {
         assert_duckdb_agrees(&job, &cases);
     }
@@ -271,7 +262,7 @@ pub(super) fn reads_every_type(
             "{table}: {text}"
         );
     }
-    let (wrong, compared) = compare(&text, &cases, output, is_julian);
+    let (wrong, compared) = compare(&text, &cases, output);
     assert!(wrong.is_empty(), "{table}: {}", Value::Object(wrong));
     assert_eq!(
         compared,

@@ -156,10 +156,6 @@ fn text_field(rng: &mut Rng, bytes: usize) -> String {
     format!(r#""text":"{}""#, text(rng, bytes))
 }
 
-fn binary() -> Command {
-    std::env::var_os("LOGFERRY_TEST_BINARY").map_or_else(logferry, Command::new)
-}
-
 /// A broker of the measured build, with the records of one kind.
 struct Topic {
     kind: Kind,
@@ -173,7 +169,7 @@ impl Topic {
     fn fill(kind: Kind) -> Self {
         let dir = TempDir::new().unwrap();
         let address = format!("127.0.0.1:{}", test_support::free_ports(1).unwrap()[0]);
-        let mut broker = binary();
+        let mut broker = logferry();
         broker
             .args(["broker", "--listen", &address, "--data-dir"])
             .arg(dir.path().join("data"));
@@ -181,7 +177,7 @@ impl Topic {
         let listens = || std::net::TcpStream::connect(&address).is_ok();
         test_support::wait_until(Duration::from_secs(20), listens).unwrap();
         let run = |line: String| {
-            let mut command = binary();
+            let mut command = logferry();
             command.args(line.split(' ')).current_dir(dir.path());
             assert_success(&command.output().unwrap());
         };
@@ -238,7 +234,7 @@ impl Topic {
     /// Loads every record. Returns the peak in MiB, and the files with their lengths and checksums.
     fn load(&self, job: &Job) -> (u64, Vec<Value>) {
         let usual = job.load_command(&[]);
-        let mut load = binary();
+        let mut load = logferry();
         load.args(usual.get_args());
         load.envs(
             usual

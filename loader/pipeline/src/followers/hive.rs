@@ -11,7 +11,7 @@ mod avro_schema;
 mod columns;
 pub mod ddl;
 pub(crate) mod evolution;
-mod hive3;
+pub(crate) mod hive3;
 mod shape;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -37,6 +37,9 @@ pub struct AuditConfig {
     pub sequence_field: Option<String>,
     /// The JSON field with a record's time. Default: the record timestamp.
     pub time_field: Option<String>,
+    /// The longest time from an event to its window, for records whose event time the audit cannot read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_delay: Option<Period>,
     /// The local directory of the audit's state. Default: below `~/.local/state/logferry`.
     pub state: Option<PathBuf>,
     /// The clusters that the source mirrors, directly or not. A topic's original comes before its copies.
@@ -75,6 +78,7 @@ impl Default for AuditConfig {
             server_field: None,
             sequence_field: None,
             time_field: None,
+            max_delay: None,
             state: None,
             upstream: Vec::new(),
         }

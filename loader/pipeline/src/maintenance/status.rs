@@ -19,7 +19,6 @@ use serde::Serialize;
 use crate::error::Error;
 use crate::job::{Isolation, JobConfig};
 use crate::run::completeness;
-use crate::run::planner::break_after;
 use crate::source::snapshot::{self, SourceSnapshot};
 use crate::untaken::Untaken;
 
@@ -223,7 +222,7 @@ fn unavailable(
     for (topic, partition, log) in source.logs() {
         if known
             .get(&(&topic.topic, partition))
-            .is_some_and(|state| break_after(state, topic, log).is_some())
+            .is_some_and(|state| log.break_after(state, topic.topic_id).is_some())
         {
             all.push(entry(
                 &topic.topic,
@@ -340,10 +339,7 @@ mod tests {
             end: 100,
             leader_epoch: 0,
             start_at: Some(60),
-            previous_epoch: None,
-            last_record: None,
-            complete_until: None,
-            bytes: None,
+            ..LogOffsets::default()
         };
         let topic = |name: &str| TopicSnapshot {
             topic: name.parse().unwrap(),

@@ -13,7 +13,6 @@ use loader_dataset::manifest::{FileFormat, Manifest};
 use loader_dataset::plan::{Plan, PlannedPartition};
 use loader_dataset::skip::Skip;
 
-pub(crate) use self::positions::break_after;
 use crate::columns::TableSchema;
 use crate::error::Error;
 use crate::job::JobConfig;

@@ -3,22 +3,25 @@
 //! This module only queries; [`crate::run::planner`] decides. An unavailable partition is recorded as such, and its
 //! offsets are never guessed.
 
-mod continuity;
+mod earlier_positions;
 
 use std::collections::BTreeMap;
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::{
-    Client, EpochEnd, IsolationLevel, ListedOffset, OffsetSpec, RecordMatch, TopicMetadata,
-};
-use loader_dataset::manifest::{LeftOut, Manifest, PartitionKey};
+use broker_client::{Client, IsolationLevel, ListedOffset, OffsetSpec, TopicMetadata};
+use futures::StreamExt as _;
+use loader_dataset::manifest::{LeftOut, Manifest, PartitionKey, PartitionState};
 use loader_dataset::plan::Isolation;
 
-use self::continuity::Continuity;
+pub use super::continuity::LogOffsets;
+use super::continuity::PositionChecker;
 use crate::error::Error;
 use crate::job::{JobConfig, StartAt};
 use crate::source::takeover;
+
+/// The maximum number of positions checked concurrently. Each check holds one record batch.
+const MAX_CONCURRENT_CHECKS: usize = 8;
 
 /// The state of the source.
 #[derive(Debug, Clone, Default)]
@@ -89,28 +92,6 @@ pub struct PartitionSnapshot {
     pub partition: i32,
     /// Its offsets, or the reason that they are unavailable (no leader).
     pub offsets: Result<LogOffsets, String>,
-}
-
-/// The offsets of one log at the time of the snapshot.
-#[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
-pub struct LogOffsets {
-    /// Log start offset.
-    pub earliest: i64,
-    /// Last stable offset or high watermark, by the job's isolation.
-    pub end: i64,
-    /// Leader epoch that goes with `end`; −1 when unknown.
-    pub leader_epoch: i32,
-    /// The offset of the job's `start` in this log. Queried only for topics new to the dataset.
-    pub start_at: Option<i64>,
-    /// The log's end for the leader epoch at which the dataset's range ended.
-    pub previous_epoch: Option<EpochEnd>,
-    /// The comparison of the dataset's last record with the log; `None` if the dataset has recorded none.
-    pub last_record: Option<RecordMatch>,
-    /// First offset stamped at or after the completeness boundary; `end` when there is none.
-    pub complete_until: Option<i64>,
-    /// Size of the log in bytes, if the broker reports it.
-    pub bytes: Option<u64>,
 }
 
 /// Takes a snapshot of the source.
@@ -199,7 +180,7 @@ impl Asker<'_> {
             Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
             None => Answers::new(),
         };
-        let mut checked = self.check_positions(metadata).await?;
+        let mut checked = self.check_positions(metadata).await;
         let sizes = self.sizes(topic).await;
         let compacted = is_compacted(self.client, topic).await?;
 
@@ -238,6 +219,31 @@ impl Asker<'_> {
         })
     }
 
+    /// Checks the positions concurrently, so that a thousand partitions do not take a thousand sequential round
+    /// trips.
+    async fn check_positions(
+        &self,
+        metadata: &TopicMetadata,
+    ) -> BTreeMap<i32, broker_client::Result<LogOffsets>> {
+        let checker = &PositionChecker::new(self.client, self.cluster_id);
+        let mut answers = Vec::new();
+        for found in metadata.partitions.iter().filter(|p| p.leader.is_some()) {
+            let state = self.known(&metadata.name, found.partition);
+            if let Some(state) = state.filter(|state| !state.is_of_other_topic(metadata.topic_id)) {
+                answers.push(async move {
+                    (
+                        found.partition,
+                        checker.evidence(state, found.leader_epoch, None).await,
+                    )
+                });
+            }
+        }
+        futures::stream::iter(answers)
+            .buffer_unordered(MAX_CONCURRENT_CHECKS)
+            .collect()
+            .await
+    }
+
     /// Warns if a partition has nothing to load only because a transaction is open.
     async fn warn_if_held_back(&self, topic: &TopicName, partitions: &[PartitionSnapshot]) {
         if self.job.source.isolation != Isolation::ReadCommitted {
@@ -268,21 +274,13 @@ impl Asker<'_> {
         }
     }
 
-    fn known(
-        &self,
-        topic: &TopicName,
-        partition: i32,
-    ) -> Option<&loader_dataset::manifest::PartitionState> {
-        let manifest = self.previous?;
-        let ours = |cluster: &str| PartitionKey {
-            cluster_id: cluster.to_owned(),
-            topic: topic.clone(),
-            partition,
-        };
-        manifest.partition(&ours(self.cluster_id)).or_else(|| {
-            let continued = self.job.source.continues_cluster.as_deref()?;
-            manifest.partition(&ours(continued))
-        })
+    fn known(&self, topic: &TopicName, partition: i32) -> Option<&PartitionState> {
+        position_in(
+            self.previous?,
+            self.job,
+            self.cluster_id,
+            (topic, partition),
+        )
     }
 
     async fn list(
@@ -329,11 +327,30 @@ impl Asker<'_> {
     }
 }
 
+/// Returns a partition's position in the cluster `cluster_id`, or else in the cluster that the job continues.
+fn position_in<'a>(
+    manifest: &'a Manifest,
+    job: &JobConfig,
+    cluster_id: &str,
+    (topic, partition): (&TopicName, i32),
+) -> Option<&'a PartitionState> {
+    let mut clusters = [cluster_id]
+        .into_iter()
+        .chain(job.source.continues_cluster.as_deref());
+    clusters.find_map(|cluster| {
+        manifest.partition(&PartitionKey {
+            cluster_id: cluster.to_owned(),
+            topic: topic.clone(),
+            partition,
+        })
+    })
+}
+
 /// The source's answers on one log.
 struct LogAnswers {
     first: broker_client::Result<ListedOffset>,
     end: broker_client::Result<ListedOffset>,
-    continuity: broker_client::Result<Continuity>,
+    continuity: broker_client::Result<LogOffsets>,
     start_at: broker_client::Result<Option<Option<i64>>>,
     complete_until: broker_client::Result<Option<ListedOffset>>,
 }
@@ -352,11 +369,10 @@ impl LogAnswers {
             earliest: self.first?.offset,
             end: end.offset,
             leader_epoch: end.leader_epoch.unwrap_or(-1),
-            previous_epoch: continuity.epoch_end,
-            last_record: continuity.last_record,
             start_at: self.start_at?.map(|at| at.unwrap_or(end.offset)),
             complete_until: self.complete_until?.map(or_end),
             bytes,
+            ..continuity
         })
     }
 }
@@ -427,10 +443,7 @@ mod tests {
             end: 9,
             leader_epoch: 0,
             start_at: Some(5),
-            previous_epoch: None,
-            last_record: None,
-            complete_until: None,
-            bytes: None,
+            ..LogOffsets::default()
         };
         for (second, available) in [(Ok(log), 2), (Err("no leader".to_owned()), 0)] {
             let mut partitions = [(0, Ok(log)), (1, second)]

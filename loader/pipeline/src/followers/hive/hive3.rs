@@ -3,31 +3,64 @@
 use arrow_schema::{DataType, Field, Schema, TimeUnit};
 
 use super::columns::map_leaves;
+use crate::columns::TableSchema;
 use crate::encode::avro::Codec;
 use crate::encode::contains_type;
 use crate::encode::parquet::{Compatibility, Compression};
+use crate::error::Error;
 use crate::job::OutputConfig;
+use crate::run::session::Session;
 
 /// The most digits of a decimal that Parquet stores as an integer.
 const INTEGER_DIGITS: u8 = 18;
 
-const SHIFTED_BY_HIVE_4: &str = "the Metastore belongs to Hive 4 or newer, which shifts timestamps before 1582 in files for \
-                                 Hive 3; unless Hive 3 queries the table, remove `output.parquet.compatibility`";
+fn major(version: &str) -> Option<u32> {
+    version.split('.').next()?.parse().ok()
+}
+
+/// Refuses files for Hive 3 in a table of Hive 4, which reads `INT96` in the Julian calendar. The record timestamp is
+/// never that old. A Metastore that does not answer stops no load.
+pub(crate) async fn refuse_for_hive_4(
+    session: &Session,
+    schema: &TableSchema,
+) -> Result<(), Error> {
+    if session.job().output.parquet.compatibility.is_standard() {
+        return Ok(());
+    }
+    let fields = schema.to_arrow();
+    let is_timestamp = |leaf: &DataType| matches!(leaf, DataType::Timestamp(..));
+    let has_timestamps = |name: &&String| {
+        fields
+            .field_with_name(name)
+            .is_ok_and(|field| contains_type(field.data_type(), &is_timestamp))
+    };
+    let shifted = schema
+        .columns
+        .iter()
+        .map(|column| &column.name)
+        .find(has_timestamps);
+    if let Some((column, metastore)) = shifted.zip(session.metastore())
+        && let Ok(Some(version)) = metastore.version().await
+        && major(&version) > Some(3)
+    {
+        return Err(Error::Refused {
+            problem: format!(
+                "the Metastore belongs to Hive {version}, which would shift the times before 1582 in column `{column}` \
+                 of files for Hive 3"
+            ),
+            remedy: "remove `output.parquet.compatibility`; this Hive reads standard files"
+                .to_owned(),
+        });
+    }
+    Ok(())
+}
 
 /// Returns the reasons why the Hive of a Metastore with this version cannot read these columns, each with its remedy.
 pub(super) fn warnings(version: &str, output: &OutputConfig, schema: &Schema) -> Vec<String> {
-    let major = version
-        .split('.')
-        .next()
-        .and_then(|major| major.parse::<u32>().ok());
-    let parquet = &output.parquet;
-    match major {
-        Some(..=3) => {}
-        Some(_) if !parquet.compatibility.is_standard() => {
-            return vec![SHIFTED_BY_HIVE_4.to_owned()];
-        }
-        _ => return Vec::new(),
+    if major(version).is_none_or(|major| major > 3) {
+        return Vec::new();
     }
+    let parquet = &output.parquet;
     let is_standard = output.format.is_parquet() && parquet.compatibility.is_standard();
     let needs_legacy_type = |leaf: &DataType| {
         matches!(
@@ -73,7 +106,6 @@ pub(super) fn as_stored(field: &Field, compatibility: Compatibility) -> Field {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::columns::TableSchema;
 
     /// Returns the settings that are proposed for the coordinate columns.
     fn proposed(version: &str, settings: &str) -> Vec<String> {
@@ -102,7 +134,6 @@ mod tests {
             proposed("3.0", "format = 'avro'\navro.compression = 'zstandard'"),
             ["avro.compression = \"deflate\""]
         );
-        assert_eq!(proposed("4.0.1", types), ["parquet.compatibility"]);
         for (version, settings) in [
             ("3.0", types),
             ("3.0", "format = 'avro'"),

@@ -15,7 +15,6 @@ use crate::error::{Error, Exit, chain};
 use crate::job::{JobConfig, StartAt};
 use crate::quantity::in_bytes;
 use crate::run::load::client_config;
-use crate::run::planner::break_after;
 use crate::run::task::{count_in, decompressed_cap};
 use crate::source::snapshot::{self, isolation};
 
@@ -140,7 +139,7 @@ impl Source {
             else {
                 return Err(loaded.lost("the partition is gone or has no leader"));
             };
-            let cause = match break_after(loaded.now, topic, log) {
+            let cause = match log.break_after(loaded.now, topic.topic_id) {
                 Some((GapReason::TopicRecreated, _)) => {
                     "the topic was deleted and recreated".to_owned()
                 }

@@ -124,7 +124,12 @@ impl Load {
             return Err(Error::Config { problems });
         }
         let complete_at = completeness::boundary_ms(&self.job, self.now_ms);
-        let source = snapshot::take(client, job, &self.topics, newest, complete_at).await?;
+        let mut source = snapshot::take(client, job, &self.topics, newest, complete_at).await?;
+        if let Some(newest) = newest {
+            source
+                .confirm_earlier_positions(client, job, (&driver.place, newest))
+                .await?;
+        }
         let mut plan = plan(&PlanRequest {
             job,
             schema: &driver.dataset.schema,
@@ -168,6 +173,7 @@ impl Load {
             }
         }
         self.check(&plan.schema)?;
+        hive::hive3::refuse_for_hive_4(&driver.session, &plan.schema).await?;
         Ok(plan)
     }
 

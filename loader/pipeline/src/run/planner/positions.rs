@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::RecordMatch;
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::manifest::{AcceptedGap, GapReason, LeftOut, PartitionState};
 use loader_dataset::plan::PlannedPartition;
@@ -258,7 +257,7 @@ impl At<'_> {
             }
             return Decision::Go(self.planned(None, start));
         };
-        match break_after(previous, self.topic, self.log) {
+        match self.log.break_after(previous, self.topic.topic_id) {
             None => Decision::Go(self.planned(Some(previous), previous.end)),
             Some((reason, start)) if self.request.accept_gap => {
                 let gap = AcceptedGap {
@@ -296,57 +295,4 @@ impl At<'_> {
         planned.holes_allowed = self.topic.compacted || self.request.job.source.allow_holes;
         planned
     }
-}
-
-/// Detects that the log no longer continues the dataset (I6), and finds the offset at which it could resume.
-pub(crate) fn break_after(
-    previous: &PartitionState,
-    topic: &TopicSnapshot,
-    log: &LogOffsets,
-) -> Option<(GapReason, i64)> {
-    if previous.is_of_other_topic(topic.topic_id) {
-        return Some((GapReason::TopicRecreated, log.earliest));
-    }
-    let truncated = |offset: i64| {
-        let resume = offset.clamp(log.earliest, log.end.max(log.earliest));
-        Some(match resume > previous.end {
-            true => (GapReason::Retention, resume),
-            false => (GapReason::Truncation, resume),
-        })
-    };
-    // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.
-    let epoch_end = log.previous_epoch.map(|epoch| {
-        if epoch.leader_epoch < 0 {
-            0
-        } else {
-            epoch.end_offset
-        }
-    });
-    let cut = epoch_end.filter(|end| *end < previous.end);
-    let is_replaced = log.last_record == Some(RecordMatch::Different);
-    let replaced = previous.last_record.filter(|_| is_replaced);
-    // Kafka truncates a log only under a new leader epoch, and a new log starts at offset 0. Kafka 2.0 reports no
-    // epoch, so there only records after the cut show that the leader has changed.
-    let is_new_log = topic.topic_id.is_none()
-        && log.last_record != Some(RecordMatch::Same)
-        && log.earliest == 0
-        && log.leader_epoch <= previous.leader_epoch.max(0)
-        && cut.is_none_or(|cut| cut == 0 || cut >= log.end);
-    if is_new_log && (cut.is_some() || log.end < previous.end) {
-        return Some((GapReason::TopicRecreated, 0));
-    }
-    match (cut, replaced) {
-        (Some(cut), None) => return truncated(cut),
-        (Some(cut), Some(record)) if cut <= record.offset => return truncated(cut),
-        // Nothing shows where the two logs part, so only the start of this one loses no record.
-        (_, Some(_)) if topic.topic_id.is_none() => {
-            return Some((GapReason::TopicRecreated, log.earliest));
-        }
-        (_, Some(_)) => return truncated(log.earliest),
-        (None, None) => {}
-    }
-    if log.end < previous.end {
-        return Some((GapReason::Truncation, log.end.max(log.earliest)));
-    }
-    (log.earliest > previous.end).then_some((GapReason::Retention, log.earliest))
 }

@@ -34,10 +34,7 @@ fn log(earliest: i64, end: i64) -> LogOffsets {
         end,
         leader_epoch: 0,
         start_at: Some(earliest),
-        previous_epoch: None,
-        last_record: None,
-        complete_until: None,
-        bytes: None,
+        ..LogOffsets::default()
     }
 }
 
@@ -269,8 +266,8 @@ fn the_last_record_and_the_epochs_decide_where_a_broken_log_resumes() {
         (true, Different, 2..30, 0, 30, Some((Truncation, 2))),
         (false, Different, 0..30, 0, 30, Some((TopicRecreated, 0))),
         (false, Unknown, 0..5, 0, 5, Some((TopicRecreated, 0))),
-        (false, Unknown, 0..5, 1, 5, Some((Truncation, 5))),
-        (false, Different, 0..30, -1, 10, Some((Truncation, 10))),
+        (false, Unknown, 0..5, 1, 5, Some((TopicRecreated, 0))),
+        (false, Different, 0..30, -1, 10, Some((TopicRecreated, 0))),
         (
             true,
             Unknown,
@@ -279,7 +276,7 @@ fn the_last_record_and_the_epochs_decide_where_a_broken_log_resumes() {
             10,
             Some((GapReason::Retention, 25)),
         ),
-        (false, Unknown, 2..5, 0, 5, Some((Truncation, 5))),
+        (false, Unknown, 2..5, 0, 5, Some((TopicRecreated, 2))),
         (false, Same, 0..18, 0, 18, Some((Truncation, 18))),
     ];
     for case in cases {
@@ -295,7 +292,22 @@ fn the_last_record_and_the_epochs_decide_where_a_broken_log_resumes() {
             }),
             ..log(offsets.start, offsets.end)
         };
-        assert_eq!(break_after(&position, &topic, &log), expected, "{case:?}");
+        assert_eq!(
+            log.break_after(&position, topic.topic_id),
+            expected,
+            "{case:?}"
+        );
+    }
+
+    // An earlier position's record shows that a topic without an id is still the same.
+    for (has_foreign_epochs, resume) in [(false, 10), (true, 4)] {
+        let log = LogOffsets {
+            last_record: Some(Unknown),
+            confirmed_end: Some(4),
+            has_foreign_epochs,
+            ..log(0, 10)
+        };
+        assert_eq!(log.break_after(&position, None), Some((Truncation, resume)));
     }
 }
 

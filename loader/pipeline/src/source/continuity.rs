@@ -1,0 +1,225 @@
+//! Decides whether a log still continues a dataset's position, and where to resume if not. Loads and the audit share
+//! these rules, which "Gaps at the source" in `docs/commit-protocol.md` states.
+
+use broker_client::protocol::error_code::ErrorCode;
+use broker_client::protocol::ids::TopicId;
+use broker_client::{Client, EpochEnd, Error, RecordMatch, Result};
+use loader_dataset::manifest::{GapReason, PartitionState};
+use tokio::sync::OnceCell;
+
+/// Kafka's answer for an epoch that a log never had. It confirms no offset.
+const UNKNOWN_EPOCH: EpochEnd = EpochEnd {
+    leader_epoch: -1,
+    end_offset: -1,
+};
+
+/// The offsets of one log at the time of the snapshot.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct LogOffsets {
+    /// Log start offset.
+    pub earliest: i64,
+    /// Last stable offset or high watermark, by the job's isolation.
+    pub end: i64,
+    /// Leader epoch that goes with `end`; −1 when unknown.
+    pub leader_epoch: i32,
+    /// The offset of the job's `start` in this log. Queried only for topics new to the dataset.
+    pub start_at: Option<i64>,
+    /// The log's end for the leader epoch at which the dataset's range ended.
+    pub previous_epoch: Option<EpochEnd>,
+    /// The comparison of the dataset's last record with the log; `None` if the dataset has recorded none.
+    pub last_record: Option<RecordMatch>,
+    /// True if the position is from a cluster whose epochs may have another meaning than this log's.
+    pub has_foreign_epochs: bool,
+    /// The offset after the record of the newest earlier position that this log still has. Only a load looks for it,
+    /// once the log has failed to continue the newest position.
+    pub confirmed_end: Option<i64>,
+    /// First offset stamped at or after the completeness boundary; `end` when there is none.
+    pub complete_until: Option<i64>,
+    /// Size of the log in bytes, if the broker reports it.
+    pub bytes: Option<u64>,
+}
+
+impl LogOffsets {
+    /// Detects that the log no longer continues a position (I6). Returns the reason, and an offset from which a load
+    /// skips no record.
+    #[must_use]
+    pub fn break_after(
+        &self,
+        position: &PartitionState,
+        topic_id: Option<TopicId>,
+    ) -> Option<(GapReason, i64)> {
+        if position.is_of_other_topic(topic_id) {
+            return Some((GapReason::TopicRecreated, self.earliest));
+        }
+        // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.
+        let epoch_end = self.previous_epoch.map(|epoch| match epoch.leader_epoch {
+            ..0 => 0,
+            _ => epoch.end_offset,
+        });
+        let is_short = |end: &i64| *end < position.end;
+        let cut = epoch_end
+            .filter(is_short)
+            .or_else(|| Some(self.end).filter(is_short));
+        let is_replaced = self.last_record == Some(RecordMatch::Different);
+        if cut.is_none() && !is_replaced {
+            return (self.earliest > position.end).then_some((GapReason::Retention, self.earliest));
+        }
+        // Without an id, only a record tells a truncated log from a new one.
+        if topic_id.is_none()
+            && self.last_record != Some(RecordMatch::Same)
+            && self.confirmed_end.is_none()
+        {
+            return Some((GapReason::TopicRecreated, self.earliest));
+        }
+        let replaced = position.last_record.filter(|_| is_replaced);
+        let is_plausible = |cut: &i64| {
+            !self.has_foreign_epochs && replaced.is_none_or(|record| *cut <= record.offset)
+        };
+        let resume = cut.filter(is_plausible).or(self.confirmed_end).unwrap_or(0);
+        let resume = resume.clamp(self.earliest, self.end.max(self.earliest));
+        Some(match resume > position.end {
+            true => (GapReason::Retention, resume),
+            false => (GapReason::Truncation, resume),
+        })
+    }
+}
+
+/// Compares positions with the logs of one topic in one cluster.
+#[derive(Debug)]
+pub struct PositionChecker<'a> {
+    client: &'a Client,
+    cluster_id: &'a str,
+    /// The topic's last copied epoch, if it is a copy in a cluster.
+    copied_epoch: OnceCell<Option<i32>>,
+}
+
+impl<'a> PositionChecker<'a> {
+    /// Returns a checker for one topic of the cluster behind `client`.
+    #[must_use]
+    pub fn new(client: &'a Client, cluster_id: &'a str) -> Self {
+        Self {
+            client,
+            cluster_id,
+            copied_epoch: OnceCell::new(),
+        }
+    }
+
+    /// Collects the evidence for [`LogOffsets::break_after`], to which the caller adds the log's start and end. The
+    /// log's present epoch is `leader_epoch`. A caller that has compared the last record passes the result as `known`.
+    ///
+    /// # Errors
+    /// Fails if the partition's leader does not answer.
+    pub async fn evidence(
+        &self,
+        position: &PartitionState,
+        leader_epoch: Option<i32>,
+        known: Option<RecordMatch>,
+    ) -> Result<LogOffsets> {
+        let (client, topic, partition) = (self.client, &position.key.topic, position.key.partition);
+        let last_record = match known {
+            None => self.match_record(position).await?,
+            known => known,
+        };
+        let has_moved = position.key.cluster_id != self.cluster_id;
+        let copied_epoch = match has_moved || leader_epoch != Some(position.leader_epoch) {
+            true => {
+                *self
+                    .copied_epoch
+                    .get_or_try_init(|| client.last_copied_epoch(topic))
+                    .await?
+            }
+            false => None,
+        };
+        let is_other_log = has_moved || last_record == Some(RecordMatch::Different);
+        let ask = async || match copied_epoch
+            .filter(|_| has_moved)
+            .unwrap_or(position.leader_epoch)
+        {
+            ..0 => Ok(None),
+            // A cluster's leader would take an epoch beyond its own for a sign that it is behind, and never answer.
+            epoch if is_other_log && leader_epoch.is_some_and(|current| current < epoch) => {
+                Ok(Some(UNKNOWN_EPOCH))
+            }
+            epoch => client.epoch_end_if_offered(topic, partition, epoch).await,
+        };
+        let mut log = LogOffsets {
+            last_record,
+            ..LogOffsets::default()
+        };
+        if last_record != Some(RecordMatch::Same) {
+            log.previous_epoch = ask().await?;
+            log.has_foreign_epochs = has_moved
+                && copied_epoch.is_none()
+                && !self.has_copied_epoch(position, log.previous_epoch).await?;
+        } else if has_moved && self.has_other_outcome(position).await? {
+            // No epoch shows where the transaction began.
+            (log.previous_epoch, log.has_foreign_epochs) = (Some(UNKNOWN_EPOCH), true);
+        } else {
+            let after_record = position.last_record.map_or(0, |record| record.offset + 1);
+            log.previous_epoch = match copied_epoch {
+                // Another cluster's epoch means nothing here.
+                None if has_moved => None,
+                None => ask().await?,
+                // A copy gets new epochs when it is copied again, so they count only for the offsets after the record.
+                Some(_) if after_record == position.end => None,
+                Some(_) => ask().await?.filter(|end| end.end_offset >= after_record),
+            };
+        }
+        Ok(log)
+    }
+
+    /// Returns true if the log has the position's last record, and its abort marker unless that is gone.
+    pub(crate) async fn confirms(&self, position: &PartitionState) -> Result<bool> {
+        Ok(
+            self.match_record(position).await? == Some(RecordMatch::Same)
+                && !self.has_other_outcome(position).await?,
+        )
+    }
+
+    async fn match_record(&self, position: &PartitionState) -> Result<Option<RecordMatch>> {
+        let (key, Some(record)) = (&position.key, position.last_record) else {
+            return Ok(None);
+        };
+        match self
+            .client
+            .match_record(&key.topic, key.partition, record)
+            .await
+        {
+            // `status` needs only the right to describe the topic.
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                Ok(Some(RecordMatch::Unknown))
+            }
+            found => found.map(Some),
+        }
+    }
+
+    /// Returns true if the log lacks the abort that the position ends with. A promotion aborts the transactions that
+    /// are open in the copy, but the source may commit them.
+    async fn has_other_outcome(&self, position: &PartitionState) -> Result<bool> {
+        let (key, Some(abort)) = (&position.key, position.last_abort) else {
+            return Ok(false);
+        };
+        let found = self
+            .client
+            .match_abort_marker(&key.topic, key.partition, abort);
+        Ok(found.await? == RecordMatch::Different)
+    }
+
+    /// Returns true if the log has the epoch of another cluster's position because it copied it. Only a single
+    /// logferry broker keeps its source's epochs; elsewhere an equal number is a coincidence.
+    async fn has_copied_epoch(
+        &self,
+        position: &PartitionState,
+        found: Option<EpochEnd>,
+    ) -> Result<bool> {
+        let is_equal = found.is_some_and(|end| end.leader_epoch == position.leader_epoch);
+        if !is_equal || self.client.cluster().await?.brokers.len() > 1 {
+            return Ok(false);
+        }
+        match self.client.takes_mirrors().await {
+            Err(error) if matches!(error.root(), Error::UnsupportedApi { .. }) => Ok(false),
+            answer => answer.map(|()| true),
+        }
+    }
+}

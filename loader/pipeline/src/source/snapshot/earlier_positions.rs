@@ -1,0 +1,71 @@
+//! Searches a dataset's history for the last positions that truncated or replaced logs still continue.
+
+use broker_client::Client;
+use loader_dataset::history::{RunState, Runs};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{GapReason, Manifest};
+use loader_dataset::{DatasetLocation, Error as DatasetError};
+
+use super::{SourceSnapshot, position_in};
+use crate::error::Error;
+use crate::job::JobConfig;
+use crate::source::continuity::PositionChecker;
+
+impl SourceSnapshot {
+    /// Sets `confirmed_end` of each log that does not continue `newest`. Reads nothing if all logs continue it.
+    pub(crate) async fn confirm_earlier_positions(
+        &mut self,
+        client: &Client,
+        job: &JobConfig,
+        (location, newest): (&DatasetLocation, &Manifest),
+    ) -> Result<(), Error> {
+        let (cluster_id, mut broken) = (&self.cluster_id, Vec::new());
+        for topic in &mut self.topics {
+            for partition in &mut topic.partitions {
+                if let Ok(log) = &mut partition.offsets
+                    && let Some(position) =
+                        position_in(newest, job, cluster_id, (&topic.topic, partition.partition))
+                    && !position.is_of_other_topic(topic.topic_id)
+                    && let Some((GapReason::Truncation | GapReason::TopicRecreated, _)) =
+                        log.break_after(position, topic.topic_id)
+                {
+                    broken.push((&position.key, position.end, log));
+                }
+            }
+        }
+        if broken.is_empty() {
+            return Ok(());
+        }
+        let mut runs = Runs::of(location).await?;
+        while !broken.is_empty() {
+            let manifest = match runs.next_after(RunNumber(0)).await {
+                Ok(Some((_, RunState::Rewound))) => continue,
+                Ok(Some((manifest, _))) => manifest,
+                // A damaged manifest may be a rewind of the runs before it.
+                Ok(None)
+                | Err(DatasetError::Damaged { .. } | DatasetError::Inconsistent { .. }) => break,
+                Err(error) => return Err(error.into()),
+            };
+            for (key, unconfirmed_from, log) in std::mem::take(&mut broken) {
+                let earlier = position_in(&manifest, job, cluster_id, (&key.topic, key.partition));
+                let record = earlier.and_then(|earlier| earlier.last_record);
+                let Some((earlier, record)) =
+                    earlier.zip(record.filter(|record| record.offset >= log.earliest))
+                else {
+                    continue;
+                };
+                if earlier.end < unconfirmed_from
+                    && earlier.end <= log.end
+                    && PositionChecker::new(client, cluster_id)
+                        .confirms(earlier)
+                        .await?
+                {
+                    log.confirmed_end = Some(record.offset + 1);
+                } else {
+                    broken.push((key, unconfirmed_from.min(earlier.end), log));
+                }
+            }
+        }
+        Ok(())
+    }
+}
