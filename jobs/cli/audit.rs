@@ -8,17 +8,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use loader_audit::{Question, Scope, Summary, TopicReport, Verdict, audit, hour_of};
+use loader_audit::{Question, Scope, Summary, TopicReport, Verdict, audit};
 use loader_pipeline::error::Exit;
-use loader_pipeline::job::{AuditConfig, JobConfig};
-use loader_pipeline::partitioner::{EventTimeSource, Grouping};
+use loader_pipeline::job::AuditConfig;
 use loader_pipeline::quantity::Period;
 
 use self::json::{Document, Saved};
 use self::metrics::Metrics;
 pub(super) use self::text::{print_findings, print_summary};
+use super::Brokers;
 use super::ranges::time_or_day;
-use super::{Brokers, warn};
 use crate::failure::{Failure, Outcome, Worst};
 use crate::{config, replace, shutdown};
 
@@ -79,16 +78,18 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    /// Returns the scope, and the grouping that names its hours.
-    pub(super) fn open(&self) -> Result<(Scope, Hours), Failure> {
+    pub(super) fn open(&self) -> Result<Scope, Failure> {
         if !self.is_job() {
             let config = self.overriding(AuditConfig::default());
-            let scope = Scope::for_topic(&self.name, self.brokers.config()?, config)?;
-            return Ok((scope, Hours::default()));
+            return Ok(Scope::for_topic(
+                &self.name,
+                self.brokers.config()?,
+                config,
+            )?);
         }
         let mut job = config::read_job_file(Path::new(&self.name))?;
         job.audit = Some(self.overriding(job.audit.take().unwrap_or_default()));
-        Ok((Scope::for_job(&job)?, Hours::of(job)))
+        Ok(Scope::for_job(&job)?)
     }
 
     fn is_job(&self) -> bool {
@@ -107,50 +108,12 @@ impl Subject {
     }
 }
 
-/// The hours of a dataset's directories.
-#[derive(Debug, Default)]
-pub(super) struct Hours {
-    grouping: Grouping,
-    /// True if the directories and the audit name different sources of the time.
-    have_other_time: bool,
-}
-
-impl Hours {
-    fn of(job: JobConfig) -> Self {
-        let field = job.audit.and_then(|audit| audit.time_field);
-        let column = match job.grouping.event_time.first() {
-            Some(EventTimeSource::Column { column, .. }) => Some(column),
-            _ => None,
-        };
-        Self {
-            have_other_time: column != field.as_ref(),
-            grouping: job.grouping,
-        }
-    }
-
-    /// Returns the question about one hour.
-    pub(super) fn question(&self, hour: &str) -> Result<Question, Failure> {
-        let range = hour_of(hour, &self.grouping)?;
-        if self.have_other_time {
-            warn(
-                "the audit and the directories may use different times; set `audit.time_field` to the field of the \
-                 first `grouping.event_time`, and let the producers count by that time",
-            );
-        }
-        Ok(Question {
-            from_ms: Some(range.start),
-            to_ms: Some(range.end),
-            windows: false,
-        })
-    }
-}
-
 impl Audit {
     pub(super) async fn run(self) -> Outcome {
-        let (scope, hours) = self.subject.open()?;
+        let mut scope = self.subject.open()?;
         let question = Question {
             windows: self.windows,
-            ..self.question(&hours)?
+            ..self.question(&mut scope)?
         };
         let Some(every) = self.every else {
             return self.once(&scope, question).await;
@@ -172,9 +135,9 @@ impl Audit {
             .unwrap_or(Ok(None))
     }
 
-    fn question(&self, hours: &Hours) -> Result<Question, Failure> {
+    fn question(&self, scope: &mut Scope) -> Result<Question, Failure> {
         match (&self.hour, self.from, self.to) {
-            (Some(hour), ..) => hours.question(hour),
+            (Some(hour), ..) => Ok(scope.select_hour(hour)?),
             (None, Some(from), Some(to)) if to <= from => {
                 Err(Failure::usage("--to must be after --from"))
             }

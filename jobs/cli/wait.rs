@@ -36,8 +36,8 @@ pub(super) struct Wait {
 
 impl Wait {
     pub(super) async fn run(self) -> Outcome {
-        let (scope, hours) = self.subject.open()?;
-        let question = hours.question(&self.complete)?;
+        let mut scope = self.subject.open()?;
+        let question = scope.select_hour(&self.complete)?;
         let deadline = Instant::now() + self.deadline.min(Period::days(365)).as_duration();
         loop {
             let begun = Instant::now();

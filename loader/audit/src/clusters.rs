@@ -37,7 +37,8 @@ pub(crate) struct Cluster {
 #[derive(Debug)]
 pub(crate) struct Listed {
     pub(crate) id: Option<Uuid>,
-    partitions: Vec<i32>,
+    /// The leader epoch of each partition, if the cluster reports it.
+    partitions: BTreeMap<i32, Option<i32>>,
     /// With an error, the id and the partitions mean nothing.
     error: Option<ErrorCode>,
 }
@@ -58,7 +59,11 @@ impl Cluster {
             let listed = Listed {
                 error: topic.error,
                 id: topic.topic_id.map(|id| id.0),
-                partitions: topic.partitions.iter().map(|p| p.partition).collect(),
+                partitions: topic
+                    .partitions
+                    .iter()
+                    .map(|p| (p.partition, p.leader_epoch))
+                    .collect(),
             };
             (topic.name, listed)
         });
@@ -92,6 +97,10 @@ impl Cluster {
         Ok(source
             .map_err(|error| failure(&self.name, what(), error))?
             .is_some())
+    }
+
+    pub(crate) fn leader_epoch(&self, topic: &TopicName, partition: i32) -> Option<i32> {
+        *self.topics.get(topic)?.partitions.get(&partition)?
     }
 
     /// Fails if the cluster has listed the topic with an error.
@@ -166,7 +175,8 @@ impl Cluster {
                     Some(code) => Err(refusal(topic, code)),
                 };
             };
-            let logs = self.client.log_ranges(topic, &listed.partitions, isolation);
+            let partitions: Vec<i32> = listed.partitions.keys().copied().collect();
+            let logs = self.client.log_ranges(topic, &partitions, isolation);
             let logs = logs.await?.into_iter().map(|(partition, log)| {
                 log.map(|log| (partition, unsigned(log.start)..unsigned(log.end)))
             });

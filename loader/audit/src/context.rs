@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::PublishedFile;
 use loader_pipeline::run::session::Session;
 use tokio::sync::OnceCell;
 
@@ -78,6 +81,21 @@ impl Context {
             false => read.await,
         };
         (Some(loads), failure)
+    }
+
+    /// Reads the list of a run's files, which the digest lacks.
+    pub(crate) async fn files_of(
+        &self,
+        location: &str,
+        run: u64,
+    ) -> Result<Vec<PublishedFile>, Error> {
+        let Some(session) = &self.session else {
+            return Ok(Vec::new());
+        };
+        let failed = |error: loader_pipeline::error::Error| Error::dataset(location, error);
+        let dataset = session.locate(location).await.map_err(failed)?;
+        let manifest = read_manifest(&dataset, RunNumber(run)).await;
+        Ok(manifest.map_err(|error| failed(error.into()))?.files)
     }
 
     async fn digest(

@@ -124,6 +124,7 @@ impl Delivery {
         ledger.generation = self.generation + u64::from(!self.counts.is_empty());
         ledger.check_clock(rules);
         ledger.expire(rules.since_ms);
+        ledger.event_times.retain(rules);
         for count in self.counts {
             if ledger.make_room(topic).is_err() {
                 ledger.unread = vec![Unread {

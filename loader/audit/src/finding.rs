@@ -107,6 +107,8 @@ pub enum Cause {
     Skew,
     /// Records have no time within the audit's days.
     Undated,
+    /// A log was truncated or replaced after a load, so that only the dataset can still have some records.
+    Replaced,
 }
 
 /// One fact about a span of time.
@@ -196,6 +198,7 @@ impl Cause {
             | Self::Contradiction
             | Self::Unread
             | Self::Uncertain
+            | Self::Replaced
             | Self::NotACopy
             | Self::NoOriginal
             | Self::InvalidCount
@@ -293,6 +296,12 @@ impl Finding {
             Cause::Uncertain => {
                 format!("{tier} may lack {records}, because the log was compacted, truncated or replaced")
             }
+            Cause::Replaced if self.records == 0 => {
+                "a log was truncated or replaced after a load, and may have lost records together with their counts".to_owned()
+            }
+            Cause::Replaced => format!(
+                "{tier} lacks {records} that the dataset may have, because a log was truncated or replaced after a load"
+            ),
             Cause::NotACopy => format!(
                 "{tier} has another topic of this name; if that is intended, set `topics` in its `audit.upstream`"
             ),

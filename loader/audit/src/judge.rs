@@ -102,6 +102,15 @@ impl Case<'_> {
         looked_ms.min(self.open_transaction_ms.unwrap_or(looked_ms))
     }
 
+    /// The windows of the records that went with a truncated or replaced log.
+    fn replaced(&self) -> impl Iterator<Item = Range<i64>> {
+        let times = self
+            .dataset
+            .iter()
+            .flat_map(|dataset| dataset.replaced.iter());
+        times.map(|time| time.start.cast_signed()..time.end.cast_signed())
+    }
+
     /// The names of the producers and of the first tier.
     fn first_hop(&self) -> (&str, &str) {
         (
@@ -118,7 +127,10 @@ impl Case<'_> {
         let mut windows = self.ledger.windows.iter().rev();
         let last = windows.find(|(_, window)| window.has_records());
         let last = last.map_or(0, |(start, _)| start + self.rules.window_ms);
-        question.range(self.rules, last)
+        let asked = question.range(self.rules, last);
+        self.ledger
+            .event_times
+            .widen(asked, &self.ledger.windows, self.rules)
     }
 
     /// Returns an empty span for each hour of the range that can have windows.
@@ -184,6 +196,9 @@ impl Case<'_> {
                 unread.windows(rules.window_ms),
                 hop,
             ));
+        }
+        for time in self.replaced() {
+            findings.add(Finding::new(Cause::Replaced, time, hop));
         }
         for time in self.ledger.invalid.iter() {
             findings.add(Finding::new(

@@ -1,6 +1,7 @@
 //! The audit's knowledge of one topic: counts, records and looks at the tiers. No I/O.
 
 mod delays;
+mod event_times;
 mod tier;
 mod window;
 
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub(crate) use self::delays::{Delays, Histogram};
+use self::event_times::EventTimes;
 pub(crate) use self::tier::{Looks, Tier};
 pub(crate) use self::window::{Counted, Part, Share, Window};
 use crate::error::Error;
@@ -70,6 +72,8 @@ pub(crate) struct Ledger {
     /// The last record before each cursor, which shows whether the log was rewritten.
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) last_records: BTreeMap<i32, RecordFingerprint>,
+    #[serde(deserialize_with = "crate::state::appended")]
+    pub(crate) event_times: EventTimes,
 }
 
 /// One process that writes to the topic. Times are by its own clock, except `heard_ms`.
@@ -189,6 +193,12 @@ impl Ledger {
             self.windows.entry(now).or_default().outside += 1;
             return;
         };
+        if let Some(event_ms) = marks
+            .event_ms
+            .filter(|_| origin.is_none_or(|(.., is_new)| is_new))
+        {
+            self.event_times.add(start, event_ms, rules);
+        }
         let window = self.windows.entry(start).or_default();
         let entries = window.entries();
         match origin {
@@ -267,6 +277,7 @@ impl Ledger {
         self.tiers.iter_mut().for_each(|tier| tier.logs.clear());
         self.cursors.clear();
         self.last_records.clear();
+        self.event_times.clear();
         self.looked_ms = None;
     }
 
@@ -356,11 +367,14 @@ impl Ledger {
         &mut self,
         names: impl Iterator<Item = &'a str>,
         topic_id: Option<Uuid>,
-        now_ms: i64,
+        rules: &Rules,
     ) {
         if topic_id != self.topic_id && !self.cursors.is_empty() {
             self.forget_records();
-            self.note_unread(None, now_ms);
+            // Counts reveal the marked records that went with the topic, to a fresh audit as well.
+            if rules.allow_unmarked {
+                self.note_unread(None, rules.now_ms);
+            }
         }
         self.topic_id = topic_id;
         let mut known = std::mem::take(&mut self.tiers);

@@ -5,34 +5,83 @@ use std::fmt;
 
 use broker_client::audit::{MAX_SERVER_BYTES, SEQUENCE_HEADER, SERVER_HEADER};
 use broker_client::protocol::saved_text::bytes_without_bom;
-use loader_pipeline::job::AuditConfig;
-use serde::Deserialize;
+use loader_pipeline::job::{AuditConfig, JobConfig};
+use loader_pipeline::partitioner::EventTimeSource;
 use serde::de::{Deserializer as _, MapAccess, Visitor};
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-/// The names of the fields with the server, the sequence and the time.
+/// The places of a record's marks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Fields([Option<String>; 3]);
+pub(crate) struct Fields {
+    /// The names of the fields with the server, the sequence, the time and the event time.
+    names: [Option<String>; 4],
+    pub(crate) event_time: EventTime,
+}
+
+/// The time by which a job puts records into directories.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum EventTime {
+    /// The time of the windows, or none.
+    #[default]
+    Audited,
+    RecordTimestamp,
+    Field(String),
+}
+
+impl EventTime {
+    fn of(job: &JobConfig, config: &AuditConfig) -> Self {
+        let field = match job.grouping.event_time.first() {
+            Some(EventTimeSource::Column { column, .. }) => {
+                let mut declared = job.schema.iter().flat_map(|schema| &schema.columns);
+                let declared = declared.find(|declared| declared.name == *column);
+                Some(
+                    declared
+                        .and_then(|declared| declared.field.as_ref())
+                        .unwrap_or(column),
+                )
+            }
+            _ => None,
+        };
+        if field == config.time_field.as_ref()
+            || job.grouping.keys.iter().all(|key| key.time.is_none())
+        {
+            return Self::Audited;
+        }
+        field.cloned().map_or(Self::RecordTimestamp, Self::Field)
+    }
+}
 
 /// The marks of one record.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Marks<'a> {
     /// Milliseconds since the epoch, or -1.
     pub(crate) time_ms: i64,
+    /// The time of its directory, if that has another source and is readable.
+    pub(crate) event_ms: Option<i64>,
     /// The server and the sequence, if the record has both.
     pub(crate) origin: Option<(Cow<'a, str>, u64)>,
 }
 
 impl Fields {
-    pub(crate) fn of(config: &AuditConfig) -> Self {
-        Self(
-            [
-                &config.server_field,
-                &config.sequence_field,
-                &config.time_field,
-            ]
-            .map(Clone::clone),
-        )
+    pub(crate) fn of(config: &AuditConfig, job: Option<&JobConfig>) -> Self {
+        let event_time = job
+            .map(|job| EventTime::of(job, config))
+            .unwrap_or_default();
+        let event_field = match &event_time {
+            EventTime::Field(name) => Some(name.clone()),
+            EventTime::Audited | EventTime::RecordTimestamp => None,
+        };
+        let names = [
+            &config.server_field,
+            &config.sequence_field,
+            &config.time_field,
+            &event_field,
+        ];
+        Self {
+            names: names.map(Clone::clone),
+            event_time,
+        }
     }
 
     /// Reads a record. A field comes before the header or the timestamp, and the last header of a name counts.
@@ -42,7 +91,7 @@ impl Fields {
         value: Option<&'a [u8]>,
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Marks<'a> {
-        let [server, sequence, time] = self.values(value.unwrap_or_default());
+        let [server, sequence, time, event_time] = self.values(value.unwrap_or_default());
         let (mut server_header, mut sequence_header) = (None, None);
         for (name, value) in headers {
             if name == SERVER_HEADER.as_bytes() {
@@ -59,14 +108,20 @@ impl Fields {
             sequence.and_then(|text| u64::try_from(text.trim().parse::<i64>().ok()?).ok());
         Marks {
             time_ms: time.and_then(|text| time_ms(&text)).unwrap_or(timestamp_ms),
+            event_ms: match self.event_time {
+                EventTime::RecordTimestamp => Some(timestamp_ms),
+                EventTime::Audited | EventTime::Field(_) => {
+                    event_time.and_then(|text| time_ms(&text))
+                }
+            },
             origin: server.zip(sequence),
         }
     }
 
     /// Returns the fields as text. The fields before a syntax error count.
-    fn values<'a>(&self, json: &'a [u8]) -> [Option<Cow<'a, str>>; 3] {
-        let mut values = [None, None, None];
-        if self.0.iter().any(Option::is_some) {
+    fn values<'a>(&self, json: &'a [u8]) -> [Option<Cow<'a, str>>; 4] {
+        let mut values = [const { None }; 4];
+        if self.names.iter().any(Option::is_some) {
             let mut parser = serde_json::Deserializer::from_slice(bytes_without_bom(json));
             drop(parser.deserialize_map(Picker(self, &mut values)));
         }
@@ -93,7 +148,7 @@ fn time_ms(text: &str) -> Option<i64> {
 #[derive(Deserialize)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
-struct Picker<'p, 'a>(&'p Fields, &'p mut [Option<Cow<'a, str>>; 3]);
+struct Picker<'p, 'a>(&'p Fields, &'p mut [Option<Cow<'a, str>>; 4]);
 
 impl<'a> Visitor<'a> for Picker<'_, 'a> {
     type Value = ();
@@ -104,7 +159,7 @@ impl<'a> Visitor<'a> for Picker<'_, 'a> {
 
     fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<(), M::Error> {
         while let Some((Text(key), raw)) = map.next_entry::<Text<'a>, &'a RawValue>()? {
-            for (name, value) in self.0.0.iter().zip(&mut *self.1) {
+            for (name, value) in self.0.names.iter().zip(&mut *self.1) {
                 if name.as_deref() == Some(&*key) && raw.get() != "null" {
                     let string = serde_json::from_str::<Text<'a>>(raw.get());
                     *value = Some(string.map_or_else(|_| Cow::Borrowed(raw.get()), |text| text.0));
@@ -170,7 +225,10 @@ mod tests {
 
     #[test]
     fn fields_are_read_as_text_or_numbers_and_headers_stand_in() {
-        let fields = Fields(["host", "n", "ts"].map(|name| Some(name.to_owned())));
+        let fields = Fields {
+            names: ["host", "n", "ts", "at"].map(|name| Some(name.to_owned())),
+            ..Fields::default()
+        };
         let origin = |server: &str, sequence| Some((server.to_owned(), sequence));
         let json = r#"{"x": {"n": 1}, "host": "w\u00e9b", "n": "5", "ts": "1970-01-01T00:00:01Z"}"#;
         assert_eq!(read(&fields, json, &[]), (1000, origin("wéb", 5)));

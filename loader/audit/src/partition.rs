@@ -37,22 +37,12 @@ impl PartitionLog<'_> {
     }
 
     /// Compares a fingerprint with the log.
-    pub(crate) async fn match_record(
-        &self,
-        expected: RecordFingerprint,
-    ) -> Result<RecordMatch, Error> {
+    async fn match_record(&self, expected: RecordFingerprint) -> Result<RecordMatch, Error> {
         let found = self
             .cluster
             .client
             .match_record(self.topic, self.partition, expected);
         found.await.map_err(|error| self.failure(error))
-    }
-
-    /// Returns true if the log has something else at the offset of this abort marker.
-    pub(crate) async fn lacks_abort(&self, marker: RecordFingerprint) -> Result<bool, Error> {
-        let client = &self.cluster.client;
-        let found = client.match_abort_marker(self.topic, self.partition, marker);
-        Ok(found.await.map_err(|error| self.failure(error))? == RecordMatch::Different)
     }
 
     /// Returns true if the log is provably not the one in which `last` was the last record before `next`.

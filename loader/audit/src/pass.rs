@@ -25,6 +25,10 @@ use crate::topic::{Audited, audit_topic};
 
 const TOPICS_AT_ONCE: usize = 16;
 
+const OTHER_WINDOWS: &str = "the directories go by another time than the counts, so the report also covers the other windows \
+                             that may hold records of this hour; to narrow it, set `audit.time_field` and let the \
+                             producers count by that time, or set `audit.max_delay`";
+
 /// Audits all topics of a scope, and passes their reports to `each` in the order of their names.
 ///
 /// A cluster, a dataset or a topic that cannot be read does not end the audit: it is in [`Summary::errors`]. Cancel
@@ -66,6 +70,11 @@ pub fn audit<'a>(
         }
         if summary.errors.is_empty() && summary.verdicts.total() == 0 {
             summary.fail(no_topic("no topic matches".to_owned()));
+        }
+        if rules.directory_asked_ms.is_some()
+            && question.range(&rules, 0) != (summary.from_ms..summary.to_ms)
+        {
+            summary.warnings.push(OTHER_WINDOWS.to_owned());
         }
         summary.warnings.extend(inbox.head.warning());
         summary.warnings.extend(idle_upstreams(&context));

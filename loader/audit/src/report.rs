@@ -188,6 +188,7 @@ impl Summary {
     }
 
     pub(crate) fn add(&mut self, topic: &TopicReport) {
+        self.from_ms = self.from_ms.min(topic.total.from_ms);
         self.to_ms = self.to_ms.max(topic.total.to_ms);
         self.verdict = self.verdict.max(topic.total.verdict);
         self.complete_through_ms = self.complete_through_ms.min(topic.complete_through_ms);

@@ -1,4 +1,4 @@
-//! Finds the offsets at which a dataset may hold other records than the logs do now.
+//! Finds the offsets and windows in which a dataset may hold other records than the logs do now.
 //!
 //! Each load has compared the position before it with the log, so only the newest position of a partition is in doubt.
 //! Nothing here is stored, and so an audit with state agrees with a fresh one.
@@ -6,93 +6,118 @@
 use std::collections::BTreeMap;
 
 use broker_client::RecordMatch;
-use broker_client::protocol::record::RecordFingerprint;
+use broker_client::protocol::ids::{TopicId, TopicName};
+use loader_dataset::manifest::PartitionState;
+use loader_pipeline::source::continuity::PositionChecker;
 
+use crate::context::Context;
 use crate::error::Error;
-use crate::ledger::Ledger;
-use crate::partition::PartitionLog;
+use crate::judge::Dataset;
+use crate::ledger::{Ledger, Unread};
+use crate::marks::EventTime;
+use crate::ranges::Ranges;
 use crate::read::Reader;
 use crate::unsigned;
-
-/// The place at which the next load of a partition continues.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct DatasetPosition<'a> {
-    pub(crate) end: u64,
-    /// The last record that was loaded, if the manifest names it.
-    pub(crate) last_record: Option<RecordFingerprint>,
-    /// The marker after that record that aborted a transaction, which another cluster may have committed.
-    pub(crate) last_abort: Option<RecordFingerprint>,
-    /// The cluster that was read, to which alone the epoch applies.
-    pub(crate) cluster_id: &'a str,
-    pub(crate) leader_epoch: i32,
-}
 
 /// Returns the first uncertain offset of each partition that has one. The ledger must be up to date.
 pub(crate) async fn first_uncertain_offsets(
     reader: &Reader<'_>,
-    positions: &BTreeMap<i32, DatasetPosition<'_>>,
+    positions: &BTreeMap<i32, &PartitionState>,
     ledger: &Ledger,
 ) -> Result<BTreeMap<i32, u64>, Error> {
     let mut rewritten = BTreeMap::new();
     for (&partition, position) in positions {
         let copies = reader.copies(partition);
-        let longest = copies.iter().map(|(_, log)| log.end).max();
-        let mut found = RecordMatch::Unknown;
-        if longest.is_some_and(|end| end < position.end) {
-            found = RecordMatch::Different;
-        } else if let Some(last) = position.last_record {
-            let offset = unsigned(last.offset);
-            if ledger.last_records.get(&partition) == Some(&last) {
-                found = RecordMatch::Same;
-            } else if let Some((source, _)) = copies.iter().find(|(_, log)| log.contains(&offset)) {
-                found = source.match_record(last).await?;
-            }
-        }
-        if let Some(abort) = position.last_abort
-            && let Some((source, _)) = copies
-                .iter()
-                .find(|(_, log)| log.contains(&unsigned(abort.offset)))
-            && source.lacks_abort(abort).await?
-        {
-            found = RecordMatch::Different;
-        }
-        let mut sources = copies.iter().map(|(source, _)| source);
-        let loaded =
-            sources.find(|source| source.cluster.id.as_deref() == Some(position.cluster_id));
-        let from = match (found, loaded) {
-            (RecordMatch::Different, _) => Some(0),
-            (_, None) => None,
-            (found, Some(source)) => truncated_to(source, position, found).await?,
+        // A copy that is being made again has not reached the position yet.
+        let reaching = copies
+            .iter()
+            .find(|(_, log)| log.end >= unsigned(position.end));
+        let Some((source, offsets)) = reaching.or_else(|| copies.first()) else {
+            continue;
         };
-        rewritten.extend(from.map(|from| (partition, from)));
+        let was_read = |last: &_| ledger.last_records.get(&partition) == Some(last);
+        let known = position
+            .last_record
+            .filter(was_read)
+            .map(|_| RecordMatch::Same);
+        let cluster = source.cluster;
+        let checker =
+            PositionChecker::new(&cluster.client, cluster.id.as_deref().unwrap_or_default());
+        let evidence = checker.evidence(
+            position,
+            cluster.leader_epoch(source.topic, partition),
+            known,
+        );
+        // The log start stays 0, because retention makes no loaded record uncertain.
+        let mut log = evidence.await.map_err(|error| source.failure(error))?;
+        log.end = offsets.end.cast_signed();
+        let broken = log.break_after(position, ledger.topic_id.map(TopicId));
+        rewritten.extend(broken.map(|(_, from)| (partition, unsigned(from))));
     }
     Ok(rewritten)
 }
 
-/// Returns the offset to which the log was truncated below a position, as far as the leader epochs show it. As in a
-/// load, an equal record overrides them only in a cluster's copy, which gets new epochs when it is copied again.
-async fn truncated_to(
-    source: &PartitionLog<'_>,
-    position: &DatasetPosition<'_>,
-    found: RecordMatch,
-) -> Result<Option<u64>, Error> {
-    if position.leader_epoch < 0 {
-        return Ok(None);
-    }
-    let client = &source.cluster.client;
-    let end = client.epoch_end_if_offered(source.topic, source.partition, position.leader_epoch);
-    let end = end.await.map_err(|error| source.failure(error))?;
-    let end = end.map(|end| unsigned(end.end_offset));
-    let Some(cut) = end.filter(|end| *end < position.end) else {
-        return Ok(None);
+/// Returns the windows of the loaded records that the logs have lost, other than by retention. It adds the time from
+/// their run until a truncation was accepted, in which records and their counts may have vanished unseen.
+pub(crate) async fn replaced_windows(
+    context: &Context,
+    topic: &TopicName,
+    dataset: &Dataset<'_>,
+) -> Result<Ranges, Error> {
+    let (rules, mut replaced) = (&context.rules, Ranges::default());
+    let mut add = |from_ms, to_ms: i64| {
+        let windows = Unread {
+            from_ms,
+            to_ms: to_ms.min(rules.until_ms()),
+        }
+        .windows(rules.window_ms);
+        replaced.add(unsigned(windows.start)..unsigned(windows.end));
     };
-    let is_confirmed =
-        |last: RecordFingerprint| found == RecordMatch::Same && cut <= unsigned(last.offset);
-    if position.last_record.is_some_and(is_confirmed) {
-        let copied = client.last_copied_epoch(source.topic).await;
-        if copied.map_err(|error| source.failure(error))?.is_some() {
-            return Ok(None);
+    // Each run that has lost records, with the first lost offset of each partition.
+    let mut affected = Vec::new();
+    for (run, loaded) in &dataset.runs_of_earlier_topic {
+        affected.push((
+            run,
+            loaded
+                .ranges
+                .iter()
+                .map(|taken| (taken.partition, 0))
+                .collect(),
+        ));
+    }
+    let (mut cuts, mut accepted_ms) = (dataset.rewritten_from.clone(), rules.now_ms);
+    for (run, loaded) in dataset.runs.iter().rev() {
+        if loaded
+            .ranges
+            .iter()
+            .any(|taken| is_cut(&cuts, taken.partition, taken.offsets.end))
+        {
+            add(Some(run.planned_ms), accepted_ms);
+            affected.push((run, cuts.clone()));
+        }
+        for &(partition, from) in &loaded.reused {
+            let cut = cuts.entry(partition).or_insert(from);
+            (*cut, accepted_ms) = (from.min(*cut), run.planned_ms);
         }
     }
-    Ok(Some(cut))
+    for (run, cuts) in affected {
+        for file in context.files_of(dataset.location, run.number).await? {
+            let mut ranges = file.ranges.iter().filter(|range| range.topic == *topic);
+            if ranges.any(|range| is_cut(&cuts, range.partition, unsigned(range.end))) {
+                match file
+                    .max_event_time_ms
+                    .filter(|_| rules.fields.event_time == EventTime::Audited)
+                {
+                    Some(to_ms) => add(file.min_event_time_ms, to_ms),
+                    None => add(None, run.planned_ms),
+                }
+            }
+        }
+    }
+    Ok(replaced)
+}
+
+/// Returns true if a partition has lost offsets below `end`.
+fn is_cut(cuts: &BTreeMap<i32, u64>, partition: i32, end: u64) -> bool {
+    cuts.get(&partition).is_some_and(|cut| *cut < end)
 }

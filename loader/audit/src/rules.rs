@@ -20,6 +20,10 @@ pub(crate) struct Rules {
     /// The start of the pass. Every look comes after it.
     pub(crate) now_ms: i64,
     pub(crate) fields: Fields,
+    /// The time at which the question was first asked, if it is about a directory that goes by another time than the
+    /// windows.
+    pub(crate) directory_asked_ms: Option<i64>,
+    pub(crate) max_delay_ms: Option<i64>,
 }
 
 impl Rules {

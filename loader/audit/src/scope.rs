@@ -2,16 +2,17 @@
 
 use std::path::PathBuf;
 
-use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use broker_client::selection::{Selection, is_pattern};
+use broker_client::{ClientConfig, Clock as _, SystemClock};
 use loader_pipeline::job::{AuditConfig, JobConfig, OWN_TIERS};
 use loader_pipeline::run::load::client_config;
 use loader_pipeline::run::targets::{TOPIC, location};
 
 use crate::error::Error;
-use crate::marks::Fields;
-use crate::rules::Rules;
+use crate::hour::hour_of;
+use crate::marks::{EventTime, Fields};
+use crate::rules::{Question, Rules};
 use crate::{HOUR_MS, floor};
 
 pub(crate) const PRODUCERS: &str = OWN_TIERS[0];
@@ -32,6 +33,8 @@ pub struct Scope {
     pub(crate) job: Option<JobConfig>,
     /// Stands for the choice of topics and clusters. After a change, the counts are read again.
     pub(crate) fingerprint: u32,
+    /// See [`Rules::directory_asked_ms`].
+    directory_asked_ms: Option<i64>,
 }
 
 #[derive(Debug, Clone)]
@@ -67,6 +70,27 @@ impl Scope {
         config: AuditConfig,
     ) -> Result<Self, Error> {
         Self::new(topic.to_owned(), (&[topic.to_owned()], &[]), source, config)
+    }
+
+    /// Returns the question about the directory of one hour, which is spelled as for [`hour_of`]. If the job groups by
+    /// another time than the producers count by, the audits of this scope then also cover the other windows that may
+    /// hold records of that directory.
+    ///
+    /// # Errors
+    /// Those of [`hour_of`].
+    pub fn select_hour(&mut self, hour: &str) -> Result<Question, Error> {
+        let job = self.job.as_ref();
+        let range = hour_of(
+            hour,
+            &job.map(|job| job.grouping.clone()).unwrap_or_default(),
+        )?;
+        let has_other_time = Fields::of(&self.config, job).event_time != EventTime::Audited;
+        self.directory_asked_ms = has_other_time.then(|| SystemClock.now_ms());
+        Ok(Question {
+            from_ms: Some(range.start),
+            to_ms: Some(range.end),
+            windows: false,
+        })
     }
 
     fn new(
@@ -120,6 +144,7 @@ impl Scope {
             selection,
             named,
             job: None,
+            directory_asked_ms: None,
             fingerprint: checksum(&choice),
         })
     }
@@ -168,7 +193,9 @@ impl Scope {
             allow_unmarked: config.allow_unmarked,
             since_ms: floor(now_ms - config.keep.as_ms(), HOUR_MS),
             now_ms,
-            fields: Fields::of(config),
+            fields: Fields::of(config, self.job.as_ref()),
+            directory_asked_ms: self.directory_asked_ms,
+            max_delay_ms: config.max_delay.map(|delay| delay.as_ms()),
         }
     }
 

@@ -145,7 +145,7 @@ fn join_chain<'a>(
     ledger.adopt(
         clusters.iter().map(|cluster| &*cluster.name),
         topic_id,
-        context.rules.now_ms,
+        &context.rules,
     );
     Ok(Chain {
         clusters,
@@ -216,6 +216,7 @@ async fn look(
     if let Some(dataset) = dataset {
         dataset.rewritten_from =
             rewrites::first_uncertain_offsets(&reader, &dataset.positions, ledger).await?;
+        dataset.replaced = rewrites::replaced_windows(context, topic, dataset).await?;
     }
     Ok(open_transaction_ms)
 }

@@ -8,7 +8,7 @@ use broker_client::protocol::TopicName;
 use broker_client::{Client, Transaction};
 use tokio::runtime::Runtime;
 
-use super::sites::{Offline, Right, WITH_ACLS, back_up, expire, restore, restrict};
+use super::sites::{Offline, Right, WITH_ACLS, back_up, expire, recreate, restore, restrict};
 use super::*;
 use crate::harness::{
     asleep_at, assert_has, assert_success, events, produce, read_partition, wake,
@@ -225,8 +225,43 @@ fn a_record_that_is_repeated_after_a_restore_does_not_hide_an_unloaded_one() {
     send(&broker.address, vec![event(99), event(4)]);
     assert_eq!(
         findings(&of_past_hour(&job).expect(65)),
-        ["uncertain dataset 2"]
+        ["uncertain dataset 2", "replaced source 0"]
     );
+}
+
+#[test]
+fn loaded_records_that_the_log_has_lost_are_unproven_with_and_without_state() {
+    let faults: [fn(&mut OurBroker); 2] = [restore, |broker| recreate(broker, "t")];
+    for fault in faults {
+        let mut broker = broker_with(&[]);
+        let job = job(&broker, "[audit]\ngrace = '0s'\n");
+        back_up(&mut broker);
+        Server::new(&broker, "web/1").send_and_count(*PAST_MS, 1..=3);
+        job.load().expect(0);
+        of_past_hour(&job).expect(0);
+        fault(&mut broker);
+        for _before_and_after_the_load in 0..2 {
+            let state = TempDir::new().unwrap();
+            let fresh = audit(
+                &job,
+                &[
+                    "--hour",
+                    &directory(*PAST_MS),
+                    "--state",
+                    state.path().to_str().unwrap(),
+                ],
+            );
+            for report in [of_past_hour(&job), fresh] {
+                assert_eq!(
+                    report.json["verdict"],
+                    "unproven",
+                    "{:?}",
+                    findings(&report)
+                );
+            }
+            job.load_with(&["--accept-gap"]).expect(0);
+        }
+    }
 }
 
 #[test]

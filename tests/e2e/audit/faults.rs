@@ -33,7 +33,10 @@ fn a_log_that_lost_its_tail_and_grew_again_is_read_again() {
         findings(&audit(&job, &next).expect(65)),
         ["uncertain dataset 3 web:[[1,3]]", "behind dataset 1"]
     );
-    assert_eq!(findings(&audit(&job, &[]))[0], "lost source 3 web:[[1,3]]");
+    assert_has(
+        &findings(&audit(&job, &[])).join("; "),
+        "replaced source 3 web:[[1,3]]",
+    );
     job.load_with(&["--accept-gap"]).expect(0);
     audit(&job, &next).expect(0);
 }
@@ -50,7 +53,11 @@ fn the_dataset_of_a_deleted_topic_does_not_vouch_for_its_successor() {
 
     broker.create_topic("t", 1, &[]);
     Server::new(&broker, "web/2").send_and_count(*PAST_MS + HOUR_MS, 1..=5);
-    let expected = ["unread source 5 web:[[1,5]]", "behind dataset 5"];
+    let expected = [
+        "replaced source 0",
+        "replaced source 5 web:[[1,5]]",
+        "behind dataset 5",
+    ];
     assert_eq!(findings(&audit(&job, &[]).expect(65)), expected);
 }
 

@@ -191,11 +191,32 @@ fn marks_and_times_may_be_fields_and_unmarked_records_need_permission() {
         (&next.json["topics"][0]["produced"], &*next.stderr),
         (&json!(1), "")
     );
-    job.edit("time_field = 'ts'\n", "");
-    assert_has(
-        &audit(&job, &["--hour", &directory(*PAST_MS)]).stderr,
-        "set `audit.time_field`",
-    );
+}
+
+#[test]
+fn a_directory_awaits_its_records_in_the_windows_of_other_hours() {
+    let broker = broker_with(&[]);
+    let job = job(&broker, "[grouping]\nevent_time = ['ts']\n[audit]\n");
+    let wait = |hour_ms| {
+        let mut wait = job.command("wait");
+        wait.args(["--deadline=0s", "--complete", &directory(hour_ms)]);
+        Loaded::from(wait.output().unwrap())
+    };
+    let (web, sent_ms) = (Server::new(&broker, "web/1"), *PAST_MS + 2 * HOUR_MS);
+    let event = json!({"n": 1, "ts": *PAST_MS}).to_string();
+    send(&broker.address, vec![web.record(sent_ms, 1, event)]);
+    web.count(sent_ms, 1..=1);
+    assert_has(&wait(*PAST_MS).expect(76).stderr, "set `audit.time_field`");
+    wait(*PAST_MS + HOUR_MS).expect(0);
+    job.load().expect(0);
+    wait(*PAST_MS).expect(0);
+
+    // A lost record may be of any earlier hour.
+    Server::new(&broker, "web/2").count(sent_ms + HOUR_MS, 1..=1);
+    job.edit("[audit]\n", "[audit]\ngrace = '0s'\n");
+    assert_has(&wait(*PAST_MS).expect(65).stderr, "`audit.max_delay`");
+    job.edit("[audit]\n", "[audit]\nmax_delay = '2h'\n");
+    wait(*PAST_MS).expect(0);
 }
 
 #[test]

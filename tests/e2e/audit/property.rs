@@ -2,17 +2,20 @@
 //!
 //! After each step, an audit that keeps its state and a fresh one judge the same hours:
 //! - an hour is complete only if the dataset has every record of every count that the audit could know;
-//! - both agree on an hour, unless evidence for it was destroyed, of which only the state can know;
+//! - an hour is missing only if the dataset lacks one of its records;
+//! - both agree on an hour, unless a message that the state may have seen is gone and has left no trace;
 //! - after the last load, an hour that met no fault is complete.
 //!
 //! Odd seeds load from a mirror's copy that lags and restarts. Even seeds load from a broker that is restored from
-//! backups.
+//! backups, and whose topic is recreated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Range;
 
-use super::sites::{Offline, Right, WITH_ACLS, back_up, expire, open_up, restore, restrict};
+use super::sites::{
+    Offline, Right, WITH_ACLS, back_up, expire, open_up, recreate, restore, restrict,
+};
 use super::*;
 use crate::harness::{catching, seeds};
 use crate::rng::Rng;
@@ -100,6 +103,10 @@ struct World {
     loaded: BTreeSet<u64>,
     /// The hours of which evidence was destroyed.
     destroyed: BTreeSet<i64>,
+    /// Those of which only the state can know all.
+    untraceable: BTreeSet<i64>,
+    /// Everything that the servers have produced.
+    outputs: Vec<Output>,
     /// The hours with a lost or unreadable message.
     faulty: BTreeSet<i64>,
 }
@@ -132,6 +139,8 @@ impl World {
             remembered: BTreeSet::new(),
             loaded: BTreeSet::new(),
             destroyed: BTreeSet::new(),
+            untraceable: BTreeSet::new(),
+            outputs: Vec::new(),
             faulty: BTreeSet::new(),
         }
     }
@@ -168,6 +177,7 @@ impl World {
             hour_ms: hour(self.rng.below(HOURS)),
             first: 10 * self.steps.len() as u64 + 1,
         };
+        self.outputs.push(output);
         let (all, count) = (Message::Records(3), Message::Count);
         let (now, late, is_faulty): (&[Message], &[Message], _) = match self.rng.below(100) {
             0..58 => (&[all, count], &[], false),
@@ -236,6 +246,7 @@ impl World {
                 let topic = self.rng.pick(&self.topics());
                 expire(&self.live, topic);
                 self.destroyed.extend(all_hours());
+                self.untraceable.extend(all_hours());
                 format!("expire {topic}")
             }
             (26..50, Some(offline), _) => {
@@ -246,7 +257,8 @@ impl World {
             (26..42, None, Some(backup)) => {
                 restore(&mut self.live);
                 self.counted.clone_from(&backup.counted);
-                self.destroyed.append(&mut backup.changed);
+                self.destroyed.extend(all_hours());
+                self.untraceable.append(&mut backup.changed);
                 "restore".to_owned()
             }
             (26..50, None, backup) => {
@@ -256,6 +268,18 @@ impl World {
                     changed: BTreeSet::new(),
                 });
                 "back up".to_owned()
+            }
+            (50..58, None, backup) => {
+                *backup = None;
+                recreate(&self.live, "t");
+                self.destroyed.extend(all_hours());
+                let uncounted = self
+                    .outputs
+                    .iter()
+                    .filter(|output| !self.counted.contains(output));
+                self.untraceable
+                    .extend(uncounted.map(|output| output.hour_ms));
+                "recreate".to_owned()
             }
             _ => return,
         };
@@ -334,6 +358,18 @@ impl World {
         for (audit, known) in audits.iter().zip([&self.remembered, &self.counted]) {
             assert_eq!(audit.json["problems"], json!([]), "{}", audit.stderr);
             let verdicts = verdicts(audit);
+            for hour_ms in all_hours().filter(|hour_ms| verdicts[hour_ms] == "missing") {
+                let of_hour = self
+                    .outputs
+                    .iter()
+                    .filter(|output| output.hour_ms == hour_ms);
+                let mut sequences = of_hour.flat_map(|output| output.sequences());
+                assert!(
+                    sequences.any(|n| !self.loaded.contains(&n)),
+                    "{hour_ms} is loaded: {:?}",
+                    findings(audit)
+                );
+            }
             for output in known {
                 let is_complete = verdicts[&output.hour_ms] == "complete";
                 let is_loaded = output.sequences().all(|n| self.loaded.contains(&n));
@@ -347,7 +383,7 @@ impl World {
             }
         }
         let [kept, fresh] = audits.each_ref().map(verdicts);
-        for hour_ms in all_hours().filter(|hour_ms| !self.destroyed.contains(hour_ms)) {
+        for hour_ms in all_hours().filter(|hour_ms| !self.untraceable.contains(hour_ms)) {
             let found = audits.each_ref().map(findings);
             assert_eq!(kept[&hour_ms], fresh[&hour_ms], "{hour_ms}: {found:?}");
             totals.compared += 1;

@@ -118,6 +118,11 @@ pub(crate) fn restore(broker: &mut OurBroker) {
     });
 }
 
+pub(crate) fn recreate(broker: &OurBroker, topic: &str) {
+    assert_success(&broker.topics(&["delete", topic]));
+    broker.create_topic(topic, 1, &["retention.ms=-1"]);
+}
+
 /// Deletes all records of a topic, as retention does.
 pub(crate) fn expire(broker: &OurBroker, topic: &str) {
     block_on(async {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use loader_dataset::manifest::PartitionState;
 use uuid::Uuid;
 
 use super::Case;
 use crate::ledger::Looks;
 use crate::ranges::{END, Ranges};
 use crate::report;
-use crate::rewrites::DatasetPosition;
 use crate::rules::Rules;
 use crate::runs::{Loaded, Loads, Rejects, Run};
 use crate::scope::{DATASET, PRODUCERS};
@@ -24,9 +24,13 @@ pub(crate) struct Dataset<'a> {
     /// The runs that loaded from it, oldest first.
     pub(crate) runs: Vec<(&'a Run, &'a Loaded)>,
     /// The place at which the next load continues, by partition.
-    pub(crate) positions: BTreeMap<i32, DatasetPosition<'a>>,
+    pub(crate) positions: BTreeMap<i32, &'a PartitionState>,
     /// The offset from which the log may hold other records than were loaded, by partition.
     pub(crate) rewritten_from: BTreeMap<i32, u64>,
+    /// The runs that loaded an earlier topic of its name from the same cluster.
+    pub(crate) runs_of_earlier_topic: Vec<(&'a Run, &'a Loaded)>,
+    /// The windows of the records that went with a truncated or replaced log.
+    pub(crate) replaced: Ranges,
 }
 
 /// The offsets of one partition in one tier. All others are lost to it.
@@ -76,22 +80,16 @@ impl<'a> Dataset<'a> {
             .collect();
         // If several clusters have a position in one partition, the highest counts.
         states.sort_by_key(|state| (state.end, cluster_id == Some(&*state.key.cluster_id)));
-        let positions = states.into_iter().map(|state| {
-            let position = DatasetPosition {
-                end: unsigned(state.end),
-                last_record: state.last_record,
-                last_abort: state.last_abort,
-                cluster_id: &state.key.cluster_id,
-                leader_epoch: state.leader_epoch,
-            };
-            (state.key.partition, position)
-        });
+        let positions = states.into_iter().map(|state| (state.key.partition, state));
+        let (runs, mut others): (Vec<_>, Vec<_>) =
+            runs.partition(|(run, loaded)| is_it(loaded.topic_id, &run.cluster_id));
+        others.retain(|(run, _)| cluster_id == Some(&*run.cluster_id));
         Self {
             location,
             problem: problem.as_deref(),
-            runs: runs
-                .filter(|(run, loaded)| is_it(loaded.topic_id, &run.cluster_id))
-                .collect(),
+            runs,
+            runs_of_earlier_topic: others,
+            replaced: Ranges::default(),
             positions: positions.collect(),
             rewritten_from: BTreeMap::new(),
         }
@@ -213,7 +211,7 @@ impl<'a> Holdings<'a> {
                         .dataset
                         .as_ref()
                         .and_then(|dataset| dataset.positions.get(&partition));
-                    0..position.map_or(0, |position| position.end)
+                    0..position.map_or(0, |position| unsigned(position.end))
                 }
             };
             holding.coming = available.within(offsets.end..END).without(&holding.held);

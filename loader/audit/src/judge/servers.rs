@@ -195,6 +195,8 @@ fn judge_absent(
         .fold(sum.time.end, i64::max);
     let cause = if case.looked_ms() <= counted_ms + rules.grace_ms {
         Cause::InFlight
+    } else if case.replaced().any(|time| time.contains(&sum.time.start)) {
+        Cause::Replaced
     } else if ledger
         .unread
         .iter()

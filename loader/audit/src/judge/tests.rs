@@ -31,6 +31,8 @@ impl World {
         let mut ledger = Ledger::default();
         ledger.tiers = vec![Tier::new("live"), Tier::new("copy")];
         let rules = Rules {
+            directory_asked_ms: None,
+            max_delay_ms: None,
             window_ms: 600_000,
             grace_ms: 300_000,
             silence_ms: HOUR_MS,
@@ -57,6 +59,7 @@ impl World {
     fn record(&mut self, partition: i32, minute: i64, origin: Option<(&str, u64)>) {
         let log = self.live.entry(partition).or_default();
         let marks = Marks {
+            event_ms: None,
             time_ms: ms(minute),
             origin: origin.map(|(server, sequence)| (server.into(), sequence)),
         };

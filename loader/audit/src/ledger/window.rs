@@ -177,6 +177,18 @@ impl Window {
         !self.parts.is_empty() || self.outside > 0 || counts.any(|count| count.records > 0)
     }
 
+    /// The number of its records that were read or counted, without doubles.
+    pub(super) fn known_records(&self) -> u64 {
+        let of_share = |share: &Share| {
+            let counted = share.counts.iter().map(|count| count.records);
+            counted.fold(0, u64::saturating_add).max(share.records())
+        };
+        self.shares
+            .iter()
+            .map(of_share)
+            .fold(self.unmarked(), u64::saturating_add)
+    }
+
     pub(crate) fn entries(&self) -> usize {
         self.shares.len() + self.parts.len() + self.trails
     }
