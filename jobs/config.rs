@@ -119,8 +119,7 @@ pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<Broke
             key: format!("broker.{}", problem.key),
             what: problem.what,
         });
-        let renamed = mirrors::renamed(&config.mirror).map(|(key, what)| Wrong { key, what });
-        let of_mirrors = wrong_in(&config.mirror).chain(renamed);
+        let of_mirrors = wrong_in(&config.mirror);
         let topic = config
             .registry
             .as_ref()

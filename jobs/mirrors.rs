@@ -26,7 +26,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 pub use self::pages::MirrorPages;
-pub use self::section::{AdminSection, MirrorSection, TargetSection, problems, renamed};
+pub use self::section::{AdminSection, MirrorSection, TargetSection, problems};
+#[expect(deprecated, reason = "the path of earlier releases")]
+pub use crate::released::renamed;
 
 /// The pause between attempts to reach a source.
 const RETRY: Duration = Duration::from_secs(5);

@@ -66,3 +66,9 @@ pub fn read_job(file: &Path) -> Result<JobConfig, Failure> {
 pub fn for_stderr(json: bool) -> Arc<dyn Progress> {
     Arc::new(progress::on_stderr(json))
 }
+
+/// Returns no mistake, because every target takes `rename`.
+#[must_use]
+pub fn renamed(_sections: &[MirrorSection]) -> Option<(String, String)> {
+    None
+}

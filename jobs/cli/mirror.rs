@@ -5,6 +5,7 @@ mod copies;
 mod demote;
 mod pause;
 mod promote;
+mod recover;
 mod source;
 mod status;
 mod verify;
@@ -23,9 +24,7 @@ use tracing::{info, warn};
 use super::broker::broker_failure;
 use crate::config::{self, MirrorFile};
 use crate::failure::{Failure, Outcome};
-use crate::mirrors::{
-    self, AdminSection, MirrorPages, MirrorSection, TargetSection, kafka, remote,
-};
+use crate::mirrors::{AdminSection, MirrorPages, TargetSection, kafka, remote};
 use crate::shutdown;
 use crate::supervisor::Supervisor;
 
@@ -67,6 +66,7 @@ enum What {
     Pause(pause::Pause),
     Resume(pause::Resume),
     Promote(promote::Promote),
+    Recover(recover::Recover),
     Demote(demote::Demote),
     Verify(verify::Verify),
 }
@@ -79,6 +79,7 @@ impl MirrorCommand {
             (Some(What::Pause(command)), _) => command.run().await,
             (Some(What::Resume(command)), _) => command.run().await,
             (Some(What::Promote(command)), _) => command.run().await,
+            (Some(What::Recover(command)), _) => command.run().await,
             (Some(What::Demote(command)), _) => command.run().await,
             (Some(What::Verify(command)), _) => command.run().await,
             (None, Some(file)) => run(config::read_mirror(&file)?).await,
@@ -118,7 +119,6 @@ async fn run(file: MirrorFile) -> Outcome {
     let Some(reached) = reach(&target, &stop).await? else {
         return Ok(None);
     };
-    reached.check(&mirror)?;
     let Reached {
         client,
         cluster_id,
@@ -157,18 +157,6 @@ struct Reached {
     cluster_id: String,
     /// True if the target accepts batches at their source offsets.
     is_logferry: bool,
-}
-
-impl Reached {
-    /// Checks that these mirrors can write to the target.
-    fn check(&self, mirrors: &[MirrorSection]) -> Result<(), Failure> {
-        if !self.is_logferry {
-            return Ok(());
-        }
-        mirrors::renamed(mirrors).map_or(Ok(()), |(key, what)| {
-            Err(Failure::usage(format!("{key} {what}")).try_this("remove the key"))
-        })
-    }
 }
 
 /// Connects to the target, retrying until it responds. Returns `None` on shutdown.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_client::Client;
 use broker_server::MirrorTarget;
-use mirror_targets::Embedded;
+use mirror_targets::{Embedded, Renaming};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,13 @@ pub async fn run(
         target.watch(move |now_ms| watched.report(now_ms));
         let stop = stop.clone();
         running.spawn(async move {
-            let target = |_: &Client| Embedded::new(target.clone());
+            let target = |source: &Client| {
+                Renaming::new(
+                    Embedded::new(target.clone()),
+                    source,
+                    mirror.section.clone(),
+                )
+            };
             mirror.run(target, stop).await;
         });
     }

@@ -1,7 +1,7 @@
 //! The mirrors of a process that writes to a logferry broker or cluster.
 
 use broker_client::Client;
-use mirror_targets::{Ends, Remote};
+use mirror_targets::{Ends, Remote, Renaming};
 use tokio_util::sync::CancellationToken;
 
 use super::{MirrorPages, MirrorSection, process};
@@ -17,8 +17,9 @@ pub async fn run(
     let ends = Ends::new(stop);
     let of = {
         let ends = ends.clone();
-        move |index, _: &MirrorSection, _: &Client| {
-            Remote::new(target.clone(), cluster_id.clone(), index, ends.clone())
+        move |index, section: &MirrorSection, source: &Client| {
+            let remote = Remote::new(target.clone(), cluster_id.clone(), index, ends.clone());
+            Renaming::new(remote, source, section.clone())
         }
     };
     process::run(sections, of, pages, ends).await;

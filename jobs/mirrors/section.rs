@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_client::protocol::ids::{InvalidTopicName, TopicName};
 use broker_client::protocol::quantity::deserialize_optional_size;
-use broker_client::{ClientConfig, SaslConfig, TlsConfig};
+use broker_client::{ClientConfig, Rename, SaslConfig, TlsConfig};
 use broker_server::host_and_port;
 use bytesize::ByteSize;
 use loader_pipeline::job::StartAt;
@@ -47,8 +47,7 @@ pub struct MirrorSection {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "deserialize_optional_size")]
     pub max_bytes_per_second: Option<ByteSize>,
-    /// The name of each copy in a Kafka cluster, such as `dc1.{topic}`. Default: the source's name, which
-    /// copies in logferry always keep.
+    /// The [rule](Rename) for the name of each copy, such as `dc1.{topic}`. Default: the source's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rename: Option<String>,
     /// TLS to the source. Without the table: plaintext.
@@ -59,18 +58,16 @@ pub struct MirrorSection {
     pub sasl: Option<SaslConfig>,
 }
 
-/// Stands for the topic's name in [`MirrorSection::rename`].
-const TOPIC: &str = "{topic}";
-
 const fn yes() -> bool {
     true
 }
 
 impl Naming for MirrorSection {
     fn name_of_copy(&self, topic: &TopicName) -> Result<TopicName, InvalidTopicName> {
-        match &self.rename {
-            Some(rename) => TopicName::new(rename.replace(TOPIC, topic.as_str())),
-            None => Ok(topic.clone()),
+        match self.rename.as_deref().map(str::parse::<Rename>) {
+            Some(Ok(rename)) => rename.apply(topic),
+            // Reading the file has refused an invalid rule.
+            Some(Err(_)) | None => Ok(topic.clone()),
         }
     }
 }
@@ -89,11 +86,8 @@ impl MirrorSection {
         if let Err(error) = Selection::new(&self.topics, &self.exclude) {
             problems.push(("topics", error.to_string()));
         }
-        if let Some(rename) = &self.rename
-            && (!rename.contains(TOPIC) || TopicName::new(rename.replace(TOPIC, "t")).is_err())
-        {
-            let what = "must be a name that contains {topic}, such as \"dc1.{topic}\"";
-            problems.push(("rename", what.to_owned()));
+        if let Some(Err(error)) = self.rename.as_deref().map(str::parse::<Rename>) {
+            problems.push(("rename", error.to_string()));
         }
         if self.max_bytes_per_second == Some(ByteSize(0)) {
             let what = "is 0, so nothing would be copied; to pause a topic: logferry mirror pause";
@@ -152,11 +146,15 @@ pub fn problems(sections: &[MirrorSection]) -> Vec<(String, String)> {
         let excluded: HashSet<&String> = section.exclude.iter().collect();
         let is_name = |topic: &&String| !topic.contains('*') && !excluded.contains(topic);
         for name in section.topics.iter().filter(is_name) {
-            let first = first_by_name.entry((&section.rename, name));
+            let Ok(copy) = name.parse().and_then(|name| section.name_of_copy(&name)) else {
+                continue;
+            };
+            let first = first_by_name.entry(copy);
             let (first, other) = *first.or_insert((index, section));
             if first != index {
                 let what = format!(
-                    "`{name}` is in {} and in {}; a topic is copied from one source only",
+                    "`{name}` is in {} and in {}; a topic is copied from one source only, so give each table its own \
+                     `rename`, such as \"dc1.{{topic}}\"",
                     other.name(first),
                     section.name(index)
                 );
@@ -165,16 +163,6 @@ pub fn problems(sections: &[MirrorSection]) -> Vec<(String, String)> {
         }
     }
     problems
-}
-
-/// Returns the mistake of using `rename` with a logferry target, where copies keep their names.
-#[must_use]
-pub fn renamed(sections: &[MirrorSection]) -> Option<(String, String)> {
-    let index = sections
-        .iter()
-        .position(|section| section.rename.is_some())?;
-    let what = "applies only to other Kafka clusters; a copy in logferry keeps the name of its source topic";
-    Some((format!("mirror.{index}.rename"), what.to_owned()))
 }
 
 /// The target cluster, `[target]`.

@@ -11,9 +11,11 @@
 
 use std::collections::BTreeMap;
 
+use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::{IsolationLevel, OffsetSpec};
+use broker_client::{Error, IsolationLevel, OffsetSpec};
 use futures::future::join_all;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -90,7 +92,7 @@ pub(crate) async fn place(
                 // A copy assigns epoch 0 to records that predate leader epochs. The source returns -1 for the
                 // end of that epoch, which does not mean that the logs diverged.
                 let is_before_epochs = epoch == 0 && matches!(end, Ok(end) if end < 0);
-                let end = if is_before_epochs {
+                let end = if is_before_epochs || end.as_ref().is_err_and(is_not_offered) {
                     said(&log_ends, copy)
                 } else {
                     end
@@ -115,6 +117,20 @@ pub(crate) async fn place(
         }
     }
     placed
+}
+
+/// Returns true if the source tells a client nothing about leader epochs, as Kafka before 2.3 may.
+fn is_not_offered(halt: &Halt) -> bool {
+    matches!(
+        halt,
+        Halt::Source(
+            Error::UnsupportedApi { .. }
+                | Error::Kafka {
+                    code: ErrorCode::ClusterAuthorizationFailed,
+                    ..
+                }
+        )
+    )
 }
 
 /// An offset or an error per partition.
@@ -152,6 +168,8 @@ fn copy(
         leader_epoch: wanted.leader.epoch,
         fetch_bytes: FETCH_BYTES,
         logged_legacy: false,
+        answered_at: Instant::now(),
+        is_confirmed: false,
         leaves: None,
         recalled: CancellationToken::new(),
         ticket: wanted.ticket,

@@ -152,7 +152,7 @@ impl PartitionStatus {
     /// something is copied. `now_ms` is the wall clock.
     #[must_use]
     pub fn lag_ms(&self, now_ms: i64) -> Option<i64> {
-        if self.lag() == Some(0) {
+        if self.lag() == Some(0) && self.state != State::Promoted {
             let silent = self.answered_at.unwrap_or(self.begun_at).elapsed();
             let usual = if self.stands_still() {
                 SILENT_WHILE_STILL
@@ -252,8 +252,8 @@ impl Place {
             status.last_error = Some((reason.to_owned(), Instant::now()));
         }
         if state == State::Promoted {
-            // The source's offsets are no longer relevant.
-            status.forget_offsets();
+            // The offsets stay, because they show what was never copied.
+            status.copied_timestamp_ms = None;
             (status.answered_at, status.last_error) = (None, None);
         }
         Some(std::mem::replace(&mut status.state, state))

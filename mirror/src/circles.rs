@@ -9,7 +9,9 @@ use broker_client::protocol::causes::in_full;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::MIRROR;
-use broker_client::{Client, CommittedOffset, Error, IsolationLevel, TopicMetadata, TopicSetting};
+use broker_client::{
+    Client, CommittedOffset, Error, IsolationLevel, TopicMetadata, TopicOrigin, TopicSetting,
+};
 
 use crate::groups::OWN_GROUP;
 use crate::target::TargetError;
@@ -19,10 +21,16 @@ const NOTE: &str = "logferry";
 /// The topic that stores group offsets.
 const OFFSETS: &str = "__consumer_offsets";
 
-/// Returns the origin cluster of a logferry copy, from its settings.
-pub(crate) fn origin_in(settings: &[TopicSetting]) -> Option<&String> {
-    let origin = settings.iter().find(|setting| setting.name == MIRROR);
-    origin?.value.as_ref()
+/// Returns true if a topic in logferry is a copy from this cluster, directly or through renames, and not promoted.
+pub(crate) fn is_copy_from(topic: &TopicName, settings: &[TopicSetting], cluster_id: &str) -> bool {
+    let source = settings.iter().find(|setting| setting.name == MIRROR);
+    source
+        .and_then(|source| source.value.as_deref())
+        .is_some_and(|source| {
+            source == cluster_id
+                || TopicOrigin::of_copy(topic, settings)
+                    .is_some_and(|origin| origin.cluster_id == cluster_id)
+        })
 }
 
 /// Refuses a topic of the source that was copied from the cluster `target_id`.
@@ -35,13 +43,13 @@ pub async fn refuse_circles(
     topic: &TopicName,
     partitions: usize,
 ) -> Result<(), TargetError> {
-    let (setting, notes) = tokio::join!(
-        source.topic_config(topic, MIRROR),
+    let (settings, notes) = tokio::join!(
+        source.topic_settings(topic),
         notes(source, topic, partitions)
     );
-    let (setting, notes) = (if_allowed(setting)?, if_allowed(notes)?);
+    let (settings, notes) = (if_allowed(settings)?, if_allowed(notes)?);
     let mut notes = notes.into_values().flatten();
-    let is_copy = setting.as_deref() == Some(target_id)
+    let is_copy = is_copy_from(topic, &settings, target_id)
         || notes.any(|offset| origin_by(&offset.metadata) == Some(target_id));
     if is_copy {
         return Err(TargetError::Circle);
@@ -51,7 +59,7 @@ pub async fn refuse_circles(
 
 /// Returns the offset metadata that mirrors stored for a copy. Skips a cluster that never had a group,
 /// because the request would create its offsets topic.
-async fn notes(
+pub(crate) async fn notes(
     source: &Client,
     topic: &TopicName,
     partitions: usize,

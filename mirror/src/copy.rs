@@ -5,6 +5,7 @@ use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::messages::fetch::FetchPartition;
 use broker_client::protocol::record::{self, RecordBatch};
 use broker_follow::{Key, Sink};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
@@ -37,6 +38,10 @@ pub(crate) struct Copy {
     pub(crate) fetch_bytes: usize,
     /// True once the conversion of legacy messages has been logged.
     pub(crate) logged_legacy: bool,
+    /// The time of the source's last answer without an error.
+    pub(crate) answered_at: Instant,
+    /// True while a source that is asked by name is [known](crate::recreation) to have the log that was copied.
+    pub(crate) is_confirmed: bool,
     /// Set when the copy must leave this follower.
     pub(crate) leaves: Option<Leave>,
     /// Cancelled when the mirror wants it back.
@@ -209,6 +214,8 @@ mod tests {
             leader_epoch: None,
             fetch_bytes: FETCH_BYTES,
             logged_legacy: false,
+            answered_at: Instant::now(),
+            is_confirmed: false,
             leaves: None,
             recalled: CancellationToken::new(),
             ticket: 1,

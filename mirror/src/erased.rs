@@ -5,7 +5,7 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
-use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use futures::future::BoxFuture;
 
@@ -30,6 +30,13 @@ pub(crate) trait AnyTarget: Send + Sync {
         partition: i32,
         offset: i64,
     ) -> Call<'a, Option<u32>>;
+    fn batch_at<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Call<'a, Option<RecordBatch>>;
+    fn id_of_copy<'a>(&'a self, topic: &'a TopicName) -> Call<'a, Option<TopicId>>;
     fn advance_group<'a>(&'a self, group: &'a str, offsets: &'a GroupOffsets) -> Call<'a, bool>;
 }
 
@@ -79,6 +86,19 @@ impl<T: Target> AnyTarget for Arc<T> {
         offset: i64,
     ) -> Call<'a, Option<u32>> {
         Box::pin(T::checksum_at(self, topic, partition, offset))
+    }
+
+    fn batch_at<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Call<'a, Option<RecordBatch>> {
+        Box::pin(T::batch_at(self, topic, partition, offset))
+    }
+
+    fn id_of_copy<'a>(&'a self, topic: &'a TopicName) -> Call<'a, Option<TopicId>> {
+        Box::pin(T::id_of_copy(self, topic))
     }
 
     fn advance_group<'a>(&'a self, group: &'a str, offsets: &'a GroupOffsets) -> Call<'a, bool> {

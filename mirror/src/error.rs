@@ -52,10 +52,15 @@ pub(crate) enum Halt {
     },
     #[error(
         "the source's leader epoch {epoch} ends at offset {end}, but the copy has records of that epoch up to \
-         {position}: the source has lost records that were copied (an unclean leader election); promote the copy \
-         to keep them, or delete it so that the mirror recreates it"
+         {position}: the source has lost records that were copied (an unclean leader election, or a recreated topic); \
+         promote the copy to keep them, or delete it so that the mirror recreates it"
     )]
     OtherLog { epoch: i32, end: i64, position: i64 },
+    #[error(
+        "the source has another record than the copy at offset {offset}: its topic was deleted and recreated, or \
+         truncated; promote the copy to keep its records, or delete it so that the mirror recreates it"
+    )]
+    Recreated { offset: i64 },
     #[error("the batch at offset {offset} has {size} bytes, above the mirror's limit of {largest}")]
     TooLarge {
         offset: i64,
@@ -97,6 +102,7 @@ impl Halt {
             Self::Unclear(_) => true,
             Self::Overtaken { .. }
             | Self::OtherLog { .. }
+            | Self::Recreated { .. }
             | Self::TooLarge { .. }
             | Self::Batch(_) => false,
         }

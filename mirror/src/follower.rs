@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::protocol::causes::in_full;
+use broker_client::protocol::ids::TopicId;
 use broker_client::protocol::messages::{FetchRequest, FetchResponse};
 use broker_client::{
     Client, ErrorKind, FetchLimits, FetchedPartition, IsolationLevel, LeaderFetch,
@@ -32,6 +33,7 @@ use crate::erased::AnyTarget;
 use crate::error::Halt;
 use crate::hand::Hand;
 use crate::pace::Pace;
+use crate::recreation;
 
 /// The time that a leader may delay an empty response.
 const MAX_WAIT: Duration = Duration::from_millis(500);
@@ -157,9 +159,12 @@ impl Follower {
             self.exchange(&deliveries);
             // A long wait for the budget must not delay recording completed appends.
             let asks = deliveries.is_empty() || self.common.budget.is_paid();
-            let request = asks.then(|| self.request()).flatten();
+            let mut request = asks.then(|| self.request()).flatten();
+            let is_by_name = request
+                .as_mut()
+                .is_some_and(|request| self.name_topics(leader, request));
             let common = &self.common;
-            let ask = ask(common, leader, request, &self.inbox, stop);
+            let ask = ask(common, (leader, is_by_name), request, &self.inbox, stop);
             let deliveries_now = std::mem::take(&mut deliveries);
             let deliver = async {
                 let begin = Instant::now();
@@ -178,6 +183,9 @@ impl Follower {
             match heard {
                 Heard::Answer(Ok(response)) => {
                     self.leader_answers();
+                    if is_by_name {
+                        recreation::check(&self.common, &mut self.copies, &response).await;
+                    }
                     // The client has turned a refusal into an error.
                     self.copies.receive(response);
                     while let Some((slot, answer)) = self.copies.next_answer() {
@@ -215,6 +223,28 @@ impl Follower {
             isolation: self.common.isolation(),
         };
         self.copies.request(limits.into(), Instant::now())
+    }
+
+    /// Adds the topics' names to a request and returns true, unless the leader knows them all by id.
+    fn name_topics(&mut self, leader: &LeaderFetch, request: &mut FetchRequest) -> bool {
+        if leader.takes_topic_ids()
+            && !request
+                .topics
+                .iter()
+                .any(|topic| TopicId(topic.topic_id).is_derived())
+        {
+            return false;
+        }
+        for topic in &mut request.topics {
+            let key = topic
+                .partitions
+                .first()
+                .map(|first| (topic.topic_id, first.partition));
+            if let Some(slot) = key.and_then(|key| self.copies.slot(key)) {
+                topic.topic = slot.sink.topic.to_byte_string();
+            }
+        }
+        true
     }
 
     /// Records the result of a delivery.
@@ -322,9 +352,10 @@ async fn take(common: &Common, slot: &mut Slot<Copy>, answer: Answer) -> Option<
         }
     };
     let (from, begins) = (copy.position, copy.written_epoch.is_none());
+    copy.answered_at = Instant::now();
     let found = copy.take(&fetched, LARGEST_BATCH);
     copy.place.note(|status| {
-        status.answered_at = Some(Instant::now());
+        status.answered_at = Some(copy.answered_at);
         status.source_end_offset = fetched.readable_end;
     });
     let delivery = match found {
@@ -367,7 +398,7 @@ async fn follow_log_start(slot: &mut Slot<Copy>, start: i64) {
     }
 }
 
-fn halt(slot: &mut Slot<Copy>, halt: &Halt) {
+pub(crate) fn halt(slot: &mut Slot<Copy>, halt: &Halt) {
     slot.sink.halt(halt);
     slot.pause(PAUSE);
 }
@@ -375,7 +406,7 @@ fn halt(slot: &mut Slot<Copy>, halt: &Halt) {
 /// Fetches as soon as the budget allows. An inbox notification cancels the fetch and discards its response.
 async fn ask(
     common: &Common,
-    leader: &LeaderFetch,
+    (leader, is_by_name): (&LeaderFetch, bool),
     request: Option<FetchRequest>,
     inbox: &Hand,
     stop: &CancellationToken,
@@ -385,7 +416,10 @@ async fn ask(
     };
     let fetch = async {
         common.budget.paid().await;
-        let response = leader.send(request).await?;
+        let response = match is_by_name {
+            true => leader.send_by_name(request).await?,
+            false => leader.send(request).await?,
+        };
         common.budget.spend(record_bytes(&response));
         Ok(response)
     };

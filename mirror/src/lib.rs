@@ -22,9 +22,11 @@
 //! - [`Board`]: each partition's progress and errors (`lag`: the lag of stalled partitions). A partition that
 //!   would lose or duplicate records stops with a reason; the others continue.
 //! - `vouch`: compares the two sides by a checksum where their leader epochs are unrelated.
+//! - `recreation`: notices a recreated topic at a source that is asked by name instead of by topic id.
 //! - `circles`: prevents copying a topic back to its origin.
 //! - `groups`: syncs consumer group offsets.
 //! - [`verify`]: compares a copy with its source.
+//! - [`Recovery`]: appends to a promoted copy what only its source has.
 //!
 //! Target implementations, configuration files and the command line are in other crates.
 
@@ -45,6 +47,8 @@ mod lag;
 mod look;
 mod mirror;
 mod pace;
+mod recovery;
+mod recreation;
 mod settings;
 mod target;
 #[cfg(test)]
@@ -60,8 +64,10 @@ pub use config::{MirrorConfig, Start};
 pub use error::Error;
 pub use follower::LARGEST_BATCH;
 pub use groups::{GroupOffsets, OWN_GROUP};
+pub use lag::noted_lags;
 pub use mirror::Mirror;
+pub use recovery::{Recovery, RecoveryError};
 pub use settings::is_clusters_own;
 pub use target::{Followed, SourceTopic, Standing, Target, TargetError};
 pub use verify::{Compared, Difference, PartitionReport, Side, VerifyError, What, verify};
-pub use vouch::{checksum_at, has_own_epochs};
+pub use vouch::{batch_at, checksum_at, has_own_epochs};

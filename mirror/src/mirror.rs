@@ -54,6 +54,8 @@ enum News {
         topic_id: TopicId,
         outcome: Result<Followed<Partition>, TargetError>,
     },
+    /// The topic has an id, but its copy has the derived one.
+    CopiedWithoutId(TopicName),
     Placed {
         topic: TopicName,
         topic_id: TopicId,
@@ -106,8 +108,8 @@ struct Control {
     target_id: String,
     topics: BTreeMap<TopicName, Topic>,
     leaders: Leaders,
-    /// Topics already logged as having no id.
-    without_id: BTreeSet<TopicName>,
+    /// The topics whose copies are older than their ids, which an upgrade of Kafka has assigned.
+    copied_without_id: BTreeSet<TopicName>,
     work: JoinSet<News>,
     follow_permits: Arc<Semaphore>,
     /// By leader.
@@ -150,7 +152,7 @@ impl Control {
             target_id,
             topics: BTreeMap::new(),
             leaders: BTreeMap::new(),
-            without_id: BTreeSet::new(),
+            copied_without_id: BTreeSet::new(),
             work: JoinSet::new(),
             follow_permits: Arc::new(Semaphore::new(FOLLOWED_AT_A_TIME)),
             place_permits: BTreeMap::new(),
@@ -230,6 +232,10 @@ impl Control {
         let name = match news {
             // The loop schedules the next refresh.
             News::Looked(_) => return,
+            News::CopiedWithoutId(topic) => {
+                self.copied_without_id.insert(topic);
+                return self.common.refresh.notify_one();
+            }
             News::Followed {
                 topic,
                 topic_id,
@@ -462,10 +468,19 @@ impl Control {
             let is_no_circle = topic.is_no_circle;
             self.work.spawn(async move {
                 let _permit = permits.acquire().await;
+                let (topic, topic_id) = (source.name.clone(), source.topic_id);
+                let derived = TopicId::derived(&source.cluster_id, &topic);
+                let outcome = follow(&common, source, is_no_circle).await;
+                if matches!(outcome, Err(TargetError::Refused(_)))
+                    && topic_id != derived
+                    && common.target.id_of_copy(&topic).await == Ok(Some(derived))
+                {
+                    return News::CopiedWithoutId(topic);
+                }
                 News::Followed {
-                    topic: source.name.clone(),
-                    topic_id: source.topic_id,
-                    outcome: follow(&common, source, is_no_circle).await,
+                    topic,
+                    topic_id,
+                    outcome,
                 }
             });
         }

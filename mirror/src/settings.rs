@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 
 use broker_client::TopicSetting;
 use broker_client::protocol::topic_settings::{
-    MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, MIRROR_RETENTION,
+    MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION,
 };
 
 /// Settings that concern the cluster rather than the topic.
-const CLUSTERS_OWN: [&str; 9] = [
+const CLUSTERS_OWN: [&str; 10] = [
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
     "min.insync.replicas",
@@ -25,6 +25,7 @@ const CLUSTERS_OWN: [&str; 9] = [
     // These mark the source topic as a mirror of a third cluster.
     MIRROR,
     MIRROR_ACCEPT_GAPS,
+    MIRROR_ORIGIN,
     MIRROR_PAUSED,
     MIRROR_RETENTION,
 ];

@@ -4,7 +4,7 @@ use std::future::Future;
 
 use broker_client::protocol::copies::RefusalKind;
 pub use broker_client::protocol::copies::{SourceTopic, Standing};
-use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 
 use crate::groups::GroupOffsets;
@@ -149,10 +149,39 @@ pub trait Target: Clone + Send + Sync + 'static {
     /// The request to the target failed.
     fn checksum_at(
         &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> impl Future<Output = Result<Option<u32>, TargetError>> + Send {
+        async move {
+            Ok(self
+                .batch_at(topic, partition, offset)
+                .await?
+                .map(|batch| batch.header().crc))
+        }
+    }
+
+    /// Returns the copy's batch with this offset, which lies below its end, if the target has it at that offset.
+    ///
+    /// # Errors
+    /// The request to the target failed.
+    fn batch_at(
+        &self,
         _topic: &TopicName,
         _partition: i32,
         _offset: i64,
-    ) -> impl Future<Output = Result<Option<u32>, TargetError>> + Send {
+    ) -> impl Future<Output = Result<Option<RecordBatch>, TargetError>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// Returns the id of a topic's copy, if that exists and the target keeps ids.
+    ///
+    /// # Errors
+    /// The request to the target failed.
+    fn id_of_copy(
+        &self,
+        _topic: &TopicName,
+    ) -> impl Future<Output = Result<Option<TopicId>, TargetError>> + Send {
         std::future::ready(Ok(None))
     }
 

@@ -4,6 +4,7 @@
 //! therefore hold the same records under unrelated epochs.
 
 use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::record::RecordBatch;
 use broker_client::protocol::topic_settings::MIRROR_LAST_EPOCH;
 use broker_client::{Client, Error, FetchOptions, IsolationLevel};
 
@@ -59,6 +60,20 @@ pub async fn checksum_at(
     partition: i32,
     offset: i64,
 ) -> broker_client::Result<Option<u32>> {
+    let batch = batch_at(client, topic, partition, offset).await?;
+    Ok(batch.map(|batch| batch.header().crc))
+}
+
+/// Returns the batch with this offset, which lies below the log's end; `None` if it has been deleted.
+///
+/// # Errors
+/// The batch cannot be fetched.
+pub async fn batch_at(
+    client: &Client,
+    topic: &TopicName,
+    partition: i32,
+    offset: i64,
+) -> broker_client::Result<Option<RecordBatch>> {
     let options = FetchOptions {
         isolation: IsolationLevel::ReadUncommitted,
         prefetch_bytes: None,
@@ -66,7 +81,7 @@ pub async fn checksum_at(
     let range = offset..offset + 1;
     let mut fetch = client.fetch_range(topic.clone(), partition, range, options);
     match fetch.next().await {
-        Ok(found) => Ok(found.map(|found| found.batch.header().crc)),
+        Ok(found) => Ok(found.map(|found| found.batch)),
         Err(Error::OffsetOutOfRange { .. }) => Ok(None),
         Err(error) => Err(error),
     }

@@ -452,19 +452,6 @@ fn a_topic_that_was_deleted_does_not_come_back_as_the_copy_of_its_copy() {
 }
 
 #[test]
-fn copies_in_logferry_are_not_renamed() {
-    let (source, target) = (OurBroker::start(), OurBroker::start());
-    let text = file(&source.address, &target.address, &["events"], "");
-    let text = format!("{text}rename = 'dc1.{{topic}}'\n");
-    for arguments in [&[][..], &["check"]] {
-        let (output, said) = run(arguments, &text);
-        assert_eq!(output.status.code(), Some(2), "{said}");
-        let reported = "mirror.0.rename applies only to other Kafka clusters";
-        assert!(said.contains(reported), "{said}");
-    }
-}
-
-#[test]
 fn mistakes_in_the_file_are_refused_with_2_by_key() {
     for (text, named) in [
         ("[target]\nbrokers = ['a:1']\n", "mirror: names no source"),

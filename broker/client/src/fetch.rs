@@ -17,7 +17,7 @@ use crate::metadata::Leader;
 use crate::offsets::IsolationLevel;
 
 /// Versions that identify topics by name.
-const BY_NAME: RangeInclusive<i16> = 4..=12;
+pub(crate) const BY_NAME: RangeInclusive<i16> = 4..=12;
 /// Versions that identify topics by id.
 pub(crate) const BY_ID: RangeInclusive<i16> = 13..=i16::MAX;
 

@@ -4,6 +4,8 @@
 //! does not validate, skip or retry: the caller tracks its own position. Topics are requested by id only
 //! (version 13 and later, Apache Kafka 3.1), so a recreated topic is never mistaken for its predecessor.
 
+use std::collections::HashMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use broker_protocol::error_code::ErrorCode;
@@ -16,7 +18,7 @@ use crate::aborted::AbortedTransactions;
 use crate::client::{Answer, Client};
 use crate::connection::Connection;
 use crate::error::{Error, Result};
-use crate::fetch::{BY_ID, size};
+use crate::fetch::{BY_ID, BY_NAME, size};
 use crate::metadata::error_of;
 use crate::offsets::IsolationLevel;
 
@@ -122,10 +124,43 @@ impl LeaderFetch {
     /// # Errors
     /// The same as [`Self::fetch`].
     pub async fn send(&self, request: FetchRequest) -> Result<FetchResponse> {
+        self.call(&BY_ID, request).await
+    }
+
+    /// Returns true if the broker takes topic ids in a fetch, as Kafka does from 3.1 on.
+    #[must_use]
+    pub fn takes_topic_ids(&self) -> bool {
+        self.connection
+            .versions()
+            .choose::<FetchRequest>(&BY_ID)
+            .is_ok()
+    }
+
+    /// Like [`Self::send`], but sends the request's topic names instead of its ids. The response has both.
+    ///
+    /// # Errors
+    /// The same as [`Self::fetch`].
+    pub async fn send_by_name(&self, mut request: FetchRequest) -> Result<FetchResponse> {
+        let topics = request.topics.iter_mut();
+        let ids: HashMap<_, _> = topics
+            .map(|topic| (topic.topic.clone(), std::mem::take(&mut topic.topic_id)))
+            .collect();
+        let mut response = self.call(&BY_NAME, request).await?;
+        for topic in &mut response.responses {
+            topic.topic_id = ids.get(&topic.topic).copied().unwrap_or_default();
+        }
+        Ok(response)
+    }
+
+    async fn call(
+        &self,
+        versions: &RangeInclusive<i16>,
+        request: FetchRequest,
+    ) -> Result<FetchResponse> {
         let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
         let response = self
             .connection
-            .call(&BY_ID, self.limit + wait, |_| request)
+            .call(versions, self.limit + wait, |_| request)
             .await?;
         Answer {
             operation: "Fetch",

@@ -44,12 +44,14 @@ mod metadata;
 mod mirror;
 mod offsets;
 mod old_brokers;
+mod origin;
 mod peer;
 mod pool;
 mod producer;
 mod quota;
 mod range;
 mod remedy;
+mod rename;
 mod replicas;
 mod sasl;
 mod secret;
@@ -81,11 +83,13 @@ pub use mirror::{
     MirrorTopic,
 };
 pub use offsets::{EpochEnd, IsolationLevel, ListedOffset, OffsetSpec};
+pub use origin::TopicOrigin;
 pub use peer::{Dialer, Peer};
 pub use producer::{
     Delivery, DeliveryHandle, Producer, ProducerRecord, Transaction, TransactionalWriter, Written,
 };
 pub use range::{FetchOptions, RangeFetch};
+pub use rename::{InvalidRename, Rename};
 pub use replicas::Replicas;
 pub use sasl::{SaslConfig, SaslMechanism};
 pub use secret::SecretSource;

@@ -103,6 +103,18 @@ pub fn fits(pattern: &str, name: &str) -> bool {
     suffixes(rest).any(|suffix| after(last, suffix) == Some(""))
 }
 
+/// Returns the value for `placeholder` with which `template` becomes `text`.
+#[must_use]
+pub fn placeholder_value<'a>(template: &str, placeholder: &str, text: &'a str) -> Option<&'a str> {
+    let fixed = template.replace(placeholder, "").len();
+    let length = text
+        .len()
+        .checked_sub(fixed)?
+        .checked_div(template.matches(placeholder).count())?;
+    let value = text.get(template.find(placeholder)?..)?.get(..length)?;
+    (length > 0 && template.replace(placeholder, value) == text).then_some(value)
+}
+
 /// Returns the rest of `text` if it begins with `part`, which has no star.
 fn after<'a>(part: &str, text: &'a str) -> Option<&'a str> {
     let mut rest = text.chars();
@@ -121,6 +133,24 @@ fn suffixes(text: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filled_template_gives_its_value_back() {
+        for (template, text, value) in [
+            ("{topic}", "web.clicks", Some("web.clicks")),
+            ("raw_{topic}.d", "raw_a.d.d", Some("a.d")),
+            ("{topic}-{topic}", "a-b-a-b", Some("a-b")),
+            ("{topic}-{topic}", "a-b", None),
+            ("raw_{topic}", "raw_", None),
+            ("raw_{topic}", "old_a", None),
+        ] {
+            assert_eq!(
+                placeholder_value(template, "{topic}", text),
+                value,
+                "{template} {text}"
+            );
+        }
+    }
 
     fn topic(name: &str, internal: bool) -> TopicMetadata {
         TopicMetadata {

@@ -123,6 +123,33 @@ impl TopicId {
     /// The id that stands for "none" on the wire.
     pub const ZERO: Self = Self(Uuid::nil());
 
+    /// Returns the id that copies of a topic have if its cluster assigns none: a UUID of version 8 from the SHA-256 of
+    /// `CLUSTER_ID/TOPIC`. Copies store it, so this must never change.
+    #[must_use]
+    pub fn derived(cluster_id: &str, topic: &TopicName) -> Self {
+        let digest = ring::digest::digest(
+            &ring::digest::SHA256,
+            format!("{cluster_id}/{topic}").as_bytes(),
+        );
+        let bytes = digest.as_ref().first_chunk().copied().unwrap_or_default();
+        Self(uuid::Builder::from_custom_bytes(bytes).into_uuid())
+    }
+
+    /// Returns true if the id is [derived](Self::derived), and so stays the same when its topic is recreated.
+    #[must_use]
+    pub const fn is_derived(self) -> bool {
+        self.0.get_version_num() == 8
+    }
+
+    /// Returns the ids that a topic shares with its copies and its original: its own, and the derived one.
+    pub fn aliases(
+        cluster_id: &str,
+        topic: &TopicName,
+        own: Option<Self>,
+    ) -> impl Iterator<Item = Self> + use<> {
+        own.into_iter().chain([Self::derived(cluster_id, topic)])
+    }
+
     /// Returns true if this is [`Self::ZERO`].
     pub fn is_zero(self) -> bool {
         self == Self::ZERO

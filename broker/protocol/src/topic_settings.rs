@@ -18,3 +18,6 @@ pub const MIRROR_RETENTION: &str = "logferry.mirror.retention";
 /// The last leader epoch of the copied records in a cluster's promoted copy, or -1 while it is a copy. Only such topics
 /// report it, because their leader epochs are not their source's. It cannot be set.
 pub const MIRROR_LAST_EPOCH: &str = "logferry.mirror.last.epoch";
+
+/// The topic from which a renamed copy descends, as `CLUSTER_ID/TOPIC`. It outlasts a promotion.
+pub const MIRROR_ORIGIN: &str = "logferry.mirror.origin";

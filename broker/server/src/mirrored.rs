@@ -228,6 +228,26 @@ impl MirrorTarget {
         partition: i32,
         offset: i64,
     ) -> Result<Option<u32>, MirrorError> {
+        let batch = self.batch_at(topic, partition, offset).await?;
+        Ok(batch.map(|batch| batch.header().crc))
+    }
+
+    /// Returns the id of the topic with this name, if there is one.
+    #[must_use]
+    pub fn topic_id(&self, topic: &TopicName) -> Option<TopicId> {
+        Some(TopicId(self.shared.topics.get(topic.as_str())?.public_id()))
+    }
+
+    /// Returns a copy's batch with this offset; `None` if it cannot be read.
+    ///
+    /// # Errors
+    /// [`MirrorError::Internal`].
+    pub async fn batch_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<RecordBatch>, MirrorError> {
         let partition = self.shared.topics.partition(topic.as_str(), partition).ok();
         let read = move || {
             let limits = ReadLimits {
@@ -241,7 +261,7 @@ impl MirrorTarget {
                 .ok()?
                 .read()
                 .ok()?;
-            Some(batches(bytes).next()?.ok()?.header().crc)
+            batches(bytes).next()?.ok()
         };
         self.run(move || Ok(read())).await
     }
@@ -582,6 +602,16 @@ fn check_source(topics: &Topics, wanted: &MirroredTopic) -> Result<(), MirrorErr
     }
     if wanted.partitions == 0 {
         return refuse(format!("topic {name} has no partitions at its source"));
+    }
+    if let Some(other) = topics
+        .by_id(wanted.topic_id.0)
+        .filter(|other| other.name != *name)
+    {
+        return refuse(format!(
+            "the target cannot hold {name}, because it has that topic as {other}; restore the earlier `rename`, \
+             exclude the topic, or delete {other} there so that it is copied again",
+            other = other.name
+        ));
     }
     check_origin(topics, name, &wanted.cluster_id)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{Client, MirrorTopic, TopicMetadata};
 use clap::Args;
 use loader_pipeline::error::Exit;
@@ -55,7 +55,9 @@ impl Taken {
     fn clash(&self, name: &TopicName) -> Option<String> {
         let (other, cluster) = self.by_key.get(&self.key(name))?;
         Some(if name == other {
-            format!("it is already copied from cluster {cluster}")
+            format!(
+                "it is already copied from cluster {cluster}; give each source its own `rename`"
+            )
         } else {
             format!("its name collides with {other} in Kafka")
         })
@@ -66,7 +68,6 @@ impl Check {
     pub(super) async fn run(self) -> Outcome {
         let MirrorFile { target, mirror, .. } = config::read_mirror(&self.file)?;
         let target = connect(&target).await?;
-        target.check(&mirror)?;
         let mut taken = Taken {
             has_alike: !target.is_logferry,
             by_key: BTreeMap::new(),
@@ -110,7 +111,7 @@ async fn of_source(
             Ok(name) => match taken.clash(&name) {
                 Some(why) => Fate::Not(why),
                 None => {
-                    let fate = source.fate(&topic, target, section).await?;
+                    let fate = source.fate((&topic, &name), target, section).await?;
                     if let Fate::Copied(_) = fate {
                         let key = taken.key(&name);
                         taken.by_key.insert(key, (name, source.cluster_id.clone()));
@@ -171,17 +172,23 @@ impl Source {
 
     async fn fate(
         &self,
-        topic: &TopicMetadata,
+        (topic, copy): (&TopicMetadata, &TopicName),
         target: &Reached,
         section: &MirrorSection,
     ) -> Result<Fate, Failure> {
         if let Some(code) = topic.error {
             return Ok(Fate::Not(format!("the source returned {code}")));
         }
-        let Some(topic_id) = topic.topic_id else {
-            let why = "the source gives its topics no ids (before Apache Kafka 2.8)";
-            return Ok(Fate::Not(why.to_owned()));
-        };
+        let derived = TopicId::derived(&self.cluster_id, &topic.name);
+        let found = target
+            .client
+            .topics(Some(std::slice::from_ref(copy)))
+            .await?;
+        let was_copied_without_id = found.iter().any(|copy| copy.topic_id == Some(derived));
+        let topic_id = topic
+            .topic_id
+            .filter(|_| !was_copied_without_id)
+            .unwrap_or(derived);
         let (name, partitions) = (&topic.name, topic.partitions.len());
         match refuse_circles(&self.client, &target.cluster_id, name, partitions).await {
             Ok(()) => {}
@@ -204,7 +211,7 @@ impl Source {
             };
         }
         let wanted = MirrorTopic {
-            name: topic.name.clone(),
+            name: copy.clone(),
             topic_id,
             source_cluster_id: self.cluster_id.clone(),
             partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
@@ -215,8 +222,13 @@ impl Source {
             Ok(begun) => begun,
             Err(refusal) => return Ok(Fate::Not(refusal.message)),
         };
+        let named = if copy == name {
+            String::new()
+        } else {
+            format!(" as {copy}")
+        };
         if begun.partitions.is_empty() {
-            return Ok(Fate::Copied("would be created".to_owned()));
+            return Ok(Fate::Copied(format!("would be created{named}")));
         }
         if let Some(Err(refusal)) = begun.partitions.iter().find(|at| at.is_err()) {
             return Ok(Fate::Not(format!("some of its partitions: {refusal}")));
@@ -227,10 +239,10 @@ impl Source {
             .sum();
         if records == 0 {
             // A cluster reports every partition as empty here.
-            return Ok(Fate::Copied("would continue".to_owned()));
+            return Ok(Fate::Copied(format!("would continue{named}")));
         }
         Ok(Fate::Copied(format!(
-            "would continue, with {} at the target",
+            "would continue{named}, with {} at the target",
             counted(records, "offset")
         )))
     }

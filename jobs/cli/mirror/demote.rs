@@ -33,15 +33,17 @@ impl Demote {
         let here = self.brokers.connect_for(LARGEST_BATCH).await?;
         let source = self.source.connect().await?;
         let cluster_id = source.cluster().await?.cluster_id.unwrap_or_default();
+        let mut pairs = Vec::new();
         for topic in &topics {
-            check_topic(topic, &here, &source).await?;
-            check_records(topic, &here, &source).await?;
+            let original = check_topic(topic, &here, &source).await?;
+            check_records((&here, topic), (&source, &original)).await?;
+            pairs.push((topic, original));
         }
-        for topic in &topics {
+        for (topic, original) in pairs {
             let copy = [(MIRROR, Some(cluster_id.as_str()))];
             here.alter_topic_config(topic, &copy).await?;
             // A producer may have written between the first check and the demotion.
-            if let Err(failure) = check_records(topic, &here, &source).await {
+            if let Err(failure) = check_records((&here, topic), (&source, &original)).await {
                 here.alter_topic_config(topic, &[(MIRROR, None)]).await?;
                 return Err(failure);
             }
@@ -53,31 +55,43 @@ impl Demote {
     }
 }
 
-/// Checks that the source has the same topic and accepts producers for it.
-async fn check_topic(topic: &TopicName, here: &Client, source: &Client) -> Result<(), Failure> {
-    let (ours, theirs) = (existing(here, topic).await?, existing(source, topic).await?);
-    if ours.topic_id != theirs.topic_id {
+/// Checks that the source has the same topic and accepts producers for it. Returns its name there.
+async fn check_topic(
+    topic: &TopicName,
+    here: &Client,
+    source: &Client,
+) -> Result<TopicName, Failure> {
+    let Some(theirs) = source.counterpart_of(&existing(here, topic).await?).await? else {
+        let origin = here.topic_origin(topic).await?;
+        existing(
+            source,
+            origin.as_ref().map_or(topic, |origin| &origin.topic),
+        )
+        .await?;
         let what = format!(
             "{topic} is a different topic at the source: it was recreated there, or never copied from here"
         );
         let remedy = "delete it there, and mirror it from here";
         return Err(Failure::usage(what).try_this(remedy));
-    }
-    if source.topic_config(topic, MIRROR).await?.is_some() {
+    };
+    if source.topic_config(&theirs.name, MIRROR).await?.is_some() {
         let what = format!("{topic} is itself a copy at the source");
         return Err(Failure::usage(what).try_this("promote it there first"));
     }
-    Ok(())
+    Ok(theirs.name)
 }
 
 /// Checks that the source has every local record. The two logs are identical up to a promotion, so the last
 /// local batch vouches for all earlier ones.
-async fn check_records(topic: &TopicName, here: &Client, source: &Client) -> Result<(), Failure> {
+async fn check_records(
+    (here, topic): (&Client, &TopicName),
+    (source, original): (&Client, &TopicName),
+) -> Result<(), Failure> {
     let partitions = existing(here, topic).await?.partitions;
     let partitions: Vec<i32> = partitions.iter().map(|one| one.partition).collect();
     let isolation = IsolationLevel::ReadUncommitted;
     let logs = here.log_ranges(topic, &partitions, isolation).await?;
-    let sources_ends = source.list_offsets(topic, &partitions, OffsetSpec::Latest, isolation);
+    let sources_ends = source.list_offsets(original, &partitions, OffsetSpec::Latest, isolation);
     let sources_ends = sources_ends.await?.into_values();
     for ((partition, log), sources_end) in logs.into_iter().zip(sources_ends) {
         let (log, sources_end) = (log?, sources_end?.offset);
@@ -88,7 +102,7 @@ async fn check_records(topic: &TopicName, here: &Client, source: &Client) -> Res
         // A read beyond the source's end would block.
         let is_there = end <= sources_end
             && checksum_at(here, topic, partition, end - 1).await?
-                == checksum_at(source, topic, partition, end - 1).await?;
+                == checksum_at(source, original, partition, end - 1).await?;
         if !is_there {
             let what = format!(
                 "{topic}-{partition} has records up to offset {} that the source does not have",

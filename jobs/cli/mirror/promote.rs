@@ -1,13 +1,22 @@
 //! `logferry mirror promote`
 
-use broker_client::protocol::topic_settings::{MIRROR, MIRROR_RETENTION};
+use std::collections::BTreeMap;
+
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::topic_settings::{MIRROR, MIRROR_PAUSED, MIRROR_RETENTION};
+use broker_client::{Client, IsolationLevel, OffsetSpec};
 use clap::Args;
 
 use super::copies::Copies;
+use crate::cli::topics::existing;
 use crate::cli::{out, warn};
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
+use crate::words::counted;
 
 /// Turn copies into ordinary topics: producers may write to them, and mirrors skip them until `demote`.
+///
+/// For each partition, it prints the offset from which the source may have records that the copy lacks, and what is
+/// known to be missing. `recover` fetches them once the source is back.
 ///
 /// A copy that followed its source's deletions keeps its records for ever once promoted. The output shows the
 /// command that restores the source's retention.
@@ -22,8 +31,18 @@ impl Promote {
         let (client, topics) = self.copies.find().await?;
         for topic in &topics {
             let settings = client.topic_settings(topic).await?;
+            let ends = CopyEnds::read(&client, topic).await?;
             client.alter_topic_config(topic, &[(MIRROR, None)]).await?;
             out::line(&format!("{topic} now accepts producers"))?;
+            ends.print(topic, &self.copies.brokers())?;
+            let paused = settings
+                .iter()
+                .find(|setting| setting.name == MIRROR_PAUSED);
+            if paused.is_some_and(|paused| paused.value.as_deref() == Some("true")) {
+                warn(&format!(
+                    "{topic} was paused, so it lacks all that its source has taken since"
+                ));
+            }
             let noted = settings
                 .iter()
                 .find(|setting| setting.name == MIRROR_RETENTION);
@@ -44,6 +63,73 @@ impl Promote {
             }
         }
         Ok(None)
+    }
+}
+
+/// The ends of a copy's partitions just before its promotion. A partition without a leader has none.
+struct CopyEnds {
+    partitions: Vec<i32>,
+    high_watermarks: BTreeMap<i32, i64>,
+    /// The starts of the oldest open transactions, which the promotion aborts and the source may commit.
+    stable_offsets: BTreeMap<i32, i64>,
+    known_lags: BTreeMap<i32, i64>,
+}
+
+impl CopyEnds {
+    async fn read(client: &Client, topic: &TopicName) -> Result<Self, Failure> {
+        let found = existing(client, topic).await?.partitions;
+        let led = found.iter().filter(|one| one.leader.is_some());
+        let led: Vec<i32> = led.map(|one| one.partition).collect();
+        // Nothing that is only for information may keep an operator from failing over.
+        let ends = async |isolation| -> BTreeMap<i32, i64> {
+            let listed = client
+                .list_offsets(topic, &led, OffsetSpec::Latest, isolation)
+                .await;
+            let listed = listed.into_iter().flatten();
+            listed
+                .filter_map(|(partition, end)| Some((partition, end.ok()?.offset)))
+                .collect()
+        };
+        let stable_offsets = ends(IsolationLevel::ReadCommitted).await;
+        let high_watermarks = ends(IsolationLevel::ReadUncommitted).await;
+        let known_lags = mirror::noted_lags(client, topic, &high_watermarks).await;
+        Ok(Self {
+            partitions: found.iter().map(|one| one.partition).collect(),
+            high_watermarks,
+            stable_offsets,
+            known_lags: known_lags.unwrap_or_default(),
+        })
+    }
+
+    fn print(&self, topic: &TopicName, brokers: &str) -> std::io::Result<()> {
+        let mut starts = Vec::new();
+        for partition in &self.partitions {
+            let (Some(end), Some(stable)) = (
+                self.high_watermarks.get(partition),
+                self.stable_offsets.get(partition),
+            ) else {
+                out::line(&format!(
+                    "  partition {partition}: its end is unknown, because no leader answered"
+                ))?;
+                continue;
+            };
+            let missing = match self.known_lags.get(partition) {
+                Some(lag) => format!("the source had at least {} more", counted(*lag, "offset")),
+                None => "the source may have more".to_owned(),
+            };
+            out::line(&format!(
+                "  partition {partition}: copied up to offset {end}, {missing}; recover from offset {stable}"
+            ))?;
+            starts.push(format!("{partition}:{stable}"));
+        }
+        let from = if starts.is_empty() {
+            String::new()
+        } else {
+            format!(" --from {}", starts.join(","))
+        };
+        out::line(&format!(
+            "  once the source is back: logferry mirror recover {topic} {brokers}{from} --source BROKERS"
+        ))
     }
 }
 

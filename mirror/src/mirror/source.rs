@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use broker_client::TopicMetadata;
 use broker_client::protocol::causes::in_full;
-use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::ids::{TopicId, TopicName};
 use tracing::{info, warn};
 
 use super::{Control, News, not_copied};
-use crate::circles::origin_in;
+use crate::circles::is_copy_from;
 use crate::error::Halt;
 use crate::follower::LARGEST_BATCH;
 use crate::look::{self, Ask, Look};
@@ -95,12 +95,10 @@ impl Control {
                 None => self.leaders.remove(&key),
             };
         }
-        let Some(topic_id) = topic.topic_id else {
-            if self.without_id.insert(name.clone()) {
-                warn!(topic = %name, "the source has no topic ids (it predates Apache Kafka 2.8), so the topic cannot be copied");
-            }
-            return;
-        };
+        let own_id = topic
+            .topic_id
+            .filter(|_| !self.copied_without_id.contains(name));
+        let topic_id = own_id.unwrap_or_else(|| TopicId::derived(&self.cluster_id, name));
         let count = topic.partitions.len();
         match self.topics.get_mut(name) {
             Some(known) if known.topic_id == topic_id => known.grow(count),
@@ -131,7 +129,7 @@ impl Control {
             return;
         };
         match described {
-            Ok(described) if origin_in(&described) == Some(&self.target_id) => {
+            Ok(described) if is_copy_from(name, &described, &self.target_id) => {
                 (topic.is_described, topic.is_due) = (false, true);
                 let circle = Halt::Target(TargetError::Circle);
                 not_copied(&self.common.board, &self.crew, name, topic, &circle);
@@ -190,6 +188,6 @@ impl Control {
             stays
         });
         self.leaders.retain(|(name, _), _| names.contains(name));
-        self.without_id.retain(|name| names.contains(name));
+        self.copied_without_id.retain(|name| names.contains(name));
     }
 }

@@ -68,7 +68,8 @@ pub enum VerifyError {
     },
 }
 
-/// Compares a topic with its copy of the same name. Returns the reports in partition order, omitting
+/// Compares the copy `topic` with its original, which may have another name.
+/// Returns the reports in partition order, omitting
 /// partitions that the copy does not have yet.
 ///
 /// Memory: four partitions at a time, each with what two range readers hold and one batch of each side decompressed.
@@ -81,10 +82,11 @@ pub fn verify<'a>(
     topic: &'a TopicName,
 ) -> BoxFuture<'a, Result<Vec<PartitionReport>, VerifyError>> {
     Box::pin(async move {
-        let both = Both {
+        let mut both = Both {
             source,
             copy,
             topic,
+            original: topic.clone(),
         };
         let partitions = both.check().await?;
         let may_lack = MayLack {
@@ -108,6 +110,8 @@ struct Both<'a> {
     source: &'a Client,
     copy: &'a Client,
     topic: &'a TopicName,
+    /// Its name at the source.
+    original: TopicName,
 }
 
 impl Both<'_> {
@@ -115,6 +119,13 @@ impl Both<'_> {
         match side {
             Side::Source => self.source,
             Side::Copy => self.copy,
+        }
+    }
+
+    const fn name(&self, side: Side) -> &TopicName {
+        match side {
+            Side::Source => &self.original,
+            Side::Copy => self.topic,
         }
     }
 
@@ -128,27 +139,30 @@ impl Both<'_> {
     }
 
     async fn metadata(&self, side: Side) -> Result<TopicMetadata, VerifyError> {
-        let only = std::slice::from_ref(self.topic);
+        let only = std::slice::from_ref(self.name(side));
         let found = self.client(side).topics(Some(only)).await;
         let mut found = found.map_err(self.unanswered(side))?;
         let topic = found.pop().filter(|topic| topic.error.is_none());
         topic.ok_or_else(|| VerifyError::NoTopic {
-            topic: self.topic.clone(),
+            topic: self.name(side).clone(),
             side,
         })
     }
 
-    /// Checks that the copy belongs to this topic, and returns its partitions.
-    async fn check(&self) -> Result<Vec<i32>, VerifyError> {
-        let (copy, source) = (
-            self.metadata(Side::Copy).await?,
-            self.metadata(Side::Source).await?,
-        );
-        if copy.topic_id != source.topic_id {
+    /// Finds the original by the copy's id, and returns the copy's partitions.
+    async fn check(&mut self) -> Result<Vec<i32>, VerifyError> {
+        let copy = self.metadata(Side::Copy).await?;
+        let source = self.source.counterpart_of(&copy).await;
+        let Some(source) = source.map_err(self.unanswered(Side::Source))? else {
+            if let Ok(Some(origin)) = self.copy.topic_origin(self.topic).await {
+                self.original = origin.topic;
+            }
+            self.metadata(Side::Source).await?;
             return Err(VerifyError::OtherTopic {
                 topic: self.topic.clone(),
             });
-        }
+        };
+        self.original = source.name;
         if copy.partitions.len() > source.partitions.len() {
             return Err(VerifyError::MorePartitions {
                 topic: self.topic.clone(),
@@ -163,7 +177,9 @@ impl Both<'_> {
 
     /// Returns true if a side compacts the topic.
     async fn compacts(&self, side: Side) -> Result<bool, VerifyError> {
-        let policy = self.client(side).topic_config(self.topic, "cleanup.policy");
+        let policy = self
+            .client(side)
+            .topic_config(self.name(side), "cleanup.policy");
         let policy = policy.await.map_err(self.unanswered(side))?;
         Ok(policy.is_some_and(|policy| policy.contains("compact")))
     }
@@ -173,7 +189,7 @@ impl Both<'_> {
         let isolation = IsolationLevel::ReadUncommitted;
         let logs = self
             .client(side)
-            .log_ranges(self.topic, partitions, isolation);
+            .log_ranges(self.name(side), partitions, isolation);
         let logs = logs.await.and_then(|logs| logs.into_values().collect());
         logs.map_err(self.unanswered(side))
     }
@@ -193,7 +209,7 @@ impl Both<'_> {
                 ..FetchOptions::default()
             };
             let fetch = self.client(side).fetch_range(
-                self.topic.clone(),
+                self.name(side).clone(),
                 partition,
                 range.clone(),
                 options,

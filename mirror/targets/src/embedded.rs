@@ -1,7 +1,7 @@
 //! The broker in this process as a target.
 
 use broker_client::CommittedOffset;
-use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use broker_server::{GroupPosition, MirrorError, MirrorTarget, MirroredAt, MirroredPartition};
 use mirror::{Followed, GroupOffsets, SourceTopic, Standing, Target, TargetError};
@@ -59,14 +59,18 @@ impl Target for Embedded {
         std::future::ready(Ok(self.0.accepts_gaps(topic))).await
     }
 
-    async fn checksum_at(
+    async fn id_of_copy(&self, topic: &TopicName) -> Result<Option<TopicId>, TargetError> {
+        std::future::ready(Ok(self.0.topic_id(topic))).await
+    }
+
+    async fn batch_at(
         &self,
         topic: &TopicName,
         partition: i32,
         offset: i64,
-    ) -> Result<Option<u32>, TargetError> {
+    ) -> Result<Option<RecordBatch>, TargetError> {
         self.0
-            .checksum_at(topic, partition, offset)
+            .batch_at(topic, partition, offset)
             .await
             .map_err(refused)
     }

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use broker_client::protocol::error_code::ErrorCode;
-use broker_client::protocol::ids::{InvalidTopicName, TopicId, TopicName};
+use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use broker_client::{Client, CommittedOffset, TopicMetadata, TopicSetting};
 use mirror::{
@@ -33,6 +33,7 @@ use uuid::Uuid;
 use self::offset_map::OffsetMap;
 use self::partition::{Note, Place, not_taken};
 use crate::groups;
+use crate::renaming::{Naming, name_of_copy};
 
 /// The time that the target's brokers may take to learn of a new topic.
 const MADE_WITHIN: Duration = Duration::from_secs(10);
@@ -87,15 +88,6 @@ impl PartialEq for KafkaPartition {
     }
 }
 
-/// The rule that names a mirror's copies.
-pub trait Naming: std::fmt::Debug + Send + Sync + 'static {
-    /// Returns the name of a topic's copy.
-    ///
-    /// # Errors
-    /// The result is no valid name.
-    fn name_of_copy(&self, topic: &TopicName) -> Result<TopicName, InvalidTopicName>;
-}
-
 impl Kafka {
     /// The cluster that `client` is connected to, as the target of one mirror.
     #[must_use]
@@ -127,6 +119,7 @@ impl Kafka {
     /// # Errors
     /// Gives the reason that it cannot be copied.
     pub async fn check(&self, topic: &SourceTopic) -> Result<String, TargetError> {
+        require_topic_id(topic.topic_id)?;
         let name = self.name_of_copy(&topic.name)?;
         let Some(there) = self.find(&name).await? else {
             return Ok(format!("would be created as {name}"));
@@ -152,10 +145,7 @@ impl Kafka {
 
     /// Returns the name of a topic's copy.
     fn name_of_copy(&self, topic: &TopicName) -> Result<TopicName, TargetError> {
-        let name = self.inner.naming.name_of_copy(topic);
-        name.map_err(|error| {
-            TargetError::Refused(format!("the name of the copy is invalid: {error}"))
-        })
+        name_of_copy(&*self.inner.naming, topic)
     }
 
     /// Looks up a topic at the target.
@@ -264,6 +254,15 @@ impl Kafka {
     }
 }
 
+/// Refuses a topic without an id. Its copy would have other offsets, so no record could show that it was recreated.
+fn require_topic_id(topic_id: TopicId) -> Result<(), TargetError> {
+    let why = "the topic comes from a cluster without topic ids (before Apache Kafka 2.8); copy it to logferry instead";
+    match topic_id.is_derived() {
+        true => Err(TargetError::Refused(why.to_owned())),
+        false => Ok(()),
+    }
+}
+
 /// Returns the changes to apply, and a message for each wanted setting that the target lacks. Without
 /// `wanted`, only the changes that copying requires: records keep their times, however old or new, and
 /// batches their size.
@@ -316,6 +315,7 @@ impl Target for Kafka {
     }
 
     async fn follow(&self, topic: SourceTopic) -> Result<Followed<KafkaPartition>, TargetError> {
+        require_topic_id(topic.topic_id)?;
         let name = self.name_of_copy(&topic.name)?;
         let there = self.find(&name).await?;
         let known = self.topics().get(&topic.name).cloned();

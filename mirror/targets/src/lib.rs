@@ -5,6 +5,7 @@
 //!  Mirror ──┼─► Remote ───► append API ─► another logferry broker or cluster
 //!           └─► Kafka ────► transactions ─► any Kafka cluster
 //! ```
+//! [`Renaming`] gives the copies of the first two other names.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -15,14 +16,16 @@ mod embedded;
 mod groups;
 mod kafka;
 mod remote;
+mod renaming;
 
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
 pub use self::embedded::Embedded;
-pub use self::kafka::{Kafka, KafkaPartition, Naming};
+pub use self::kafka::{Kafka, KafkaPartition};
 pub use self::remote::{Remote, RemotePartition};
+pub use self::renaming::{Naming, Renaming};
 
 /// The timeout of one call. It is short because partitions of healthy brokers wait for it, and failures are
 /// retried.

@@ -299,13 +299,25 @@ impl Target for Remote {
             .map_err(|error| unavailable(&error))
     }
 
-    async fn checksum_at(
+    async fn id_of_copy(&self, topic: &TopicName) -> Result<Option<TopicId>, TargetError> {
+        let found = self
+            .inner
+            .client
+            .topics(Some(std::slice::from_ref(topic)))
+            .await;
+        Ok(found
+            .map_err(|error| unavailable(&error))?
+            .pop()
+            .and_then(|found| found.topic_id))
+    }
+
+    async fn batch_at(
         &self,
         topic: &TopicName,
         partition: i32,
         offset: i64,
-    ) -> Result<Option<u32>, TargetError> {
-        mirror::checksum_at(&self.inner.client, topic, partition, offset)
+    ) -> Result<Option<RecordBatch>, TargetError> {
+        mirror::batch_at(&self.inner.client, topic, partition, offset)
             .await
             .map_err(|error| unavailable(&error))
     }

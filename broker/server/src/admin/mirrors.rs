@@ -28,6 +28,11 @@ fn partitions(reports: &[MirrorReport]) -> impl Iterator<Item = &MirrorStatus> {
     reports.iter().flat_map(|report| &report.partitions)
 }
 
+/// A promoted copy keeps its last lag, which no alert should count.
+fn is_promoted(status: &MirrorStatus) -> bool {
+    status.state == "promoted"
+}
+
 /// Brings the metrics of mirrors up to date.
 pub(super) fn observe(metrics: &MirrorState, reports: &[MirrorReport], per_partition: bool) {
     metrics.partitions.reset();
@@ -48,9 +53,10 @@ pub(super) fn observe(metrics: &MirrorState, reports: &[MirrorReport], per_parti
     metrics
         .failing_sources
         .set(i64::try_from(failing.count()).unwrap_or(i64::MAX));
-    let lag = partitions(reports).filter_map(|status| status.lag_records);
+    let copies = || partitions(reports).filter(|status| !is_promoted(status));
+    let lag = copies().filter_map(|status| status.lag_records);
     metrics.lag_records.set(lag.fold(0, i64::saturating_add));
-    let bytes: u64 = partitions(reports)
+    let bytes: u64 = copies()
         .filter_map(|status| status.lag_bytes)
         .fold(0, u64::saturating_add);
     metrics
@@ -71,7 +77,7 @@ fn observe_partition(metrics: &MirrorState, status: &MirrorStatus) {
     let [topic, partition] = labels;
     let state = [topic, partition, status.state];
     metrics.partition_state.with_label_values(&state).set(1);
-    if let Some(lag) = status.lag_records {
+    if let Some(lag) = status.lag_records.filter(|_| !is_promoted(status)) {
         let records = metrics.partition_lag_records.with_label_values(&labels);
         records.set(lag);
     }
@@ -110,6 +116,19 @@ pub(super) fn lines(reports: &[MirrorReport]) -> String {
 fn line(status: &MirrorStatus) -> String {
     let (topic, partition, state) = (&status.topic, status.partition, status.state);
     let mut text = format!("{topic}-{partition} {state}");
+    if is_promoted(status) {
+        let missing = status
+            .lag_records
+            .filter(|lag| *lag > 0)
+            .zip(status.log_end_offset);
+        text.extend(missing.map(|(lag, end)| {
+            format!(
+                ", offsets {end}..{} of the source were not copied",
+                end + lag
+            )
+        }));
+        return text + "\n";
+    }
     if let Some(lag) = status.lag_records {
         let records = if lag == 1 { "record" } else { "records" };
         text.push_str(&format!(", {lag} {records} behind"));

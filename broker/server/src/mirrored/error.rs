@@ -14,7 +14,8 @@ use crate::{
 pub enum MirrorError {
     /// A topic with this name exists, and is a regular topic or a copy of a different one.
     #[error(
-        "topic {topic} already exists at the target and is {is}; exclude it from the mirror, or delete it"
+        "topic {topic} already exists at the target and is {is}; exclude it from the mirror, or delete it, or give \
+         the copy another name with `rename`"
     )]
     NotThisCopy {
         /// The topic.
@@ -45,7 +46,8 @@ pub enum MirrorError {
     },
     /// Another mirror of this broker copies it.
     #[error(
-        "topic {topic} is already copied by {by}, but {wanted_by} also selects it; exclude it from one of them"
+        "topic {topic} is already copied by {by}, but {wanted_by} also selects it; exclude it from one of them, or \
+         give each its own `rename`"
     )]
     Claimed {
         /// The topic.

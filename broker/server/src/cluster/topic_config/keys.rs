@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use broker_client::TopicOrigin;
 use broker_protocol::topic_settings::{
-    MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, MIRROR_RETENTION, VISIBILITY,
+    MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION, VISIBILITY,
 };
 use bytesize::ByteSize;
 
@@ -67,6 +68,8 @@ enum Allowed {
     Replicas,
     /// A list of `retention.ms=N` and `retention.bytes=N`.
     Retention,
+    /// A cluster id and a topic name.
+    Origin,
 }
 
 /// One row of the table.
@@ -148,6 +151,8 @@ impl Key {
                 "must be a list of retention.ms=N and retention.bytes=N with whole numbers"
                     .to_owned(),
             ),
+            Allowed::Origin if value.is_empty() || TopicOrigin::parse(value).is_some() => Ok(()),
+            Allowed::Origin => refuse("must have the form CLUSTER_ID/TOPIC".to_owned()),
             Allowed::Boolean if matches!(value, "true" | "false") => Ok(()),
             Allowed::Boolean => refuse("must be true or false".to_owned()),
         }
@@ -333,6 +338,13 @@ pub(crate) const KEYS: &[Key] = &[
         Allowed::Boolean,
         Default::Fixed("false"),
         "logferry only: lets a copy skip records that its source deleted before they were copied.",
+    ),
+    kept(
+        MIRROR_ORIGIN,
+        Kind::Text,
+        Allowed::Origin,
+        "",
+        "logferry only: the cluster and the name that a renamed copy has for its producers.",
     ),
     enforced(
         MIRROR_PAUSED,

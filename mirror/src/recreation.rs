@@ -1,0 +1,107 @@
+//! Notices a recreated topic at a source that is asked by name, by comparing the copy's last record with the source's.
+//!
+//! While the answers for a partition follow each other closely, its deletion shows as an error. After any longer
+//! interval, the topic may have been recreated and refilled past the copy's end.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use broker_client::RecordMatch;
+use broker_client::protocol::messages::FetchResponse;
+use broker_client::protocol::record::RecordFingerprint;
+use broker_follow::{Lane, Sink as _, Slot};
+use futures::StreamExt as _;
+
+use crate::copy::Copy;
+use crate::error::Halt;
+use crate::follower::{Common, LARGEST_BATCH, PAUSE, halt};
+
+/// The interval between two answers from which the log is in doubt. Every failure causes such a pause.
+const MAX_INTERVAL: Duration = PAUSE;
+const CONCURRENT_CHECKS: usize = 8;
+/// The batches that are searched for a copy's last record. Transaction markers may follow it.
+const LOOK_BACK: usize = 16;
+
+/// Checks each doubtful log for which the response has records, and halts its copy if it is another log.
+pub(crate) async fn check(common: &Common, copies: &mut Lane<Copy>, response: &FetchResponse) {
+    let mut with_records = BTreeSet::new();
+    for topic in &response.responses {
+        let filled = topic
+            .partitions
+            .iter()
+            .filter(|data| data.records.as_ref().is_some_and(|bytes| !bytes.is_empty()));
+        with_records.extend(filled.map(|data| (topic.topic_id, data.partition_index)));
+    }
+    let mut checks = Vec::new();
+    for slot in copies.slots() {
+        let copy = &mut slot.sink;
+        copy.is_confirmed &= copy.answered_at.elapsed() < MAX_INTERVAL;
+        if !copy.is_confirmed && with_records.contains(&copy.key()) {
+            checks.push(confirm(common, slot));
+        }
+    }
+    futures::stream::iter(checks)
+        .buffer_unordered(CONCURRENT_CHECKS)
+        .collect::<()>()
+        .await;
+}
+
+async fn confirm(common: &Common, slot: &mut Slot<Copy>) {
+    match require_same_log(common, &slot.sink).await {
+        Ok(()) => slot.sink.is_confirmed = true,
+        Err(reason) => halt(slot, &reason),
+    }
+}
+
+async fn require_same_log(common: &Common, copy: &Copy) -> Result<(), Halt> {
+    if !copy.topic_id.is_derived() {
+        // Kafka 2.8 and 3.0 have topic ids, although their fetches do not.
+        let found = common
+            .client
+            .topics(Some(std::slice::from_ref(&copy.topic)))
+            .await?;
+        return match found
+            .iter()
+            .all(|topic| topic.topic_id == Some(copy.topic_id))
+        {
+            true => Ok(()),
+            false => Err(Halt::Unclear(
+                "the topic has another id at the source now".to_owned(),
+            )),
+        };
+    }
+    let Some(last) = last_record(common, copy).await? else {
+        return Ok(());
+    };
+    let found = common
+        .client
+        .match_record(&copy.topic, copy.partition, last)
+        .await?;
+    if found == RecordMatch::Different {
+        return Err(Halt::Recreated {
+            offset: last.offset,
+        });
+    }
+    Ok(())
+}
+
+async fn last_record(common: &Common, copy: &Copy) -> Result<Option<RecordFingerprint>, Halt> {
+    let mut end = copy.position;
+    for _ in 0..LOOK_BACK {
+        if copy.skips || copy.written_epoch.is_none() || end <= copy.log_start {
+            break;
+        }
+        let Some(batch) = common
+            .target
+            .batch_at(&copy.topic, copy.partition, end - 1)
+            .await?
+        else {
+            break;
+        };
+        if let Ok(Some(last)) = RecordFingerprint::of_last_in(&batch, 0..end, LARGEST_BATCH) {
+            return Ok(Some(last));
+        }
+        end = batch.header().base_offset;
+    }
+    Ok(None)
+}
