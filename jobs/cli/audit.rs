@@ -15,7 +15,7 @@ use loader_pipeline::quantity::Period;
 
 use self::json::{Document, Saved};
 use self::metrics::Metrics;
-pub(super) use self::text::{print_findings, print_summary};
+pub(super) use self::text::{print_findings, print_summary, print_topic};
 use super::Brokers;
 use super::ranges::time_or_day;
 use crate::failure::{Failure, Outcome, Worst};
@@ -156,7 +156,7 @@ impl Audit {
         let mut each = |topic: TopicReport| -> io::Result<()> {
             match &mut document {
                 Some(document) => document.print_topic(&topic)?,
-                None if self.every.is_none() => text::print_topic(&topic)?,
+                None if self.every.is_none() => print_topic(&topic)?,
                 None => {}
             }
             metrics.iter_mut().for_each(|metrics| metrics.add(&topic));

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use loader_dataset::DatasetLocation;
 use loader_dataset::layout::Layout;
+use loader_pipeline::job::JobConfig;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{self, Target};
 use loader_store::Patience;
@@ -86,4 +87,10 @@ pub(super) async fn in_store(session: &Session) -> Result<Vec<Target>, Failure> 
         ));
     }
     Ok(targets)
+}
+
+/// Returns true if the job's placeholder, filled with `topic`, gives this location.
+pub(super) fn is_of_topic(job: &JobConfig, location: &str, topic: &str) -> bool {
+    targets::placeholder(job)
+        .is_some_and(|placeholder| job.output.dataset.replace(placeholder, topic) == location)
 }

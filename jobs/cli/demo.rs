@@ -1,21 +1,24 @@
 //! `logferry demo`
 
+mod datacentres;
+
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use broker_avro::framing::WireFormat;
 use broker_avro::schema::SchemaText;
 use broker_client::protocol::ids::TopicName;
-use broker_client::{Client, ClientConfig, ProducerConfig, ProducerRecord};
+use broker_client::{Client, ClientConfig, Producer, ProducerConfig, ProducerRecord};
 use broker_registry::client::{RegistryClient, RegistrySettings, Timeouts};
 use broker_registry::server::{DEFAULT_TOPIC, Server};
 use broker_server::Broker;
 use clap::Args;
 use loader_pipeline::error::Exit;
+use loader_pipeline::job::JobConfig;
 use loader_pipeline::maintenance::verify::{VerifyOptions, verify};
 use loader_pipeline::run::load::{Load, Outcome as Loaded, open_place};
 use loader_pipeline::run::session::Session;
-use loader_pipeline::run::targets::Target;
+use loader_pipeline::run::targets::at_source;
 use loader_store::Patience;
 use tokio_util::sync::CancellationToken;
 
@@ -52,7 +55,8 @@ pub(super) struct Demo {
     #[arg(
         long,
         default_value = "logferry-demo",
-        default_value_if("avro", "true", "logferry-demo-avro")
+        default_value_if("avro", "true", "logferry-demo-avro"),
+        default_value_if("datacentres", "true", "logferry-demo-datacentres")
     )]
     dir: PathBuf,
     /// Number of events to produce.
@@ -61,6 +65,9 @@ pub(super) struct Demo {
     /// Produce Avro instead of JSON, with a schema registry.
     #[arg(long)]
     avro: bool,
+    /// Mirror two live brokers into an offline one, load both into one dataset, and audit it.
+    #[arg(long, alias = "datacenters", conflicts_with = "avro")]
+    datacentres: bool,
 }
 
 impl Demo {
@@ -72,29 +79,14 @@ impl Demo {
             Failure::new(Exit::Unavailable, what)
         })?;
         let dir = std::fs::canonicalize(&self.dir)?;
-        let mut config = broker_server::BrokerConfig::default();
-        config.listen = "127.0.0.1:0".to_owned();
-        config.data_dir = dir.join("broker");
-        let broker = Broker::new(config).map_err(broker_failure)?;
-        let listener = broker.bind().await.map_err(broker_failure)?;
-        let address = listener.local_addr()?.to_string();
-        out::line(&format!(
-            "broker       {address}, its logs in {}",
-            dir.join("broker").display()
-        ))?;
-        let stop = CancellationToken::new();
-        let serving = broker.serve(listener, stop.clone());
-        let work = async {
-            let done = match self.avro {
-                true => self.work_with_registry(&dir, &address).await,
-                false => self.work(&dir, &address, None).await,
-            };
-            stop.cancel();
-            done
-        };
-        let (served, done) = tokio::join!(serving, work);
-        done?;
-        served.map_err(broker_failure)?;
+        if self.datacentres {
+            return Box::pin(datacentres::run(&dir, self.events)).await;
+        }
+        with_brokers(&dir, ["broker"], async |[address]| match self.avro {
+            true => self.work_with_registry(&dir, &address).await,
+            false => self.work(&dir, &address, None).await,
+        })
+        .await?;
         Ok(None)
     }
 
@@ -105,7 +97,12 @@ impl Demo {
         let names: Vec<_> = entries.flatten().map(|entry| entry.file_name()).collect();
         // One topic cannot hold both formats.
         let job = std::fs::read_to_string(self.dir.join(JOB_FILE));
-        if names.is_empty() || job.is_ok_and(|job| job.contains("[source.registry]") == self.avro) {
+        if names.is_empty()
+            || job.is_ok_and(|job| {
+                job.contains("[source.registry]") == self.avro
+                    && job.contains("[audit]") == self.datacentres
+            })
+        {
             return Ok(());
         }
         Err(Failure::usage(format!(
@@ -133,11 +130,7 @@ impl Demo {
     /// `registry` is the address of the registry, for Avro.
     async fn work(&self, dir: &Path, address: &str, registry: Option<&str>) -> Result<(), Failure> {
         let client = Client::connect(ClientConfig::new(address)).await?;
-        let topic = TopicName::new(TOPIC).map_err(Failure::usage)?;
-        let known = client.topics(Some(std::slice::from_ref(&topic))).await?;
-        if known.iter().all(|t| t.error.is_some()) {
-            client.create_topic(&topic, PARTITIONS, 1, &[]).await?;
-        }
+        let topic = create_topic(&client).await?;
         let job_file = dir.join(JOB_FILE);
         std::fs::write(&job_file, job_text(dir, address, registry))?;
         let job = config::read_job_file(&job_file)?;
@@ -149,45 +142,101 @@ impl Demo {
         for part in 0..2 {
             let from = self.events * part / 2;
             let until = self.events * (part + 1) / 2;
-            produce(&client, &topic, from..until, encoder.as_ref()).await?;
+            produce(
+                &client.producer(ProducerConfig::default())?,
+                &topic,
+                from..until,
+                encoder.as_ref(),
+            )
+            .await?;
             out::line(&format!("produced     {} events to {TOPIC}", until - from))?;
-            let target = Target {
-                location: job.output.dataset.clone(),
-                topics: vec![topic.clone()],
-            };
-            let mut load = Load::new(&job, &target, load::now_ms());
-            load.create = true;
-            if let Loaded::Published(manifest) =
-                load.run(&Session::new(&job, Patience::default())).await?
-            {
-                let counts = manifest.counts();
-                out::line(&format!(
-                    "published    {}: {} rows in {} files",
-                    manifest.number.directory(),
-                    counts.rows,
-                    manifest.files.len()
-                ))?;
-            }
+            load_once(&job).await?;
         }
-        let place = open_place(&job, &job.output.dataset).await?;
-        let options = VerifyOptions {
-            threads: 2,
-            ..VerifyOptions::default()
-        };
-        let report = verify(&place, options).await?;
-        if let Some(problem) = report.problems.first() {
-            let what = anyhow::anyhow!("{}: {}", problem.path, problem.problem);
-            return Err(Failure::new(Exit::Data, what));
-        }
-        out::line(&format!(
-            "verified     {} runs, {} rows: every offset is there once",
-            report.runs, report.counts.rows
-        ))?;
+        verify_dataset(&job).await?;
         for (path, length) in files(dir)? {
             out::line(&format!("  {path}  {length} bytes"))?;
         }
         Ok(out::verbatim(&hints(dir, &job_file, address, registry))?)
     }
+}
+
+/// Runs one broker for each name, with its logs in a directory of that name, while `work` uses their addresses.
+async fn with_brokers<const N: usize, T>(
+    dir: &Path,
+    names: [&str; N],
+    work: impl AsyncFnOnce([String; N]) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let (stop, mut serving, mut addresses) = (
+        CancellationToken::new(),
+        Vec::new(),
+        names.map(|_| String::new()),
+    );
+    for (name, address) in names.iter().zip(&mut addresses) {
+        let mut config = broker_server::BrokerConfig::default();
+        config.listen = "127.0.0.1:0".to_owned();
+        config.data_dir = dir.join(name);
+        let broker = Broker::new(config).map_err(broker_failure)?;
+        let listener = broker.bind().await.map_err(broker_failure)?;
+        *address = listener.local_addr()?.to_string();
+        out::line(&format!(
+            "broker       {address}, its logs in {}",
+            dir.join(name).display()
+        ))?;
+        let stop = stop.clone();
+        serving.push(async move { broker.serve(listener, stop).await });
+    }
+    let working = Box::pin(async {
+        let done = work(addresses).await;
+        stop.cancel();
+        done
+    });
+    let (served, done) = tokio::join!(futures::future::try_join_all(serving), working);
+    let done = done?;
+    served.map_err(broker_failure)?;
+    Ok(done)
+}
+
+async fn create_topic(client: &Client) -> Result<TopicName, Failure> {
+    let topic = TopicName::new(TOPIC).map_err(Failure::usage)?;
+    let known = client.topics(Some(std::slice::from_ref(&topic))).await?;
+    if known.iter().all(|t| t.error.is_some()) {
+        client.create_topic(&topic, PARTITIONS, 1, &[]).await?;
+    }
+    Ok(topic)
+}
+
+async fn load_once(job: &JobConfig) -> Result<(), Failure> {
+    let session = Session::new(job, Patience::default());
+    for target in at_source(&session).await?.found {
+        let mut load = Load::new(job, &target, load::now_ms());
+        load.create = true;
+        if let Loaded::Published(manifest) = load.run(&session).await? {
+            let (run, rows) = (manifest.number.directory(), manifest.counts().rows);
+            out::line(&format!(
+                "published    {run}: {rows} rows in {} files",
+                manifest.files.len()
+            ))?;
+        }
+    }
+    Ok(())
+}
+
+async fn verify_dataset(job: &JobConfig) -> Result<(), Failure> {
+    let place = open_place(job, &job.output.dataset).await?;
+    let options = VerifyOptions {
+        threads: 2,
+        ..VerifyOptions::default()
+    };
+    let report = verify(&place, options).await?;
+    if let Some(problem) = report.problems.first() {
+        let what = anyhow::anyhow!("{}: {}", problem.path, problem.problem);
+        return Err(Failure::new(Exit::Data, what));
+    }
+    out::line(&format!(
+        "verified     {} runs, {} rows: every offset is there once",
+        report.runs, report.counts.rows
+    ))?;
+    Ok(())
 }
 
 async fn avro_encoder(config: &RegistrySettings) -> Result<Encoder, Failure> {
@@ -236,7 +285,7 @@ columns = [
 }
 
 /// Returns a query for `DuckDB`. Without `union_by_name` it would cast every file to the types of the first one.
-fn query(dataset: &Path) -> String {
+fn query(groups: &str, dataset: &Path) -> String {
     let escape = |c: char| match c {
         '\'' => "''".to_owned(),
         '*' | '?' | '[' => format!("[{c}]"),
@@ -244,7 +293,7 @@ fn query(dataset: &Path) -> String {
     };
     let dataset: String = dataset.to_string_lossy().chars().map(escape).collect();
     format!(
-        "select dt, hour, count(*) from read_parquet('{dataset}/run=*/dt=*/hour=*/*.parquet', union_by_name = true) \
+        "select {groups}, count(*) from read_parquet('{dataset}/run=*/dt=*/hour=*/*.parquet', union_by_name = true) \
          group by all"
     )
 }
@@ -272,19 +321,18 @@ fn hints(dir: &Path, job: &Path, address: &str, registry: Option<&str>) -> Strin
          \x20            echo '{{\"event\":\"login\",\"user_id\":1,\"ts\":{}}}' | {logferry} produce --brokers {address} {TOPIC}{avro}\n\
          \x20            {logferry} load {job}\n\
          \x20            {logferry} status {job}",
-        shell_double_quoted(&query(&dir.join("warehouse").join(TOPIC))),
+        shell_double_quoted(&query("dt, hour", &dir.join("warehouse").join(TOPIC))),
         quoted(&dir.join("broker")),
         jiff::Timestamp::now().as_millisecond(),
     )
 }
 
 async fn produce(
-    client: &Client,
+    producer: &Producer,
     topic: &TopicName,
     numbers: std::ops::Range<u64>,
     encoder: Option<&Encoder>,
 ) -> Result<(), Failure> {
-    let producer = client.producer(ProducerConfig::default())?;
     let now = jiff::Timestamp::now().as_millisecond();
     let total = i64::try_from(numbers.end - numbers.start)
         .unwrap_or(i64::MAX)

@@ -7,7 +7,6 @@ use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, PublishedFile};
 use loader_pipeline::error::Exit;
-use loader_pipeline::run::targets::TOPIC;
 use serde::Serialize;
 
 use super::dataset::{Datasets, Opened};
@@ -50,9 +49,8 @@ impl Files {
             mut places,
         } = self.datasets.open().await?;
         if let Some((topic, session)) = self.topic.as_ref().zip(session) {
-            let template = &session.job().output.dataset;
             places.retain(|(location, _)| {
-                location != template && *location == template.replace(TOPIC, topic)
+                super::dataset::is_of_topic(session.job(), location, topic)
             });
             if places.is_empty() {
                 return Err(Failure::usage("the job has no dataset of that topic alone")

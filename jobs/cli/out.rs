@@ -5,7 +5,7 @@
 use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write};
 
 use loader_pipeline::job::JobConfig;
-use loader_pipeline::run::targets::TOPIC;
+use loader_pipeline::run::targets::placeholder;
 use serde::Serialize;
 
 use crate::words::printable;
@@ -105,7 +105,7 @@ impl Form {
 
     /// [`Form::new`] for a job. With patterns the form stays the same, however many datasets they select.
     pub(super) fn of_job(json: bool, job: &JobConfig, datasets: usize) -> Self {
-        let may_vary = job.source.has_patterns() && job.output.dataset.contains(TOPIC);
+        let may_vary = job.source.has_patterns() && placeholder(job).is_some();
         Self::new(json, if may_vary { usize::MAX } else { datasets })
     }
 

@@ -102,8 +102,10 @@ impl RewindCommand {
     async fn dataset(&self, session: &Session) -> Result<String, Failure> {
         let mut datasets = dataset::in_store(session).await?;
         if let Some(wanted) = &self.topic {
-            datasets
-                .retain(|target| matches!(&target.topics[..], [topic] if topic.as_str() == wanted));
+            datasets.retain(|target| {
+                matches!(&target.topics[..], [topic] if topic.as_str() == wanted)
+                    || dataset::is_of_topic(session.job(), &target.location, wanted)
+            });
         }
         match datasets.as_slice() {
             [target] => Ok(target.location.clone()),

@@ -43,9 +43,15 @@ impl StatusCommand {
         // The store does not know the topics of a shared dataset. If the source is down, the status says so.
         if !session.job().output.dataset.contains(TOPIC)
             && let Ok(at_source) = at_source(&session).await
-            && !at_source.found.is_empty()
         {
-            targets = at_source.found;
+            for found in at_source.found {
+                if let Some(stored) = targets
+                    .iter_mut()
+                    .find(|stored| stored.location == found.location)
+                {
+                    *stored = found;
+                }
+            }
         }
         let (form, mut worst) = (
             Form::of_job(self.json, session.job(), targets.len()),

@@ -34,6 +34,7 @@
 //! | `mirror_kills` | kills, stops and cuts of mirror, source and network under load |
 //! | `old_formats` | pre-0.11 Kafka messages are read, loaded and copied |
 //! | `old_kafka` | every command with Apache Kafka 2.0 to 2.5; older ones are refused |
+//! | `datacentres` | one topic name in several clusters: renamed copies, one dataset, the audit, a failover and back |
 //! | `offline_cluster` | three datacentres mirrored into one cluster, and loaded from there into HDFS, all live |
 //! | `mirrored_transactions` | transactions of Apache Kafka read the same in their mirror, across a kill and a promotion |
 //! | `mirror_control` | copying starts, stops and resumes when sources, copies and settings change |
@@ -77,6 +78,7 @@ mod columns;
 mod contention;
 mod daily_use;
 mod damage;
+mod datacentres;
 mod day_of_cron;
 mod determinism;
 mod failover;

@@ -11,7 +11,7 @@ use crate::mirror::{PATIENCE, block_on, connect, fill, records_of};
 use crate::mirror_process::{Process, file};
 
 /// A group's committed offsets in both partitions; −1 if there is none.
-fn offsets(brokers: &str, group: &str, topic: &str) -> [i64; 2] {
+pub(crate) fn offsets(brokers: &str, group: &str, topic: &str) -> [i64; 2] {
     let topic = TopicName::new(topic.to_owned()).unwrap();
     let committed = block_on(async {
         let client = connect(brokers).await;

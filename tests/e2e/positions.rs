@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use test_support::{Kafka, KafkaOptions, TransactionEnd, kafka, random_topic, wait_until};
 
-use crate::audit::sites::{Offline, back_up, restore};
+use crate::audit::sites::{Offline, back_up, copy_directory, restore};
 use crate::harness::{
     Job, Loaded, OurBroker, asleep_at, assert_success, events, logferry, now_ms, pause, produce,
     wake,
@@ -127,6 +127,29 @@ fn a_move_back_from_a_promoted_copy_skips_nothing_that_only_the_source_has() {
     move_job(&job, &offline.broker.address, &live.address);
     job.load().expect(66).says(&["truncated to offset 100"]);
     assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 15);
+}
+
+#[test]
+fn a_restore_of_a_newer_backup_skips_nothing_that_an_older_one_lacked() {
+    let mut broker = OurBroker::holding(&events(0, 10, 100));
+    let job = Job::new(&broker.address, "t", "");
+    job.load().expect(0);
+    let [backup, older, newer] =
+        ["backup", "older", "newer"].map(|name| broker.folder().join(name));
+    back_up(&mut broker);
+    copy_directory(&backup, &older);
+    fill(&broker.address, "t", 10, 15);
+    back_up(&mut broker);
+    copy_directory(&backup, &newer);
+    for (restored, from, exit) in [(older, 100, 0), (newer, 200, 66)] {
+        // Broker starts are distinguished with a resolution of one second.
+        pause(Duration::from_secs(2));
+        copy_directory(&restored, &backup);
+        restore(&mut broker);
+        fill(&broker.address, "t", from, from + 20);
+        job.load().expect(exit);
+    }
+    assert_eq!(job.load_with(&["--accept-gap"]).expect(0).rows(), 25);
 }
 
 #[test]

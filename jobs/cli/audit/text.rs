@@ -10,7 +10,7 @@ use crate::words::{counted, time};
 /// The findings that are printed for a topic.
 const MOST_FINDINGS: usize = 30;
 
-pub(super) fn print_topic(topic: &TopicReport) -> io::Result<()> {
+pub(in crate::cli) fn print_topic(topic: &TopicReport) -> io::Result<()> {
     let mut lines = vec![format!("{}: {}", topic.topic, headline(&topic.total))];
     lines.extend(table(&topic.total, "  "));
     lines.extend(topic.delays.iter().map(delay));

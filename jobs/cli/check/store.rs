@@ -6,7 +6,7 @@ use bytes::Bytes;
 use loader_dataset::DatasetLocation;
 use loader_pipeline::error::Exit;
 use loader_pipeline::run::session::Session;
-use loader_pipeline::run::targets::{TOPIC, Target};
+use loader_pipeline::run::targets::{TOPIC, Target, placeholder};
 use loader_store::{HdfsStore, Login, StorePath, Usage};
 
 use super::{Findings, Found};
@@ -20,7 +20,11 @@ pub(super) async fn connection(session: &Session, findings: &mut Findings) -> bo
     let job = session.job();
     let hdfs = match session
         .stores()
-        .hdfs(&job.output.dataset.replace(TOPIC, "topic"))
+        .hdfs(
+            &job.output
+                .dataset
+                .replace(placeholder(job).unwrap_or(TOPIC), "topic"),
+        )
         .await
     {
         Ok(hdfs) => hdfs,

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::sync::OnceLock;
 
 use broker_client::protocol::ErrorCode;
-use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::topic_settings::MIRROR;
-use broker_client::{Client, FetchOptions, IsolationLevel};
+use broker_client::{Client, FetchOptions, IsolationLevel, Rename};
 use loader_dataset::failpoint;
 use loader_pipeline::source::snapshot::isolation;
 use uuid::Uuid;
@@ -26,7 +26,9 @@ pub(crate) struct Cluster {
     pub(crate) id: Option<String>,
     pub(crate) client: Client,
     pub(crate) isolation: IsolationLevel,
+    /// The counts, and the audited topics by their names in the source.
     pub(crate) topics: BTreeMap<TopicName, Listed>,
+    rename: Option<Rename>,
     /// True for logferry.
     takes_mirrors: bool,
     /// Set once it stops answering, so that a thousand topics do not wait for it in turn.
@@ -36,7 +38,11 @@ pub(crate) struct Cluster {
 /// A topic in a cluster.
 #[derive(Debug)]
 pub(crate) struct Listed {
+    /// Its name in this cluster.
+    name: TopicName,
     pub(crate) id: Option<Uuid>,
+    /// The id of its copies, if they began while it had none.
+    pub(crate) derived_id: Uuid,
     /// The leader epoch of each partition, if the cluster reports it.
     partitions: BTreeMap<i32, Option<i32>>,
     /// With an error, the id and the partitions mean nothing.
@@ -51,12 +57,15 @@ impl Cluster {
             .map_err(failed)?;
         let id = client.cluster().await.map_err(failed)?.cluster_id;
         let listed = client.topics(None).await.map_err(failed)?.into_iter();
-        let wanted = listed.filter(|topic| {
-            let is_audited = scope.selection.takes(topic) && cluster.takes(&topic.name);
-            is_audited || topic.name == scope.counts_topic
-        });
-        let topics = wanted.map(|topic| {
+        let topics = listed.filter(|topic| !topic.internal).filter_map(|topic| {
+            let name = match topic.name == scope.counts_topic {
+                true => topic.name.clone(),
+                false => cluster.audited_name(&topic.name, scope)?,
+            };
+            let derived_id = TopicId::derived(id.as_deref().unwrap_or_default(), &topic.name).0;
             let listed = Listed {
+                name: topic.name,
+                derived_id,
                 error: topic.error,
                 id: topic.topic_id.map(|id| id.0),
                 partitions: topic
@@ -65,8 +74,9 @@ impl Cluster {
                     .map(|p| (p.partition, p.leader_epoch))
                     .collect(),
             };
-            (topic.name, listed)
+            Some((name, listed))
         });
+        let topics = topics.collect();
         let takes_mirrors = match client.takes_mirrors().await {
             Ok(()) => true,
             Err(error) if matches!(error.root(), broker_client::Error::UnsupportedApi { .. }) => {
@@ -81,9 +91,18 @@ impl Cluster {
             takes_mirrors,
             client,
             isolation: isolation(chosen.unwrap_or_default()),
-            topics: topics.collect(),
+            topics,
+            rename: cluster.rename.clone(),
             down: OnceLock::new(),
         })
+    }
+
+    /// Returns the name that a topic has in this cluster.
+    pub(crate) fn local_name(&self, topic: &TopicName) -> TopicName {
+        let listed = self.topics.get(topic).map(|listed| listed.name.clone());
+        listed
+            .or_else(|| self.rename.as_ref()?.revert(topic))
+            .unwrap_or_else(|| topic.clone())
     }
 
     /// Returns true if a mirror writes the topic here.
@@ -91,7 +110,10 @@ impl Cluster {
         if !self.takes_mirrors || !self.topics.contains_key(topic) {
             return Ok(false);
         }
-        let source = self.client.topic_config(topic, MIRROR).await;
+        let source = self
+            .client
+            .topic_config(&self.local_name(topic), MIRROR)
+            .await;
         let what =
             || format!("whether topic {topic} is a mirror's copy, which needs DescribeConfigs,");
         Ok(source
@@ -140,9 +162,12 @@ impl Cluster {
                 .is_some_and(|written| written.end > log.end)
             {
                 let end = log.end.cast_signed();
-                let mut fetch =
-                    self.client
-                        .fetch_range(topic.clone(), *partition, end..end + 1, options);
+                let mut fetch = self.client.fetch_range(
+                    self.local_name(topic),
+                    *partition,
+                    end..end + 1,
+                    options,
+                );
                 let first = fetch
                     .next()
                     .await
@@ -162,13 +187,14 @@ impl Cluster {
         isolation: IsolationLevel,
     ) -> Result<LogRanges, Error> {
         self.check(topic)?;
+        let local = self.local_name(topic);
         let asking = async {
             self.down.get().cloned().map_or(Ok(()), Err)?;
             let Some(listed) = self.topics.get(topic) else {
                 // The list of all topics also lacks those that this user may not see.
                 let named = self
                     .client
-                    .topics(Some(std::slice::from_ref(topic)))
+                    .topics(Some(std::slice::from_ref(&local)))
                     .await?;
                 return match named.first().and_then(|named| named.error) {
                     None | Some(ErrorCode::UnknownTopicOrPartition) => Ok(LogRanges::new()),
@@ -176,7 +202,7 @@ impl Cluster {
                 };
             };
             let partitions: Vec<i32> = listed.partitions.keys().copied().collect();
-            let logs = self.client.log_ranges(topic, &partitions, isolation);
+            let logs = self.client.log_ranges(&local, &partitions, isolation);
             let logs = logs.await?.into_iter().map(|(partition, log)| {
                 log.map(|log| (partition, unsigned(log.start)..unsigned(log.end)))
             });
@@ -194,7 +220,11 @@ impl Cluster {
     }
 
     pub(crate) fn failure(&self, topic: &TopicName, source: broker_client::Error) -> Error {
-        failure(&self.name, format!("topic {topic}"), source)
+        failure(
+            &self.name,
+            format!("topic {}", self.local_name(topic)),
+            source,
+        )
     }
 }
 

@@ -8,6 +8,7 @@ use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::PublishedFile;
 use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{ORIGINAL, location, placeholder};
 use tokio::sync::OnceCell;
 
 use crate::clusters::Cluster;
@@ -52,26 +53,35 @@ impl Context {
 
     /// Returns a topic's dataset, if the scope has datasets. Only the first topic of a dataset gets its error.
     pub(crate) async fn loads(&self, topic: &TopicName) -> (Option<Arc<Loads>>, Option<Error>) {
-        let Some((session, (location, is_shared))) =
-            self.session.as_ref().zip(self.scope.dataset(topic))
-        else {
+        let Some(session) = &self.session else {
             return (None, None);
         };
-        let mut failure = None;
+        let (job, mut failure) = (session.job(), None);
+        let is_shared = placeholder(job).is_none();
         let read = async {
-            let read = self
-                .digest(
-                    session,
-                    &location,
-                    Name::Runs((!is_shared).then_some(topic)),
-                )
-                .await;
+            let name = match placeholder(job) {
+                Some(ORIGINAL) => self.original_name(topic).await,
+                _ => Ok(topic.clone()),
+            };
+            let location = location(job, name.as_ref().unwrap_or(topic));
+            let read = match name {
+                Ok(_) => {
+                    self.digest(
+                        session,
+                        &location,
+                        Name::Runs((!is_shared).then_some(topic)),
+                    )
+                    .await
+                }
+                Err(error) => Err(error),
+            };
             let digest = read
                 .map_err(|error| failure = Some(error))
                 .unwrap_or_default();
             let problem = failure.as_ref().map(|error| in_full(error));
             Arc::new(Loads {
                 location,
+                names_by_id: digest.names_by_id(),
                 digest,
                 problem,
             })
@@ -81,6 +91,23 @@ impl Context {
             false => read.await,
         };
         (Some(loads), failure)
+    }
+
+    /// Returns the name that a topic has for its producers, according to the last cluster that has it.
+    async fn original_name(&self, topic: &TopicName) -> Result<TopicName, Error> {
+        let Some(cluster) = self
+            .clusters
+            .iter()
+            .flatten()
+            .rfind(|cluster| cluster.topics.contains_key(topic))
+        else {
+            return Ok(topic.clone());
+        };
+        let local = cluster.local_name(topic);
+        let origin = cluster.client.topic_origin(&local).await;
+        Ok(origin
+            .map_err(|error| cluster.failure(topic, error))?
+            .map_or(local, |origin| origin.topic))
     }
 
     /// Reads the list of a run's files, which the digest lacks.

@@ -376,8 +376,9 @@ impl<'a> Inbox<'a> {
         chosen: &ClusterScope,
     ) {
         let scope = self.scope;
-        let is_wanted = |topic: &TopicName| scope.takes(topic) && chosen.takes(topic);
-        let (topic, held) = match parse(record.value.unwrap_or_default(), is_wanted, self.rules) {
+        let audited_name = |topic: TopicName| chosen.audited_name(&topic, scope);
+        let (topic, held) = match parse(record.value.unwrap_or_default(), audited_name, self.rules)
+        {
             Ok(None) => return,
             Ok(Some((topic, count))) => {
                 let arrival = Arrival {

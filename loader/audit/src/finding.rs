@@ -306,7 +306,8 @@ impl Finding {
                 "{tier} has another topic of this name; if that is intended, set `topics` in its `audit.upstream`"
             ),
             Cause::NoOriginal => format!(
-                "{tier} has only a mirror's copy; name the original's cluster in `audit.upstream`, and grant Read on the topic there"
+                "{tier} has only a mirror's copy; name the original's cluster in `audit.upstream`, with the mirror's \
+                 `rename` if it has one, and grant Read on the topic there"
             ),
             Cause::InvalidCount => {
                 "a count of records was invalid; see the audit's warning".to_owned()

@@ -20,7 +20,7 @@ use self::findings::Findings;
 pub(crate) use self::holdings::Dataset;
 use self::holdings::Holdings;
 use self::sums::Sum;
-use crate::finding::{Cause, Finding, time};
+use crate::finding::{Cause, Finding, Kind, time};
 use crate::ledger::{Histogram, Ledger, Unread};
 use crate::report::{Delay, Span, TopicReport};
 use crate::rules::{Question, Rules};
@@ -128,9 +128,44 @@ impl Case<'_> {
         let last = windows.find(|(_, window)| window.has_records());
         let last = last.map_or(0, |(start, _)| start + self.rules.window_ms);
         let asked = question.range(self.rules, last);
-        self.ledger
+        match self.rules.directory_asked_ms {
+            Some(asked_ms) => self.widened(&asked, asked_ms),
+            None => asked,
+        }
+    }
+
+    /// Extends the hour of a directory over the windows that hold records of it, or may have held some.
+    fn widened(&self, hour: &Range<i64>, asked_ms: i64) -> Range<i64> {
+        let rules = self.rules;
+        let lead_ms = rules.grace_ms.min(rules.max_delay_ms.unwrap_or(i64::MAX));
+        // Without a limit, a stream that never pauses would keep every hour open.
+        let until_ms = match rules.max_delay_ms {
+            Some(delay_ms) => hour.end.saturating_add(delay_ms),
+            None => asked_ms.max(hour.end + rules.grace_ms),
+        };
+        let reach = floor(hour.start - lead_ms, rules.window_ms).max(rules.since_ms)
+            ..ceil(until_ms.min(rules.until_ms()), rules.window_ms);
+        let mut unseen = Findings::new(reach.clone(), self.first_hop());
+        if !rules.fields.event_time.is_counted {
+            servers::judge_lives(self, &mut unseen);
+            self.judge_time(&reach, &mut unseen);
+        }
+        let unproven = unseen
+            .finish()
+            .0
+            .into_iter()
+            .filter(|finding| finding.kind == Kind::Unproven);
+        let starts = self
+            .ledger
             .event_times
-            .widen(asked, &self.ledger.windows, self.rules)
+            .windows_of((hour, &reach), &self.ledger.windows);
+        let starts = starts
+            .chain(unproven.map(|finding| hour.start.clamp(finding.from_ms, finding.to_ms - 1)));
+        starts
+            .map(|ms| floor(ms, rules.window_ms))
+            .fold(hour.clone(), |all, start| {
+                all.start.min(start)..all.end.max(start + rules.window_ms)
+            })
     }
 
     /// Returns an empty span for each hour of the range that can have windows.

@@ -193,11 +193,8 @@ impl Ledger {
             self.windows.entry(now).or_default().outside += 1;
             return;
         };
-        if let Some(event_ms) = marks
-            .event_ms
-            .filter(|_| origin.is_none_or(|(.., is_new)| is_new))
-        {
-            self.event_times.add(start, event_ms, rules);
+        if !rules.fields.event_time.is_window_time() && origin.is_none_or(|(.., is_new)| is_new) {
+            self.event_times.add(start, marks.event_ms, rules);
         }
         let window = self.windows.entry(start).or_default();
         let entries = window.entries();

@@ -5,6 +5,7 @@ use std::fmt;
 
 use broker_client::audit::{MAX_SERVER_BYTES, SEQUENCE_HEADER, SERVER_HEADER};
 use broker_client::protocol::saved_text::bytes_without_bom;
+use jiff::tz::TimeZone;
 use loader_pipeline::job::{AuditConfig, JobConfig};
 use loader_pipeline::partitioner::EventTimeSource;
 use serde::de::{Deserializer as _, MapAccess, Visitor};
@@ -17,38 +18,52 @@ pub(crate) struct Fields {
     /// The names of the fields with the server, the sequence, the time and the event time.
     names: [Option<String>; 4],
     pub(crate) event_time: EventTime,
+    /// The zone of event times that name none.
+    zone: Option<TimeZone>,
 }
 
 /// The time by which a job puts records into directories.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum EventTime {
-    /// The time of the windows, or none.
-    #[default]
-    Audited,
-    RecordTimestamp,
-    Field(String),
+pub(crate) struct EventTime {
+    /// The field of the first source; `None` for the record timestamp.
+    field: Option<String>,
+    /// True if a record without that field takes its time from another one.
+    has_other_fields: bool,
+    /// True if the windows go by the same source.
+    pub(crate) is_counted: bool,
 }
 
 impl EventTime {
-    fn of(job: &JobConfig, config: &AuditConfig) -> Self {
-        let field = match job.grouping.event_time.first() {
-            Some(EventTimeSource::Column { column, .. }) => {
-                let mut declared = job.schema.iter().flat_map(|schema| &schema.columns);
-                let declared = declared.find(|declared| declared.name == *column);
-                Some(
-                    declared
-                        .and_then(|declared| declared.field.as_ref())
-                        .unwrap_or(column),
-                )
-            }
-            _ => None,
+    fn of(job: Option<&JobConfig>, config: &AuditConfig) -> Self {
+        let Some(job) = job else {
+            return Self {
+                is_counted: true,
+                ..Self::default()
+            };
         };
-        if field == config.time_field.as_ref()
-            || job.grouping.keys.iter().all(|key| key.time.is_none())
-        {
-            return Self::Audited;
+        let mut fields = job.grouping.event_time.iter().map_while(|source| {
+            let EventTimeSource::Column { column, .. } = source else {
+                return None;
+            };
+            let mut declared = job.schema.iter().flat_map(|schema| &schema.columns);
+            let declared = declared.find(|declared| declared.name == *column);
+            Some(
+                declared
+                    .and_then(|declared| declared.field.as_ref())
+                    .unwrap_or(column),
+            )
+        });
+        let field = fields.next().cloned();
+        Self {
+            is_counted: field == config.time_field,
+            has_other_fields: field.is_some() && fields.next().is_some(),
+            field,
         }
-        field.cloned().map_or(Self::RecordTimestamp, Self::Field)
+    }
+
+    /// Returns true if directories and windows both go by the record timestamp, so that they cannot differ.
+    pub(crate) const fn is_window_time(&self) -> bool {
+        self.is_counted && self.field.is_none()
     }
 }
 
@@ -57,7 +72,7 @@ impl EventTime {
 pub(crate) struct Marks<'a> {
     /// Milliseconds since the epoch, or -1.
     pub(crate) time_ms: i64,
-    /// The time of its directory, if that has another source and is readable.
+    /// The time of its directory, if that is readable.
     pub(crate) event_ms: Option<i64>,
     /// The server and the sequence, if the record has both.
     pub(crate) origin: Option<(Cow<'a, str>, u64)>,
@@ -65,22 +80,17 @@ pub(crate) struct Marks<'a> {
 
 impl Fields {
     pub(crate) fn of(config: &AuditConfig, job: Option<&JobConfig>) -> Self {
-        let event_time = job
-            .map(|job| EventTime::of(job, config))
-            .unwrap_or_default();
-        let event_field = match &event_time {
-            EventTime::Field(name) => Some(name.clone()),
-            EventTime::Audited | EventTime::RecordTimestamp => None,
-        };
+        let event_time = EventTime::of(job, config);
         let names = [
             &config.server_field,
             &config.sequence_field,
             &config.time_field,
-            &event_field,
+            &event_time.field,
         ];
         Self {
             names: names.map(Clone::clone),
             event_time,
+            zone: job.and_then(|job| job.grouping.time_zone()),
         }
     }
 
@@ -91,7 +101,8 @@ impl Fields {
         value: Option<&'a [u8]>,
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Marks<'a> {
-        let [server, sequence, time, event_time] = self.values(value.unwrap_or_default());
+        let ([server, sequence, time, event_time], is_object) =
+            self.values(value.unwrap_or_default());
         let (mut server_header, mut sequence_header) = (None, None);
         for (name, value) in headers {
             if name == SERVER_HEADER.as_bytes() {
@@ -108,24 +119,33 @@ impl Fields {
             sequence.and_then(|text| u64::try_from(text.trim().parse::<i64>().ok()?).ok());
         Marks {
             time_ms: time.and_then(|text| time_ms(&text)).unwrap_or(timestamp_ms),
-            event_ms: match self.event_time {
-                EventTime::RecordTimestamp => Some(timestamp_ms),
-                EventTime::Audited | EventTime::Field(_) => {
-                    event_time.and_then(|text| time_ms(&text))
-                }
+            event_ms: match event_time {
+                Some(text) => time_ms(&text).or_else(|| self.local_time_ms(&text)),
+                None if self.event_time.field.is_none() || value.is_none() => Some(timestamp_ms),
+                None => (is_object && !self.event_time.has_other_fields).then_some(timestamp_ms),
             },
             origin: server.zip(sequence),
         }
     }
 
-    /// Returns the fields as text. The fields before a syntax error count.
-    fn values<'a>(&self, json: &'a [u8]) -> [Option<Cow<'a, str>>; 4] {
+    fn local_time_ms(&self, text: &str) -> Option<i64> {
+        Some(
+            self.zone
+                .as_ref()?
+                .to_timestamp(text.parse().ok()?)
+                .ok()?
+                .as_millisecond(),
+        )
+    }
+
+    /// Returns the fields as text, and true if it has read a whole object. The fields before a syntax error count.
+    fn values<'a>(&self, json: &'a [u8]) -> ([Option<Cow<'a, str>>; 4], bool) {
         let mut values = [const { None }; 4];
-        if self.names.iter().any(Option::is_some) {
+        let is_object = self.names.iter().any(Option::is_some) && {
             let mut parser = serde_json::Deserializer::from_slice(bytes_without_bom(json));
-            drop(parser.deserialize_map(Picker(self, &mut values)));
-        }
-        values
+            parser.deserialize_map(Picker(self, &mut values)).is_ok()
+        };
+        (values, is_object)
     }
 }
 

@@ -26,6 +26,11 @@ pub(crate) struct PartitionLog<'a> {
 }
 
 impl PartitionLog<'_> {
+    /// The topic's name in this cluster.
+    pub(crate) fn local_name(&self) -> TopicName {
+        self.cluster.local_name(self.topic)
+    }
+
     pub(crate) fn fetch(&self, offsets: Range<u64>) -> RangeFetch {
         let options = FetchOptions {
             isolation: self.cluster.isolation,
@@ -33,7 +38,7 @@ impl PartitionLog<'_> {
         };
         let offsets = offsets.start.cast_signed()..offsets.end.cast_signed();
         let client = &self.cluster.client;
-        client.fetch_range(self.topic.clone(), self.partition, offsets, options)
+        client.fetch_range(self.local_name(), self.partition, offsets, options)
     }
 
     /// Compares a fingerprint with the log.
@@ -41,8 +46,9 @@ impl PartitionLog<'_> {
         let found = self
             .cluster
             .client
-            .match_record(self.topic, self.partition, expected);
-        found.await.map_err(|error| self.failure(error))
+            .match_record(&self.local_name(), self.partition, expected)
+            .await;
+        found.map_err(|error| self.failure(error))
     }
 
     /// Returns true if the log is provably not the one in which `last` was the last record before `next`.
@@ -100,7 +106,7 @@ impl PartitionLog<'_> {
         } = self.cluster;
         let (partitions, at) = ([self.partition], OffsetSpec::Timestamp(time_ms));
         let listed = client
-            .list_offsets(self.topic, &partitions, at, *isolation)
+            .list_offsets(&self.local_name(), &partitions, at, *isolation)
             .await;
         let listed = listed.and_then(|mut listed| listed.remove(&self.partition).transpose());
         let offset = listed.map_err(|error| self.failure(error))?;

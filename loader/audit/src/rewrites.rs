@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use broker_client::RecordMatch;
-use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::ids::TopicId;
 use loader_dataset::manifest::PartitionState;
 use loader_pipeline::source::continuity::PositionChecker;
 
@@ -14,7 +14,6 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::judge::Dataset;
 use crate::ledger::{Ledger, Unread};
-use crate::marks::EventTime;
 use crate::ranges::Ranges;
 use crate::read::Reader;
 use crate::unsigned;
@@ -40,9 +39,12 @@ pub(crate) async fn first_uncertain_offsets(
             .last_record
             .filter(was_read)
             .map(|_| RecordMatch::Same);
-        let cluster = source.cluster;
-        let checker =
-            PositionChecker::new(&cluster.client, cluster.id.as_deref().unwrap_or_default());
+        let (cluster, name) = (source.cluster, source.local_name());
+        let checker = PositionChecker::new(
+            &cluster.client,
+            cluster.id.as_deref().unwrap_or_default(),
+            &name,
+        );
         let evidence = checker.evidence(
             position,
             cluster.leader_epoch(source.topic, partition),
@@ -51,6 +53,13 @@ pub(crate) async fn first_uncertain_offsets(
         // The log start stays 0, because retention makes no loaded record uncertain.
         let mut log = evidence.await.map_err(|error| source.failure(error))?;
         log.end = offsets.end.cast_signed();
+        // Without the earlier positions that a load consults, the epochs may name too late an offset.
+        if log
+            .last_record
+            .is_some_and(|found| found != RecordMatch::Same)
+        {
+            log.first_difference = Some(0);
+        }
         let broken = log.break_after(position, ledger.topic_id.map(TopicId));
         rewritten.extend(broken.map(|(_, from)| (partition, unsigned(from))));
     }
@@ -61,7 +70,6 @@ pub(crate) async fn first_uncertain_offsets(
 /// their run until a truncation was accepted, in which records and their counts may have vanished unseen.
 pub(crate) async fn replaced_windows(
     context: &Context,
-    topic: &TopicName,
     dataset: &Dataset<'_>,
 ) -> Result<Ranges, Error> {
     let (rules, mut replaced) = (&context.rules, Ranges::default());
@@ -102,15 +110,23 @@ pub(crate) async fn replaced_windows(
     }
     for (run, cuts) in affected {
         for file in context.files_of(dataset.location, run.number).await? {
-            let mut ranges = file.ranges.iter().filter(|range| range.topic == *topic);
+            let mut ranges = file
+                .ranges
+                .iter()
+                .filter(|range| dataset.names.contains(range.topic.as_str()));
             if ranges.any(|range| is_cut(&cuts, range.partition, unsigned(range.end))) {
-                match file
+                let (lead_ms, delay_ms) = rules.event_time_tolerance();
+                let to_ms = file
                     .max_event_time_ms
-                    .filter(|_| rules.fields.event_time == EventTime::Audited)
-                {
-                    Some(to_ms) => add(file.min_event_time_ms, to_ms),
-                    None => add(None, run.planned_ms),
-                }
+                    .zip(delay_ms)
+                    .map(|(ms, delay_ms)| ms.saturating_add(delay_ms));
+                add(
+                    file.min_event_time_ms.map(|ms| {
+                        ms.min(to_ms.unwrap_or(run.planned_ms))
+                            .saturating_sub(lead_ms)
+                    }),
+                    to_ms.unwrap_or(run.planned_ms),
+                );
             }
         }
     }

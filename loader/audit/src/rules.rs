@@ -20,8 +20,7 @@ pub(crate) struct Rules {
     /// The start of the pass. Every look comes after it.
     pub(crate) now_ms: i64,
     pub(crate) fields: Fields,
-    /// The time at which the question was first asked, if it is about a directory that goes by another time than the
-    /// windows.
+    /// The time at which the question was first asked, if it is about the directory of an hour.
     pub(crate) directory_asked_ms: Option<i64>,
     pub(crate) max_delay_ms: Option<i64>,
 }
@@ -42,6 +41,16 @@ impl Rules {
     /// or it was more than a day back and found times that it could not place.
     pub(crate) fn distrusts(&self, earlier_ms: i64, has_undated: impl FnOnce() -> bool) -> bool {
         earlier_ms > self.now_ms + HOUR_MS || (earlier_ms < self.now_ms - DAY_MS && has_undated())
+    }
+
+    /// Returns the times by which a record's window may precede and follow its event time, if there is a limit.
+    pub(crate) fn event_time_tolerance(&self) -> (i64, Option<i64>) {
+        let delay_ms = if self.fields.event_time.is_counted {
+            Some(0)
+        } else {
+            self.max_delay_ms
+        };
+        (self.grace_ms.min(delay_ms.unwrap_or(i64::MAX)), delay_ms)
     }
 
     /// Returns the time by which a window's records are expected.

@@ -1,8 +1,9 @@
 //! The digest of a dataset: the offsets of its recent runs, and their rejected records. Each manifest is read once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
+use broker_client::protocol::ids::TopicId;
 use loader_dataset::DatasetLocation;
 use loader_dataset::Error;
 use loader_dataset::history::{Rejected, RunState, Runs, fold_rejected};
@@ -25,6 +26,19 @@ pub(crate) struct Loads {
     pub(crate) digest: Digest,
     /// The reason that it cannot be read. The digest is then empty.
     pub(crate) problem: Option<String>,
+    /// The names under which the dataset has loaded each topic id.
+    pub(crate) names_by_id: HashMap<Uuid, BTreeSet<String>>,
+}
+
+/// Returns the ids that a topic has in any cluster and under any name.
+pub(crate) fn topic_ids(
+    cluster_id: &str,
+    topic: &str,
+    own: Option<Uuid>,
+) -> impl Iterator<Item = Uuid> {
+    let derived =
+        std::iter::once_with(move || Some(TopicId::derived(cluster_id, &topic.parse().ok()?).0));
+    own.into_iter().chain(derived.flatten())
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -127,6 +141,24 @@ impl Digest {
         let has_changed = self.runs.len() < before || !new.is_empty();
         self.runs.extend(new.into_iter().rev());
         Ok(has_changed)
+    }
+
+    pub(crate) fn names_by_id(&self) -> HashMap<Uuid, BTreeSet<String>> {
+        let mut topics = BTreeSet::new();
+        for run in &self.runs {
+            topics.extend(
+                run.topics
+                    .iter()
+                    .map(|(name, loaded)| (&run.cluster_id, name, loaded.topic_id)),
+            );
+        }
+        let mut names = HashMap::<_, BTreeSet<_>>::new();
+        for (cluster_id, name, id) in topics {
+            for id in topic_ids(cluster_id, name, id) {
+                names.entry(id).or_default().insert(name.clone());
+            }
+        }
+        names
     }
 
     fn note_positions(&mut self, newest: &Manifest) {

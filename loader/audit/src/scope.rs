@@ -4,14 +4,13 @@ use std::path::PathBuf;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::selection::{Selection, is_pattern};
-use broker_client::{ClientConfig, Clock as _, SystemClock};
+use broker_client::{ClientConfig, Clock as _, Rename, SystemClock};
 use loader_pipeline::job::{AuditConfig, JobConfig, OWN_TIERS};
 use loader_pipeline::run::load::client_config;
-use loader_pipeline::run::targets::{TOPIC, location};
 
 use crate::error::Error;
 use crate::hour::hour_of;
-use crate::marks::{EventTime, Fields};
+use crate::marks::Fields;
 use crate::rules::{Question, Rules};
 use crate::{HOUR_MS, floor};
 
@@ -43,6 +42,8 @@ pub(crate) struct ClusterScope {
     pub(crate) client: ClientConfig,
     /// The topics for which it is a tier; `None` for all.
     pub(crate) topics: Option<Selection>,
+    /// The rule that turns its names into the source's, which the audit goes by.
+    pub(crate) rename: Option<Rename>,
 }
 
 impl Scope {
@@ -84,7 +85,9 @@ impl Scope {
             hour,
             &job.map(|job| job.grouping.clone()).unwrap_or_default(),
         )?;
-        let has_other_time = Fields::of(&self.config, job).event_time != EventTime::Audited;
+        let has_other_time = job
+            .is_some_and(|job| job.grouping.keys.iter().any(|key| key.time.is_some()))
+            && !Fields::of(&self.config, job).event_time.is_window_time();
         self.directory_asked_ms = has_other_time.then(|| SystemClock.now_ms());
         Ok(Question {
             from_ms: Some(range.start),
@@ -116,6 +119,7 @@ impl Scope {
         choice.extend([topics.join(","), exclude.join(",")]);
         for upstream in &config.upstream {
             choice.extend([upstream.name.clone(), upstream.topics.join(",")]);
+            choice.extend(upstream.rename.clone());
             let has_topics = !upstream.topics.is_empty();
             clusters.push(ClusterScope {
                 name: upstream.name.clone(),
@@ -125,6 +129,7 @@ impl Scope {
                     sasl: upstream.sasl.clone(),
                     ..source.clone()
                 },
+                rename: upstream.rename.as_ref().and_then(|rule| rule.parse().ok()),
                 topics: has_topics
                     .then(|| select(&upstream.topics, &[]))
                     .transpose()?,
@@ -134,6 +139,7 @@ impl Scope {
             name: SOURCE.to_owned(),
             client: source,
             topics: None,
+            rename: None,
         });
         let counts_topic = TopicName::new(&*config.counts_topic);
         Ok(Self {
@@ -171,16 +177,14 @@ impl Scope {
         Ok(base.join(format!("logferry/audit/{name}-{:08x}", checksum(&identity))))
     }
 
-    /// Returns true if the audit covers this topic. A pattern never selects the counts.
+    /// Returns true if the audit covers this topic. A pattern never selects the counts or their copies.
     pub(crate) fn takes(&self, topic: &TopicName) -> bool {
+        let mut names = self
+            .clusters
+            .iter()
+            .filter_map(|cluster| cluster.local_name(topic));
         self.selection.takes_name(topic)
-            && (*topic != self.counts_topic || self.named.contains(topic))
-    }
-
-    /// Returns the location of a topic's dataset, and true if all topics share it.
-    pub(crate) fn dataset(&self, topic: &TopicName) -> Option<(String, bool)> {
-        let job = self.job.as_ref()?;
-        Some((location(job, topic), !job.output.dataset.contains(TOPIC)))
+            && (!names.any(|name| name == self.counts_topic) || self.named.contains(topic))
     }
 
     /// Returns the rules for a pass that begins at `now_ms`.
@@ -218,6 +222,24 @@ impl Scope {
 impl ClusterScope {
     pub(crate) fn takes(&self, topic: &TopicName) -> bool {
         self.topics.as_ref().is_none_or(|own| own.takes_name(topic))
+            && self.local_name(topic).is_some()
+    }
+
+    /// Returns the name that a topic of the source has in this cluster, if it can come from here.
+    pub(crate) fn local_name(&self, topic: &TopicName) -> Option<TopicName> {
+        self.rename
+            .as_ref()
+            .map_or_else(|| Some(topic.clone()), |rename| rename.revert(topic))
+    }
+
+    /// Returns the name that a topic of this cluster has in the source, if the audit covers it.
+    pub(crate) fn audited_name(&self, local: &TopicName, scope: &Scope) -> Option<TopicName> {
+        let name = self
+            .rename
+            .as_ref()
+            .map_or_else(|| Ok(local.clone()), |rename| rename.apply(local));
+        name.ok()
+            .filter(|name| scope.takes(name) && self.takes(name))
     }
 }
 

@@ -58,7 +58,7 @@ pub(crate) async fn audit_topic(
     let mut open_transaction_ms = None;
     let mut dataset = loads
         .as_ref()
-        .map(|loads| Dataset::new(loads, topic.as_str(), ledger.topic_id, context.source_id()));
+        .map(|loads| Dataset::new(loads, topic, ledger.topic_id, context.source_id()));
     let (chain, obstacle) = match chain {
         Ok(chain) => {
             let looked = look(
@@ -139,7 +139,8 @@ fn join_chain<'a>(
         .find_map(id_in)
         .unwrap_or(ledger.topic_id);
     let strangers = clusters.extract_if(.., |cluster| {
-        id_in(cluster).is_some_and(|id| id != topic_id)
+        let listed = cluster.topics.get(topic);
+        listed.is_some_and(|listed| listed.id != topic_id && Some(listed.derived_id) != topic_id)
     });
     let strangers = strangers.map(|cluster| &*cluster.name).collect();
     ledger.adopt(
@@ -216,7 +217,7 @@ async fn look(
     if let Some(dataset) = dataset {
         dataset.rewritten_from =
             rewrites::first_uncertain_offsets(&reader, &dataset.positions, ledger).await?;
-        dataset.replaced = rewrites::replaced_windows(context, topic, dataset).await?;
+        dataset.replaced = rewrites::replaced_windows(context, dataset).await?;
     }
     Ok(open_transaction_ms)
 }

@@ -34,6 +34,7 @@ pub trait Document: Serialize + DeserializeOwned {
 pub(crate) fn version_for(schema: &TableSchema, grouping: &Grouping) -> u32 {
     use ColumnType as C;
     if !schema.key
+        || schema.cluster
         || schema.inferred_despite_table
         || !schema.units.is_empty()
         || !schema.file_order.is_empty()

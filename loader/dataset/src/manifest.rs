@@ -72,6 +72,10 @@ pub struct PartitionState {
     /// The last marker after that record that aborted a transaction. Another cluster may have committed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_abort: Option<RecordFingerprint>,
+    /// The first data record of each leader epoch that began in this run's range. Only there can the loaded records
+    /// branch off from a log whose epochs do not show it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub epoch_starts: Vec<RecordFingerprint>,
 }
 
 impl PartitionState {
@@ -86,6 +90,7 @@ impl PartitionState {
             leader_epoch: -1,
             last_record: None,
             last_abort: None,
+            epoch_starts: Vec::new(),
         }
     }
 
@@ -94,7 +99,18 @@ impl PartitionState {
     pub fn is_of_other_topic(&self, topic_id: Option<TopicId>) -> bool {
         self.topic_id
             .zip(topic_id)
-            .is_some_and(|(own, other)| own != other)
+            .is_some_and(|(own, other)| own != other && own.is_derived() == other.is_derived())
+    }
+
+    /// Returns the ids that the position's topic has in any cluster and under any name.
+    pub fn topic_ids(&self) -> impl Iterator<Item = TopicId> + use<> {
+        TopicId::aliases(&self.key.cluster_id, &self.key.topic, self.topic_id)
+    }
+
+    /// Returns true if ids show that both positions are in one partition.
+    fn is_same_partition(&self, other: &Self) -> bool {
+        let names = |one: &Self, other: &Self| one.topic_ids().any(|id| Some(id) == other.topic_id);
+        self.key.partition == other.key.partition && (names(self, other) || names(other, self))
     }
 }
 
@@ -485,23 +501,36 @@ impl Manifest {
 
     /// Returns this manifest's position for the partition of `state`, a position of an earlier or later `run`.
     ///
-    /// A move between clusters replaces one key by another. If several did so for one partition, topic ids must tell
-    /// them apart.
+    /// A move between clusters or a rename replaces one key by another. Without topic ids, only a single move can be
+    /// traced.
     #[must_use]
     pub fn counterpart(&self, state: &PartitionState, run: &Self) -> Option<&PartitionState> {
-        if let Some(same) = self.partition(&state.key) {
-            return Some(same);
+        let same_key = self.partition(&state.key);
+        let by_id = || {
+            self.partitions
+                .iter()
+                .find(|other| other.is_same_partition(state))
+        };
+        if let Some(same) = same_key {
+            if same.topic_id == state.topic_id {
+                return same_key;
+            }
+            // The topic was recreated, unless it took over the name of a renamed one.
+            let was_renamed = run
+                .partitions
+                .iter()
+                .any(|other| other.key != same.key && other.is_same_partition(same));
+            return by_id().or_else(|| same_key.filter(|_| !was_renamed));
         }
-        let here = self.same_partition_absent_from(run, &state.key);
-        match (
-            &here[..],
-            &run.same_partition_absent_from(self, &state.key)[..],
-        ) {
-            ([only], [_]) => Some(only),
-            _ => here
-                .into_iter()
-                .find(|other| other.topic_id.is_some() && other.topic_id == state.topic_id),
-        }
+        by_id().or_else(|| {
+            match (
+                &self.same_partition_absent_from(run, &state.key)[..],
+                &run.same_partition_absent_from(self, &state.key)[..],
+            ) {
+                ([only], [_]) => Some(*only),
+                _ => None,
+            }
+        })
     }
 
     /// Returns the positions with the topic and partition of `key` whose own keys `other` lacks.

@@ -72,6 +72,9 @@ pub struct Plan {
     /// Set if the data files are Avro instead of Parquet. Since version 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub avro_files: Option<AvroSettings>,
+    /// The value of the column `_cluster`, by topic. Since version 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub clusters: BTreeMap<String, String>,
 }
 
 impl Document for Plan {
@@ -80,6 +83,8 @@ impl Document for Plan {
 
     fn version(&self) -> u32 {
         let own = if !self.source.writer_subjects.is_empty()
+            || !self.source.original_names.is_empty()
+            || self.partitions.iter().any(PlannedPartition::is_renamed)
             || !self.parquet.compatibility.is_standard()
         {
             4
@@ -127,6 +132,9 @@ pub struct PlannedSource {
     /// Since version 4.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub writer_subjects: Vec<String>,
+    /// The names that renamed copies have for their producers, which their subjects go by. Since version 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub original_names: BTreeMap<String, String>,
 }
 
 /// The isolation level of a load.
@@ -196,6 +204,34 @@ impl PlannedPartition {
             holes_allowed: false,
         }
     }
+
+    /// Makes the partition continue a position, which may be in another cluster or under another name.
+    pub fn continue_from(&mut self, state: &PartitionState) {
+        let topic = Some(state.key.topic.clone()).filter(|topic| *topic != self.topic);
+        self.previous = Some(PreviousPosition {
+            topic,
+            ..state.into()
+        });
+    }
+
+    /// Returns the key of the position that the partition continues.
+    #[must_use]
+    pub fn previous_key(&self) -> Option<PartitionKey> {
+        let previous = self.previous.as_ref()?;
+        Some(PartitionKey {
+            cluster_id: previous.cluster_id.clone(),
+            topic: previous.topic.as_ref().unwrap_or(&self.topic).clone(),
+            partition: self.partition,
+        })
+    }
+
+    /// Returns true if the dataset knows the partition under another topic name.
+    #[must_use]
+    pub fn is_renamed(&self) -> bool {
+        self.previous
+            .as_ref()
+            .is_some_and(|previous| previous.topic.is_some())
+    }
 }
 
 /// The position a plan starts from; publishing requires that it still holds.
@@ -205,6 +241,13 @@ impl PlannedPartition {
 pub struct PreviousPosition {
     /// The cluster that the position belongs to. It differs from the source after a confirmed move.
     pub cluster_id: String,
+    /// The topic's name in that position, if it was another. Since version 4.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        with = "crate::serde_text::option"
+    )]
+    pub topic: Option<TopicName>,
     /// Topic id recorded with it.
     #[serde(with = "crate::serde_text::option")]
     pub topic_id: Option<TopicId>,
@@ -216,6 +259,7 @@ impl From<&PartitionState> for PreviousPosition {
     fn from(state: &PartitionState) -> Self {
         Self {
             cluster_id: state.key.cluster_id.clone(),
+            topic: None,
             topic_id: state.topic_id,
             end: state.end,
         }
@@ -275,6 +319,7 @@ impl Plan {
             skips: Vec::new(),
             format: ValueFormat::Json,
             avro_files: None,
+            clusters: BTreeMap::new(),
         }
     }
 
@@ -287,6 +332,7 @@ impl Plan {
             self.planned_at_ms,
         );
         settings.policy = self.policy;
+        settings.clusters.clone_from(&self.clusters);
         settings
     }
 
@@ -300,14 +346,17 @@ impl Plan {
         }
     }
 
-    /// Returns true if there is anything to publish: an end moves, a partition is seen for the first time, a
+    /// Returns true if there is anything to publish: an end moves, a partition is new or renamed, a
     /// gap was accepted or an hour becomes complete.
     #[must_use]
     pub fn is_worth_publishing(&self) -> bool {
         !self.tasks.is_empty()
             || !self.accepted_gaps.is_empty()
             || !self.complete_hours.is_empty()
-            || self.partitions.iter().any(|p| p.previous.is_none())
+            || self
+                .partitions
+                .iter()
+                .any(|p| p.previous.is_none() || p.is_renamed())
     }
 
     /// Returns true if this plan accepts a gap in the partition, whatever its cluster.
@@ -360,23 +409,20 @@ impl Plan {
         if !moves && newest.map(Manifest::run_ref) != self.base {
             return Err(Moved::Claims);
         }
+        let renamed = self.partitions.iter().filter(|p| p.is_renamed());
+        let vacated: BTreeSet<_> = renamed.filter_map(PlannedPartition::previous_key).collect();
         for planned in &self.partitions {
-            let cluster_id = planned
-                .previous
-                .as_ref()
-                .map_or(&self.source.cluster_id, |previous| &previous.cluster_id);
-            let key = PartitionKey {
-                cluster_id: cluster_id.clone(),
-                topic: planned.topic.clone(),
-                partition: planned.partition,
-            };
+            let key = planned
+                .previous_key()
+                .unwrap_or_else(|| self.key(&planned.topic, planned.partition));
             let state = newest.and_then(|manifest| manifest.partition(&key));
             let stands = match (&planned.previous, state) {
                 (None, None) => true,
                 (Some(previous), Some(state)) => {
                     state.end == previous.end && state.topic_id == previous.topic_id
                 }
-                (None, Some(_)) | (Some(_), None) => false,
+                (None, Some(_)) => vacated.contains(&key),
+                (Some(_), None) => false,
             };
             if !stands {
                 return Err(Moved::Partition {

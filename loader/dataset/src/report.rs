@@ -40,6 +40,9 @@ pub struct AttemptReport {
     /// The same for the markers of aborted transactions. Since version 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub last_aborts: BTreeMap<i32, RecordFingerprint>,
+    /// The first data record of each leader epoch in a range, by partition and epoch. Since version 3.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub epoch_starts: BTreeMap<i32, BTreeMap<i32, RecordFingerprint>>,
 }
 
 impl AttemptReport {

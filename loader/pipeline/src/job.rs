@@ -124,6 +124,9 @@ pub struct SourceConfig {
     /// keeps offsets and topic ids).
     #[serde(default)]
     pub continues_cluster: Option<String>,
+    /// The names that the column `_cluster` holds instead of these cluster ids.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cluster_names: BTreeMap<String, String>,
     /// Consumer group under which published ends are committed, for lag tools. Never read back.
     #[serde(default)]
     pub lag_group: Option<String>,
@@ -325,6 +328,7 @@ impl SourceConfig {
             isolation: Isolation::default(),
             allow_holes: false,
             continues_cluster: None,
+            cluster_names: BTreeMap::new(),
             lag_group: None,
             max_batch_bytes: default_max_batch(),
             request_timeout: default_request_timeout(),

@@ -304,7 +304,7 @@ pub mod manifest {
         PartitionState => new::PartitionState: [Serialize, Deserialize] {
             same { key: PartitionKey, topic_id: Option<TopicId>, start: i64, end: i64, leader_epoch: i32 }
             blank |old| new::PartitionState::new(old.key.clone(), 0);
-            optional |state| (state.last_record, state.last_abort) = (None, None);
+            optional |state| (state.last_record, state.last_abort, state.epoch_starts) = Default::default();
         }
 
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -412,6 +412,7 @@ pub mod plan {
                 partitions: Vec<PlannedPartition>, format: Format, avro_files: Option<AvroOptions>,
             }
             blank |_| new::Plan::new("", Default::default(), 0);
+            optional |plan| plan.clusters.clear();
         }
 
         #[derive(Debug, Clone, PartialEq)]
@@ -571,7 +572,7 @@ pub mod report {
             same { task: u32, rejected_samples: Vec<String>, unknown_fields: u64, event_time_from: Vec<u64>, untaken: Untaken }
             converted { ranges: Vec<manifest::LoadedRange>, files: BTreeMap<String, manifest::PublishedFile> }
             blank |_| Default::default();
-            optional |report| (report.last_records, report.last_aborts) = Default::default();
+            optional |report| (report.last_records, report.last_aborts, report.epoch_starts) = Default::default();
         }
     }
 
@@ -1412,7 +1413,8 @@ pub mod snapshot {
         TopicSnapshot => new::TopicSnapshot: [] {
             same { topic: TopicName, topic_id: Option<TopicId>, compacted: bool }
             converted { partitions: Vec<PartitionSnapshot> }
-            blank |old| new::TopicSnapshot { topic: old.topic.clone(), topic_id: None, compacted: false, partitions: Vec::new() };
+            blank |old| new::TopicSnapshot { topic: old.topic.clone(), topic_id: None, compacted: false, partitions: Vec::new(), origin: None };
+            optional |topic| topic.origin = None;
         }
 
         #[derive(Debug, Clone)]
@@ -1459,7 +1461,7 @@ pub mod infer {
             let logs = source::snapshot::take(client, &job, topics, None, None)
                 .await?
                 .without_missing()?;
-            exact(source::infer::first_columns(client, &job, topics, &logs).await?)
+            exact(source::infer::first_columns(client, &job, &logs).await?)
         })
     }
 }

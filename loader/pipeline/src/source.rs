@@ -3,6 +3,7 @@
 pub(crate) mod connection;
 pub mod continuity;
 pub mod infer;
+pub(crate) mod known_positions;
 pub(crate) mod schemas;
 pub mod snapshot;
 mod takeover;

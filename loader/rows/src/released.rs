@@ -55,7 +55,7 @@ pub mod schema {
             same { rest_column: Option<String>, coordinates: bool, headers: bool, record_types: Vec<String> }
             converted { columns: Vec<Column> }
             blank |_| Default::default();
-            optional |schema| (schema.file_order, schema.inferred_despite_table) = (Vec::new(), false);
+            optional |schema| (schema.file_order, schema.inferred_despite_table, schema.cluster) = (Vec::new(), false, false);
         }
 
         #[derive(Debug, Clone, PartialEq, Eq)]

@@ -67,6 +67,9 @@ pub struct TransformSettings {
     pub policy: RecordPolicy,
     /// The plan time in milliseconds since 1970. The event time window is relative to it.
     pub plan_time_ms: i64,
+    /// The value of the column `_cluster`, by topic.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub clusters: BTreeMap<String, String>,
 }
 
 impl TransformSettings {
@@ -78,6 +81,7 @@ impl TransformSettings {
             grouping,
             policy: RecordPolicy::default(),
             plan_time_ms,
+            clusters: BTreeMap::new(),
         }
     }
 }
@@ -200,6 +204,18 @@ impl Piece {
     fn run(&self) -> (&str, i32, usize) {
         (&self.topic, self.partition, self.rows.len())
     }
+}
+
+/// Builds the column `_cluster`.
+fn clusters(pieces: &[Piece], by_topic: &BTreeMap<String, String>) -> ArrayRef {
+    let mut column = StringBuilder::new();
+    for piece in pieces {
+        match by_topic.get(&*piece.topic) {
+            Some(cluster) => column.append_value_n(cluster, piece.rows.len()),
+            None => column.append_nulls(piece.rows.len()),
+        }
+    }
+    Arc::new(column.finish())
 }
 
 /// Coordinates of each row.
@@ -569,6 +585,9 @@ impl RecordTransform {
         }
         if let Some(headers) = &mut self.rows.headers {
             columns.push(headers.finish()?);
+        }
+        if self.spec.schema.cluster {
+            columns.push(clusters(&pieces, &self.spec.clusters));
         }
         let batch = RecordBatch::try_new_with_options(
             Arc::clone(&self.decoded_schema),

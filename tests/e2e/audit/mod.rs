@@ -8,6 +8,7 @@
 //! | `evidence` | counts and records that are forbidden, unreadable, late, rolled back or compacted |
 //! | `property` | seeded sequences of those: complete means loaded, and the state changes no verdict |
 //! | `datacentres` | three live clusters to HDFS, with planted loss, doubles, delays and rejects |
+//! | `renamed` | one topic name in several datacentres, also under faults |
 //! | `examples` | the producers in Java, Python and Go |
 //! | `page` | the web page in Chromium |
 
@@ -19,6 +20,7 @@ mod faults;
 mod page;
 mod producers;
 mod property;
+mod renamed;
 pub(crate) mod sites;
 
 use std::ops::RangeInclusive;

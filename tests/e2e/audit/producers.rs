@@ -217,6 +217,12 @@ fn a_directory_awaits_its_records_in_the_windows_of_other_hours() {
     assert_has(&wait(*PAST_MS).expect(65).stderr, "`audit.max_delay`");
     job.edit("[audit]\n", "[audit]\nmax_delay = '2h'\n");
     wait(*PAST_MS).expect(0);
+
+    // So may the last records of a server that fell silent.
+    Server::new(&broker, "web/3").send(*PAST_MS - 2 * HOUR_MS, [1]);
+    let mut later = job.command("audit");
+    later.args(["--hour", &directory(*PAST_MS - 4 * HOUR_MS)]);
+    Loaded::from(at_time("+30 minutes", &later).output().unwrap()).expect(65);
 }
 
 #[test]

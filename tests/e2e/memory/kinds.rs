@@ -3,7 +3,6 @@
 //! `LOGFERRY_TEST_BINARY` names another build to measure, such as a release. Seeds are positions in [`KINDS`].
 
 use std::fs;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;

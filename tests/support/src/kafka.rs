@@ -141,7 +141,7 @@ impl Kafka {
         Self::start_from(options, &jars::KAFKA.fetch()?, false)
     }
 
-    /// Like [`Self::start`], for a release from 1.1 to 2.7 such as `"2.5.1"`, with a ZooKeeper of its own. It has no
+    /// Like [`Self::start`], for a release from 1.1 to 3.0 such as `"2.5.1"`, with a ZooKeeper of its own. It has no
     /// topic ids, and [`Self::run_tool`] runs that release's tools.
     ///
     /// # Errors

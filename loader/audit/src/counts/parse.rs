@@ -31,22 +31,22 @@ pub(super) enum Affected {
     AnyTopic,
 }
 
-/// Returns a count with its topic, or `None` if the topic is not wanted.
+/// Returns a count with the name under which its topic is audited, or `None` if it is not.
 pub(super) fn parse(
     json: &[u8],
-    is_wanted: impl Fn(&TopicName) -> bool,
+    audited_name: impl Fn(TopicName) -> Option<TopicName>,
     rules: &Rules,
 ) -> Result<Option<(TopicName, Count)>, InvalidCount> {
     let json = bytes_without_bom(json);
-    valid_count(json, &is_wanted, rules).map_err(|fault| InvalidCount {
+    valid_count(json, &audited_name, rules).map_err(|fault| InvalidCount {
         fault,
-        affected: affected_by(json, &is_wanted),
+        affected: affected_by(json, &audited_name),
     })
 }
 
 fn valid_count(
     json: &[u8],
-    is_wanted: impl Fn(&TopicName) -> bool,
+    audited_name: impl Fn(TopicName) -> Option<TopicName>,
     rules: &Rules,
 ) -> Result<Option<(TopicName, Count)>, String> {
     if json.len() > MAX_COUNT_BYTES {
@@ -55,13 +55,13 @@ fn valid_count(
     let mut count: Count = serde_json::from_slice(json).map_err(|error| error.to_string())?;
     let topic =
         TopicName::new(std::mem::take(&mut count.topic)).map_err(|error| error.to_string())?;
-    if !is_wanted(&topic) {
+    let Some(topic) = audited_name(topic) else {
         return Ok(None);
-    }
+    };
     fault_of(&count, rules).map_or(Ok(Some((topic, count))), |fault| Err(fault.to_owned()))
 }
 
-fn affected_by(json: &[u8], is_wanted: impl Fn(&TopicName) -> bool) -> Affected {
+fn affected_by(json: &[u8], audited_name: impl Fn(TopicName) -> Option<TopicName>) -> Affected {
     #[derive(Deserialize)]
     struct Named {
         topic: String,
@@ -77,7 +77,7 @@ fn affected_by(json: &[u8], is_wanted: impl Fn(&TopicName) -> bool) -> Affected 
     let Ok(Named { topic }) = serde_json::from_slice(json) else {
         return Affected::AnyTopic;
     };
-    let Some(topic) = TopicName::new(topic).ok().filter(is_wanted) else {
+    let Some(topic) = TopicName::new(topic).ok().and_then(audited_name) else {
         return Affected::NoAuditedTopic;
     };
     let timed = serde_json::from_slice::<Timed>(json).ok();

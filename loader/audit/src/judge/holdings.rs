@@ -1,7 +1,8 @@
 //! Finds the offsets that each tier holds, still expects, or has passed over.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use broker_client::protocol::ids::TopicName;
 use loader_dataset::manifest::PartitionState;
 use uuid::Uuid;
 
@@ -10,7 +11,7 @@ use crate::ledger::Looks;
 use crate::ranges::{END, Ranges};
 use crate::report;
 use crate::rules::Rules;
-use crate::runs::{Loaded, Loads, Rejects, Run};
+use crate::runs::{Loaded, Loads, Rejects, Run, topic_ids};
 use crate::scope::{DATASET, PRODUCERS};
 use crate::unsigned;
 
@@ -21,6 +22,8 @@ const RUNS_LISTED: usize = 3;
 pub(crate) struct Dataset<'a> {
     pub(crate) location: &'a str,
     pub(super) problem: Option<&'a str>,
+    /// The names under which it was loaded.
+    pub(crate) names: BTreeSet<&'a str>,
     /// The runs that loaded from it, oldest first.
     pub(crate) runs: Vec<(&'a Run, &'a Loaded)>,
     /// The place at which the next load continues, by partition.
@@ -54,10 +57,10 @@ pub(super) struct Holdings<'a> {
 }
 
 impl<'a> Dataset<'a> {
-    /// Finds a topic in a digest. It is known by its id, or without ids by the id of the source cluster.
+    /// Finds a topic in a digest. It is known by its id under any name, or without ids by its name and cluster.
     pub(crate) fn new(
         loads: &'a Loads,
-        topic: &str,
+        topic: &'a TopicName,
         topic_id: Option<Uuid>,
         cluster_id: Option<&str>,
     ) -> Self {
@@ -65,30 +68,53 @@ impl<'a> Dataset<'a> {
             location,
             digest,
             problem,
+            names_by_id,
         } = loads;
-        let is_it = |id: Option<Uuid>, cluster: &str| match id.zip(topic_id) {
-            Some((one, other)) => one == other,
-            None => cluster_id == Some(cluster),
+        let topic = topic.as_str();
+        let ids: Vec<_> = topic_ids(cluster_id.unwrap_or_default(), topic, topic_id).collect();
+        let other_names = ids.iter().filter_map(|id| names_by_id.get(id)).flatten();
+        let names: BTreeSet<&str> = other_names.map(String::as_str).chain([topic]).collect();
+        let is_namesake = |cluster: &str, name: &str| cluster_id == Some(cluster) && name == topic;
+        let is_it = |cluster: &str, name: &str, id: Option<Uuid>| {
+            id.is_some_and(|id| ids.contains(&id))
+                || (id.and(topic_id).is_none() && is_namesake(cluster, name))
+                || topic_ids(cluster, name, id).any(|id| Some(id) == topic_id)
         };
-        let runs = digest
-            .runs
+        let (mut runs, mut runs_of_earlier_topic) = (Vec::new(), Vec::new());
+        for run in &digest.runs {
+            for (name, loaded) in names
+                .iter()
+                .filter_map(|name| run.topics.get_key_value(*name))
+            {
+                if is_it(&run.cluster_id, name, loaded.topic_id) {
+                    runs.push((run, loaded));
+                } else if is_namesake(&run.cluster_id, name) {
+                    runs_of_earlier_topic.push((run, loaded));
+                }
+            }
+        }
+        let states = names
             .iter()
-            .filter_map(|run| Some((run, run.topics.get(topic)?)));
-        let states = digest.positions.get(topic).into_iter().flatten();
+            .filter_map(|name| digest.positions.get(*name))
+            .flatten();
         let mut states: Vec<_> = states
-            .filter(|state| is_it(state.topic_id.map(|id| id.0), &state.key.cluster_id))
+            .filter(|state| {
+                is_it(
+                    &state.key.cluster_id,
+                    state.key.topic.as_str(),
+                    state.topic_id.map(|id| id.0),
+                )
+            })
             .collect();
         // If several clusters have a position in one partition, the highest counts.
         states.sort_by_key(|state| (state.end, cluster_id == Some(&*state.key.cluster_id)));
         let positions = states.into_iter().map(|state| (state.key.partition, state));
-        let (runs, mut others): (Vec<_>, Vec<_>) =
-            runs.partition(|(run, loaded)| is_it(loaded.topic_id, &run.cluster_id));
-        others.retain(|(run, _)| cluster_id == Some(&*run.cluster_id));
         Self {
             location,
             problem: problem.as_deref(),
             runs,
-            runs_of_earlier_topic: others,
+            runs_of_earlier_topic,
+            names,
             replaced: Ranges::default(),
             positions: positions.collect(),
             rewritten_from: BTreeMap::new(),

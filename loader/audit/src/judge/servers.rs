@@ -206,7 +206,13 @@ fn judge_absent(
     } else {
         Cause::Lost
     };
-    for tier in &mut sum.tiers {
+    // The dataset, which is the last tier, may have the records of a replaced log.
+    for tier in sum
+        .tiers
+        .iter_mut()
+        .rev()
+        .skip(usize::from(cause == Cause::Replaced))
+    {
         let lack = if cause == Cause::InFlight {
             &mut tier.not_yet
         } else {

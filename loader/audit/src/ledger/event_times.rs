@@ -27,6 +27,8 @@ struct Dated {
     records: u64,
     /// Their times, in whole quarters of an hour.
     times: Ranges,
+    /// True if a record was read whose event time is unknown.
+    has_others: bool,
 }
 
 impl EventTimes {
@@ -43,8 +45,12 @@ impl EventTimes {
         self.windows.clear();
     }
 
-    pub(super) fn add(&mut self, window_start_ms: i64, event_ms: i64, rules: &Rules) {
+    pub(super) fn add(&mut self, window_start_ms: i64, event_ms: Option<i64>, rules: &Rules) {
         let dated = self.windows.entry(window_start_ms).or_default();
+        let Some(event_ms) = event_ms else {
+            dated.has_others = true;
+            return;
+        };
         dated.records += 1;
         if rules.window_of(event_ms).is_some() {
             let start = floor(event_ms, QUARTER_HOUR_MS);
@@ -54,34 +60,24 @@ impl EventTimes {
         }
     }
 
-    /// Extends the hour of a directory over the windows that hold records of it, or may hold some.
-    pub(crate) fn widen(
-        &self,
-        hour: Range<i64>,
-        windows: &BTreeMap<i64, Box<Window>>,
-        rules: &Rules,
-    ) -> Range<i64> {
-        let Some(asked_ms) = rules.directory_asked_ms else {
-            return hour;
-        };
-        // Without a limit, a stream that never pauses would keep every hour open.
-        let undated_until_ms = match rules.max_delay_ms {
-            Some(delay_ms) => hour.end.saturating_add(delay_ms),
-            None => asked_ms.max(hour.end + rules.grace_ms),
-        };
+    /// Returns the windows that hold records of an hour's directory. Within `reach`, so may any record whose event time
+    /// is unknown.
+    pub(crate) fn windows_of<'a>(
+        &'a self,
+        (hour, reach): (&'a Range<i64>, &'a Range<i64>),
+        windows: &'a BTreeMap<i64, Box<Window>>,
+    ) -> impl Iterator<Item = i64> {
         let overlaps = |times: Range<u64>| {
             times.start < unsigned(hour.end) && unsigned(hour.start) < times.end
         };
-        let mut widened = hour.clone();
-        for (start, window) in windows {
+        windows.iter().filter_map(move |(start, window)| {
             let dated = self.windows.get(start);
-            let has_undated = window.known_records() > dated.map_or(0, |dated| dated.records);
-            if (has_undated && (hour.end..undated_until_ms).contains(start))
-                || dated.is_some_and(|dated| dated.times.iter().any(overlaps))
-            {
-                widened = widened.start.min(*start)..widened.end.max(start + rules.window_ms);
-            }
-        }
-        widened
+            let has_undated = match self.source.is_counted {
+                true => dated.is_some_and(|dated| dated.has_others),
+                false => window.known_records() > dated.map_or(0, |dated| dated.records),
+            };
+            let has_dated = dated.is_some_and(|dated| dated.times.iter().any(overlaps));
+            (has_dated || (has_undated && reach.contains(start))).then_some(*start)
+        })
     }
 }

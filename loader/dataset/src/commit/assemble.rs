@@ -89,6 +89,26 @@ impl CompletedTasks {
         reports.find_map(|report| report.last_aborts.get(&planned.partition).copied())
     }
 
+    /// Returns the first data record that the tasks read in each leader epoch of a partition.
+    fn epoch_starts(&self, planned: &PlannedPartition) -> BTreeMap<i32, RecordFingerprint> {
+        let mut starts = BTreeMap::new();
+        for report in self
+            .reports
+            .values()
+            .rev()
+            .filter(|report| report.has_read(&planned.topic))
+        {
+            starts.extend(
+                report
+                    .epoch_starts
+                    .get(&planned.partition)
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        starts
+    }
+
     /// Sums the untaken data of the tasks.
     #[must_use]
     pub fn untaken(&self) -> Untaken {
@@ -119,26 +139,25 @@ pub fn compose(
                 state.key.clone(),
                 PartitionState {
                     start: state.end,
+                    epoch_starts: Vec::new(),
                     ..state.clone()
                 },
             )
         })
         .collect();
-    for planned in &plan.partitions {
+    // After a move or a rename, a position continues under a new key, and another topic may take its old one.
+    let previous: Vec<_> = plan
+        .partitions
+        .iter()
+        .map(|planned| partitions.remove(&planned.previous_key()?))
+        .collect();
+    for (planned, before) in plan.partitions.iter().zip(previous) {
         let key = plan.key(&planned.topic, planned.partition);
-        let before = planned.previous.as_ref().and_then(|previous| {
-            let cluster_id = previous.cluster_id.clone();
-            // A confirmed move: the position continues under the new cluster id.
-            partitions.remove(&crate::manifest::PartitionKey {
-                cluster_id,
-                ..key.clone()
-            })
-        });
         let loaded = ranges
             .iter()
             .find(|r| r.topic == planned.topic && r.partition == planned.partition);
         let mut state = moved_state(planned, loaded, before.as_ref(), key.clone());
-        let continued = before.as_ref().filter(|before| !plan.has_gap(&before.key));
+        let continued = before.as_ref().filter(|_| !plan.has_gap(&key));
         let read = completed.records_read(planned).next_back();
         state.last_record = read.or_else(|| continued?.last_record);
         let abort = completed
@@ -149,6 +168,20 @@ pub fn compose(
                 .last_record
                 .is_some_and(|last| last.offset < abort.offset)
         });
+        let mut starts = completed.epoch_starts(planned);
+        // A position that ends with a marker may be in an epoch of which no record was read yet.
+        let ends_with_record = |before: &&PartitionState| {
+            before
+                .last_record
+                .is_some_and(|last| last.offset + 1 == before.end)
+        };
+        if let Some(before) = continued
+            .filter(|before| before.key == key)
+            .filter(ends_with_record)
+        {
+            starts.remove(&before.leader_epoch);
+        }
+        state.epoch_starts = starts.into_values().collect();
         partitions.insert(key, state);
     }
     let mut files: Vec<_> = completed
@@ -250,6 +283,7 @@ fn moved_state(
         leader_epoch: epoch,
         last_record: None,
         last_abort: None,
+        epoch_starts: Vec::new(),
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use broker_client::audit::{COUNTS_TOPIC, WINDOW, window_ms};
 use broker_client::protocol::ids::TopicName;
 use broker_client::selection::Selection;
-use broker_client::{SaslConfig, TlsConfig};
+use broker_client::{Rename, SaslConfig, TlsConfig};
 use serde::{Deserialize, Serialize};
 
 use crate::quantity::Period;
@@ -58,6 +58,9 @@ pub struct UpstreamConfig {
     /// Names and patterns of the topics that come from it. Default: all of the job's topics that it has.
     #[serde(default)]
     pub topics: Vec<String>,
+    /// The rule that turns its topics' names into the source's, such as `dc1.{topic}`. Default: they are the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rename: Option<String>,
     /// TLS to the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
@@ -93,6 +96,7 @@ impl UpstreamConfig {
             name,
             brokers,
             topics: Vec::new(),
+            rename: None,
             tls: None,
             sasl: None,
         }
@@ -130,6 +134,7 @@ impl AuditConfig {
             name,
             brokers,
             topics,
+            rename,
             ..
         } in &self.upstream
         {
@@ -141,6 +146,9 @@ impl AuditConfig {
             }
             if brokers.is_empty() {
                 problems.push(format!("`audit.upstream`: `{name}` has no brokers"));
+            }
+            if let Some(Err(why)) = rename.as_deref().map(str::parse::<Rename>) {
+                problems.push(format!("`audit.upstream`: `rename` of `{name}` {why}"));
             }
             let pattern = Selection::new(topics, &[]).err();
             problems.extend(pattern.map(|why| format!("`audit.upstream`: {why}")));

@@ -28,6 +28,9 @@ pub struct RecordsConfig {
     /// Stores the record's key in the column `_key`. Default: true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<bool>,
+    /// Adds the column `_cluster`. Default: as in the newest run; true for a new dataset with coordinates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<bool>,
     /// The way in which an Avro record names its schema. Default `registry`.
     pub framing: Option<RecordFraming>,
     /// A file with the reader schema. With the framing `bare` it is the writer schema too.

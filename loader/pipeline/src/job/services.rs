@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::JobConfig;
 use crate::quantity::Period;
-use crate::run::targets::TOPIC;
+use crate::run::targets::{ORIGINAL, TOPIC, placeholder};
 
 /// `[yarn]`
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,10 +126,18 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
             "`yarn.memory` is less than 512MiB",
         );
     }
-    let dataset = &job.output.dataset;
+    let (dataset, placeholder) = (&job.output.dataset, placeholder(job).unwrap_or(TOPIC));
     check(
-        !job.source.has_patterns() || !dataset.replace(TOPIC, "").contains(['{', '}']),
-        "`output.dataset` has braces other than {topic}",
+        !(dataset.contains(TOPIC) && dataset.contains(ORIGINAL)),
+        "`output.dataset` may have {topic} or {original}, but not both",
+    );
+    check(
+        !job.source.has_patterns()
+            || !dataset
+                .replace(TOPIC, "")
+                .replace(ORIGINAL, "")
+                .contains(['{', '}']),
+        "`output.dataset` has braces other than {topic} and {original}",
     );
     if let Some(metrics) = &job.metrics {
         check(
@@ -143,12 +151,14 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
     if let Some(hive) = &job.hive {
         check(hive.timeout.as_ms() > 0, "`hive.timeout` is 0");
         check(
-            hive.table.contains(TOPIC) == job.output.dataset.contains(TOPIC),
-            "`hive.table` must contain {topic} if `output.dataset` does, and only then",
+            hive.table.contains(placeholder) == dataset.contains(placeholder),
+            &format!(
+                "`hive.table` must contain {placeholder} if `output.dataset` does, and only then"
+            ),
         );
         let table = hive
             .table
-            .replace(TOPIC, "t")
+            .replace(placeholder, "t")
             .parse::<loader_hive::TableName>();
         problems.extend(table.err().map(|why| format!("`hive.table` {why}")));
         let addresses = loader_hive::addresses(&hive.metastore);

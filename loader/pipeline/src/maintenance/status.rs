@@ -1,6 +1,6 @@
 //! `logferry status`: the state of a dataset, from its newest manifest and a snapshot of the source.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, IsolationLevel, OffsetSpec};
@@ -188,40 +188,35 @@ fn unavailable(
     source: &SourceSnapshot,
     continued: Option<&str>,
 ) -> Vec<LeftOut> {
-    // A position in this cluster replaces the one in the cluster that it continues.
-    let mut known = BTreeMap::new();
-    for cluster in [continued, Some(&source.cluster_id)] {
-        let states = states
-            .iter()
-            .filter(|state| Some(state.key.cluster_id.as_str()) == cluster);
-        known.extend(states.map(|state| ((&state.key.topic, state.key.partition), state)));
-    }
+    let known = source.positions(states, continued);
     let entry = |topic: &TopicName, partition, reason: &str| LeftOut {
         topic: topic.clone(),
         partition,
         reason: reason.to_owned(),
     };
     let mut all: Vec<LeftOut> = source.unavailable().collect();
-    let gone = known
-        .keys()
-        .filter(|(topic, _)| source.missing.contains(topic));
-    all.extend(
-        gone.map(|(topic, partition)| entry(topic, *partition, "the topic no longer exists")),
-    );
-    for found in &source.topics {
-        let beyond = i32::try_from(found.partitions.len()).unwrap_or(i32::MAX);
-        let missing = known.range((&found.topic, beyond)..=(&found.topic, i32::MAX));
+    for topic in &source.missing {
         all.extend(
-            missing
-                .filter(|(_, state)| state.end > 0)
-                .map(|((topic, partition), _)| {
-                    entry(topic, *partition, "the partition no longer exists")
-                }),
+            known
+                .of_topic(topic)
+                .map(|state| entry(topic, state.key.partition, "the topic no longer exists")),
         );
+    }
+    for found in &source.topics {
+        let missing = known
+            .of_topic(&found.topic)
+            .filter(|state| state.end > 0 && !found.has_partition(state.key.partition));
+        all.extend(missing.map(|state| {
+            entry(
+                &found.topic,
+                state.key.partition,
+                "the partition no longer exists",
+            )
+        }));
     }
     for (topic, partition, log) in source.logs() {
         if known
-            .get(&(&topic.topic, partition))
+            .get(&topic.topic, partition)
             .is_some_and(|state| log.break_after(state, topic.topic_id).is_some())
         {
             all.push(entry(
@@ -258,24 +253,20 @@ fn partitions(
     source: Option<&SourceSnapshot>,
     continued: Option<&str>,
 ) -> Vec<PartitionStatus> {
-    let at = |state: &PartitionState| (state.key.topic.clone(), state.key.partition);
     let cluster = source.map(|source| source.cluster_id.as_str());
-    let of = |cluster: Option<&str>| -> BTreeSet<_> {
-        let states = states.iter();
-        let known = states.filter(|s| Some(s.key.cluster_id.as_str()) == cluster);
-        known.map(at).collect()
-    };
-    let (ours, before) = (of(cluster), of(continued));
-    let mut logs: BTreeMap<_, _> = source
-        .into_iter()
-        .flat_map(SourceSnapshot::logs)
-        .map(|(topic, partition, log)| ((topic.topic.clone(), partition), log))
-        .collect();
+    let known = source
+        .map(|source| source.positions(states, continued))
+        .unwrap_or_default();
+    let (mut loaded_logs, mut new_logs) = (BTreeMap::new(), BTreeMap::new());
+    for (topic, partition, log) in source.into_iter().flat_map(SourceSnapshot::logs) {
+        match known.get(&topic.topic, partition) {
+            Some(state) => loaded_logs.insert(&state.key, log),
+            None => new_logs.insert((&topic.topic, partition), log),
+        };
+    }
     let mut all = Vec::with_capacity(states.len());
     for state in states {
-        let id = Some(state.key.cluster_id.as_str());
-        let is_continued = id == cluster || (id == continued && !ours.contains(&at(state)));
-        let log = is_continued.then(|| logs.remove(&at(state))).flatten();
+        let log = loaded_logs.get(&state.key);
         all.push(PartitionStatus {
             cluster_id: state.key.cluster_id.clone(),
             topic: state.key.topic.to_string(),
@@ -286,10 +277,8 @@ fn partitions(
             lag: log.map(|log| log.end - state.end),
         });
     }
-    for ((topic, partition), log) in logs {
-        let is_known = |known: &BTreeSet<(TopicName, i32)>| known.iter().any(|(t, _)| *t == topic);
-        let topic_is_new = !is_known(&ours) && !is_known(&before);
-        let start = log.start_at.filter(|_| topic_is_new);
+    for ((topic, partition), log) in new_logs {
+        let start = log.start_at.filter(|_| !known.has_topic(topic));
         all.push(PartitionStatus {
             cluster_id: cluster.unwrap_or_default().to_owned(),
             topic: topic.to_string(),
@@ -342,6 +331,7 @@ mod tests {
             ..LogOffsets::default()
         };
         let topic = |name: &str| TopicSnapshot {
+            origin: None,
             topic: name.parse().unwrap(),
             topic_id: None,
             compacted: false,

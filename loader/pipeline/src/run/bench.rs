@@ -195,7 +195,7 @@ fn decode_all(
     sample: &Sample,
 ) -> Result<Vec<RecordBatch>, Error> {
     let mut spec = plan.transform_settings();
-    (spec.schema.headers, spec.schema.key) = (false, true);
+    (spec.schema.headers, spec.schema.cluster, spec.schema.key) = (false, false, true);
     spec.schema.file_order.clear();
     let (mut offsets, mut timestamps) = (Vec::new(), Vec::new());
     let mut batches = Vec::new();

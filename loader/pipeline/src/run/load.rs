@@ -404,7 +404,10 @@ async fn confirm_records(
         Some((planned.partition, continued.unwrap_or(first_read)))
     };
     for partitions in plan.partitions.chunk_by(|a, b| a.topic == b.topic) {
-        let Some(first) = partitions.first().filter(|first| first.topic_id.is_none()) else {
+        let Some(first) = partitions
+            .first()
+            .filter(|first| first.topic_id.is_none_or(|id| id.is_derived()))
+        else {
             continue;
         };
         let (topic, records): (_, Vec<_>) = (

@@ -57,7 +57,7 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
         &positions.partitions,
         positions.left_out.is_empty(),
     );
-    let source = planned_source(job, &request.source.cluster_id)?;
+    let source = planned_source(job, request.source)?;
     let mut plan = Plan::new(&job.name, source, request.now_ms);
     plan.base = request.newest.map(Manifest::run_ref);
     plan.fingerprint = fingerprint(job)?;

@@ -3,11 +3,14 @@
 //! Names need no lookup. A load matches patterns against the source; commands that only read datasets match them
 //! against the store, so they need no broker and also find the datasets of deleted topics.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use broker_client::TopicOrigin;
+use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::TopicName;
-use broker_client::selection::{Selection, fits, is_pattern};
+use broker_client::selection::{Selection, fits, is_pattern, placeholder_value};
 use futures::future::BoxFuture;
+use loader_dataset::commit::latest::latest_if_any;
 
 use crate::error::Error;
 use crate::job::JobConfig;
@@ -16,11 +19,24 @@ use crate::run::session::Session;
 
 /// Stands for the topic's name in `output.dataset` and `hive.table`.
 pub const TOPIC: &str = "{topic}";
+/// Stands there for the name that the topic has for its producers, which its renamed copies share.
+pub const ORIGINAL: &str = "{original}";
+
+/// The topics per request for their settings.
+const TOPICS_PER_REQUEST: usize = 200;
+
+/// Returns the placeholder in `output.dataset`; `None` if all topics share one dataset.
+#[must_use]
+pub fn placeholder(job: &JobConfig) -> Option<&'static str> {
+    [TOPIC, ORIGINAL]
+        .into_iter()
+        .find(|placeholder| job.output.dataset.contains(placeholder))
+}
 
 /// One dataset of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
-    /// Its location, with `{topic}` substituted.
+    /// Its location, with the placeholder substituted.
     pub location: String,
     /// Its topics.
     pub topics: Vec<TopicName>,
@@ -36,7 +52,7 @@ impl Target {
 
 pub(crate) fn is_matched(job: &JobConfig, topics: &[TopicName]) -> bool {
     let is_named = |topic: &TopicName| job.source.topics.iter().any(|name| name == topic.as_str());
-    job.source.has_patterns() && job.output.dataset.contains(TOPIC) && !topics.iter().any(is_named)
+    job.source.has_patterns() && placeholder(job).is_some() && !topics.iter().any(is_named)
 }
 
 /// The datasets that a load fills.
@@ -74,7 +90,11 @@ pub fn at_source(session: &Session) -> BoxFuture<'_, Result<Targets, Error>> {
             .filter(is_unmatched)
             .cloned()
             .collect();
-        let mut found = targets(job, &selection, matched)?;
+        let topics = topics(job, &selection, matched)?;
+        let mut found = match placeholder(job) {
+            Some(ORIGINAL) => by_original_name(session, &topics).await?,
+            _ => targets(job, topics),
+        };
         found.retain(|target| !target.topics.is_empty());
         Ok(Targets { found, unmatched })
     })
@@ -89,14 +109,45 @@ pub fn in_store(session: &Session) -> BoxFuture<'_, Result<Vec<Target>, Error>> 
     Box::pin(async move {
         let job = session.job();
         let selection = selection(job)?;
-        let mut matched = BTreeSet::new();
-        for topic in candidates(session).await? {
-            if selection.takes_name(&topic) && has_dataset(session, &topic).await?.unwrap_or(true) {
-                matched.insert(topic);
-            }
+        let mut stored = Vec::new();
+        for name in candidates(session).await? {
+            stored.extend(stored_target(session, &selection, &name, true).await?);
         }
-        targets(job, &selection, matched)
+        if placeholder(job) == Some(ORIGINAL) {
+            stored.sort_by(|one, next| one.location.cmp(&next.location));
+            return Ok(stored);
+        }
+        let matched = stored.into_iter().flat_map(|target| target.topics);
+        Ok(targets(job, topics(job, &selection, matched.collect())?))
     })
+}
+
+/// Returns the job's dataset for a value of the placeholder, if it exists. If this user may not look, `if_denied` decides.
+async fn stored_target(
+    session: &Session,
+    selection: &Selection,
+    name: &TopicName,
+    if_denied: bool,
+) -> Result<Option<Target>, Error> {
+    let is_original = placeholder(session.job()) == Some(ORIGINAL);
+    if !(is_original || selection.takes_name(name))
+        || !has_dataset(session, name).await?.unwrap_or(if_denied)
+    {
+        return Ok(None);
+    }
+    let mut target = Target {
+        location: location(session.job(), name),
+        topics: vec![name.clone()],
+    };
+    // The command reports a dataset that cannot be read.
+    if is_original
+        && let Ok(Some(newest)) = latest_if_any(&session.locate(&target.location).await?).await
+    {
+        let loaded = newest.partitions.into_iter().map(|state| state.key.topic);
+        let loaded: BTreeSet<_> = loaded.filter(|topic| selection.takes_name(topic)).collect();
+        target.topics = loaded.into_iter().collect();
+    }
+    Ok((!target.topics.is_empty()).then_some(target))
 }
 
 /// Returns true if a pattern's topic already has its dataset. The job's path is then known to be right, so a load
@@ -112,7 +163,10 @@ pub fn has_begun(session: &Session) -> BoxFuture<'_, Result<bool, Error>> {
             listed => listed?,
         };
         for topic in candidates {
-            if selection.takes_name(&topic) && has_dataset(session, &topic).await? == Some(true) {
+            if stored_target(session, &selection, &topic, false)
+                .await?
+                .is_some()
+            {
                 return Ok(true);
             }
         }
@@ -129,11 +183,12 @@ fn selection(job: &JobConfig) -> Result<Selection, Error> {
         .map_err(|error| config(error.to_string()))
 }
 
-fn targets(
+/// Returns the named topics in the job's order, then the other `matched` ones.
+fn topics(
     job: &JobConfig,
     selection: &Selection,
     mut matched: BTreeSet<TopicName>,
-) -> Result<Vec<Target>, Error> {
+) -> Result<Vec<TopicName>, Error> {
     let named = job
         .source
         .topics
@@ -149,36 +204,82 @@ fn targets(
         matched.remove(topic);
     }
     topics.extend(matched);
-    if !job.output.dataset.contains(TOPIC) {
-        return Ok(vec![Target {
+    Ok(topics)
+}
+
+fn targets(job: &JobConfig, topics: Vec<TopicName>) -> Vec<Target> {
+    if placeholder(job).is_none() {
+        return vec![Target {
             location: job.output.dataset.clone(),
             topics,
-        }]);
+        }];
     }
     let own = |topic| Target {
         location: location(job, &topic),
         topics: vec![topic],
     };
-    Ok(topics.into_iter().map(own).collect())
+    topics.into_iter().map(own).collect()
 }
 
-/// Returns the location of a topic's dataset.
+/// Gives the topics with one original name one dataset.
+async fn by_original_name(session: &Session, topics: &[TopicName]) -> Result<Vec<Target>, Error> {
+    let (client, mut by_name) = (session.client().await?, BTreeMap::<_, Vec<_>>::new());
+    for topics in topics.chunks(TOPICS_PER_REQUEST) {
+        for (topic, settings) in client.settings_of_topics(topics).await? {
+            let origin = match settings {
+                // Its load says that the topic does not exist.
+                Err(error)
+                    if matches!(error.root(), broker_client::Error::UnknownTopic { .. })
+                        || error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
+                {
+                    None
+                }
+                settings => TopicOrigin::of_copy(&topic, &settings?),
+            };
+            let name = origin.map_or_else(|| topic.clone(), |origin| origin.topic);
+            by_name.entry(name).or_default().push(topic);
+        }
+    }
+    let target = |(name, topics)| Target {
+        location: location(session.job(), &name),
+        topics,
+    };
+    Ok(by_name.into_iter().map(target).collect())
+}
+
+/// Returns the location of the dataset for a value of the placeholder.
 #[must_use]
 pub fn location(job: &JobConfig, topic: &TopicName) -> String {
-    job.output.dataset.replace(TOPIC, topic.as_str())
+    job.output
+        .dataset
+        .replace(placeholder(job).unwrap_or(TOPIC), topic.as_str())
 }
 
-/// Lists the directory above the first `{topic}` of the path, and returns the topics that its entries may stand for.
+/// Returns the value of the placeholder in the URI of one of the job's datasets.
+pub(crate) fn name_in(job: &JobConfig, uri: &str) -> Option<TopicName> {
+    let placeholder = placeholder(job)?;
+    let [templates, names] = [&job.output.dataset, uri]
+        .map(|path| path.rsplit('/').filter(|name| !matches!(*name, "" | ".")));
+    let (template, name) = templates
+        .zip(names)
+        .find(|(template, _)| template.contains(placeholder))?;
+    placeholder_value(template, placeholder, name)?.parse().ok()
+}
+
+/// Lists the directory above the first placeholder of the path, and returns the names that its entries may stand for.
 async fn candidates(session: &Session) -> Result<Vec<TopicName>, Error> {
     let job = session.job();
-    let Some((before, _)) = job
-        .output
-        .dataset
-        .split_once(TOPIC)
-        .filter(|_| job.source.has_patterns())
+    let Some(placeholder) =
+        placeholder(job).filter(|found| *found == ORIGINAL || job.source.has_patterns())
     else {
         return Ok(Vec::new());
     };
+    let before = job
+        .output
+        .dataset
+        .split(placeholder)
+        .next()
+        .unwrap_or_default();
     let (parent, rest) = job
         .output
         .dataset
@@ -194,19 +295,12 @@ async fn candidates(session: &Session) -> Result<Vec<TopicName>, Error> {
     };
     Ok(entries
         .iter()
-        .filter_map(|entry| topic_in(template, entry.name()))
+        .filter_map(|entry| {
+            placeholder_value(template, placeholder, entry.name())?
+                .parse()
+                .ok()
+        })
         .collect())
-}
-
-/// Returns the topic with which `template` becomes `name`.
-fn topic_in(template: &str, name: &str) -> Option<TopicName> {
-    let fixed = template.replace(TOPIC, "").len();
-    let length = name
-        .len()
-        .checked_sub(fixed)?
-        .checked_div(template.matches(TOPIC).count())?;
-    let topic = name.get(template.find(TOPIC)?..)?.get(..length)?;
-    (template.replace(TOPIC, topic) == name).then(|| topic.parse().ok())?
 }
 
 /// Looks for the topic's dataset. Returns `None` if this user may not look.
@@ -217,29 +311,5 @@ async fn has_dataset(session: &Session, topic: &TopicName) -> Result<Option<bool
     match place.store.stat(&place.layout.dataset()).await {
         Err(loader_store::Error::PermissionDenied { .. }) => Ok(None),
         found => Ok(Some(found?.is_some())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_directory_name_gives_its_topic_back() {
-        for (template, name, topic) in [
-            ("{topic}", "web.clicks", Some("web.clicks")),
-            ("raw_{topic}.d", "raw_a.d.d", Some("a.d")),
-            ("{topic}-{topic}", "a-b-a-b", Some("a-b")),
-            ("{topic}-{topic}", "a-b", None),
-            ("raw_{topic}", "raw_", None),
-            ("raw_{topic}", "old_a", None),
-            ("{topic}", "größe", None),
-        ] {
-            assert_eq!(
-                topic_in(template, name).as_ref().map(TopicName::as_str),
-                topic,
-                "{template} {name}"
-            );
-        }
     }
 }

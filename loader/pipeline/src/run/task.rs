@@ -217,6 +217,12 @@ fn report(
         report
             .last_aborts
             .extend(range.last_abort.map(by_partition));
+        if !range.epoch_starts.is_empty() {
+            report.epoch_starts.insert(
+                range.loaded.partition,
+                std::mem::take(&mut range.epoch_starts),
+            );
+        }
         let nothing = Counts::default();
         let counts = written
             .counts

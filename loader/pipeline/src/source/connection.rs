@@ -12,20 +12,31 @@ use serde_json::Value;
 
 use crate::error::Error;
 use crate::job::JobConfig;
+use crate::source::snapshot::SourceSnapshot;
 
 /// Returns the settings that a plan stores.
-pub(crate) fn planned_source(job: &JobConfig, cluster_id: &str) -> Result<PlannedSource, Error> {
+pub(crate) fn planned_source(
+    job: &JobConfig,
+    snapshot: &SourceSnapshot,
+) -> Result<PlannedSource, Error> {
     let source = &job.source;
     let mut planned = PlannedSource::default();
     planned.brokers.clone_from(&source.brokers);
     planned.tls = stored(source.tls.as_ref())?;
     planned.sasl = stored(source.sasl.as_ref())?;
     planned.registry = stored(source.registry.as_ref())?;
-    planned.cluster_id = cluster_id.to_owned();
+    planned.cluster_id.clone_from(&snapshot.cluster_id);
     planned.isolation = source.isolation;
     planned.max_batch_bytes = source.max_batch_bytes.as_u64();
     planned.request_timeout_ms = source.request_timeout.as_ms();
     planned.retry_deadline_ms = source.retry_deadline.as_ms();
+    let renamed = snapshot
+        .topics
+        .iter()
+        .filter(|topic| *topic.original_name() != topic.topic);
+    planned.original_names = renamed
+        .map(|topic| (topic.topic.to_string(), topic.original_name().to_string()))
+        .collect();
     planned.writer_subjects = job.records.writer_subjects();
     Ok(planned)
 }

@@ -2,7 +2,7 @@
 //! these rules, which "Gaps at the source" in `docs/commit-protocol.md` states.
 
 use broker_client::protocol::error_code::ErrorCode;
-use broker_client::protocol::ids::TopicId;
+use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{Client, EpochEnd, Error, RecordMatch, Result};
 use loader_dataset::manifest::{GapReason, PartitionState};
 use tokio::sync::OnceCell;
@@ -31,6 +31,8 @@ pub struct LogOffsets {
     pub last_record: Option<RecordMatch>,
     /// True if the position is from a cluster whose epochs may have another meaning than this log's.
     pub has_foreign_epochs: bool,
+    /// The lowest offset at which the log is known to have another record than the dataset.
+    pub first_difference: Option<i64>,
     /// The offset after the record of the newest earlier position that this log still has. Only a load looks for it,
     /// once the log has failed to continue the newest position.
     pub confirmed_end: Option<i64>,
@@ -66,16 +68,19 @@ impl LogOffsets {
             return (self.earliest > position.end).then_some((GapReason::Retention, self.earliest));
         }
         // Without an id, only a record tells a truncated log from a new one.
-        if topic_id.is_none()
+        if topic_id.is_none_or(TopicId::is_derived)
             && self.last_record != Some(RecordMatch::Same)
             && self.confirmed_end.is_none()
         {
             return Some((GapReason::TopicRecreated, self.earliest));
         }
-        let replaced = position.last_record.filter(|_| is_replaced);
-        let is_plausible = |cut: &i64| {
-            !self.has_foreign_epochs && replaced.is_none_or(|record| *cut <= record.offset)
-        };
+        let replaced = position
+            .last_record
+            .filter(|_| is_replaced)
+            .map(|record| record.offset);
+        let difference = self.first_difference.or(replaced);
+        let is_plausible =
+            |cut: &i64| !self.has_foreign_epochs && difference.is_none_or(|offset| *cut <= offset);
         let resume = cut.filter(is_plausible).or(self.confirmed_end).unwrap_or(0);
         let resume = resume.clamp(self.earliest, self.end.max(self.earliest));
         Some(match resume > position.end {
@@ -90,6 +95,8 @@ impl LogOffsets {
 pub struct PositionChecker<'a> {
     client: &'a Client,
     cluster_id: &'a str,
+    /// Its name in that cluster.
+    topic: &'a TopicName,
     /// The topic's last copied epoch, if it is a copy in a cluster.
     copied_epoch: OnceCell<Option<i32>>,
 }
@@ -97,10 +104,11 @@ pub struct PositionChecker<'a> {
 impl<'a> PositionChecker<'a> {
     /// Returns a checker for one topic of the cluster behind `client`.
     #[must_use]
-    pub fn new(client: &'a Client, cluster_id: &'a str) -> Self {
+    pub fn new(client: &'a Client, cluster_id: &'a str, topic: &'a TopicName) -> Self {
         Self {
             client,
             cluster_id,
+            topic,
             copied_epoch: OnceCell::new(),
         }
     }
@@ -116,12 +124,12 @@ impl<'a> PositionChecker<'a> {
         leader_epoch: Option<i32>,
         known: Option<RecordMatch>,
     ) -> Result<LogOffsets> {
-        let (client, topic, partition) = (self.client, &position.key.topic, position.key.partition);
+        let (client, topic, partition) = (self.client, self.topic, position.key.partition);
         let last_record = match known {
             None => self.match_record(position).await?,
             known => known,
         };
-        let has_moved = position.key.cluster_id != self.cluster_id;
+        let has_moved = position.key.cluster_id != self.cluster_id || position.key.topic != *topic;
         let copied_epoch = match has_moved || leader_epoch != Some(position.leader_epoch) {
             true => {
                 *self
@@ -183,7 +191,7 @@ impl<'a> PositionChecker<'a> {
         };
         match self
             .client
-            .match_record(&key.topic, key.partition, record)
+            .match_record(self.topic, key.partition, record)
             .await
         {
             // `status` needs only the right to describe the topic.
@@ -202,7 +210,7 @@ impl<'a> PositionChecker<'a> {
         };
         let found = self
             .client
-            .match_abort_marker(&key.topic, key.partition, abort);
+            .match_abort_marker(self.topic, key.partition, abort);
         Ok(found.await? == RecordMatch::Different)
     }
 

@@ -10,7 +10,6 @@ mod warnings;
 use std::collections::BTreeSet;
 
 use broker_client::Client;
-use broker_client::protocol::ids::TopicName;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::plan::PlannedPartition;
 
@@ -18,7 +17,7 @@ pub use self::proposal::{JobProposal, propose};
 use self::sample::Stretch;
 pub(crate) use self::warnings::warnings_of_run;
 pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan};
-use crate::columns::{REST, TableSchema};
+use crate::columns::{CLUSTER, REST, TableSchema};
 use crate::decode::ValueFormat;
 use crate::error::Error;
 use crate::job::{JobConfig, RecordFormat};
@@ -30,7 +29,6 @@ use crate::source::snapshot::SourceSnapshot;
 pub(crate) struct Survey<'a> {
     pub(crate) client: &'a Client,
     pub(crate) job: &'a JobConfig,
-    pub(crate) topics: &'a [TopicName],
     pub(crate) source: &'a SourceSnapshot,
     pub(crate) schemas: Schemas<'a>,
     /// `None` until a run has pinned columns.
@@ -61,10 +59,9 @@ pub(crate) struct Description {
 pub(crate) async fn first_columns(
     client: &Client,
     job: &JobConfig,
-    topics: &[TopicName],
     source: &SourceSnapshot,
 ) -> Result<TableSchema, Error> {
-    let survey = Survey::of_new_dataset(client, job, topics, source)?;
+    let survey = Survey::of_new_dataset(client, job, source)?;
     Ok(survey.describe().await?.schema)
 }
 
@@ -72,16 +69,14 @@ impl<'a> Survey<'a> {
     fn of_new_dataset(
         client: &'a Client,
         job: &'a JobConfig,
-        topics: &'a [TopicName],
         source: &'a SourceSnapshot,
     ) -> Result<Self, Error> {
         Ok(Self {
             client,
             job,
-            topics,
             source,
             schemas: Schemas::new(
-                &planned_source(job, &source.cluster_id)?,
+                &planned_source(job, source)?,
                 job.source.registry.as_ref(),
                 None,
                 None,
@@ -142,6 +137,17 @@ impl<'a> Survey<'a> {
             base.headers = records.has_headers();
         }
         base.key = records.key.unwrap_or(base.key);
+        let names = base
+            .columns
+            .iter()
+            .map(|column| &column.name)
+            .chain(&base.rest_column);
+        let is_free = !names
+            .map(String::as_str)
+            .chain(self.job.path_keys())
+            .any(|name| name.eq_ignore_ascii_case(CLUSTER));
+        let is_usual = is_free && pinned.map_or(base.coordinates, |pinned| pinned.cluster);
+        base.cluster = records.cluster.unwrap_or(base.cluster || is_usual);
         base
     }
 

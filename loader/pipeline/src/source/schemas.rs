@@ -5,6 +5,7 @@
 //! ```
 //! The stored copies are only a cache: a failure to write one is logged, and a damaged one is fetched again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +53,8 @@ pub(crate) struct Schemas<'a> {
     registry: Option<RegistryClient>,
     /// See [`PlannedSource::writer_subjects`].
     writer_subjects: Vec<String>,
+    /// See [`PlannedSource::original_names`].
+    original_names: BTreeMap<String, String>,
     /// The dataset, once it exists.
     place: Option<&'a DatasetLocation>,
     /// The directory for unfinished files. Without it nothing is stored.
@@ -73,6 +76,7 @@ impl<'a> Schemas<'a> {
         Self {
             registry,
             writer_subjects: source.writer_subjects.clone(),
+            original_names: source.original_names.clone(),
             place,
             staging,
         }
@@ -101,10 +105,12 @@ impl<'a> Schemas<'a> {
         } else {
             &self.writer_subjects
         };
+        let original = self.original_names.get(topic.as_str());
+        let topic = original.map_or(topic.as_str(), String::as_str);
         let subject = |pattern: &String| {
             registry
                 .settings()
-                .qualified(&pattern.replace("{topic}", topic.as_str()))
+                .qualified(&pattern.replace("{topic}", topic))
         };
         patterns.iter().map(subject).collect()
     }

@@ -9,13 +9,16 @@ use std::collections::BTreeMap;
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::{Client, IsolationLevel, ListedOffset, OffsetSpec, TopicMetadata};
+use broker_client::{
+    Client, IsolationLevel, ListedOffset, OffsetSpec, TopicMetadata, TopicOrigin, TopicSetting,
+};
 use futures::StreamExt as _;
-use loader_dataset::manifest::{LeftOut, Manifest, PartitionKey, PartitionState};
+use loader_dataset::manifest::{LeftOut, Manifest, PartitionState};
 use loader_dataset::plan::Isolation;
 
 pub use super::continuity::LogOffsets;
 use super::continuity::PositionChecker;
+use super::known_positions::KnownPositions;
 use crate::error::Error;
 use crate::job::{JobConfig, StartAt};
 use crate::source::takeover;
@@ -45,6 +48,34 @@ impl SourceSnapshot {
                 topics: self.missing,
             })
         }
+    }
+
+    /// Matches a run's positions with the topics. `continued` is the cluster that the job continues.
+    pub(crate) fn positions<'a>(
+        &self,
+        states: &'a [PartitionState],
+        continued: Option<&str>,
+    ) -> KnownPositions<'a> {
+        let topics = self
+            .topics
+            .iter()
+            .map(|topic| (&topic.topic, topic.topic_id));
+        KnownPositions::new(states, (&self.cluster_id, continued), topics)
+    }
+
+    /// Returns the value of the column `_cluster` for each topic.
+    pub(crate) fn clusters(&self, job: &JobConfig) -> BTreeMap<String, String> {
+        let of_topic = |topic: &TopicSnapshot| {
+            let id = topic
+                .origin
+                .as_ref()
+                .map_or(&self.cluster_id, |origin| &origin.cluster_id);
+            (
+                topic.topic.to_string(),
+                job.source.cluster_names.get(id).unwrap_or(id).clone(),
+            )
+        };
+        self.topics.iter().map(of_topic).collect()
     }
 
     /// Returns the partitions whose logs could not be queried.
@@ -82,6 +113,23 @@ pub struct TopicSnapshot {
     pub compacted: bool,
     /// Partitions by number.
     pub partitions: Vec<PartitionSnapshot>,
+    /// The topic that producers write, if this one is known to be a copy.
+    pub origin: Option<TopicOrigin>,
+}
+
+impl TopicSnapshot {
+    pub(crate) fn has_partition(&self, partition: i32) -> bool {
+        self.partitions
+            .iter()
+            .any(|found| found.partition == partition)
+    }
+
+    /// The name that the topic has for its producers.
+    pub(crate) fn original_name(&self) -> &TopicName {
+        self.origin
+            .as_ref()
+            .map_or(&self.topic, |origin| &origin.topic)
+    }
 }
 
 /// One partition.
@@ -118,7 +166,16 @@ pub async fn take(
         topics: Vec::new(),
         missing: Vec::new(),
     };
-    for metadata in client.topics(Some(topics)).await? {
+    let found = client.topics(Some(topics)).await?;
+    let known = KnownPositions::new(
+        previous.map_or(&[], |manifest| &manifest.partitions),
+        (
+            &snapshot.cluster_id,
+            job.source.continues_cluster.as_deref(),
+        ),
+        found.iter().map(|topic| (&topic.name, topic.topic_id)),
+    );
+    for metadata in found {
         match metadata.error {
             Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
                 snapshot.missing.push(metadata.name);
@@ -137,7 +194,7 @@ pub async fn take(
                     client,
                     job,
                     cluster_id: &snapshot.cluster_id,
-                    previous,
+                    known: &known,
                     complete_at_ms,
                 };
                 let topic = asker.topic(&metadata).await?;
@@ -152,7 +209,7 @@ struct Asker<'a> {
     client: &'a Client,
     job: &'a JobConfig,
     cluster_id: &'a str,
-    previous: Option<&'a Manifest>,
+    known: &'a KnownPositions<'a>,
     complete_at_ms: Option<i64>,
 }
 
@@ -168,7 +225,7 @@ impl Asker<'_> {
             .filter(|p| p.leader.is_some())
             .map(|p| p.partition)
             .collect();
-        let is_new = all.iter().all(|p| self.known(topic, *p).is_none());
+        let is_new = all.iter().all(|p| self.known.get(topic, *p).is_none());
         let new: &[i32] = if is_new { &led } else { &[] };
 
         // Query starts before ends, or a deletion in between could put a start after its end. `log_ranges` is
@@ -182,7 +239,12 @@ impl Asker<'_> {
         };
         let mut checked = self.check_positions(metadata).await;
         let sizes = self.sizes(topic).await;
-        let compacted = is_compacted(self.client, topic).await?;
+        let settings = readable_settings(self.client, topic)
+            .await?
+            .unwrap_or_default();
+        let policy = settings
+            .iter()
+            .find(|setting| setting.name == "cleanup.policy");
 
         let mut partitions = Vec::with_capacity(all.len());
         for &partition in &all {
@@ -214,7 +276,10 @@ impl Asker<'_> {
         Ok(TopicSnapshot {
             topic: topic.clone(),
             topic_id: metadata.topic_id,
-            compacted: compacted.unwrap_or(false),
+            compacted: policy
+                .and_then(|policy| policy.value.as_ref())
+                .is_some_and(|policy| policy.contains("compact")),
+            origin: TopicOrigin::of_copy(topic, &settings),
             partitions,
         })
     }
@@ -225,10 +290,10 @@ impl Asker<'_> {
         &self,
         metadata: &TopicMetadata,
     ) -> BTreeMap<i32, broker_client::Result<LogOffsets>> {
-        let checker = &PositionChecker::new(self.client, self.cluster_id);
+        let checker = &PositionChecker::new(self.client, self.cluster_id, &metadata.name);
         let mut answers = Vec::new();
         for found in metadata.partitions.iter().filter(|p| p.leader.is_some()) {
-            let state = self.known(&metadata.name, found.partition);
+            let state = self.known.get(&metadata.name, found.partition);
             if let Some(state) = state.filter(|state| !state.is_of_other_topic(metadata.topic_id)) {
                 answers.push(async move {
                     (
@@ -252,7 +317,8 @@ impl Asker<'_> {
         let idle = partitions.iter().filter_map(|p| {
             let log = p.offsets.as_ref().ok()?;
             let loaded = self
-                .known(topic, p.partition)
+                .known
+                .get(topic, p.partition)
                 .map_or(log.earliest, |state| state.end);
             (loaded == log.end).then_some((p.partition, log.end))
         });
@@ -272,15 +338,6 @@ impl Asker<'_> {
                 BTreeMap::new()
             }
         }
-    }
-
-    fn known(&self, topic: &TopicName, partition: i32) -> Option<&PartitionState> {
-        position_in(
-            self.previous?,
-            self.job,
-            self.cluster_id,
-            (topic, partition),
-        )
     }
 
     async fn list(
@@ -325,25 +382,6 @@ impl Asker<'_> {
             .map(|(p, answer)| (p, answer.map(|at| (at.offset >= 0).then_some(at.offset))))
             .collect())
     }
-}
-
-/// Returns a partition's position in the cluster `cluster_id`, or else in the cluster that the job continues.
-fn position_in<'a>(
-    manifest: &'a Manifest,
-    job: &JobConfig,
-    cluster_id: &str,
-    (topic, partition): (&TopicName, i32),
-) -> Option<&'a PartitionState> {
-    let mut clusters = [cluster_id]
-        .into_iter()
-        .chain(job.source.continues_cluster.as_deref());
-    clusters.find_map(|cluster| {
-        manifest.partition(&PartitionKey {
-            cluster_id: cluster.to_owned(),
-            topic: topic.clone(),
-            partition,
-        })
-    })
 }
 
 /// The source's answers on one log.
@@ -394,15 +432,13 @@ fn all_or_none(partitions: &mut [PartitionSnapshot]) {
     }
 }
 
-/// Asks whether a topic is compacted; `None` if the principal may not read its settings.
-pub(crate) async fn is_compacted(
+/// Returns a topic's settings; `None` if the principal may not read them.
+pub(crate) async fn readable_settings(
     client: &Client,
     topic: &TopicName,
-) -> Result<Option<bool>, Error> {
-    match client.topic_config(topic, "cleanup.policy").await {
-        Ok(policy) => Ok(Some(
-            policy.is_some_and(|policy| policy.contains("compact")),
-        )),
+) -> Result<Option<Vec<TopicSetting>>, Error> {
+    match client.topic_settings(topic).await {
+        Ok(settings) => Ok(Some(settings)),
         Err(error) if is_denied(&error) => Ok(None),
         Err(error) => Err(error.into()),
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use thiserror::Error;
 
 use super::text::MAX_TYPE_DEPTH;
-use super::{COORDINATES, Column, ColumnType, HEADERS, KEY, NumberUnit, TableSchema};
+use super::{COORDINATES, Column, ColumnType, KEY, NumberUnit, TableSchema};
 use crate::ReportedType;
 
 /// The maximum number of columns in a schema, including struct fields.
@@ -209,13 +209,13 @@ pub(super) fn validate<'k>(
         problems.push(SchemaProblem::NoColumns);
     }
     let keys: HashSet<String> = partition_keys.into_iter().map(str::to_lowercase).collect();
-    let headers = schema.headers.then(|| HEADERS.to_owned());
+    let trailing: Vec<String> = schema.trailing_names().map(str::to_owned).collect();
     let names = schema
         .columns
         .iter()
         .map(|column| &column.name)
         .chain(&schema.rest_column)
-        .chain(&headers);
+        .chain(&trailing);
     let mut seen: HashMap<String, ()> = HashMap::new();
     for (index, name) in names.enumerate() {
         let lower = name.to_lowercase();
@@ -356,8 +356,9 @@ fn compare(
         names
             .iter()
             .filter(|name| schema.key || **name != KEY)
-            .chain(schema.headers.then_some(&HEADERS))
-            .map(|name| (*name).to_owned())
+            .copied()
+            .chain(schema.trailing_names())
+            .map(str::to_owned)
             .collect::<Vec<_>>()
     };
     comparison.names(old.rest_column.as_slice(), new.rest_column.as_slice());

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::{COORDINATES, Column, ColumnType, HEADERS, Sampler, TableSchema};
+use super::{COORDINATES, Column, ColumnType, Sampler, TableSchema};
 
 /// The rest column of an inferred schema.
 pub const REST: &str = "_rest";
@@ -63,7 +63,7 @@ impl Names {
         let own = columns.chain(&schema.rest_column);
         let mut names: HashSet<_> = own.map(|name| name.to_lowercase()).collect();
         let reserved = partition_keys.into_iter().chain(COORDINATES);
-        let reserved = reserved.chain(schema.headers.then_some(HEADERS));
+        names.extend(schema.trailing_names().map(str::to_owned));
         names.extend(reserved.map(str::to_lowercase));
         Self(names)
     }

@@ -41,6 +41,8 @@ pub const TIMESTAMP: &str = "_timestamp";
 pub const KEY: &str = "_key";
 /// The record's headers: a list of names and values.
 pub const HEADERS: &str = "_headers";
+/// The cluster that the record's topic belongs to, a string.
+pub const CLUSTER: &str = "_cluster";
 /// The field that stands for a whole value that has no fields: text, raw bytes, or an Avro value other than a record.
 pub const VALUE: &str = "value";
 /// The coordinate columns, in the order in which they follow the job's columns.
@@ -71,10 +73,13 @@ pub struct TableSchema {
     /// Include [`KEY`] among the coordinates. Default true. Since version 4.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     pub key: bool,
+    /// Append the column [`CLUSTER`]. Default false. Since version 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cluster: bool,
     /// The units of the columns whose type has none, by path. Since version 4.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub units: BTreeMap<String, NumberUnit>,
-    /// The names of a file's columns, unless their order is: columns, rest column, coordinates, headers. Since
+    /// The names of a file's columns, unless their order is: columns, rest column, coordinates, headers, cluster. Since
     /// version 4.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub file_order: Vec<String>,
@@ -178,6 +183,7 @@ impl Default for TableSchema {
             headers: false,
             record_types: Vec::new(),
             key: true,
+            cluster: false,
             units: BTreeMap::new(),
             file_order: Vec::new(),
             inferred_despite_table: false,
@@ -211,7 +217,7 @@ impl TableSchema {
         self.coordinates && self.key
     }
 
-    /// The fields in the order in which a transform builds them: columns, rest column, coordinates, headers.
+    /// The fields in the order in which a transform builds them: columns, rest column, coordinates, headers, cluster.
     pub(crate) fn decoded_fields(&self) -> Vec<Field> {
         let mut fields: Vec<Field> = self.columns.iter().map(Column::to_arrow).collect();
         if let Some(rest) = &self.rest_column {
@@ -233,7 +239,21 @@ impl TableSchema {
         if self.headers {
             fields.push(crate::headers::field(HEADERS));
         }
+        if self.cluster {
+            // Runs from before the column was added read as null.
+            fields.push(Field::new(CLUSTER, DataType::Utf8, true));
+        }
         fields
+    }
+
+    /// The names of the optional columns that follow the coordinates.
+    fn trailing_names(&self) -> impl Iterator<Item = &'static str> + use<> {
+        [
+            self.headers.then_some(HEADERS),
+            self.cluster.then_some(CLUSTER),
+        ]
+        .into_iter()
+        .flatten()
     }
 
     /// The number of columns that a file stores for `columns`: each field of a struct counts.

@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::job::{JobConfig, OutputConfig};
 use crate::run::load::config;
 use crate::run::session::Session;
-use crate::run::targets::TOPIC;
+use crate::run::targets::{ORIGINAL, TOPIC, name_in, placeholder};
 
 /// A dataset as a table.
 #[derive(Debug, Clone)]
@@ -39,7 +39,11 @@ impl Shape {
     /// [`Error::Config`] if `hive.table` is not a name.
     pub fn of_run(job: &JobConfig, place: &DatasetLocation, run: &Manifest) -> Result<Self, Error> {
         Ok(Self {
-            name: table_name(job, run.partitions.first().map(|state| &state.key.topic))?,
+            name: table_name(
+                job,
+                place,
+                run.partitions.first().map(|state| &state.key.topic),
+            )?,
             location: place.store.uri(place.layout.root()),
             fields: run.schema.to_arrow(),
             output: job.output.clone(),
@@ -58,7 +62,11 @@ impl Shape {
     /// Same as [`Shape::of_run`].
     pub fn of_plan(job: &JobConfig, place: &DatasetLocation, plan: &Plan) -> Result<Self, Error> {
         Ok(Self {
-            name: table_name(job, plan.partitions.first().map(|planned| &planned.topic))?,
+            name: table_name(
+                job,
+                place,
+                plan.partitions.first().map(|planned| &planned.topic),
+            )?,
             location: place.store.uri(place.layout.root()),
             fields: plan.schema.to_arrow(),
             output: job.output.clone(),
@@ -329,15 +337,24 @@ fn keys<'a>(grouping: impl Iterator<Item = &'a str>) -> Vec<String> {
 }
 
 /// Returns `hive.table`. Without it, the table is named after the topic or the job.
-fn table_name(job: &JobConfig, topic: Option<&TopicName>) -> Result<TableName, Error> {
+fn table_name(
+    job: &JobConfig,
+    dataset: &DatasetLocation,
+    topic: Option<&TopicName>,
+) -> Result<TableName, Error> {
+    let placeholder = placeholder(job).unwrap_or(TOPIC);
+    let topic = match placeholder {
+        ORIGINAL => name_in(job, &dataset.store.uri(dataset.layout.root())),
+        _ => topic.cloned(),
+    };
     let template = match &job.hive {
         Some(hive) => hive.table.clone(),
-        None if job.output.dataset.contains(TOPIC) => TOPIC.to_owned(),
+        None if job.output.dataset.contains(placeholder) => placeholder.to_owned(),
         None => job.name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"),
     };
     // Only `rewind --to 0 --forget` leaves a dataset without a topic.
-    let topic = topic.map_or_else(|| TOPIC.to_owned(), |topic| escape(topic.as_str()));
-    let name = template.replace(TOPIC, &topic);
+    let topic = topic.map_or_else(|| placeholder.to_owned(), |topic| escape(topic.as_str()));
+    let name = template.replace(placeholder, &topic);
     name.parse()
         .map_err(|why| config(format!("the table `{name}` {why}")))
 }

@@ -135,7 +135,7 @@ impl Source {
             .map(|(topic, partition, log)| ((&topic.topic, partition), (topic, log)))
             .collect();
         for loaded in ranges {
-            let Some((topic, log)) = logs.get(&(&loaded.range.topic, loaded.range.partition))
+            let Some((topic, log)) = logs.get(&(&loaded.now.key.topic, loaded.range.partition))
             else {
                 return Err(loaded.lost("the partition is gone or has no leader"));
             };
@@ -187,7 +187,7 @@ impl Source {
             range.start..range.end,
         ) {
             let mut fetch = self.client.fetch_range(
-                range.topic.clone(),
+                loaded.now.key.topic.clone(),
                 range.partition,
                 part.clone(),
                 options,

@@ -198,7 +198,11 @@ impl<'a> Check<'a> {
     /// I1: every partition starts where the previous run ended, or at a gap that was accepted.
     fn contiguous(&mut self, before: &Manifest) {
         for old in &before.partitions {
-            let now = self.states.get(&old.key).copied();
+            let now = self
+                .states
+                .get(&old.key)
+                .copied()
+                .filter(|now| now.topic_id == old.topic_id);
             let Some(now) = now.or_else(|| self.manifest.counterpart(old, before)) else {
                 self.add(format!(
                     "{}: listed in {} but not in this run (I1)",
@@ -241,16 +245,26 @@ impl<'a> Check<'a> {
         for gap in &self.manifest.accepted_gaps {
             let at = (&gap.topic, gap.partition);
             let is_at = |s: &&PartitionState| (&s.key.topic, s.key.partition) == at;
-            let mut from = before.partitions.iter().filter(is_at);
-            let from = from.any(|old| old.end == gap.previous_end);
-            let mut to = self.manifest.partitions.iter().filter(is_at);
-            let to = to.any(|now| now.start == gap.start);
+            let mut moved = self
+                .manifest
+                .partitions
+                .iter()
+                .filter(is_at)
+                .filter(|now| now.start == gap.start);
+            let is_jump = moved.any(|now| {
+                let mut earlier = before
+                    .partitions
+                    .iter()
+                    .filter(is_at)
+                    .chain(before.counterpart(now, self.manifest));
+                earlier.any(|old| old.end == gap.previous_end)
+            });
             let fits = match gap.reason {
                 GapReason::Retention => gap.start > gap.previous_end,
                 GapReason::Truncation => gap.start <= gap.previous_end,
                 GapReason::TopicRecreated => true,
             };
-            if !(from && to && fits) {
+            if !(is_jump && fits) {
                 self.problems.push(format!(
                     "{}-{}: accepts a gap from {} to {} that does not match its positions (I6)",
                     gap.topic, gap.partition, gap.previous_end, gap.start

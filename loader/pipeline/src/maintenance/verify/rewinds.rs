@@ -15,7 +15,11 @@ pub(super) const UNFINISHED: &str =
 /// Keeps only the offsets. Before 0.8.0, a rewind restored no last record, and restored epochs across a move.
 fn offsets_only(mut positions: Vec<PartitionState>) -> Vec<PartitionState> {
     for position in &mut positions {
-        (position.last_record, position.last_abort) = (None, None);
+        (
+            position.last_record,
+            position.last_abort,
+            position.epoch_starts,
+        ) = Default::default();
         position.leader_epoch = -1;
     }
     positions

@@ -7,7 +7,7 @@ use loader_dataset::commit::latest::{latest_manifest, latest_number, read_manife
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::Manifest;
-use loader_dataset::plan::Plan;
+use loader_dataset::plan::{Plan, PlannedPartition};
 use loader_dataset::{DatasetLocation, failpoint};
 
 use super::{Driver, Load};
@@ -49,7 +49,7 @@ impl Load {
         let snapshot = snapshot::take(client, &self.job, &self.topics, None, None).await?;
         let snapshot = snapshot.without_missing()?;
         let is_empty = snapshot.logs().all(|(.., log)| log.earliest == log.end);
-        let schema = match infer::first_columns(client, &self.job, &self.topics, &snapshot).await {
+        let schema = match infer::first_columns(client, &self.job, &snapshot).await {
             Err(error)
                 if is_empty
                     && error.exit() == Exit::Usage
@@ -138,7 +138,8 @@ impl Load {
             accept_gap: self.accept_gap,
             now_ms: self.now_ms,
         })?;
-        if let Some(newest) = newest.filter(|_| !self.accept_cluster) {
+        let has_moved_here = plan.partitions.iter().any(PlannedPartition::is_renamed);
+        if let Some(newest) = newest.filter(|_| !self.accept_cluster && !has_moved_here) {
             self.refuse_new_cluster(&driver.place, newest, &source.cluster_id)
                 .await?;
         }
@@ -146,7 +147,6 @@ impl Load {
         let survey = Survey {
             client,
             job,
-            topics: &self.topics,
             source: &source,
             schemas: Schemas::new(
                 &plan.source,
@@ -171,6 +171,9 @@ impl Load {
             for warning in hive::evolution::check(job, run, &plan.schema)? {
                 tracing::warn!(dataset = self.location, "{warning}");
             }
+        }
+        if plan.schema.cluster {
+            plan.clusters = source.clusters(job);
         }
         self.check(&plan.schema)?;
         hive::hive3::refuse_for_hive_4(&driver.session, &plan.schema).await?;

@@ -1,13 +1,12 @@
 //! Determines the start and end of each partition in a plan, and detects gaps.
 
-use std::collections::BTreeMap;
-
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::manifest::{AcceptedGap, GapReason, LeftOut, PartitionState};
 use loader_dataset::plan::PlannedPartition;
 
 use super::PlanRequest;
 use crate::error::{Error, LostOffsets};
+use crate::source::known_positions::KnownPositions;
 use crate::source::snapshot::{LogOffsets, TopicSnapshot};
 
 /// The decided positions.
@@ -32,17 +31,30 @@ impl Positions {
 }
 
 pub(super) fn decide(request: &PlanRequest<'_>) -> Result<Positions, Error> {
-    let known = Known::new(request)?;
+    let states = request
+        .newest
+        .map_or(&[][..], |manifest| &manifest.partitions);
+    let known = request
+        .source
+        .positions(states, request.job.source.continues_cluster.as_deref());
+    let cluster_id = &request.source.cluster_id;
+    if let Some(state) = known.unconfirmed_move {
+        return Err(unconfirmed_move(state, cluster_id));
+    }
     let mut positions = Positions::default();
-    let mut lost = known.missing_topics(request)?;
+    let mut lost = missing_topics(&known, &request.source.missing)?;
     for topic in &request.source.topics {
-        for state in known.missing_partitions(topic) {
-            let may_jump =
-                request.accept_gap && !known.is_of_other_cluster(state, &request.source.cluster_id);
+        let is_here = |state: &PartitionState| state.key.cluster_id == *cluster_id;
+        let has_moved_here = known.of_topic(&topic.topic).any(is_here);
+        for state in known
+            .of_topic(&topic.topic)
+            .filter(|state| !topic.has_partition(state.key.partition))
+        {
+            let may_jump = request.accept_gap && (is_here(state) || !has_moved_here);
             positions.add(decide_missing(state, topic, may_jump), &mut lost);
         }
         for partition in &topic.partitions {
-            let previous = known.state(&topic.topic, partition.partition);
+            let previous = known.get(&topic.topic, partition.partition);
             match &partition.offsets {
                 Err(reason) => positions.left_out.push(LeftOut {
                     topic: topic.topic.clone(),
@@ -56,7 +68,7 @@ pub(super) fn decide(request: &PlanRequest<'_>) -> Result<Positions, Error> {
                         log,
                         request,
                     };
-                    let decision = at.decide(previous, known.topic_is_new(&topic.topic));
+                    let decision = at.decide(previous, !known.has_topic(&topic.topic));
                     positions.add(decision, &mut lost);
                 }
             }
@@ -71,119 +83,38 @@ pub(super) fn decide(request: &PlanRequest<'_>) -> Result<Positions, Error> {
     Ok(positions)
 }
 
-/// The dataset's positions for the job's topics, from this cluster or the one it continues.
-struct Known<'a> {
-    states: BTreeMap<(&'a TopicName, i32), &'a PartitionState>,
+/// The same topic under another cluster id has moved: loading it as a new one would load everything twice.
+fn unconfirmed_move(state: &PartitionState, cluster_id: &str) -> Error {
+    let (topic, old) = (&state.key.topic, &state.key.cluster_id);
+    Error::Config {
+        problems: vec![format!(
+            "topic {topic} was loaded into this dataset from cluster `{old}`, but the brokers now belong to cluster \
+             `{cluster_id}`; if the new cluster continues the old one with the same offsets, set \
+             `source.continues_cluster = \"{old}\"`"
+        )],
+    }
 }
 
-impl<'a> Known<'a> {
-    fn new(request: &PlanRequest<'a>) -> Result<Self, Error> {
-        let ours = &request.source.cluster_id;
-        let continued = request.job.source.continues_cluster.as_ref();
-        let mut states = BTreeMap::new();
-        let all = request
-            .newest
-            .map_or(&[][..], |manifest| &manifest.partitions);
-        for state in all.iter().filter(|s| Some(&s.key.cluster_id) == continued) {
-            states.insert((&state.key.topic, state.key.partition), state);
-        }
-        for state in all.iter().filter(|s| s.key.cluster_id == *ours) {
-            states.insert((&state.key.topic, state.key.partition), state);
-        }
-        let known = Self { states };
-        for state in all.iter().filter(|s| s.key.cluster_id != *ours) {
-            known.refuse_unconfirmed_move(request, state)?;
-        }
-        Ok(known)
+/// Checks topics that do not exist. They are lost if they were loaded before, and a mistake in the job otherwise.
+fn missing_topics(
+    known: &KnownPositions<'_>,
+    missing: &[TopicName],
+) -> Result<Vec<LostOffsets>, Error> {
+    let new: Vec<_> = missing
+        .iter()
+        .filter(|topic| !known.has_topic(topic))
+        .cloned()
+        .collect();
+    if !new.is_empty() {
+        return Err(Error::UnknownTopics { topics: new });
     }
-
-    /// The same topic id under another cluster id is a topic that moved: loading it as a new one would
-    /// load everything twice.
-    fn refuse_unconfirmed_move(
-        &self,
-        request: &PlanRequest<'_>,
-        state: &PartitionState,
-    ) -> Result<(), Error> {
-        let Some(topic_id) = state.topic_id else {
-            return Ok(());
-        };
-        let moved = request
-            .source
-            .topics
-            .iter()
-            .any(|t| t.topic_id == Some(topic_id));
-        if moved
-            && !self
-                .states
-                .contains_key(&(&state.key.topic, state.key.partition))
-        {
-            return Err(Error::Config {
-                problems: vec![format!(
-                    "topic {} (id {topic_id}) was loaded into this dataset from cluster `{}`, but the \
-                     brokers now belong to cluster `{}`; if the new cluster continues the old one with the \
-                     same offsets, set `source.continues_cluster = \"{}\"`",
-                    state.key.topic,
-                    state.key.cluster_id,
-                    request.source.cluster_id,
-                    state.key.cluster_id
-                )],
-            });
-        }
-        Ok(())
-    }
-
-    fn state(&self, topic: &TopicName, partition: i32) -> Option<&'a PartitionState> {
-        self.states.get(&(topic, partition)).copied()
-    }
-
-    /// Returns true if the topic has positions in the cluster `ours`, and `state` is not one of them.
-    fn is_of_other_cluster(&self, state: &PartitionState, ours: &str) -> bool {
-        let mut states = self.states.values();
-        state.key.cluster_id != ours
-            && states
-                .any(|other| other.key.topic == state.key.topic && other.key.cluster_id == ours)
-    }
-
-    fn topic_is_new(&self, topic: &TopicName) -> bool {
-        !self.states.keys().any(|(known, _)| *known == topic)
-    }
-
-    /// Checks topics that do not exist. They are lost if they were loaded before, and a mistake in the job
-    /// otherwise.
-    fn missing_topics(&self, request: &PlanRequest<'_>) -> Result<Vec<LostOffsets>, Error> {
-        let (new, gone): (Vec<_>, Vec<_>) = request
-            .source
-            .missing
-            .iter()
-            .cloned()
-            .partition(|topic| self.topic_is_new(topic));
-        if !new.is_empty() {
-            return Err(Error::UnknownTopics { topics: new });
-        }
-        Ok(gone
-            .iter()
-            .flat_map(|topic| self.states.values().filter(move |s| s.key.topic == *topic))
-            .map(|state| LostOffsets::TopicGone {
-                topic: state.key.topic.clone(),
-                partition: state.key.partition,
-                previous_end: state.end,
-            })
-            .collect())
-    }
-
-    fn missing_partitions(&self, topic: &TopicSnapshot) -> Vec<&'a PartitionState> {
-        self.states
-            .values()
-            .copied()
-            .filter(|state| state.key.topic == topic.topic)
-            .filter(|state| {
-                !topic
-                    .partitions
-                    .iter()
-                    .any(|p| p.partition == state.key.partition)
-            })
-            .collect()
-    }
+    let states = missing.iter().flat_map(|topic| known.of_topic(topic));
+    let gone = states.map(|state| LostOffsets::TopicGone {
+        topic: state.key.topic.clone(),
+        partition: state.key.partition,
+        previous_end: state.end,
+    });
+    Ok(gone.collect())
 }
 
 /// Decides on a partition that a recreated topic lacks. It counts as an empty log, so that it starts at 0 if the topic
@@ -192,12 +123,13 @@ fn decide_missing(state: &PartitionState, topic: &TopicSnapshot, accept_gap: boo
     let (name, partition) = (topic.topic.clone(), state.key.partition);
     let mut planned = PlannedPartition::new(name.clone(), partition, 0..0);
     planned.topic_id = topic.topic_id;
-    planned.previous = Some(state.into());
+    planned.continue_from(state);
     if state.end == 0 && !state.is_of_other_topic(topic.topic_id) {
         return Decision::Go(planned);
     }
     // Under the same id, these brokers are behind, and the partition's records may come back.
-    let is_same_topic = topic.topic_id.is_some() && topic.topic_id == state.topic_id;
+    let is_same_topic =
+        topic.topic_id.is_some_and(|id| !id.is_derived()) && topic.topic_id == state.topic_id;
     if accept_gap && !is_same_topic {
         let gap = AcceptedGap {
             topic: name,
@@ -290,7 +222,9 @@ impl At<'_> {
         let mut planned =
             PlannedPartition::new(self.topic.topic.clone(), self.partition, start..end);
         planned.topic_id = self.topic.topic_id;
-        planned.previous = previous.map(Into::into);
+        if let Some(previous) = previous {
+            planned.continue_from(previous);
+        }
         planned.leader_epoch = self.log.leader_epoch;
         planned.holes_allowed = self.topic.compacted || self.request.job.source.allow_holes;
         planned

@@ -49,6 +49,7 @@ fn source(logs: &[Result<LogOffsets, &str>]) -> SourceSnapshot {
     SourceSnapshot {
         cluster_id: "c".to_owned(),
         topics: vec![TopicSnapshot {
+            origin: None,
             topic: topic("t"),
             topic_id: Some(TopicId(Uuid::from_u128(1))),
             compacted: false,

@@ -5,7 +5,7 @@ use loader_dataset::skip::Skip;
 
 use super::TaskContext;
 use crate::error::Error;
-use crate::source::snapshot::{is_compacted, isolation};
+use crate::source::snapshot::{isolation, readable_settings};
 
 /// Returns `error`, or a more specific one.
 pub(super) async fn explained(context: &TaskContext, error: Error) -> Error {
@@ -23,7 +23,7 @@ pub(super) async fn explained(context: &TaskContext, error: Error) -> Error {
             offset,
             mut problem,
         } => {
-            if matches!(is_compacted(&context.client, &topic).await, Ok(None)) {
+            if matches!(readable_settings(&context.client, &topic).await, Ok(None)) {
                 problem += " as far as this load knows: its principal lacks the DescribeConfigs permission on the topic";
             }
             Error::Range {

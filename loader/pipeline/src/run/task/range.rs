@@ -3,6 +3,8 @@
 //! All counts come from batch headers. None is computed as a remainder, which would hide lost records as
 //! holes.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -168,6 +170,15 @@ impl<'a> RangeReader<'a> {
         self.tally
             .leave(&wanted, kind, count, header.partition_leader_epoch);
         if kind == BatchKind::Data && count > 0 {
+            if let Entry::Vacant(start) =
+                self.tally.epoch_starts.entry(header.partition_leader_epoch)
+                && let Some(first) = records
+                    .iter()
+                    .map_while(Result::ok)
+                    .find(|record| wanted.contains(&record.offset))
+            {
+                start.insert(RecordFingerprint::of(&first));
+            }
             self.last_data = Some((batch.clone(), wanted.clone()));
             if records.size_in_bytes() > MAX_RETAINED_BYTES {
                 self.fingerprint_last_data(&records);
@@ -251,6 +262,8 @@ pub(super) struct Tally {
     pub(super) last_record: Option<RecordFingerprint>,
     /// The last marker of a transaction whose records were left out.
     pub(super) last_abort: Option<RecordFingerprint>,
+    /// The first data record of each leader epoch.
+    pub(super) epoch_starts: BTreeMap<i32, RecordFingerprint>,
     position: i64,
     /// End of the part that is being read.
     part_end: i64,
@@ -265,6 +278,7 @@ impl Tally {
             untaken: Untaken::default(),
             last_record: None,
             last_abort: None,
+            epoch_starts: BTreeMap::new(),
             position: range.start,
             part_end: range.end,
             data: 0,

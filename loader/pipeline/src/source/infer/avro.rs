@@ -190,10 +190,16 @@ impl Survey<'_> {
             return Ok(Some(read_schema_file(path).await?.0));
         }
         let mut found = Vec::new();
-        for subject in records.subjects(self.topics) {
+        let originals = self
+            .source
+            .topics
+            .iter()
+            .map(|topic| topic.original_name().clone());
+        let subjects = records.subjects(&originals.collect::<Vec<_>>());
+        for subject in &subjects {
             let schema = self
                 .schemas
-                .subject(&subject, records.subject_version)
+                .subject(subject, records.subject_version)
                 .await?;
             if !found.contains(&schema) {
                 found.push(schema);
@@ -210,7 +216,7 @@ impl Survey<'_> {
         let mut seen = BTreeSet::new();
         if let Some(twice) = names.iter().find(|name| !seen.insert(*name)) {
             return Err(Error::Refused {
-                problem: format!("the subjects {:?} have different schemas for `{twice}`", records.subjects(self.topics)),
+                problem: format!("the subjects {subjects:?} have different schemas for `{twice}`"),
                 remedy: "name one with `records.subject`, or give each topic its own dataset with `{topic}`".to_owned(),
             });
         }

@@ -61,7 +61,7 @@ pub fn propose<'a>(
         job.schema = None;
         let mut writers = Writers::default();
         if job.records.format == RecordFormat::Avro {
-            let survey = Survey::of_new_dataset(client, &job, topics, &source)?;
+            let survey = Survey::of_new_dataset(client, &job, &source)?;
             let framing = survey.framing();
             writers = survey
                 .writers(
@@ -83,7 +83,7 @@ pub fn propose<'a>(
                 job.records.types = types;
             }
         }
-        let survey = Survey::of_new_dataset(client, &job, topics, &source)?;
+        let survey = Survey::of_new_dataset(client, &job, &source)?;
         let found = survey.describe().await?;
         let mut decoder = trial_decoder(&found, &writers)?;
         let mut proposal = JobProposal {
