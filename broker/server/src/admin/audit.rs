@@ -10,6 +10,7 @@ use broker_protocol::saved_text::without_bom;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 
+use super::lag::{self, GroupLag};
 use crate::{mirrored::MirrorReport, shared::Shared};
 
 /// The value of `format` in a saved report.
@@ -31,7 +32,7 @@ pub struct AuditPage {
 #[derive(Debug, Default, Serialize)]
 struct Cluster {
     topics: Vec<TopicRow>,
-    groups: Vec<GroupRow>,
+    groups: Vec<GroupLag>,
     mirrors: Vec<MirrorRow>,
 }
 
@@ -41,13 +42,6 @@ struct TopicRow {
     partitions: usize,
     records: i64,
     bytes: u64,
-}
-
-#[derive(Debug, Serialize)]
-struct GroupRow {
-    group: String,
-    topic: String,
-    lag: i64,
 }
 
 #[derive(Debug, Serialize)]
@@ -137,7 +131,7 @@ impl AuditPage {
         page.add_saved(&shared.config.admin_audits);
         page.cluster = Some(Cluster {
             topics: topics(shared),
-            groups: groups(shared),
+            groups: lag::of_groups(shared),
             mirrors: Vec::new(),
         });
         page.add_mirrors(&shared.mirrors.reports(page.generated_at_ms));
@@ -195,40 +189,5 @@ fn topics(shared: &Shared) -> Vec<TopicRow> {
             bytes: logs().map(|log| log.size_in_bytes()).sum(),
         });
     }
-    rows
-}
-
-/// Returns the lag of each group in each of its topics, the largest first.
-fn groups(shared: &Shared) -> Vec<GroupRow> {
-    let mut rows = Vec::new();
-    for listed in shared.groups.list().unwrap_or_default() {
-        let committed = shared.groups.look(&listed.group_id, |group| {
-            let topics = group.offsets.topics().map(|(topic, partitions)| {
-                let offsets = partitions
-                    .iter()
-                    .map(|(partition, at)| (*partition, at.offset));
-                (topic.to_string(), offsets.collect::<Vec<_>>())
-            });
-            topics.collect::<Vec<_>>()
-        });
-        for (topic, offsets) in committed.ok().flatten().unwrap_or_default() {
-            let found = shared.topics.get(&topic);
-            let lags = offsets.into_iter().filter_map(|(partition, offset)| {
-                let log = found
-                    .as_ref()?
-                    .partition(partition)
-                    .ok()?
-                    .reader()
-                    .offsets();
-                Some((log.high_watermark - offset.max(log.log_start)).max(0))
-            });
-            rows.push(GroupRow {
-                group: listed.group_id.to_string(),
-                lag: lags.sum(),
-                topic,
-            });
-        }
-    }
-    rows.sort_by(|one, other| (other.lag, &one.group).cmp(&(one.lag, &other.group)));
     rows
 }

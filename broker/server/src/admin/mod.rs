@@ -10,6 +10,7 @@
 mod audit;
 mod health;
 mod hosts;
+mod lag;
 mod mirrors;
 mod observe;
 mod places;
@@ -56,6 +57,8 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 const HEAD_BYTES: usize = 16 * 1024;
 /// Pause after a failed accept.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+const PATHS: &str = "available paths: /metrics, /audit, /mirrors, /healthz and /readyz\n";
 
 /// Content type of the Prometheus text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -217,6 +220,13 @@ async fn answer(
             reasons => text(StatusCode::SERVICE_UNAVAILABLE, lines(&reasons)),
         },
         _ if is_foreign => text(StatusCode::FORBIDDEN, hosts.refusal()),
+        "/" => {
+            let mut moved = text(StatusCode::FOUND, PATHS.to_owned());
+            // A relative address also works behind a proxy that adds a prefix.
+            let page = header::HeaderValue::from_static("audit");
+            moved.headers_mut().insert(header::LOCATION, page);
+            moved
+        }
         "/metrics" => match pages.metrics().await {
             Some(metrics) => response(StatusCode::OK, METRICS_TYPE, metrics),
             None => text(StatusCode::SERVICE_UNAVAILABLE, lines(&pages.reasons())),
@@ -229,10 +239,7 @@ async fn answer(
             Some(reports) => text(StatusCode::OK, mirrors::lines(&reports)),
             None => text(StatusCode::SERVICE_UNAVAILABLE, lines(&pages.reasons())),
         },
-        _ => text(
-            StatusCode::NOT_FOUND,
-            "available paths: /metrics, /audit, /mirrors, /healthz and /readyz\n".to_owned(),
-        ),
+        _ => text(StatusCode::NOT_FOUND, PATHS.to_owned()),
     }
 }
 

@@ -1,7 +1,10 @@
 //! Samples the gauges for logs, disk, groups and file descriptors.
 
-use super::mirrors;
+use super::{lag, mirrors};
 use crate::{cluster::topics::Topic, descriptors, replica::partition::Partition, shared::Shared};
+
+/// The most pairs of group and topic that get series, because clients choose how many there are.
+const MAX_LAG_SERIES: usize = 2000;
 
 /// Sums over all partitions.
 #[derive(Debug, Default)]
@@ -55,6 +58,7 @@ pub(super) fn observe(shared: &Shared) {
     let (groups, members) = shared.groups.count();
     state.groups.set(signed(groups));
     state.members.set(signed(members));
+    observe_lag(shared);
     let (ids, open) = shared.transactions.count();
     state.clients.transactional_ids.set(signed(ids));
     state.clients.open_transactions.set(signed(open));
@@ -79,6 +83,31 @@ impl Sum {
         self.bytes += partition.reader().size_in_bytes();
         self.unflushed_bytes += unflushed_bytes;
         true
+    }
+}
+
+fn observe_lag(shared: &Shared) {
+    let (rows, gauges) = (
+        lag::of_groups(shared),
+        &shared.metrics.state.clients.group_lag,
+    );
+    for gauge in gauges {
+        gauge.reset();
+    }
+    for row in rows.iter().take(MAX_LAG_SERIES) {
+        let values = [
+            row.lag,
+            Some(row.uncommitted_partitions),
+            row.uncommitted_records,
+            Some(row.unknown_partitions),
+        ];
+        for (gauge, value) in gauges.iter().zip(values) {
+            if let Some(value) = value {
+                gauge
+                    .with_label_values(&[&row.group, &row.topic])
+                    .set(value);
+            }
+        }
     }
 }
 

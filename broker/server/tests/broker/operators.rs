@@ -226,7 +226,7 @@ async fn idle_connections_do_not_lock_out_other_clients() {
 async fn other_paths_and_methods_are_refused_and_garbage_ends_its_connection_only() {
     let broker = broker().await;
     let admin = broker.admin.unwrap();
-    let (status, body) = get(admin, "/").await;
+    let (status, body) = get(admin, "/other").await;
     assert_eq!(status, 404);
     assert!(body.contains("/metrics"), "{body}");
     let post = "POST /metrics HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n";

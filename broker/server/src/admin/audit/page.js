@@ -381,10 +381,13 @@ function topicsTable(topics) {
 }
 
 function groupsTable(groups) {
+  const known = (number) => (number == null ? alarm("unknown") : count(number));
   const columns = [
     textColumn("Group", (group) => group.group),
     textColumn("Topic", (group) => group.topic),
-    countColumn("Lag (records)", "lag"),
+    numberColumn("Lag (records)", (group) => known(group.lag)),
+    countColumn("Partitions without a commit", "uncommitted_partitions"),
+    numberColumn("Records in those", (group) => known(group.uncommitted_records)),
   ];
   return table(columns, groups, "This broker has no consumer groups.");
 }
