@@ -137,6 +137,8 @@ impl Session {
         id: BrokerId,
         node: &BrokerNode,
     ) -> Result<Registration, ClusterError> {
+        // This may take seconds, for which a registered broker would leave its partitions unserved.
+        Box::pin(self.protect_nodes(id)).await?;
         let path = nodes::broker(id);
         let deadline = Instant::now() + self.timeout() * 2 + Duration::from_secs(1);
         loop {

@@ -1,7 +1,7 @@
 //! A cluster's store in ZooKeeper.
 //!
 //! - `nodes`: the paths and the JSON. `view`: a copy of all nodes, kept current by watches.
-//! - `enrolment`: the cluster id and this broker's registration.
+//! - `enrolment`: the cluster id and this broker's registration. `protection`: the ACLs of older nodes.
 //! - `topics`, `states`, `copies`, `access`: the writes, each a compare-and-set.
 
 use broker_client::zookeeper::{
@@ -22,6 +22,7 @@ mod access;
 mod copies;
 mod enrolment;
 mod nodes;
+mod protection;
 mod states;
 mod topics;
 mod view;

@@ -23,6 +23,8 @@ pub(super) enum Oddity {
     NoUsableUser { path: Option<PathBuf> },
     /// Users other than the owner may read a secret, or more than the owner may change it.
     OpenFile { path: PathBuf },
+    /// The broker takes ACLs or users from nodes in ZooKeeper that no login protects.
+    OpenZooKeeper,
 }
 
 impl Oddity {
@@ -45,6 +47,10 @@ impl Oddity {
                 path = path.as_ref().map(|path| path.display().to_string()),
                 "no client can authenticate: no user has a password or a credential for an enabled mechanism"
             ),
+            Self::OpenZooKeeper => warn!(
+                "whoever reaches ZooKeeper can change this cluster's ACLs and users, and read their SCRAM keys; set \
+                 cluster.zookeeper_user and cluster.zookeeper_password_file on every broker"
+            ),
             Self::OpenFile { path } => warn!(
                 path = %path.display(),
                 "other users can read this file, or its group can write it: chmod 600, or 640 with a group \
@@ -62,6 +68,13 @@ pub(super) fn of_config(config: &BrokerConfig) -> Vec<Oddity> {
     let auth = config.tls.as_ref().map(|tls| tls.client_auth);
     if auth.is_some_and(|auth| auth != ClientAuth::None) && !listeners.iter().any(asks) {
         found.push(Oddity::ClientAuthUnused);
+    }
+    let lacks_login = config
+        .cluster
+        .as_ref()
+        .is_some_and(|cluster| cluster.zookeeper_user.is_none());
+    if lacks_login && (config.acls.enabled || config.sasl.is_some()) {
+        found.push(Oddity::OpenZooKeeper);
     }
     let offers_plain = config.sasl.as_ref().is_some_and(|sasl| sasl.offers_plain());
     for listener in &listeners {
