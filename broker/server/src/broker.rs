@@ -33,7 +33,7 @@ use crate::{
     error::Error,
     metrics::Metrics,
     mirrored::{Claims, MirrorTarget, Rights, finish_promotions},
-    pool::Pool,
+    pool::{FairPool, Pool},
     replica::{housekeeping, space::Space},
     shared::{Shared, budget},
     steady_clock::SteadyClock,
@@ -50,7 +50,7 @@ use crate::{
     },
 };
 
-/// Limit on concurrent decompressions and pattern matches.
+/// Limit on concurrent jobs in each of the pools for decompression and for patterns.
 const COMPUTING: usize = 2;
 
 /// Reports lost records. Gaps left by compaction, locally or at a mirror's source, are not losses.
@@ -165,7 +165,9 @@ impl Broker {
             fetch_files: Arc::new(Semaphore::new(plan.answers)),
             fetch_sessions: FetchSessions::new(config.max_fetch_sessions),
             pool,
-            computing: Pool::with_places(COMPUTING, work.clone()),
+            computing: FairPool::new(COMPUTING, work.clone()),
+            searching: FairPool::new(COMPUTING, work.clone()),
+            matching: FairPool::new(COMPUTING, work.clone()),
             groups: Arc::new(groups),
             transactions: Transactions::new(
                 &config,

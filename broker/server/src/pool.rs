@@ -1,7 +1,12 @@
-//! Small pools for blocking work: one for cold or large reads, metadata changes and flushes, and a smaller
-//! one for clients' patterns and for decompression, where each job may hold a whole decompressed batch.
+//! Small pools for blocking work: one for cold or large reads, metadata changes and flushes, and smaller ones for work
+//! whose cost a client chooses.
 
-use std::{sync::Arc, thread};
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    sync::{Arc, Mutex, PoisonError, Weak},
+    thread,
+};
 
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
@@ -54,9 +59,74 @@ impl Pool {
     }
 }
 
+/// A user at an address.
+type Client = (String, IpAddr);
+
+/// A pool in which clients take turns. Each has at most as many jobs running or queued as the pool has places, so a
+/// job waits for one round of each other client, however many connections that client has.
+#[derive(Debug)]
+pub(crate) struct FairPool {
+    pool: Pool,
+    places: usize,
+    shares: Mutex<HashMap<Client, Weak<Semaphore>>>,
+}
+
+impl FairPool {
+    pub(crate) fn new(places: usize, tasks: TaskTracker) -> Self {
+        Self {
+            pool: Pool::with_places(places, tasks),
+            places,
+            shares: Mutex::default(),
+        }
+    }
+
+    /// Like [`Pool::run`], in a client's turn.
+    pub(crate) async fn run<T, F>(&self, client: Client, work: F) -> Result<T, Failed>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        let _turn = self
+            .share_of(client)
+            .acquire_owned()
+            .await
+            .map_err(|_| Failed)?;
+        self.pool.run(work).await
+    }
+
+    fn share_of(&self, client: Client) -> Arc<Semaphore> {
+        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(share) = shares.get(&client).and_then(Weak::upgrade) {
+            return share;
+        }
+        // Idle clients are forgotten before the map grows.
+        if shares.len() == shares.capacity() {
+            shares.retain(|_, share| share.strong_count() > 0);
+        }
+        let share = Arc::new(Semaphore::new(self.places));
+        shares.insert(client, Arc::downgrade(&share));
+        share
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_client_with_many_jobs_delays_another_by_one_round() {
+        let pool = FairPool::new(1, TaskTracker::new());
+        let order = Arc::new(Mutex::new(String::new()));
+        let held = pool.pool.permits.acquire().await.unwrap();
+        let jobs = "aaaab".chars().map(|user| {
+            let order = Arc::clone(&order);
+            pool.run((user.to_string(), [127, 0, 0, 1].into()), move || {
+                order.lock().unwrap().push(user)
+            })
+        });
+        tokio::join!(biased; futures::future::join_all(jobs), async { drop(held) });
+        assert_eq!(*order.lock().unwrap(), "abaaa");
+    }
 
     #[tokio::test]
     async fn a_panic_in_the_work_is_an_error_and_frees_its_place() {

@@ -20,7 +20,7 @@ use crate::{
     error::Error,
     metrics::Metrics,
     mirrored::{Claims, Rights},
-    pool::{Failed, Pool},
+    pool::{Failed, FairPool, Pool},
     replica::{
         partition::Now,
         space::{Full, Space},
@@ -52,8 +52,12 @@ pub(crate) struct Shared {
     pub(crate) transactions: Transactions,
     /// The pool for blocking work.
     pub(crate) pool: Pool,
-    /// A small pool for decompressing batches, each up to 128 MiB, and for clients' patterns.
-    pub(crate) computing: Pool,
+    /// The pool for decompressing produced batches, each up to 128 MiB. Only writes use it, so no query delays them.
+    pub(crate) computing: FairPool,
+    /// The pool for finding offsets by time, which decompresses stored batches.
+    pub(crate) searching: FairPool,
+    /// The pool for clients' patterns.
+    pub(crate) matching: FairPool,
     /// Memory for requests being read.
     pub(crate) request_memory: RequestMemory,
     /// Bytes of records that may still be put into responses.

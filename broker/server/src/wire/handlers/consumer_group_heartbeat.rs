@@ -157,10 +157,9 @@ async fn match_pattern(
         pattern.clone(),
         topics.into_iter().map(|topic| topic.name.to_byte_string()),
     );
-    let found = context
-        .broker
-        .computing
-        .run(move || matching(&text, names, |name| name));
+    let found = context.broker.matching.run(context.client(), move || {
+        matching(&text, names, |name| name)
+    });
     let names = match found
         .await
         .map_err(|_| ErrorCode::CoordinatorNotAvailable)?

@@ -156,8 +156,10 @@ async fn find(
     let searched = Arc::clone(&partition);
     let found = context
         .broker
-        .computing
-        .run(move || search(searched.reader(), timestamp))
+        .searching
+        .run(context.client(), move || {
+            search(searched.reader(), timestamp)
+        })
         .await
         .map_err(|Failed| ErrorCode::KafkaStorageError)?;
     let visible_end = if committed {

@@ -70,8 +70,10 @@ async fn list(
     };
     let found = context
         .broker
-        .computing
-        .run(move || matching(&pattern, listed, |state| &state.transactional_id))
+        .matching
+        .run(context.client(), move || {
+            matching(&pattern, listed, |state| &state.transactional_id)
+        })
         .await;
     found
         .map_err(|_| ErrorCode::CoordinatorNotAvailable)?

@@ -180,6 +180,11 @@ impl Context<'_> {
         }
     }
 
+    /// Returns the user and the address by which clients take turns.
+    fn client(&self) -> (String, std::net::IpAddr) {
+        (self.principal.name().to_owned(), self.peer.ip())
+    }
+
     /// Returns the client's address as descriptions of groups show it.
     fn client_host(&self) -> ByteString {
         format!("/{}", self.peer.ip().to_canonical()).into()

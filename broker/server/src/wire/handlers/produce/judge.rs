@@ -71,7 +71,7 @@ pub(super) async fn judge(
         let checked = context
             .broker
             .computing
-            .run(move || check_keys(&keyed))
+            .run(context.client(), move || check_keys(&keyed))
             .await;
         checked.unwrap_or_else(|Failed| {
             refuse(ErrorCode::InvalidRecord, "cannot inspect the records")
@@ -242,7 +242,7 @@ async fn check_times(
                     records,
                 })
         };
-        let looked = context.broker.computing.run(look).await;
+        let looked = context.broker.computing.run(context.client(), look).await;
         looked.unwrap_or_else(|Failed| {
             refuse(ErrorCode::InvalidTimestamp, "cannot inspect the records")
         })?;

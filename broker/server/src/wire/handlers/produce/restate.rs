@@ -37,7 +37,11 @@ pub(super) async fn run(
     if matches!(header.compression(), Ok(Compression::None)) {
         return checked(&batch);
     }
-    let restated = context.broker.computing.run(move || checked(&batch)).await;
+    let restated = context
+        .broker
+        .computing
+        .run(context.client(), move || checked(&batch))
+        .await;
     restated.unwrap_or_else(|Failed| refuse(ErrorCode::InvalidRecord, "cannot inspect the records"))
 }
 
