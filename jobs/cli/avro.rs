@@ -59,16 +59,18 @@ impl SchemaSource {
                 );
             }
         };
-        let defaults = ClientConfig::default();
-        let timeouts = Timeouts {
-            request: defaults.request_timeout,
-            retries: defaults.connect_timeout,
-        };
-        Ok((
-            framing,
-            config.map(|config| RegistryClient::new(config, timeouts)),
-        ))
+        Ok((framing, config.map(registry_client)))
     }
+}
+
+/// Returns a client that gives up as soon as a command gives up on a broker.
+pub(super) fn registry_client(config: RegistrySettings) -> RegistryClient {
+    let defaults = ClientConfig::default();
+    let timeouts = Timeouts {
+        request: defaults.request_timeout,
+        retries: defaults.connect_timeout,
+    };
+    RegistryClient::new(config, timeouts)
 }
 
 /// Returns the registry of the client's file, with `url` instead of its own address.

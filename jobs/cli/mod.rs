@@ -1,10 +1,12 @@
 //! The command line, with one file per subcommand.
 
+mod acls;
 mod audit;
 mod avro;
 mod bench;
 mod broker;
 mod cat;
+mod change;
 mod check;
 mod cluster;
 mod columns;
@@ -13,6 +15,9 @@ mod dataset;
 mod demo;
 mod docs;
 mod files;
+mod gaps;
+mod groups;
+mod help;
 mod history;
 mod init;
 mod load;
@@ -20,14 +25,18 @@ mod mirror;
 mod out;
 mod produce;
 mod prune;
+mod quotas;
 mod ranges;
 mod registry;
 mod rewind;
 mod schema;
 mod splits;
 mod status;
+mod subjects;
 mod topics;
+mod transactions;
 mod user;
+mod users;
 mod verify;
 mod wait;
 
@@ -37,7 +46,7 @@ use std::process::ExitCode;
 use broker_client::{Client, ClientConfig};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::config::{self, ClientFile};
 use crate::failure::{Failure, Outcome};
@@ -52,7 +61,7 @@ use crate::{shutdown, stderr};
     version,
     propagate_version = true,
     after_help = "`logferry demo` shows a complete load. `logferry docs` lists the pages of the manual, and `logferry docs errors` the exit codes.",
-    max_term_width = 100
+    max_term_width = help::WIDTH
 )]
 struct Cli {
     #[command(subcommand)]
@@ -81,6 +90,12 @@ enum Command {
     Splits(splits::Splits),
     Topics(topics::Topics),
     Cluster(cluster::ClusterCommand),
+    Groups(groups::Groups),
+    Transactions(transactions::Transactions),
+    Subjects(subjects::Subjects),
+    Users(users::Users),
+    Acls(acls::Acls),
+    Quotas(quotas::Quotas),
     Mirror(mirror::MirrorCommand),
     Bench(bench::Bench),
     Docs(docs::Docs),
@@ -92,7 +107,8 @@ enum Command {
 pub fn main() -> ExitCode {
     #[cfg(feature = "failpoints")]
     loader_dataset::failpoint::arm();
-    let cli = match Cli::try_parse() {
+    let matches = help::by_task(Cli::command()).try_get_matches();
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return refuse_arguments(error),
     };
@@ -206,6 +222,12 @@ async fn run(command: Command) -> Outcome {
         Command::Cat(command) => command.run().await,
         Command::Topics(command) => command.run().await,
         Command::Cluster(command) => command.run().await,
+        Command::Groups(command) => Box::pin(command.run()).await,
+        Command::Transactions(command) => Box::pin(command.run()).await,
+        Command::Subjects(command) => Box::pin(command.run()).await,
+        Command::Users(command) => Box::pin(command.run()).await,
+        Command::Acls(command) => Box::pin(command.run()).await,
+        Command::Quotas(command) => Box::pin(command.run()).await,
         Command::Mirror(command) => command.run().await,
         Command::Bench(command) => command.run().await,
         Command::Docs(command) => command.run(),

@@ -65,6 +65,35 @@ pub(super) fn row(cells: &[&str]) -> io::Result<()> {
     verbatim(&cells.join("\t"))
 }
 
+/// Prints rows in aligned columns under their titles.
+pub(super) fn table<const N: usize>(
+    titles: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> io::Result<()> {
+    /// A longer cell shifts the rest of its own row only.
+    const MAX_WIDTH: usize = 60;
+    let mut all = vec![titles.map(str::to_owned)];
+    all.extend(rows.into_iter().map(|row| row.map(|cell| printable(&cell))));
+    let mut widths = [0; N];
+    for row in &all {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().min(MAX_WIDTH).max(*width);
+        }
+    }
+    all.iter().try_for_each(|row| {
+        let cells = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell:width$}"));
+        verbatim(cells.collect::<Vec<_>>().join("  ").trim_end())
+    })
+}
+
+/// Returns a value for a [`table`], or a dash.
+pub(super) fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
 /// Prints text that has its own quoting, such as JSON, TOML, SQL or a shell's, and ends its last line.
 pub(super) fn verbatim(text: &str) -> io::Result<()> {
     let mut out = Out::new();

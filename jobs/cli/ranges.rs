@@ -37,7 +37,7 @@ pub(super) struct Ranges {
 
 /// A place in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Position {
+pub(super) enum Position {
     Earliest,
     Latest,
     Offset(i64),
@@ -78,7 +78,7 @@ impl std::fmt::Display for Position {
 }
 
 impl Position {
-    fn time_ms(self) -> Option<i64> {
+    pub(super) fn time_ms(self) -> Option<i64> {
         let Self::Time(time) = self else { return None };
         Some(next_millisecond(time))
     }

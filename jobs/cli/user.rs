@@ -28,18 +28,26 @@ pub(super) struct UserCommand {
 
 impl UserCommand {
     pub(super) fn run(&self) -> Outcome {
-        let stdin = io::stdin();
-        if stdin.is_terminal() {
-            let problem = "standard input is a terminal, which would show the password";
-            return Err(Failure::usage(problem).try_this(
-                "read -rs PASSWORD; printf '%s' \"$PASSWORD\" | logferry broker user NAME",
-            ));
-        }
-        let password = password(stdin.lock())?;
+        let password = piped_password("logferry broker user NAME")?;
         let line = user_line(&self.name, self.mechanism, self.iterations, &password);
         out::verbatim(&line.map_err(Failure::usage)?)?;
         Ok(None)
     }
+}
+
+/// Reads the password that was piped into `command`.
+pub(super) fn piped_password(command: &str) -> Result<Secret, Failure> {
+    let stdin = io::stdin();
+    if stdin.is_terminal() {
+        let problem = "standard input is a terminal, which would show the password";
+        return Err(Failure::usage(problem).try_this(pipe_into(command)));
+    }
+    password(stdin.lock())
+}
+
+/// Returns the shell's line that asks for a password and gives it to `command`.
+pub(super) fn pipe_into(command: &str) -> String {
+    format!("read -rs PASSWORD; printf '%s' \"$PASSWORD\" | {command}")
 }
 
 /// Reads one line, without its line end.

@@ -214,16 +214,16 @@ impl Client {
     }
 
     /// Sends a request to the controller, retrying until the deadline.
-    pub(crate) async fn on_controller<R: Request>(
+    pub(crate) async fn on_controller<'a, R: Request>(
         &self,
-        topic: &TopicName,
+        topic: impl Into<Option<&'a TopicName>> + Send,
         wanted: &RangeInclusive<i16>,
         request: impl Fn(i16) -> R + Send + Sync,
         read: impl Fn(R::Response) -> Result<()> + Send + Sync,
     ) -> Result<()> {
         let subject = Subject {
             operation: R::NAME,
-            topic: Some(topic),
+            topic: topic.into(),
             partition: None,
             offset: None,
         };

@@ -15,11 +15,9 @@ use broker_protocol::messages::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
 use broker_protocol::messages::{
-    FindCoordinatorRequest, FindCoordinatorResponse, ListGroupsRequest, Message,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, Request,
+    FindCoordinatorRequest, FindCoordinatorResponse, Message, OffsetCommitRequest,
+    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, Request,
 };
-
-use futures::future::join_all;
 
 use crate::backoff::{Subject, retry};
 use crate::client::{Answer, Client};
@@ -124,31 +122,11 @@ impl Client {
     /// # Errors
     /// Fails if no broker returns the cluster metadata.
     pub async fn groups(&self) -> Result<(BTreeSet<String>, Vec<Error>)> {
-        let brokers = self.cluster().await?.brokers;
-        let listed = brokers.iter().map(|broker| self.groups_of(&broker.address));
-        let (mut groups, mut missing) = (BTreeSet::new(), Vec::new());
-        for listed in join_all(listed).await {
-            match listed {
-                Ok(listed) => groups.extend(listed),
-                Err(error) => missing.push(error),
-            }
-        }
-        Ok((groups, missing))
-    }
-
-    async fn groups_of(&self, address: &Arc<str>) -> Result<Vec<String>> {
-        let request = |_| ListGroupsRequest::default();
-        let listed = self.call(address, Purpose::Control, &ANY, request).await?;
-        Answer {
-            operation: ListGroupsRequest::NAME,
-            code: listed.error_code,
-            topic: None,
-            partition: None,
-            message: None,
-        }
-        .check()?;
-        let ids = listed.groups.iter().map(|group| group.group_id.to_string());
-        Ok(ids.collect())
+        let (groups, missing) = self.listed_groups().await?;
+        Ok((
+            groups.into_iter().map(|listed| listed.group).collect(),
+            missing,
+        ))
     }
 
     /// Returns all committed offsets of a group, by topic and partition. Waits for pending transactional
@@ -160,7 +138,21 @@ impl Client {
         &self,
         group: &str,
     ) -> Result<BTreeMap<(TopicName, i32), CommittedOffset>> {
-        let request = |version| fetch_request(version, group, None, IsolationLevel::ReadCommitted);
+        self.group_offsets_at(group, IsolationLevel::ReadCommitted)
+            .await
+    }
+
+    /// Like [`Client::group_offsets`]. Under `ReadUncommitted`, it neither waits for pending transactional commits nor
+    /// returns them.
+    ///
+    /// # Errors
+    /// The same as [`Client::committed_offsets`].
+    pub async fn group_offsets_at(
+        &self,
+        group: &str,
+        isolation: IsolationLevel,
+    ) -> Result<BTreeMap<(TopicName, i32), CommittedOffset>> {
+        let request = |version| fetch_request(version, group, None, isolation);
         let read = |response: OffsetFetchResponse| {
             let rows = rows(&response)?;
             let rows = rows.into_iter().map(|row| {

@@ -3,7 +3,7 @@
 //! ```text
 //!  Client ── metadata (cached leaders) ──┐
 //!    │                                   ▼
-//!    ├─ list_offsets, admin, group ─► pool ─► connection (pipelined) ─► broker
+//!    ├─ list_offsets, admin, group, manage ─► pool ─► connection (pipelined) ─► broker
 //!    ├─ fetch_range ─► RangeFetch: a task that prefetches on a dedicated connection
 //!    │                 └─► Stream: a blocking iterator over the records of several partitions
 //!    ├─ match_record ─► one batch, to see whether the log still holds a record that was read earlier
@@ -40,6 +40,7 @@ mod fingerprint;
 mod group;
 mod handshake;
 mod leader;
+pub mod manage;
 mod metadata;
 mod mirror;
 mod offsets;

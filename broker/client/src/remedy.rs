@@ -10,14 +10,18 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
             ErrorCode::GroupAuthorizationFailed,
             ErrorCode::TransactionalIdAuthorizationFailed,
         ],
-        "grant this client's user the required permission: use `kafka-acls` to list and change ACLs; \
+        "grant this client's user the required permission: use `logferry acls` to list and change ACLs; \
          `logferry docs access-control` lists each command's rights, which may be more than the broker names",
     ),
     (
         &[ErrorCode::ClusterAuthorizationFailed],
-        "grant this client's user the permission that the broker's message names, or else use `kafka-acls`: a producer \
+        "grant this client's user the permission that the broker's message names, or else use `logferry acls`: a producer \
          gets this error if it may write to no topic, or before Kafka 2.8 without IdempotentWrite on the cluster; \
          `logferry docs access-control` lists each command's rights",
+    ),
+    (
+        &[ErrorCode::SecurityDisabled],
+        "turn ACLs on: `[broker.acls]` in logferry (`logferry docs access-control`), authorizer.class.name in Apache Kafka",
     ),
     (
         &[ErrorCode::InvalidConfig],

@@ -7,6 +7,7 @@ mod config;
 mod error;
 mod files;
 mod http;
+mod subjects;
 
 use std::collections::HashSet;
 
@@ -21,6 +22,7 @@ pub use self::config::{IdType, RegistryKind, RegistrySettings, Timeouts};
 pub use self::error::Error;
 pub use self::files::read_schema_file;
 use self::http::Http;
+pub use self::subjects::{Compatibility, SubjectDescription};
 #[expect(deprecated, reason = "the released names")]
 pub use crate::released::{Registry, RegistryConfig};
 use crate::subject::{context_of, join, qualified, split};

@@ -74,6 +74,19 @@ impl Hash {
 
     /// Computes `SaltedPassword` as the key for further derivation. Takes milliseconds of CPU time.
     fn salted(self, password: &str, salt: &[u8], iterations: NonZeroU32) -> hmac::Key {
+        hmac::Key::new(
+            self.hmac(),
+            &self.salted_password(password, salt, iterations),
+        )
+    }
+
+    /// Computes RFC 5802's `SaltedPassword`, from which a broker derives a credential (KIP-554).
+    pub fn salted_password(
+        self,
+        password: &str,
+        salt: &[u8],
+        iterations: NonZeroU32,
+    ) -> zeroize::Zeroizing<Vec<u8>> {
         let mut salted = zeroize::Zeroizing::new(vec![0; self.len()]);
         let algorithm = self.pbkdf2();
         pbkdf2::derive(
@@ -83,7 +96,7 @@ impl Hash {
             password.as_bytes(),
             &mut salted,
         );
-        hmac::Key::new(self.hmac(), &salted)
+        salted
     }
 
     fn sign(self, key: &[u8], message: &[u8]) -> hmac::Tag {

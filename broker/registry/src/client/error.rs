@@ -96,7 +96,7 @@ impl Error {
                 "correct the file or its path; a schema file holds one Avro schema as JSON"
             }
             Self::Subject { .. } => {
-                "check the name and the version; the registry lists its subjects at /subjects"
+                "check the name and the version; `logferry subjects` lists the subjects"
             }
             Self::Unavailable { .. } => {
                 "check the registry's `url` and that it is running; without it, put the schemas into its `directory`"

@@ -145,7 +145,7 @@ async fn abort_unknown(broker: &Shared) {
                 let written = markers::write_marker(broker, name, index, &marker).await;
                 let outcome = match written {
                     Ok(()) => "it was aborted",
-                    Err(_) => "end it with kafka-transactions.sh abort",
+                    Err(_) => "end it with `logferry transactions abort`",
                 };
                 warn!(
                     partition = %partition.id(), producer.producer_id, offset = producer.transaction_start, ?written,
@@ -279,8 +279,8 @@ pub(crate) fn warn_of_hanging(broker: &Shared, partition: &Partition) -> bool {
     };
     warn!(
         partition = %partition.id(), producer.producer_id, start_offset = producer.transaction_start, ?age,
-        "a transaction hangs and holds read_committed consumers back; check it with kafka-transactions.sh \
-         find-hanging, and end it with kafka-transactions.sh abort"
+        "a transaction hangs and holds read_committed consumers back; check it with `logferry transactions \
+         hanging`, and end it with `logferry transactions abort`"
     );
     true
 }

@@ -1,0 +1,83 @@
+//! An operator's requests about groups, ACLs, quotas, SCRAM users and transactions. They use only Kafka's APIs.
+//!
+//! All calls are cancel safe, but a cancelled or failed change may have happened. Brokers leave out of their lists
+//! whatever the user may not describe; [`Client::hidden`] tells whether a list can be trusted to be complete.
+
+mod acls;
+mod groups;
+mod quotas;
+mod transactions;
+mod users;
+mod visibility;
+
+use std::sync::Arc;
+
+use broker_protocol::ByteString;
+use broker_protocol::messages::Request;
+use futures::future::join_all;
+
+pub use self::acls::{Acl, Operation, PatternType, Permission, ResourceType};
+pub use self::groups::{GroupDescription, GroupMember, ListedGroup};
+pub use self::quotas::{Quota, QuotaEntity};
+pub use self::transactions::{ListedTransaction, OpenTransaction, TransactionDescription};
+pub use self::users::ScramCredential;
+pub use self::visibility::{Hidden, Listing};
+use crate::backoff::{Subject, retry};
+use crate::client::{Answer, Client};
+use crate::error::{Error, Result};
+use crate::pool::Purpose;
+use crate::versions::ANY;
+
+/// Converts an error code that concerns no topic to a result.
+fn check<R: Request>(code: i16, message: Option<&ByteString>) -> Result<()> {
+    Answer {
+        operation: R::NAME,
+        code,
+        topic: None,
+        partition: None,
+        message,
+    }
+    .check()
+}
+
+impl Client {
+    /// Sends a request that any broker can serve, retrying until the deadline.
+    async fn ask<R: Request>(
+        &self,
+        request: impl Fn(i16) -> R + Send + Sync,
+    ) -> Result<R::Response> {
+        let subject = Subject {
+            operation: R::NAME,
+            topic: None,
+            partition: None,
+            offset: None,
+        };
+        Box::pin(retry(&self.policy(), subject, || {
+            self.on_any(&ANY, &request)
+        }))
+        .await
+    }
+
+    /// Asks each live broker once for its part of a list. Returns the parts, and the errors of the other brokers.
+    async fn gather<R: Request + Default, T: Send>(
+        &self,
+        read: impl Fn(R::Response) -> Result<Vec<T>> + Send + Sync,
+    ) -> Result<(Vec<T>, Vec<Error>)> {
+        let ask = |address: Arc<str>| async move {
+            self.call(&address, Purpose::Control, &ANY, |_| R::default())
+                .await
+        };
+        let mut calls = Vec::new();
+        for broker in self.cluster().await?.brokers {
+            calls.push(ask(broker.address));
+        }
+        let (mut all, mut missing) = (Vec::new(), Vec::new());
+        for response in join_all(calls).await {
+            match response.and_then(&read) {
+                Ok(part) => all.extend(part),
+                Err(error) => missing.push(error),
+            }
+        }
+        Ok((all, missing))
+    }
+}

@@ -1,0 +1,195 @@
+//! `logferry transactions hanging` and `abort`.
+//!
+//! A transaction hangs if its partition has it open both before and after the coordinators are found not to know it.
+//! Its age does not count, because producers choose the timestamps.
+
+use broker_client::manage::{Listing, OpenTransaction, TransactionDescription};
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::topic_settings::MIRROR;
+use broker_client::{Client, Error};
+use clap::Args;
+use futures::{StreamExt as _, stream};
+use loader_pipeline::error::Exit;
+use serde_json::{Value, json};
+
+use super::{TOGETHER, coordinated};
+use crate::cli::change::Change;
+use crate::cli::gaps::Gaps;
+use crate::cli::out::{self, Form};
+use crate::cli::topics::existing;
+use crate::failure::{Failure, Outcome};
+use crate::words::shell_quoted;
+
+#[derive(Debug, Args)]
+pub(super) struct Abort {
+    /// Topic.
+    #[arg(long)]
+    topic: TopicName,
+    /// Partition.
+    #[arg(long, short)]
+    partition: i32,
+    /// Offset of the transaction's first record, as `hanging` lists it.
+    #[arg(long, value_name = "OFFSET")]
+    start_offset: i64,
+    #[command(flatten)]
+    change: Change,
+}
+
+enum Verdict<'a> {
+    Hangs,
+    HasEnded,
+    /// The topic is a mirror's copy, and the coordinator is at its source.
+    Mirrored,
+    /// A coordinator has it under this transactional id.
+    Coordinated(&'a str),
+}
+
+/// Returns the unfinished transactions of all coordinators, or fails if some may be missing.
+async fn all_coordinated(client: &Client) -> Result<Vec<TransactionDescription>, Failure> {
+    let mut gaps = Gaps::default();
+    let known = coordinated(client, false, &mut gaps).await?;
+    gaps.refuse()
+        .map_err(|gap| gap.concerning("cannot tell whether an open transaction hangs"))?;
+    Ok(known)
+}
+
+/// Judges a transaction that was seen open before `known` was read.
+async fn judge<'a>(
+    client: &Client,
+    open: &OpenTransaction,
+    known: &'a [TransactionDescription],
+) -> Result<Verdict<'a>, Error> {
+    let place = (open.topic.to_string(), open.partition);
+    let owner = known
+        .iter()
+        .find(|one| one.listed.producer_id == open.producer_id && one.partitions.contains(&place));
+    Ok(if let Some(owner) = owner {
+        Verdict::Coordinated(&owner.listed.transactional_id)
+    } else if !client
+        .open_transactions(&open.topic, open.partition)
+        .await?
+        .contains(open)
+    {
+        Verdict::HasEnded
+    } else if client.topic_config(&open.topic, MIRROR).await?.is_some() {
+        Verdict::Mirrored
+    } else {
+        Verdict::Hangs
+    })
+}
+
+async fn open_in(
+    client: &Client,
+    named: &[TopicName],
+    gaps: &mut Gaps,
+) -> Result<Vec<OpenTransaction>, Failure> {
+    let mut topics = Vec::new();
+    for name in named {
+        topics.push(existing(client, name).await?);
+    }
+    if named.is_empty() {
+        gaps.check_rights(client, Listing::Topics).await;
+        topics = client.topics(None).await?;
+    }
+    let partitions = topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|one| (&topic.name, one)));
+    let asked = stream::iter(partitions).map(async |(topic, one)| match one.leader {
+        Some(_) => client.open_transactions(topic, one.partition).await,
+        None => Err(Error::NoLeader {
+            topic: topic.clone(),
+            partition: one.partition,
+        }),
+    });
+    let answers: Vec<_> = asked.buffered(TOGETHER).collect().await;
+    Ok(answers
+        .into_iter()
+        .filter_map(|open| gaps.note(open))
+        .flatten()
+        .collect())
+}
+
+pub(super) async fn list(client: &Client, topics: &[TopicName], json: bool) -> Outcome {
+    let (mut gaps, mut hanging) = (Gaps::default(), Vec::new());
+    let open = open_in(client, topics, &mut gaps).await?;
+    if !open.is_empty()
+        && let Some(known) = gaps.note(all_coordinated(client).await)
+    {
+        for one in open {
+            if let Some(Verdict::Hangs) = gaps.note(judge(client, &one, &known).await) {
+                hanging.push(one);
+            }
+        }
+    }
+    let lines = hanging.iter().map(|one| {
+        format!(
+            "{} hangs; to end it, run `logferry transactions abort --topic={} --partition {} --start-offset {}`",
+            in_words(one), one.topic, one.partition, one.start_offset
+        )
+    });
+    let is_well = hanging.is_empty() && gaps.is_empty();
+    let lines = lines.chain(is_well.then(|| "no transaction hangs".to_owned()));
+    let report =
+        json!({"hanging": Value::from_iter(hanging.iter().map(as_json)), "incomplete": gaps});
+    Form::new(json, 1).print(&report, || out::lines(lines))?;
+    gaps.warn();
+    Ok((!is_well).then_some(Exit::Partial))
+}
+
+impl Abort {
+    pub(super) async fn run(self, client: &Client, json: bool) -> Outcome {
+        let Self {
+            topic,
+            partition,
+            start_offset,
+            change,
+        } = self;
+        let absent = || {
+            Failure::usage(format!(
+                "no open transaction begins at offset {start_offset} of {topic}-{partition}"
+            ))
+            .try_this("`logferry transactions hanging` lists those that need an abort")
+        };
+        let open = client.open_transactions(&topic, partition).await?;
+        let open = open
+            .iter()
+            .find(|one| one.start_offset == start_offset)
+            .ok_or_else(absent)?;
+        let refusal =
+            |reason| Failure::usage(format!("{} does not hang: {reason}", in_words(open)));
+        match judge(client, open, &all_coordinated(client).await?).await? {
+            Verdict::Hangs => {}
+            Verdict::HasEnded => return Err(absent()),
+            Verdict::Mirrored => {
+                return Err(refusal("the topic is a mirror's copy")
+                    .try_this("end the transaction at the source"));
+            }
+            Verdict::Coordinated(id) => {
+                return Err(refusal("its coordinator may still commit it").try_this(format!(
+                    "wait for its timeout, or abort all of it with `logferry transactions terminate {}`", shell_quoted(id)
+                )));
+            }
+        }
+        if change.execute {
+            client.abort_in_partition(open).await?;
+        }
+        change.report(json, as_json(open), ["abort", "aborted"], [in_words(open)])?;
+        Ok(None)
+    }
+}
+
+fn in_words(open: &OpenTransaction) -> String {
+    format!(
+        "the transaction of producer {} at offset {} of {}-{}",
+        open.producer_id, open.start_offset, open.topic, open.partition
+    )
+}
+
+fn as_json(open: &OpenTransaction) -> Value {
+    json!({
+        "topic": open.topic.as_str(),
+        "partition": open.partition,
+        "start_offset": open.start_offset,
+        "producer_id": open.producer_id,
+    })
+}

@@ -1,0 +1,195 @@
+//! `logferry users`
+
+use broker_client::manage::ScramCredential;
+use broker_client::{Client, Mechanism};
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::change::Change;
+use super::out::{self, Form};
+use super::{Brokers, user};
+use crate::failure::{Failure, Outcome};
+
+/// List, set or delete the SCRAM users that a cluster stores.
+///
+/// The users in a broker's own files are not among them; see `logferry broker user`.
+#[derive(Debug, Args)]
+pub(super) struct Users {
+    #[command(flatten)]
+    brokers: Brokers,
+    /// Print JSON.
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(subcommand)]
+    what: Option<What>,
+}
+
+#[derive(Debug, Subcommand)]
+enum What {
+    /// List the users and their mechanisms (the default).
+    List,
+    /// Create a user or replace its password, which --execute reads from standard input.
+    Set(Set),
+    /// Delete a user's credentials. Its ACLs and quotas stay.
+    Delete(Delete),
+}
+
+#[derive(Debug, Args)]
+struct Set {
+    /// Name of the user.
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    name: String,
+    /// SCRAM-SHA-256 or SCRAM-SHA-512. Each has a password of its own.
+    #[arg(long, default_value_t = Mechanism::ScramSha512, value_parser = scram)]
+    mechanism: Mechanism,
+    /// Number of hash iterations, which the client computes at each login.
+    #[arg(long, default_value_t = 4096, value_name = "N", value_parser = clap::value_parser!(u16).range(4096..=16384))]
+    iterations: u16,
+    #[command(flatten)]
+    change: Change,
+}
+
+#[derive(Debug, Args)]
+struct Delete {
+    /// Name of the user.
+    name: String,
+    /// Delete only the credential for this mechanism [default: all].
+    #[arg(long, value_parser = scram)]
+    mechanism: Option<Mechanism>,
+    /// Go ahead although this command logs in with the credential.
+    #[arg(long)]
+    accept_lockout: bool,
+    #[command(flatten)]
+    change: Change,
+}
+
+fn scram(text: &str) -> Result<Mechanism, &'static str> {
+    let mechanism = text.parse::<Mechanism>().ok();
+    mechanism
+        .filter(|one| one.scram().is_some())
+        .ok_or("expected SCRAM-SHA-256 or SCRAM-SHA-512")
+}
+
+impl Users {
+    pub(super) async fn run(self) -> Outcome {
+        let client = &self.brokers.connect().await?;
+        let stored = client.scram_credentials().await?;
+        match &self.what {
+            None | Some(What::List) => {
+                let rows = stored.iter().map(|one| {
+                    [
+                        one.user.clone(),
+                        one.mechanism.to_string(),
+                        one.iterations.to_string(),
+                    ]
+                });
+                Form::new(self.json, 1).print(&as_json(&stored), || {
+                    out::table(["USER", "MECHANISM", "ITERATIONS"], rows)
+                })?;
+            }
+            Some(What::Set(set)) => self.set(client, set, &stored).await?,
+            Some(What::Delete(delete)) => self.delete(client, delete, stored).await?,
+        }
+        Ok(None)
+    }
+
+    async fn set(
+        &self,
+        client: &Client,
+        set: &Set,
+        stored: &[ScramCredential],
+    ) -> Result<(), Failure> {
+        let Set {
+            name,
+            mechanism,
+            iterations,
+            change,
+        } = set;
+        if change.execute {
+            let command = "logferry users set NAME --execute";
+            let password = user::piped_password(command)?;
+            if password.expose().is_empty() {
+                return Err(Failure::usage("the password on standard input is empty")
+                    .try_this(user::pipe_into(command)));
+            }
+            client
+                .set_scram_credential(name, *mechanism, *iterations, &password)
+                .await?;
+        }
+        let own = || {
+            stored
+                .iter()
+                .filter(|one| one.user == *name)
+                .map(|one| one.mechanism)
+        };
+        for other in own().filter(|other| other != mechanism) {
+            super::warn(&format!(
+                "{} stays valid; --mechanism {other} replaces it",
+                in_words(name, other)
+            ));
+        }
+        let replaces = own().any(|known| known == *mechanism);
+        let verb = if replaces {
+            ["replace", "replaced"]
+        } else {
+            ["create", "created"]
+        };
+        let report = json!({"user": name, "mechanism": mechanism.name(), "iterations": iterations, "replaces": replaces});
+        Ok(change.report(self.json, report, verb, [in_words(name, *mechanism)])?)
+    }
+
+    async fn delete(
+        &self,
+        client: &Client,
+        delete: &Delete,
+        mut stored: Vec<ScramCredential>,
+    ) -> Result<(), Failure> {
+        let name = &delete.name;
+        stored.retain(|one| {
+            one.user == *name && delete.mechanism.is_none_or(|only| only == one.mechanism)
+        });
+        if stored.is_empty() {
+            let kind = delete.mechanism.map_or("SCRAM", Mechanism::name);
+            return Err(Failure::usage(format!(
+                "the cluster stores no {kind} credential of user `{name}`"
+            ))
+            .try_this(
+                "`logferry users` lists the stored users; delete any other from the brokers' files",
+            ));
+        }
+        let login = self
+            .brokers
+            .config()?
+            .sasl
+            .filter(|sasl| sasl.username == *name);
+        let is_own = |one: &ScramCredential| {
+            login
+                .as_ref()
+                .is_some_and(|sasl| sasl.mechanism == one.mechanism.into())
+        };
+        if !delete.accept_lockout && stored.iter().any(is_own) {
+            return Err(Failure::usage(format!("the change would lock out `{name}`, as whom this command logs in; nothing has changed"))
+                .try_this("log in as another administrator, or add --accept-lockout"));
+        }
+        // The other deletions need the login.
+        stored.sort_by_key(is_own);
+        if delete.change.execute {
+            for one in &stored {
+                client.delete_scram_credential(name, one.mechanism).await?;
+            }
+        }
+        let lines = stored.iter().map(|one| in_words(name, one.mechanism));
+        Ok(delete
+            .change
+            .report(self.json, as_json(&stored), ["delete", "deleted"], lines)?)
+    }
+}
+
+fn in_words(user: &str, mechanism: Mechanism) -> String {
+    format!("the {mechanism} credential of user {user}")
+}
+
+fn as_json(credentials: &[ScramCredential]) -> Value {
+    let rows = credentials.iter().map(|one| json!({"user": one.user, "mechanism": one.mechanism.name(), "iterations": one.iterations}));
+    json!({"credentials": Value::from_iter(rows)})
+}
