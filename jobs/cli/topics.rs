@@ -1,5 +1,6 @@
 //! `logferry topics`
 
+use broker_client::manage::Listing;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, IsolationLevel, TopicMetadata};
@@ -7,6 +8,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use super::gaps::Gaps;
 use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
 use crate::stderr;
@@ -250,11 +252,14 @@ fn split(config: &str) -> Result<(&str, &str), Failure> {
 async fn list(client: &Client, json: bool) -> Result<(), Failure> {
     let mut topics = client.topics(None).await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
+    let mut gaps = Gaps::default();
+    gaps.check_rights(client, Listing::Topics).await;
+    gaps.warn();
     if json {
         let rows: Vec<_> = topics.iter().map(|topic| row(topic, |_| None)).collect();
         return Ok(out::json(&rows)?);
     }
-    if topics.is_empty() {
+    if topics.is_empty() && gaps.is_empty() {
         stderr::line("no topics");
     }
     for topic in topics {

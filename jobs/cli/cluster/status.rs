@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use broker_client::manage::Listing;
 use broker_client::{Client, Cluster, Replicas};
 use loader_pipeline::error::Exit;
 use serde::Serialize;
 
 use super::out;
+use crate::cli::gaps::Gaps;
 use crate::failure::Outcome;
 use crate::words::counted;
 
@@ -21,6 +23,8 @@ struct Status {
     partition_count: usize,
     /// The partitions that lack a leader or a replica, the former first.
     ailing: Vec<Ailing>,
+    /// The reasons that partitions may be missing.
+    incomplete: Gaps,
 }
 
 #[derive(Debug, Serialize)]
@@ -45,13 +49,17 @@ struct Ailing {
 }
 
 pub(super) async fn run(client: &Client, json: bool) -> Outcome {
-    let status = Status::of(client.cluster().await?, &client.replicas().await?);
+    let mut status = Status::of(client.cluster().await?, &client.replicas().await?);
+    status
+        .incomplete
+        .check_rights(client, Listing::Topics)
+        .await;
     if json {
         out::json(&status)?;
     } else {
         status.lines().iter().try_for_each(|line| out::line(line))?;
     }
-    Ok(status.exit())
+    Ok(status.exit().or(status.incomplete.outcome()?))
 }
 
 impl Status {
@@ -104,6 +112,7 @@ impl Status {
             controller: cluster.controller,
             partition_count: partitions.len(),
             ailing,
+            incomplete: Gaps::default(),
         }
     }
 
@@ -148,6 +157,9 @@ impl Status {
             .filter(|one| one.leader.is_none())
             .count();
         lines.push(match self.ailing.len() {
+            0 if !self.incomplete.is_empty() => {
+                format!("{all} visible to this user; the state of any others is unknown")
+            }
             0 => format!("{all}, every replica in sync"),
             count => format!(
                 "{all}: {leaderless} without a leader, {} under-replicated",
