@@ -8,6 +8,7 @@
 mod cat;
 mod cluster;
 mod config;
+mod operator;
 mod output;
 mod produce;
 
@@ -19,7 +20,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 fn logferry() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_logferry"));
+    let named = std::env::var_os("LOGFERRY_TEST_BINARY");
+    let mut command = Command::new(named.unwrap_or_else(|| env!("CARGO_BIN_EXE_logferry").into()));
     command.stdin(Stdio::null());
     command
 }

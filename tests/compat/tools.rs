@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `access` | the tools for ACLs, SCRAM users and quotas, and throttle times in Java's clients |
 //! | `acls` | generated ACLs give the same verdicts as in Apache Kafka (`tests/long acls`) |
+//! | `ours` | our commands leave the same state as Kafka's tools (`tests/long commands`) |
 //! | `transactions` | the tool that finds and ends open transactions |
 
 mod access;
 mod acls;
+mod ours;
 mod secured;
 mod transactions;
 

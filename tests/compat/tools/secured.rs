@@ -18,7 +18,7 @@ pub(super) struct Secured {
 
 enum Server {
     Ours(Process),
-    ApacheKafka(#[expect(dead_code, reason = "held only to be dropped")] Box<Kafka>),
+    ApacheKafka(Box<Kafka>),
 }
 
 impl Secured {
@@ -85,6 +85,14 @@ impl Secured {
             address: format!("127.0.0.1:{port}"),
             server: Server::ApacheKafka(Box::new(kafka.unwrap())),
             folder: Scratch::new("logferry-secured-").unwrap(),
+        }
+    }
+
+    /// Returns Apache Kafka's other listener, whose anonymous clients are super users.
+    pub(super) fn plaintext_address(&self) -> Option<&str> {
+        match &self.server {
+            Server::Ours(_) => None,
+            Server::ApacheKafka(kafka) => Some(kafka.bootstrap()),
         }
     }
 
