@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -60,6 +61,18 @@ pub(crate) fn cut_power(data: &Path, rng: &mut Rng) -> Result<u64> {
         lost += cut_log(partition, point, rng)?;
     }
     Ok(lost)
+}
+
+/// Inverts `length` bytes of a partition's first segment.
+pub(crate) fn damage(partition: &Path, position: u64, length: usize) -> Result<()> {
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .open(&segments(partition)?[0])?;
+    let mut bytes = vec![0; length];
+    file.read_exact_at(&mut bytes, position)?;
+    bytes.iter_mut().for_each(|byte| *byte = !*byte);
+    Ok(file.write_all_at(&bytes, position)?)
 }
 
 /// Changes the ctime of `meta.properties`, as restoring the directory from a snapshot does.

@@ -9,8 +9,8 @@ use broker_protocol::messages::alter_partition_reassignments::{
 use broker_protocol::messages::elect_leaders::TopicPartitions;
 use broker_protocol::messages::metadata::MetadataResponsePartition;
 use broker_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ElectLeadersRequest,
-    ElectLeadersResponse, Message as _,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    DescribeClusterRequest, ElectLeadersRequest, ElectLeadersResponse, Message as _,
 };
 
 use crate::backoff::{Subject, retry};
@@ -51,6 +51,28 @@ impl Replicas {
 }
 
 impl Client {
+    /// Returns the faults of a logferry cluster's running brokers, such as a full disk, each as a sentence with its
+    /// remedy. Needs Describe on the cluster. Cancel safe.
+    ///
+    /// # Errors
+    /// No broker responds.
+    pub async fn broker_faults(&self) -> Result<Vec<String>> {
+        match self
+            .on_any(&ANY, |_| DescribeClusterRequest::default())
+            .await
+        {
+            Err(error) if matches!(error.root(), crate::Error::UnsupportedApi { .. }) => {
+                Ok(Vec::new())
+            }
+            response => Ok(response?
+                .error_message
+                .unwrap_or_default()
+                .lines()
+                .map(str::to_owned)
+                .collect()),
+        }
+    }
+
     /// Fetches the replicas of all partitions, sorted by topic and partition. Cancel safe.
     ///
     /// # Errors

@@ -34,6 +34,7 @@ mod partition_log;
 mod producer_state;
 mod reader;
 mod recovery;
+mod repair;
 mod replicate;
 mod reserve;
 mod retention;

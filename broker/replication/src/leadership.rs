@@ -7,6 +7,9 @@ use std::time::Duration;
 use crate::next::{Event, next};
 use crate::state::{BrokerId, Life, State};
 
+/// The longest lag of a follower that has announced a full disk.
+const MAX_LAG_WHEN_FULL: Duration = Duration::from_secs(1);
+
 /// The progress of one follower in this leader epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Follower {
@@ -33,6 +36,7 @@ pub struct Leadership {
     began: Duration,
     /// Ordered by broker.
     followers: Vec<Follower>,
+    full_disks: Vec<BrokerId>,
 }
 
 impl Leadership {
@@ -55,6 +59,7 @@ impl Leadership {
             epoch_start: log_end,
             began: now,
             followers: Vec::new(),
+            full_disks: Vec::new(),
         }
     }
 
@@ -90,6 +95,22 @@ impl Leadership {
     #[must_use]
     pub fn end_of(&self, broker: BrokerId) -> Option<i64> {
         self.follower(broker).map(|follower| follower.end)
+    }
+
+    /// Takes the brokers that have announced a full disk, for which writes do not wait long (R5).
+    pub fn set_full_disks(&mut self, brokers: &[BrokerId]) {
+        brokers.clone_into(&mut self.full_disks);
+    }
+
+    /// Returns the time since any follower last fetched; `None` if no follower is in sync, so that none can lead.
+    #[must_use]
+    pub fn followers_silent_for(&self, now: Duration) -> Option<Duration> {
+        let last = self
+            .followers
+            .iter()
+            .map(|follower| follower.fetched.0)
+            .max();
+        (self.stored.isr.len() > 1).then(|| now.saturating_sub(last.unwrap_or(self.began)))
     }
 
     fn follower(&self, broker: BrokerId) -> Option<&Follower> {
@@ -147,14 +168,18 @@ impl Leadership {
         // Without this wait, no follower would ever reach the high watermark of a busy leader.
         let near = self.followers.iter().filter(|follower| {
             !self.stored.isr.contains(&follower.life)
-                && self.is_recent(follower.caught_up, now)
+                && self.is_recent(follower.life, follower.caught_up, now)
                 && is_live(follower.life)
         });
         Some(near.fold(end, |end, follower| end.min(follower.end)))
     }
 
-    fn is_recent(&self, time: Option<Duration>, now: Duration) -> bool {
-        time.is_some_and(|time| now.saturating_sub(time) <= self.max_lag)
+    fn is_recent(&self, life: Life, time: Option<Duration>, now: Duration) -> bool {
+        let max_lag = match self.full_disks.contains(&life.broker) {
+            true => self.max_lag.min(MAX_LAG_WHEN_FULL),
+            false => self.max_lag,
+        };
+        time.is_some_and(|time| now.saturating_sub(time) <= max_lag)
     }
 
     /// Returns the state to store and the version that it replaces, if the in-sync set should change. Returns the same
@@ -199,6 +224,6 @@ impl Leadership {
         let follower = follower.filter(|known| known.life == life);
         let since = follower.and_then(|follower| follower.caught_up);
         follower.is_none_or(|follower| follower.end < log_end)
-            && !self.is_recent(since.or(Some(self.began)), now)
+            && !self.is_recent(life, since.or(Some(self.began)), now)
     }
 }

@@ -21,7 +21,7 @@ pub struct Registration {
     pub epoch: i64,
     /// The broker epoch since which the broker has lost no data (R7).
     pub intact_since: i64,
-    /// True if the broker is about to stop (R10).
+    /// True if the broker is about to stop, or its disk is full (R10).
     pub leaving: bool,
 }
 

@@ -20,6 +20,8 @@ struct Status {
     cluster_id: Option<String>,
     controller: Option<i32>,
     brokers: Vec<BrokerRow>,
+    /// The troubles of running brokers, each as a sentence.
+    faults: Vec<String>,
     partition_count: usize,
     /// The partitions that lack a leader or a replica, the former first.
     ailing: Vec<Ailing>,
@@ -54,6 +56,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Outcome {
         .incomplete
         .check_rights(client, Listing::Topics)
         .await;
+    status.faults = client.broker_faults().await?;
     if json {
         out::json(&status)?;
     } else {
@@ -67,7 +70,7 @@ impl Status {
         match self.ailing.first() {
             Some(worst) if worst.leader.is_none() => Some(Exit::Unavailable),
             Some(_) => Some(Exit::Partial),
-            None => self.controller.is_none().then_some(Exit::Partial),
+            None => (self.controller.is_none() || !self.faults.is_empty()).then_some(Exit::Partial),
         }
     }
 
@@ -108,6 +111,7 @@ impl Status {
         ailing.sort_by_key(|one| (one.leader.is_some(), one.topic.starts_with("__")));
         Self {
             brokers: brokers.collect(),
+            faults: Vec::new(),
             cluster_id: cluster.cluster_id,
             controller: cluster.controller,
             partition_count: partitions.len(),
@@ -144,6 +148,7 @@ impl Status {
                 counted(*replicas, "partition")
             ));
         }
+        lines.extend_from_slice(&self.faults);
         if self.controller.is_none() {
             lines.push(
                 "no controller, so the rest may be out of date; if this lasts, check ZooKeeper"

@@ -7,6 +7,7 @@
 //! ```
 //! A seed fixes the faults but not the scheduling, so a failure may need several tries.
 
+mod lasting;
 mod machine;
 mod plan;
 mod run;
@@ -22,7 +23,7 @@ use tokio::runtime::Runtime;
 
 use self::plan::{Blow, Fault, Step};
 use self::run::Totals;
-use crate::network::{self, Cut, End};
+use crate::network::{self, Cut, End, Network};
 use crate::rng::Rng;
 use crate::tasks::locked;
 
@@ -117,6 +118,15 @@ type Run<'a> = &'a mut dyn FnMut(u64, &[Step]) -> Result<Totals>;
 
 /// Calls `work` in a private network that has an ensemble of `nodes`.
 fn in_world<T: Send>(nodes: usize, work: impl FnOnce(Run<'_>) -> Result<T> + Send) -> Result<T> {
+    with_ensemble(nodes, |runtime, network, zookeeper| {
+        work(&mut |seed, steps| runtime.block_on(run::seed(seed, steps, network, zookeeper)))
+    })
+}
+
+fn with_ensemble<T: Send>(
+    nodes: usize,
+    work: impl FnOnce(Runtime, &Network, &mut ZooKeeper) -> Result<T> + Send,
+) -> Result<T> {
     // Maven is out of reach from inside.
     test_support::jars::ZOOKEEPER.fetch()?;
     network::isolated(|network| {
@@ -128,8 +138,7 @@ fn in_world<T: Send>(nodes: usize, work: impl FnOnce(Run<'_>) -> Result<T> + Sen
                 .to_vec(),
             ..ZooKeeperOptions::default()
         })?;
-        let runtime = Runtime::new()?;
-        work(&mut |seed, steps| runtime.block_on(run::seed(seed, steps, network, &mut zookeeper)))
+        work(Runtime::new()?, network, &mut zookeeper)
     })
 }
 

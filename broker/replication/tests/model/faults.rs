@@ -67,6 +67,8 @@ pub(crate) struct Bounds {
     pub(crate) stale_views: u8,
     /// True if a broker may read the version before the newest.
     pub(crate) stale_reads: bool,
+    /// True if a high watermark outlasts its process (R13).
+    pub(crate) checkpoints: bool,
     /// The steps before the search begins. They count towards the limits.
     pub(crate) opening: &'static [Step],
     pub(crate) fault: Option<Fault>,
@@ -92,6 +94,7 @@ impl Bounds {
             moves: 0,
             stale_views: 0,
             stale_reads: false,
+            checkpoints: false,
             opening: &[],
             fault: None,
         }
@@ -119,6 +122,11 @@ impl Bounds {
 
     pub(crate) const fn stale_reads(mut self) -> Self {
         self.stale_reads = true;
+        self
+    }
+
+    pub(crate) const fn checkpoints(mut self) -> Self {
+        self.checkpoints = true;
         self
     }
 

@@ -6,6 +6,7 @@
 //!   not read since. A deposed controller writes nothing, but the controller may act on any earlier registrations.
 //! - A fetch is one step, and its answer may be lost. A clean stop equals a kill that leaves the page cache.
 //! - Time does not exist: any follower that lacks a record may be slow, and any life may seem live to a leader.
+//! - A broker with a full disk is one that is leaving and slow. A leader that stops serving (R12) only omits steps.
 //! - Two worlds with the same 64-bit fingerprint count as one.
 //!
 //! Reassignment, retention, delayed messages and K5 are left to the simulator.
@@ -131,6 +132,7 @@ fn the_rules_hold_within_small_bounds() {
     assert_safe(Bounds::new(2, 1).only(&[PowerCut]));
     assert_safe(Bounds::new(1, 1).min_isr(1, 1));
     assert_safe(Bounds::new(1, 1).min_isr(2, 1));
+    assert_safe(Bounds::new(1, 1).checkpoints());
     assert_safe(Bounds::new(1, 0).moves(1));
     assert_safe(Bounds::new(1, 0).stale_views(1));
 }
@@ -184,6 +186,8 @@ fn after_power_cuts_at_all_members_a_later_epoch_does_not_outrank_a_committed_re
 fn long_model() {
     assert_caught(DEEP_FAULTS);
     assert_safe(FORKED);
+    assert_safe(FORKED.checkpoints());
+    assert_safe(Bounds::new(1, 2).checkpoints());
     assert_safe(Bounds::new(1, 2));
     assert_safe(Bounds::new(2, 1).stale_reads());
     assert_safe(Bounds::new(2, 2).only(&[PowerCut]));

@@ -181,8 +181,8 @@ impl World {
             Step::Leave(at) => self.leave(real, at),
             Step::Register(at) => self.register(at),
             Step::Expire(at) => self.expire(at),
-            Step::Kill(at) => self.kill(at),
-            Step::PowerCut { at, kept } => self.power_cut(at, kept),
+            Step::Kill(at) => self.kill(real, at),
+            Step::PowerCut { at, kept } => self.power_cut(real, at, kept),
         }
         let quorum = real.bounds.min_isr.min(real.bounds.leaders_min_isr);
         let losers = |record| {
@@ -251,17 +251,29 @@ impl World {
         (me.has_session, me.process.behind) = (false, 0);
     }
 
-    fn kill(&mut self, at: usize) {
+    fn kill(&mut self, real: &Real, at: usize) {
         self.failures += 1;
-        self.brokers[at].process = Process::default();
+        let process = &mut self.brokers[at].process;
+        let high_watermark = if real.bounds.checkpoints {
+            process.high_watermark
+        } else {
+            0
+        };
+        *process = Process {
+            high_watermark,
+            ..Process::default()
+        };
     }
 
-    fn power_cut(&mut self, at: usize, kept: u8) {
-        self.kill(at);
+    fn power_cut(&mut self, real: &Real, at: usize, kept: u8) {
+        self.kill(real, at);
         let me = &mut self.brokers[at];
         me.boots |= 2 << me.life;
         me.lost = me.lost.with(me.log.without(me.log.below(kept)));
         me.log = me.log.below(kept);
+        if me.process.high_watermark > kept {
+            me.process.high_watermark = 0;
+        }
     }
 
     /// Reads the newest or the older state, and takes the role that it gives.

@@ -1,7 +1,10 @@
 //! The brokers and the leaders as clients are told of them, on a single broker or in a cluster.
 
-use broker_protocol::ErrorCode;
+use std::{collections::HashMap, sync::Arc};
+
+use broker_protocol::{ErrorCode, messages::MetadataResponse};
 use broker_replication::{BrokerId, Life};
+use uuid::Uuid;
 
 use super::topics::Topic;
 
@@ -20,10 +23,46 @@ pub(crate) struct Layout {
     pub(crate) nodes: Vec<Node>,
     /// -1 while there is none.
     pub(crate) controller: BrokerId,
+    /// Newer knowledge than this broker's own, while it has no session.
+    pub(crate) peer_placements: Option<Arc<PeerPlacements>>,
+}
+
+/// The partitions as another broker knows them, by topic id and index.
+#[derive(Debug)]
+pub(crate) struct PeerPlacements(HashMap<(Uuid, i32), Placement>);
+
+impl PeerPlacements {
+    /// Returns a partition's placement if it has had an election that `topic` does not show.
+    pub(crate) fn newer(&self, topic: &Topic, index: i32) -> Option<&Placement> {
+        let known = topic.stored(index)?.state.leader_epoch;
+        self.0
+            .get(&(topic.public_id(), index))
+            .filter(|placement| placement.leader_epoch > known)
+    }
+}
+
+impl From<MetadataResponse> for PeerPlacements {
+    fn from(response: MetadataResponse) -> Self {
+        let mut placements = HashMap::new();
+        for topic in response.topics {
+            for partition in topic.partitions {
+                let placement = Placement {
+                    leader: Some(partition.leader_id),
+                    leader_epoch: partition.leader_epoch,
+                    replicas: partition.replica_nodes,
+                    isr: partition.isr_nodes,
+                    offline: partition.offline_replicas,
+                    eligible: Vec::new(),
+                };
+                placements.insert((topic.topic_id, partition.partition_index), placement);
+            }
+        }
+        Self(placements)
+    }
 }
 
 /// The replicas of one partition.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Placement {
     /// `None` unless the leader is among the [`Layout::nodes`].
     pub(crate) leader: Option<BrokerId>,
@@ -71,6 +110,16 @@ impl Layout {
                 },
             };
         };
+        if let Some(newer) = self
+            .peer_placements
+            .as_ref()
+            .and_then(|peer| peer.newer(topic, index))
+        {
+            return Placement {
+                leader: newer.leader.filter(|leader| self.node(*leader).is_some()),
+                ..newer.clone()
+            };
+        }
         let brokers = |lives: &[Life]| lives.iter().map(|life| life.broker).collect();
         let mut placement = match view.stored(index).map(|stored| &stored.state) {
             Some(state) => Placement {

@@ -33,7 +33,7 @@ use crate::{cluster::member::Member, seldom::warn_seldom, shared::Shared};
 /// The size limit of a response, which its first batch may exceed.
 const MAX_BYTES: i32 = 8 << 20;
 /// The same for one partition.
-const PARTITION_MAX_BYTES: i32 = 2 << 20;
+pub(super) const PARTITION_MAX_BYTES: i32 = 2 << 20;
 /// The longest wait of a fetch at the leader.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 /// The first and the longest pause of a partition after an error.

@@ -38,11 +38,17 @@ async fn commit(shared: &Shared) {
 async fn store_proposals(shared: &Shared, member: &Member) {
     loop {
         sleep(INTERVAL).await;
-        let mut proposals = Vec::new();
+        let (view, mut proposals) = (member.view(), Vec::new());
+        let full = view
+            .brokers
+            .iter()
+            .filter(|(_, broker)| broker.node.logferry.faults.full_disk);
+        let full_disks: Vec<_> = full.map(|(id, _)| *id).collect();
         for topic in shared.topics.all() {
             for partition in topic.online() {
                 let old = topic.stored(partition.id().partition);
-                if let (Some((state, version)), Some(old)) = (partition.proposal(), old) {
+                if let (Some((state, version)), Some(old)) = (partition.proposal(&full_disks), old)
+                {
                     proposals.push((
                         partition.id().clone(),
                         Stored {

@@ -203,7 +203,7 @@ fn hosts(view: &View) -> Vec<Host> {
     let staying = view
         .brokers
         .iter()
-        .filter(|(_, broker)| !broker.registration.leaving);
+        .filter(|(_, broker)| !broker.node.logferry.leaving);
     let hosts = staying.map(|(id, broker)| Host {
         broker: *id,
         rack: broker.node.rack.clone(),

@@ -9,17 +9,20 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use super::Member;
+use super::{Member, isolation};
 use crate::{
     cluster::{controller, error::ClusterError},
     coordinator::transactions,
     error::Error,
-    replica::{fetcher, in_sync},
+    replica::{fetcher, high_watermarks, in_sync, repair},
     shared::Shared,
 };
 
 /// The time between two checks of the logs, and between two attempts to create one.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The free bytes above `min_free_bytes` below which a disk counts as full, and from which it no longer does.
+const DISK_MARGINS: (u64, u64) = (2 << 20, 8 << 20);
 
 /// Runs the tasks once the broker has registered, and returns only an error that ends the membership.
 pub(super) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: &Arc<Dialer>) -> Error {
@@ -34,6 +37,10 @@ pub(super) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: &Arc
             controller::run(member, dialer),
             fetcher::run(shared, member, dialer, me),
             in_sync::run(shared, member),
+            high_watermarks::run(shared),
+            Box::pin(repair::run(shared, member)),
+            Box::pin(isolation::run(shared, member)),
+            watch_disk(shared, member),
             shared.groups.follow_leaderships(member),
             Box::pin(transactions::follow_leaderships(shared, member)),
         )
@@ -103,6 +110,29 @@ async fn host(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Error {
             INTERVAL * 60
         };
         drop(timeout(patience, views.changed()).await);
+    }
+}
+
+/// Announces a full disk, so that other replicas lead and writes do not wait for this one (R5, R10).
+async fn watch_disk(shared: &Arc<Shared>, member: &Member) {
+    loop {
+        let broker = Arc::clone(shared);
+        if let Ok(Ok(free)) = shared
+            .pool
+            .run(move || broker.topics.dir().free_bytes())
+            .await
+        {
+            let usable = free.saturating_sub(shared.config.min_free_bytes.as_u64());
+            member.announce(|faults| {
+                faults.full_disk = usable
+                    < if faults.full_disk {
+                        DISK_MARGINS.1
+                    } else {
+                        DISK_MARGINS.0
+                    }
+            });
+        }
+        sleep(INTERVAL).await;
     }
 }
 

@@ -4,7 +4,8 @@
 //!  session: connect, register, watch ─► view ─┬─► controller
 //!                                             └─► duties: logs and roles ─► applied ─► fetchers, groups, requests
 //! ```
-//! Without ZooKeeper the view stands still, and the broker goes on under the states that it knows (R12).
+//! Without ZooKeeper the view stands still, and the broker goes on under the states that it knows, unless `isolation`
+//! finds them outdated (R12).
 
 use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError},
@@ -26,20 +27,25 @@ use super::{
     config::ClusterConfig,
     error::ClusterError,
     file_store,
-    zookeeper::{Endpoint, Session, View},
+    layout::PeerPlacements,
+    zookeeper::{Endpoint, Faults, Session, View},
 };
 use crate::{
-    clock::Clock, config::BrokerConfig, error::Error, replica::partition::Replication,
+    clock::Clock,
+    config::BrokerConfig,
+    error::Error,
+    replica::{high_watermarks::HighWatermarks, partition::Replication},
     shared::Shared,
 };
 
 mod attempts;
 mod duties;
 mod file;
+mod isolation;
 mod peers;
 mod session;
 
-/// The time that a stopping broker spends on deleting its registration. The session's end deletes it otherwise.
+/// The time that a stopping broker spends on its last checkpoint, and on deleting its registration.
 const RESIGN: Duration = Duration::from_secs(1);
 
 /// A broker's membership in a cluster.
@@ -62,6 +68,10 @@ pub(crate) struct Member {
     /// The time before which the session cannot have expired.
     lease: Mutex<Option<Instant>>,
     leaving: CancellationToken,
+    /// The faults that the registration should name.
+    faults: watch::Sender<Faults>,
+    /// The partitions as another broker knows them, while this one has no session.
+    peer_placements: watch::Sender<Option<Arc<PeerPlacements>>>,
     peers: peers::Peers,
 }
 
@@ -106,6 +116,8 @@ impl Member {
             applied: watch::Sender::default(),
             lease: Mutex::default(),
             leaving: CancellationToken::new(),
+            faults: watch::Sender::default(),
+            peer_placements: watch::Sender::default(),
             peers: peers::Peers::default(),
         })))
     }
@@ -164,6 +176,20 @@ impl Member {
         lease.is_some_and(|end| Instant::now() < end)
     }
 
+    /// Changes the faults in this broker's registration, soon.
+    pub(crate) fn announce(&self, edit: impl FnOnce(&mut Faults)) {
+        self.faults.send_if_modified(|faults| {
+            let before = faults.clone();
+            edit(faults);
+            *faults != before
+        });
+    }
+
+    /// Returns the partitions as another broker knows them, if this one has no session.
+    pub(crate) fn peer_placements(&self) -> Option<Arc<PeerPlacements>> {
+        self.peer_placements.borrow().clone()
+    }
+
     /// Returns the address at which this broker reaches another.
     pub(crate) fn address_of(&self, view: &View, broker: BrokerId) -> Option<String> {
         let address = view.brokers.get(&broker)?.node.address(&self.listener);
@@ -200,6 +226,7 @@ impl Member {
             error = Box::pin(duties::run(shared, self, dialer)) => Err(error),
             () = leave => Ok(()),
         };
+        drop(timeout(RESIGN, HighWatermarks::default().checkpoint(shared)).await);
         if let Some(session) = self.replace_session(None) {
             drop(timeout(RESIGN, session.resign(self.id)).await);
         }

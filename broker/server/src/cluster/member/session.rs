@@ -146,6 +146,7 @@ impl Attendance<'_> {
             intact_since: record.intact_since,
             leaving: member.leaving.is_cancelled(),
             directory: record.identity(),
+            faults: member.faults.borrow().clone(),
         };
         BrokerNode::new(self.endpoints, member.settings.rack.clone(), presence)
     }
@@ -176,12 +177,21 @@ impl Attendance<'_> {
         }
     }
 
-    /// Extends the lease while ZooKeeper answers, and announces that the broker is leaving.
+    /// Extends the lease while ZooKeeper answers, and announces the broker's faults and that it is leaving.
     async fn renew(&self, session: &Session, first_view: u64) -> std::convert::Infallible {
         let member = self.member;
         // The roles from before this session may belong to others by now.
         member.shows(|view| view.number >= first_view).await;
-        let mut announced = false;
+        let (mut announced, mut faults) = (false, member.faults.subscribe());
+        // They may have changed since the registration.
+        let registered = member
+            .view()
+            .brokers
+            .get(&member.id)
+            .map(|own| own.node.logferry.faults.clone());
+        if registered.as_ref() != Some(&faults.borrow()) {
+            faults.mark_changed();
+        }
         loop {
             let asked = Instant::now();
             if session.ping().await.is_ok() {
@@ -190,6 +200,12 @@ impl Attendance<'_> {
             }
             tokio::select! {
                 () = sleep(session.timeout() / 5) => {}
+                Ok(()) = faults.changed() => {
+                    if session.announce(member.id, &self.node()).await.is_err() {
+                        faults.mark_changed();
+                        sleep(RETRY).await;
+                    }
+                }
                 () = member.leaving.cancelled(), if !announced => {
                     announced = session.announce(member.id, &self.node()).await.is_ok();
                     if !announced {

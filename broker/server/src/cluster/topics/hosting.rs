@@ -28,6 +28,7 @@ use crate::{
     error::Error,
     replica::{
         damage::sound_ends,
+        high_watermarks::HighWatermarks,
         partition::{Partition, Terms, Writer},
     },
     seldom::warn_seldom,
@@ -44,6 +45,8 @@ pub(super) struct Loose {
     unusable: HashSet<TopicPartition>,
     /// The first damaged offset of the logs that have one.
     sound_ends: HashMap<TopicPartition, i64>,
+    /// The checkpoint from before this start.
+    high_watermarks: HighWatermarks,
     /// The logs that a reassignment has taken from this broker while it ran.
     removed: HashSet<TopicPartition>,
     /// The topics in which a partition could not take its role, so that the next pass serves them again.
@@ -88,6 +91,7 @@ impl Topics {
             .for_each(|id| topics.adopt_cluster_id(id));
         let mut loose = topics.loose();
         loose.sound_ends = sound_ends;
+        loose.high_watermarks = HighWatermarks::read(&topics.config.data_dir);
         loose.logs.extend(
             opened
                 .partitions
@@ -276,9 +280,13 @@ impl Pass<'_> {
         let log = self.loose.logs.remove(id)?;
         self.loose.removed.remove(id);
         let replication = Arc::clone(&self.member.replication);
+        let known = (
+            self.loose.sound_ends.remove(id),
+            self.loose.high_watermarks.of(&log),
+        );
         Some(Arc::new(Partition::replicated(
             log,
-            self.loose.sound_ends.remove(id),
+            known,
             replication,
             self.topics.flush_seconds.clone(),
         )))

@@ -11,7 +11,7 @@ use broker_client::zookeeper::{
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::{
-    nodes::{BrokerNode, Endpoint, Origin, Presence},
+    nodes::{BrokerNode, Endpoint, Faults, Origin, Presence},
     states::Term,
     topics::NewTopic,
     view::{Stored, TopicView, View, Watches},

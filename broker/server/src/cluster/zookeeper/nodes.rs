@@ -109,6 +109,37 @@ pub(crate) struct Presence {
     pub(crate) leaving: bool,
     /// Identifies the data directory, so that a restarted broker recognises its predecessor's node (R9).
     pub(crate) directory: String,
+    #[serde(default, skip_serializing_if = "Faults::is_empty")]
+    pub(crate) faults: Faults,
+}
+
+/// The troubles of a running broker that need an operator.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Faults {
+    pub(crate) full_disk: bool,
+    /// The offset of a batch that cannot be repaired, by partition.
+    pub(crate) damaged: BTreeMap<String, i64>,
+}
+
+impl Faults {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns each fault as a sentence with its remedy.
+    pub(crate) fn describe(&self, broker: BrokerId) -> impl Iterator<Item = String> {
+        let full = format!(
+            "broker {broker} has a full disk, and leads only what no other replica can; free space there"
+        );
+        let damaged = self.damaged.iter().map(move |(partition, offset)| {
+            format!(
+                "broker {broker} has a damaged batch at offset {offset} of {partition}, at which its followers stop; \
+                 start a replica that has it, or see \"After a failure\" in `logferry docs cluster`"
+            )
+        });
+        self.full_disk.then_some(full).into_iter().chain(damaged)
+    }
 }
 
 /// A listener as other brokers hand it out.

@@ -414,7 +414,7 @@ impl Registered {
             registration: Registration {
                 epoch,
                 intact_since: node.logferry.intact_since.unwrap_or(epoch),
-                leaving: node.logferry.leaving,
+                leaving: node.logferry.leaving || node.logferry.faults.full_disk,
             },
             session: stat.ephemeral_owner,
             node,

@@ -63,14 +63,14 @@ pub(crate) struct Terms {
 }
 
 impl Partition {
-    /// Takes over an open log in a cluster. Nobody writes it and nothing counts as committed until it has a role.
+    /// Takes over an open log in a cluster. Nobody writes it until it has a role.
     pub(crate) fn replicated(
         mut log: PartitionLog,
-        sound_end: Option<i64>,
+        (sound_end, checkpointed): (Option<i64>, i64),
         replication: Arc<Replication>,
         flush_seconds: Histogram,
     ) -> Self {
-        log.set_high_watermark(log.log_start_offset());
+        log.set_high_watermark(sound_end.map_or(checkpointed, |end| end.min(checkpointed)));
         let leader_epoch = log.leader_epoch().unwrap_or(0);
         let mut partition = Self::new(log, leader_epoch, flush_seconds);
         partition.replication = Some(replication);
@@ -78,6 +78,7 @@ impl Partition {
             writer: Writer::Nobody,
             leadership: None,
             sound_end,
+            is_suspended: false,
         };
         partition
     }
@@ -130,7 +131,14 @@ impl Partition {
                     let (lag, now) = (replication.max_lag, replication.clock.monotonic());
                     let end = log.log_end_offset();
                     let begun = Leadership::begin(state.clone(), version, min_isr, lag, end, now);
-                    *leadership = Some(Box::new(begun));
+                    if !begun.has_quorum() && log.high_watermark() < end {
+    warn_seldom!(
+                            partition = %self.id, readable_below = log.high_watermark(), log_end = end,
+                            "too few replicas are in sync to tell whether the last records are committed; until \
+                             more return, consumers get neither those records nor the latest offset"
+                        );
+}
+*leadership = Some(Box::new(begun));
                 }
             }
             self.leader_epoch
@@ -226,11 +234,12 @@ impl Partition {
     }
 
     /// Returns the state that this leader wants stored, and the version that it replaces.
-    pub(crate) fn proposal(&self) -> Option<(State, i32)> {
+    pub(crate) fn proposal(&self, full_disks: &[BrokerId]) -> Option<(State, i32)> {
         let replication = self.replication.as_ref()?;
         let mut role = self.role();
         let leadership = role.leadership.as_mut()?;
         let (offsets, now) = (self.reader.offsets(), replication.clock.monotonic());
+        leadership.set_full_disks(full_disks);
         let is_live = |life| replication.is_live(life);
         let proposal = leadership.propose(offsets.high_watermark, offsets.log_end, now, is_live);
         proposal.map(|(state, version)| (state.clone(), version))
@@ -239,6 +248,37 @@ impl Partition {
     /// Inspects the leader's knowledge. Returns `None` unless this broker leads the partition in a cluster.
     fn as_leader<T>(&self, look: impl FnOnce(&Leadership) -> T) -> Option<T> {
         self.role().leadership.as_deref().map(look)
+    }
+
+    /// Returns the time since a follower last fetched, if this broker leads and a follower could succeed it.
+    pub(crate) fn followers_silent_for(&self, now: Duration) -> Option<Duration> {
+        self.as_leader(|leadership| leadership.followers_silent_for(now))?
+    }
+
+    /// Stops or resumes serving clients as the leader (R12). Returns true if a leader has just stopped.
+    pub(crate) fn suspend(&self, suspends: bool) -> bool {
+        let mut role = self.role();
+        let suspends = suspends && role.leadership.is_some();
+        let has_stopped = !std::mem::replace(&mut role.is_suspended, suspends) && suspends;
+        drop(role);
+        if has_stopped {
+            self.wake_all();
+        }
+        has_stopped
+    }
+
+    /// Returns the log ends of the followers that lack records, if this broker leads.
+    pub(crate) fn lagging_ends(&self) -> Vec<i64> {
+        let log_end = self.reader.offsets().log_end;
+        let ends = self.as_leader(|leadership| {
+            let ends = leadership
+                .stored()
+                .replicas
+                .iter()
+                .filter_map(|id| leadership.end_of(*id));
+            ends.filter(|end| *end < log_end).collect()
+        });
+        ends.unwrap_or_default()
     }
 
     /// Returns the number of in-sync replicas; 1 outside a cluster.
@@ -291,6 +331,9 @@ impl Partition {
             }
             if is_committed {
                 return Ok(());
+            }
+            if !self.leads() {
+                return Err(Unavailable::NotLeader);
             }
             if !self.has_quorum() {
                 return Err(Unavailable::TooFewReplicas);

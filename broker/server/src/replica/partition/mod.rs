@@ -139,6 +139,8 @@ struct Role {
     leadership: Option<Box<Leadership>>,
     /// The offset from which the log is damaged, until this replica follows or leads.
     sound_end: Option<i64>,
+    /// True while this leader serves no client, because it has probably been replaced (R12).
+    is_suspended: bool,
 }
 
 /// A partition with a log on this broker.
@@ -236,6 +238,7 @@ impl Partition {
                 writer: Writer::Producers,
                 leadership: None,
                 sound_end: None,
+                is_suspended: false,
             }),
             replication: None,
             reader: log.reader(),
@@ -272,7 +275,10 @@ impl Partition {
 
     /// Returns true if this broker serves the partition to clients. A single broker always does.
     pub(crate) fn leads(&self) -> bool {
-        !self.is_replicated() || self.role().leadership.is_some()
+        !self.is_replicated() || {
+            let role = self.role();
+            role.leadership.is_some() && !role.is_suspended
+        }
     }
 
     /// Topic and partition.

@@ -1,4 +1,6 @@
 //! `DescribeCluster` 0–2: the live brokers, of which none is fenced. There are no separate controllers to ask for.
+//!
+//! Kafka's protocol has no field for the faults of running brokers, so a successful response lists them in its message.
 
 use broker_protocol::{
     ErrorCode,
@@ -7,11 +9,13 @@ use broker_protocol::{
     },
 };
 
-use super::{Context, Resource};
+use super::{Context, Operation, Resource};
 
 /// Endpoints of brokers, as opposed to controllers.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
+/// The most faults in one message, whose size Kafka limits to 32 KiB.
+const MAX_FAULTS: usize = 50;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -45,11 +49,27 @@ pub(super) fn handle(
         ..DescribeClusterBroker::default()
     });
     DescribeClusterResponse {
-        error_message: None,
+        error_message: faults(context).map(Into::into),
         cluster_id: context.broker.topics.cluster_id().into(),
         controller_id: layout.controller,
         brokers: brokers.collect(),
         cluster_authorized_operations: context.operations(wants, Resource::Cluster),
         ..DescribeClusterResponse::default()
     }
+}
+
+/// Returns one line for each fault in the cluster, if there is any and the user may know.
+fn faults(context: &Context<'_>) -> Option<String> {
+    let view = context.broker.member.as_ref()?.view();
+    let lines: Vec<_> = view
+        .brokers
+        .iter()
+        .flat_map(|(id, broker)| broker.node.logferry.faults.describe(*id))
+        .take(MAX_FAULTS)
+        .collect();
+    (!lines.is_empty()
+        && context
+            .check(Operation::Describe, Resource::Cluster)
+            .is_ok())
+    .then(|| lines.join("\n"))
 }

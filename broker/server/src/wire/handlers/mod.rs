@@ -202,6 +202,7 @@ impl Context<'_> {
                     rack: None,
                 }],
                 controller: id,
+                peer_placements: None,
             };
         };
         let view = member.view();
@@ -218,6 +219,7 @@ impl Context<'_> {
         let controller = view.controller.filter(|_| member.is_in_touch());
         Layout {
             nodes: nodes.collect(),
+            peer_placements: member.peer_placements(),
             controller: controller.map_or(-1, |(node, _)| node.brokerid),
         }
     }

@@ -1,0 +1,96 @@
+//! Keeps a broker without a session from serving the partitions that others have taken over (R12).
+//!
+//! Two signs show that: another broker knows a newer leader epoch, or no follower fetches any more. If all brokers have
+//! lost ZooKeeper, neither appears.
+
+use std::{sync::Arc, time::Duration};
+
+use broker_protocol::messages::MetadataRequest;
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use tokio::time::{Instant, sleep};
+
+use super::Member;
+use crate::{cluster::layout::PeerPlacements, seldom::warn_seldom, shared::Shared};
+
+const INTERVAL: Duration = Duration::from_millis(100);
+/// Twice the longest time between two fetches of a follower.
+const MAX_SILENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Runs until the future is dropped. A broker that does not answer delays no suspension.
+pub(super) async fn run(shared: &Shared, member: &Member) {
+    tokio::join!(suspend_leaders(shared, member), follow_peers(member));
+}
+
+async fn suspend_leaders(shared: &Shared, member: &Member) {
+    let mut was_isolated = false;
+    loop {
+        sleep(INTERVAL).await;
+        let is_isolated = !member.is_in_touch();
+        if !std::mem::replace(&mut was_isolated, is_isolated) && !is_isolated {
+            continue;
+        }
+        let (peer, now) = (member.peer_placements(), shared.clock.monotonic());
+        for topic in shared.topics.all() {
+            for partition in topic.online() {
+                let newer = peer
+                    .as_ref()
+                    .and_then(|peer| peer.newer(&topic, partition.id().partition));
+                let is_replaced =
+                    newer.is_some() || partition.followers_silent_for(now) > Some(MAX_SILENCE);
+                if partition.suspend(is_isolated && is_replaced) {
+                    warn_seldom!(
+                        partition = %partition.id(),
+                        "no longer serving as the leader, because this broker has lost ZooKeeper and its followers"
+                    );
+                }
+            }
+        }
+    }
+}
+
+async fn follow_peers(member: &Member) {
+    loop {
+        let begun = Instant::now();
+        if member.is_in_touch() {
+            member.peer_placements.send_replace(None);
+        } else if let Some(placements) = ask_peers(member).await {
+            member
+                .peer_placements
+                .send_replace(Some(Arc::new(placements)));
+        }
+        // The metadata of a large cluster must not keep both brokers busy.
+        sleep((4 * begun.elapsed()).clamp(INTERVAL, REQUEST_TIMEOUT)).await;
+    }
+}
+
+/// Returns the partitions as the first broker with a session knows them. Only such a broker names a controller.
+async fn ask_peers(member: &Member) -> Option<PeerPlacements> {
+    let ask = |broker, topics| async move {
+        let request = MetadataRequest {
+            topics,
+            ..MetadataRequest::default()
+        };
+        let response = member.call(broker, request, REQUEST_TIMEOUT).await?;
+        (response.controller_id >= 0).then_some((broker, response))
+    };
+    let mut answers = FuturesUnordered::new();
+    for broker in member
+        .view()
+        .brokers
+        .keys()
+        .filter(|id| **id != member.id())
+    {
+        answers.push(ask(*broker, Some(Vec::new())));
+    }
+    loop {
+        if let Some((broker, _)) = answers.next().await? {
+            // The other calls end, so that their connections can be used again.
+            let (answer, _) = tokio::join!(
+                ask(broker, None),
+                tokio::time::timeout(INTERVAL, answers.count())
+            );
+            return Some(answer?.1.into());
+        }
+    }
+}
