@@ -66,7 +66,7 @@ pub use follower::LARGEST_BATCH;
 pub use groups::{GroupOffsets, OWN_GROUP};
 pub use lag::noted_lags;
 pub use mirror::Mirror;
-pub use recovery::{Recovery, RecoveryError};
+pub use recovery::{Recovered, Recovery, RecoveryError};
 pub use settings::is_clusters_own;
 pub use target::{Followed, SourceTopic, Standing, Target, TargetError};
 pub use verify::{Compared, Difference, PartitionReport, Side, VerifyError, What, verify};

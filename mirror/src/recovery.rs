@@ -2,9 +2,9 @@
 //!
 //! Those are the records after the copy's end, and those of transactions that the promotion aborted and the source
 //! committed. A record is present if the copy has an equal, committed one at its offset. Each appended record names its
-//! original in a header, so a repeated recovery continues after the last of them.
+//! original in a header, so a repeated recovery skips what an earlier one covered.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
@@ -15,9 +15,11 @@ use broker_client::{
 };
 use bytes::Bytes;
 
+use crate::checksum_at;
 use crate::follower::LARGEST_BATCH;
 
-/// The header of an appended record. Its value is the fingerprint of the original, which holds its offset.
+/// The header of an appended record. Its value is the offset at which the recovery began, a space, and the fingerprint
+/// of the original.
 const RECOVERED_HEADER: &str = "logferry.recovered";
 
 /// The reason that a partition cannot be recovered.
@@ -36,14 +38,32 @@ pub enum RecoveryError {
         /// Its first offset.
         offset: i64,
     },
-    /// Retention has removed records that the recovery needs.
-    #[error("the records from offset {from} are deleted; both logs have those from offset {start}")]
-    Deleted {
-        /// The offset to recover from.
-        from: i64,
-        /// The later of the two log starts.
-        start: i64,
-    },
+    /// The source has deleted some of the records.
+    #[error("the source has deleted offsets {}..{}", .0.start, .0.end)]
+    Deleted(Range<i64>),
+    /// The copy has deleted offsets that the source still has.
+    #[error("the copy has deleted offsets {}..{}, so it is unknown whether it had the source's records there", .0.start, .0.end)]
+    Incomparable(Range<i64>),
+}
+
+/// The result for one partition.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// The records that the copy lacked.
+    pub records: u64,
+    /// The offset at which the recovery began, if the logs do not show that the copy had reached it.
+    pub unconfirmed_start: Option<i64>,
+}
+
+/// The work for one partition.
+struct Plan {
+    /// The source's offsets.
+    offsets: Range<i64>,
+    copy_start: i64,
+    /// The offsets that earlier recoveries have dealt with.
+    covered: Vec<Range<i64>>,
+    is_start_confirmed: bool,
 }
 
 type Result<T> = std::result::Result<T, RecoveryError>;
@@ -56,28 +76,42 @@ type Side<'a> = (&'a Client, &'a TopicName);
 pub struct Recovery<'a> {
     source: Side<'a>,
     copy: Side<'a>,
+    allows_duplicates: bool,
 }
 
 impl<'a> Recovery<'a> {
     /// Pairs two topics, each with the client of its cluster.
     #[must_use]
     pub const fn new(source: Side<'a>, copy: Side<'a>) -> Self {
-        Self { source, copy }
+        Self {
+            source,
+            copy,
+            allows_duplicates: false,
+        }
+    }
+
+    /// Chooses whether the records at offsets that the copy has deleted count as missing. By default they are an error.
+    #[must_use]
+    pub const fn allowing_duplicates(self, allows_duplicates: bool) -> Self {
+        Self {
+            allows_duplicates,
+            ..self
+        }
     }
 
     /// Counts the records that [`Self::append`] would append.
     ///
     /// # Errors
     /// See [`RecoveryError`].
-    pub async fn count(&self, partition: i32, from: Option<i64>) -> Result<u64> {
+    pub async fn count(&self, partition: i32, from: Option<i64>) -> Result<Recovered> {
         self.compare(partition, from, None).await
     }
 
-    /// Appends the missing records from an offset on, or from the start of both logs. Returns their number.
+    /// Appends the missing records from an offset on, or from the start of both logs.
     ///
     /// # Errors
     /// See [`RecoveryError`]. The records before a failure stay appended.
-    pub async fn append(&self, partition: i32, from: Option<i64>) -> Result<u64> {
+    pub async fn append(&self, partition: i32, from: Option<i64>) -> Result<Recovered> {
         let producer = self.copy.0.producer(ProducerConfig::default())?;
         let appended = self.compare(partition, from, Some(&producer)).await?;
         producer.close().await?;
@@ -89,15 +123,20 @@ impl<'a> Recovery<'a> {
         partition: i32,
         from: Option<i64>,
         producer: Option<&Producer>,
-    ) -> Result<u64> {
-        let offsets = self.remaining(partition, from).await?;
+    ) -> Result<Recovered> {
+        let Plan {
+            offsets,
+            copy_start,
+            covered,
+            is_start_confirmed,
+        } = self.plan(partition, from).await?;
         let copy_end = log(self.copy, partition, IsolationLevel::ReadCommitted)
             .await?
             .end;
         let mut copied = fetch(
             self.copy,
             partition,
-            offsets.start..copy_end.min(offsets.end),
+            copy_start.max(offsets.start)..copy_end.min(offsets.end),
             IsolationLevel::ReadCommitted,
         );
         let mut originals = fetch(
@@ -113,14 +152,19 @@ impl<'a> Recovery<'a> {
                 let record = record?;
                 let fingerprint = RecordFingerprint::of(&record);
                 if !offsets.contains(&record.offset)
+                    || covered.iter().any(|range| range.contains(&record.offset))
                     || contains(&mut copied, &mut present, fingerprint).await?
                 {
                     continue;
                 }
                 missing += 1;
                 if let Some(producer) = producer {
-                    let marked =
-                        resent(self.copy.1, &record, fingerprint).with_partition(partition);
+                    let marked = resent(self.copy.1, &record)
+                        .with_partition(partition)
+                        .with_header(
+                            RECOVERED_HEADER,
+                            Bytes::from(format!("{} {fingerprint}", offsets.start)),
+                        );
                     deliveries.push(producer.send(marked).await?);
                 }
             }
@@ -128,53 +172,95 @@ impl<'a> Recovery<'a> {
                 delivery.await?;
             }
         }
-        Ok(missing)
+        Ok(Recovered {
+            records: missing,
+            unconfirmed_start: (!is_start_confirmed).then_some(offsets.start),
+        })
     }
 
-    /// Returns the source's offsets that no earlier recovery has covered.
-    async fn remaining(&self, partition: i32, from: Option<i64>) -> Result<Range<i64>> {
+    async fn plan(&self, partition: i32, from: Option<i64>) -> Result<Plan> {
         let written = log(self.source, partition, IsolationLevel::ReadUncommitted).await?;
-        let stable = log(self.source, partition, IsolationLevel::ReadCommitted).await?;
-        if stable.end < written.end {
-            return Err(RecoveryError::OpenTransaction { offset: stable.end });
+        let source = log(self.source, partition, IsolationLevel::ReadCommitted).await?;
+        if source.end < written.end {
+            return Err(RecoveryError::OpenTransaction { offset: source.end });
         }
         let copy = log(self.copy, partition, IsolationLevel::ReadUncommitted).await?;
-        let start = stable.start.max(copy.start);
-        let from = from.unwrap_or(start);
-        if from < start {
-            return Err(RecoveryError::Deleted { from, start });
+        let shared = source.start.max(copy.start)..source.end.min(copy.end);
+        let mut start = from.unwrap_or(shared.start);
+        if start < source.start {
+            return Err(RecoveryError::Deleted(start..source.start));
         }
-        let mut all = fetch(
+        let is_start_confirmed = self.was_copied_up_to(partition, start, shared).await?;
+        if from.is_none() && !is_start_confirmed {
+            start = source.start;
+        }
+        let incomparable = start..copy.start.min(source.end);
+        if !incomparable.is_empty() && !self.allows_duplicates {
+            return Err(RecoveryError::Incomparable(incomparable));
+        }
+        // Recovered records lie after the copied ones.
+        let first_mark = if is_start_confirmed {
+            start.max(copy.start)
+        } else {
+            copy.start
+        };
+        Ok(Plan {
+            offsets: start..source.end,
+            copy_start: copy.start,
+            covered: self.covered(partition, first_mark..copy.end).await?,
+            is_start_confirmed: is_start_confirmed || start == 0,
+        })
+    }
+
+    /// Returns true if both logs have the same batch just before an offset, or at it. Both hold the `shared` offsets.
+    async fn was_copied_up_to(
+        &self,
+        partition: i32,
+        offset: i64,
+        shared: Range<i64>,
+    ) -> Result<bool> {
+        let probe = (offset - 1).max(shared.start);
+        if probe > offset || !shared.contains(&probe) {
+            return Ok(false);
+        }
+        let original = checksum_at(self.source.0, self.source.1, partition, probe).await;
+        // A recovery may begin after a corrupt batch of the source.
+        Ok(original.ok() == Some(checksum_at(self.copy.0, self.copy.1, partition, probe).await?))
+    }
+
+    /// Reads the headers at some offsets of the copy, and returns the source's offsets that their recoveries covered.
+    async fn covered(&self, partition: i32, offsets: Range<i64>) -> Result<Vec<Range<i64>>> {
+        let mut copy = fetch(
             self.copy,
             partition,
-            from..copy.end,
+            offsets,
             IsolationLevel::ReadUncommitted,
         );
-        let mut last = None;
-        while let Some(records) = next_records(&mut all).await? {
+        let mut last_by_start = BTreeMap::new();
+        while let Some(records) = next_records(&mut copy).await? {
             for record in &records {
-                let headers = record?.headers.iter();
-                let marks = headers.filter(|(name, _)| *name == RECOVERED_HEADER.as_bytes());
-                let originals = marks.filter_map(|(_, value)| {
-                    str::from_utf8(value?)
-                        .ok()?
-                        .parse::<RecordFingerprint>()
-                        .ok()
-                });
-                last = originals.last().or(last);
+                last_by_start.extend(recovered_header(&record?));
             }
         }
-        // The mark may stem from an earlier failover, after which the source was replaced.
-        let (client, topic) = self.source;
-        match last {
-            Some(last)
-                if client.match_record(topic, partition, last).await? == RecordMatch::Same =>
-            {
-                Ok(from.max(last.offset + 1)..stable.end)
+        let ((client, topic), mut covered) = (self.source, Vec::new());
+        for (start, last) in last_by_start {
+            // The header may stem from an earlier failover, after which the source was replaced.
+            if client.match_record(topic, partition, last).await? == RecordMatch::Same {
+                covered.push(start..last.offset + 1);
             }
-            _ => Ok(from..stable.end),
         }
+        Ok(covered)
     }
+}
+
+fn recovered_header(record: &Record<'_>) -> Option<(i64, RecordFingerprint)> {
+    let (_, value) = record
+        .headers
+        .iter()
+        .filter(|(name, _)| *name == RECOVERED_HEADER.as_bytes())
+        .last()?;
+    let (start, original) = str::from_utf8(value?).ok()?.split_once(' ')?;
+    start.parse().ok().zip(original.parse().ok())
 }
 
 async fn log(
@@ -238,7 +324,7 @@ async fn contains(
     }
 }
 
-fn resent(topic: &TopicName, record: &Record<'_>, original: RecordFingerprint) -> ProducerRecord {
+fn resent(topic: &TopicName, record: &Record<'_>) -> ProducerRecord {
     let mut resent = ProducerRecord::tombstone(topic.clone()).with_timestamp_ms(record.timestamp);
     (resent.key, resent.value) = (
         record.key.map(Bytes::copy_from_slice),
@@ -250,5 +336,5 @@ fn resent(topic: &TopicName, record: &Record<'_>, original: RecordFingerprint) -
             value.map(Bytes::copy_from_slice),
         );
     }
-    resent.with_header(RECOVERED_HEADER, Bytes::from(original.to_string()))
+    resent
 }

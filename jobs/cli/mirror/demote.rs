@@ -63,6 +63,19 @@ async fn check_topic(
 ) -> Result<TopicName, Failure> {
     let Some(theirs) = source.counterpart_of(&existing(here, topic).await?).await? else {
         let origin = here.topic_origin(topic).await?;
+        let cluster_id = source.cluster().await?.cluster_id.unwrap_or_default();
+        if let Some(origin) = origin
+            .as_ref()
+            .filter(|origin| origin.cluster_id != cluster_id)
+        {
+            let what = format!(
+                "{topic} stems from cluster {}, and --source is cluster {cluster_id}, which lacks it",
+                origin.cluster_id
+            );
+            return Err(
+                Failure::usage(what).try_this("name the cluster to which it was mirrored back")
+            );
+        }
         existing(
             source,
             origin.as_ref().map_or(topic, |origin| &origin.topic),

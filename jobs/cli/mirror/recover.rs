@@ -7,7 +7,7 @@ use mirror::{LARGEST_BATCH, Recovery, RecoveryError};
 
 use super::source::Source;
 use crate::cli::topics::{existing, topic_name};
-use crate::cli::{Brokers, out};
+use crate::cli::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
 use crate::words::counted;
 
@@ -26,6 +26,9 @@ pub(super) struct Recover {
     /// The offsets that `promote` printed. Without them, the whole copy is compared.
     #[arg(long, value_name = "PARTITION:OFFSET", value_delimiter = ',', value_parser = start)]
     from: Vec<(i32, i64)>,
+    /// Also append the records at offsets that the copy has deleted, although it may have had them.
+    #[arg(long)]
+    allow_duplicates: bool,
     /// Count the records, and append nothing.
     #[arg(long)]
     dry_run: bool,
@@ -47,7 +50,13 @@ impl Recover {
         let refuse = |problem: &str, remedy: &'static str| {
             Err(Failure::usage(format!("{topic} {problem}")).try_this(remedy))
         };
-        let Some(original) = source.counterpart_of(&promoted).await? else {
+        let is_other_cluster =
+            source.cluster().await?.cluster_id != here.cluster().await?.cluster_id;
+        let Some(original) = source
+            .counterpart_of(&promoted)
+            .await?
+            .filter(|_| is_other_cluster)
+        else {
             return refuse(
                 "is no copy of a topic at --source",
                 "name the cluster from which it was mirrored",
@@ -72,24 +81,42 @@ impl Recover {
                 "add them with `logferry topics grow`",
             );
         }
-        let recovery = Recovery::new((&source, &original.name), (&here, &topic));
+        let exists = |partition| {
+            promoted
+                .partitions
+                .iter()
+                .any(|one| one.partition == partition)
+        };
+        if let Some((unknown, _)) = self.from.iter().find(|(partition, _)| !exists(*partition)) {
+            return refuse(
+                &format!("has no partition {unknown}"),
+                "give --from as `promote` printed it",
+            );
+        }
+        let recovery = Recovery::new((&source, &original.name), (&here, &topic))
+            .allowing_duplicates(self.allow_duplicates);
         for partition in original.partitions.iter().map(|one| one.partition) {
             let from = self
                 .from
                 .iter()
                 .find(|(of, _)| *of == partition)
                 .map(|(_, offset)| *offset);
-            let (records, verb) = match self.dry_run {
+            let (recovered, verb) = match self.dry_run {
                 true => (recovery.count(partition, from).await, "would recover"),
                 false => (recovery.append(partition, from).await, "recovered"),
             };
-            let records = records.map_err(|error| {
+            let recovered = recovered.map_err(|error| {
                 failure(error).concerning(format!("cannot recover {topic}-{partition}"))
             })?;
             out::line(&format!(
                 "{topic}-{partition}: {verb} {}",
-                counted(records, "record")
+                counted(recovered.records, "record")
             ))?;
+            if let Some(start) = recovered.unconfirmed_start {
+                warn(&format!(
+                    "{topic}-{partition} may lack records before offset {start}, unless `promote` printed that offset or a later one"
+                ));
+            }
         }
         Ok(None)
     }
@@ -101,7 +128,9 @@ fn failure(error: RecoveryError) -> Failure {
         RecoveryError::OpenTransaction { .. } => Failure::new(Exit::Unavailable, error)
             .try_this("repeat the command when the transaction has ended or timed out"),
         RecoveryError::Deleted { .. } => Failure::new(Exit::OffsetsGone, error)
-            .try_this("to recover the rest, name that start in --from"),
+            .try_this("to recover the rest, name the end of that range in --from"),
+        RecoveryError::Incomparable(_) => Failure::new(Exit::OffsetsGone, error)
+            .try_this("give --from as `promote` printed it; if that lies in this range, add --allow-duplicates"),
         _ => Failure::new(Exit::Data, error)
             .try_this("to continue after that batch, name a later offset in --from"),
     }

@@ -137,10 +137,14 @@ fn send(brokers: &str, records: Vec<ProducerRecord>) {
 }
 
 fn delete_records(broker: &OurBroker, before: i64) {
+    delete_records_of(&broker.address, "t", before);
+}
+
+pub(crate) fn delete_records_of(brokers: &str, topic: &str, before: i64) {
     block_on(async {
-        let client = connect(&broker.address).await;
+        let client = connect(brokers).await;
         client
-            .delete_records(&"t".parse().unwrap(), 0, before)
+            .delete_records(&topic.parse().unwrap(), 0, before)
             .await
             .unwrap();
     });

@@ -147,3 +147,47 @@ fn promoting_a_paused_copy_says_what_is_missing() {
     );
     shows("dc1.t-0 promoted, offsets 10..5010 of the source were not copied");
 }
+
+#[test]
+fn recoveries_in_any_order_and_after_retention_add_each_record_once() {
+    let (live, offline) = (OurBroker::start(), OurBroker::start());
+    let (dc1, copy) = (&live.address, &offline.address);
+    live.create_topic("t", 1, &[]);
+    fill(dc1, "t", 0..5);
+    let mirror = Process::of(&renaming(dc1, copy, "dc1.{topic}"));
+    wait_for(&offline, "dc1.t", 0, 5);
+    drop(mirror);
+    fill(dc1, "t", 5..20);
+    run(&format!("logferry mirror promote dc1.t --brokers {copy}"));
+    fill(copy, "dc1.t", 20..23);
+    let job = Job::new(copy, "dc1.t", "");
+    job.load().expect(0);
+    let recover = |source: &str, options: &str| {
+        let line = format!("mirror recover dc1.t --brokers {copy} --source {source} {options}");
+        Loaded::from(logferry().args(line.split_whitespace()).output().unwrap())
+    };
+    recover(copy, "").expect(2).says(&["is no copy"]);
+    recover(dc1, "--from 3:5")
+        .expect(2)
+        .says(&["has no partition 3"]);
+    for _ in 0..2 {
+        assert_has(
+            &recover(dc1, "--from 0:15").expect(0).stderr,
+            "may lack records before offset 15",
+        );
+    }
+    crate::audit::delete_records_of(copy, "dc1.t", 7);
+    for options in ["", "--from 0:5"] {
+        recover(dc1, options)
+            .expect(66)
+            .says(&["the copy has deleted", "--allow-duplicates"]);
+    }
+    recover(dc1, "--from 0:5 --allow-duplicates").expect(0);
+    crate::audit::delete_records_of(dc1, "t", 18);
+    recover(dc1, "--from 0:5")
+        .expect(66)
+        .says(&["the source has deleted offsets 5..18"]);
+    recover(dc1, "").expect(0);
+    job.load().expect(0);
+    assert_eq!(loaded(&job), Vec::from_iter(0..23));
+}
