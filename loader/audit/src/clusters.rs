@@ -58,10 +58,7 @@ impl Cluster {
         let id = client.cluster().await.map_err(failed)?.cluster_id;
         let listed = client.topics(None).await.map_err(failed)?.into_iter();
         let topics = listed.filter(|topic| !topic.internal).filter_map(|topic| {
-            let name = match topic.name == scope.counts_topic {
-                true => topic.name.clone(),
-                false => cluster.audited_name(&topic.name, scope)?,
-            };
+            let name = cluster.listed_name(&topic.name, scope)?;
             let derived_id = TopicId::derived(id.as_deref().unwrap_or_default(), &topic.name).0;
             let listed = Listed {
                 name: topic.name,
@@ -119,6 +116,18 @@ impl Cluster {
         Ok(source
             .map_err(|error| failure(&self.name, what(), error))?
             .is_some())
+    }
+
+    /// Returns true if producers are known to write the topic here. Only logferry tells, to a user with DescribeConfigs.
+    pub(crate) async fn accepts_producers(&self, topic: &TopicName) -> Result<bool, Error> {
+        match self.has_copy(topic).await {
+            Err(Error::Cluster { source, .. })
+                if source.code() == Some(ErrorCode::TopicAuthorizationFailed) =>
+            {
+                Ok(false)
+            }
+            is_copy => Ok(!is_copy? && self.takes_mirrors && self.topics.contains_key(topic)),
+        }
     }
 
     pub(crate) fn leader_epoch(&self, topic: &TopicName, partition: i32) -> Option<i32> {

@@ -42,8 +42,10 @@ impl Context {
     }
 
     /// Returns the counts that a topic's clusters deleted unread.
-    pub(crate) fn unread_counts(&self, ledger: &Ledger) -> Vec<Unread> {
-        let is_tier = |name: &str| ledger.tiers.iter().any(|tier| tier.name == name);
+    pub(crate) fn unread_counts(&self, ledger: &Ledger, former_tiers: &[&str]) -> Vec<Unread> {
+        let is_tier = |name: &str| {
+            former_tiers.contains(&name) || ledger.tiers.iter().any(|tier| tier.name == name)
+        };
         self.unread
             .iter()
             .filter(|(cluster, _)| is_tier(cluster))

@@ -73,7 +73,10 @@ impl Case<'_> {
         for spans in [&mut hours, &mut windows, std::slice::from_mut(&mut total)] {
             findings.give_verdicts(spans);
         }
-        let complete_through_ms = findings.complete_through();
+        // A directory of another time has rows in all these windows, so the first of them prove nothing about it.
+        let complete_through_ms = findings
+            .complete_through()
+            .filter(|through| self.rules.directory_asked_ms.is_none() || *through == range.end);
         let (findings, findings_left_out) = findings.finish();
         TopicReport {
             topic: self.topic.to_owned(),

@@ -381,6 +381,17 @@ impl Ledger {
             self.looked_ms = self.looked_ms.filter(|_| same.is_some());
             self.tiers.push(same.unwrap_or_else(|| Tier::new(name)));
         }
+        // Records that only a former tier had say nothing of their offsets in the others.
+        let is_ahead = |(partition, cursor): (&i32, &Cursor)| {
+            let mut logs = self
+                .tiers
+                .iter()
+                .filter_map(|tier| tier.logs.get(partition));
+            logs.all(|log| log.offsets.end < cursor.next)
+        };
+        if !known.is_empty() && self.cursors.iter().any(is_ahead) {
+            self.forget_records();
+        }
     }
 }
 

@@ -44,6 +44,8 @@ pub(crate) struct ClusterScope {
     pub(crate) topics: Option<Selection>,
     /// The rule that turns its names into the source's, which the audit goes by.
     pub(crate) rename: Option<Rename>,
+    /// True if only the copy of its counts is left. `client` then reaches the source.
+    pub(crate) is_lost: bool,
 }
 
 impl Scope {
@@ -120,14 +122,19 @@ impl Scope {
         for upstream in &config.upstream {
             choice.extend([upstream.name.clone(), upstream.topics.join(",")]);
             choice.extend(upstream.rename.clone());
+            choice.extend(upstream.lost.then(|| "lost".to_owned()));
             let has_topics = !upstream.topics.is_empty();
             clusters.push(ClusterScope {
                 name: upstream.name.clone(),
-                client: ClientConfig {
-                    bootstrap: upstream.brokers.clone(),
-                    tls: upstream.tls.clone(),
-                    sasl: upstream.sasl.clone(),
-                    ..source.clone()
+                is_lost: upstream.lost,
+                client: match upstream.lost {
+                    true => source.clone(),
+                    false => ClientConfig {
+                        bootstrap: upstream.brokers.clone(),
+                        tls: upstream.tls.clone(),
+                        sasl: upstream.sasl.clone(),
+                        ..source.clone()
+                    },
                 },
                 rename: upstream.rename.as_ref().and_then(|rule| rule.parse().ok()),
                 topics: has_topics
@@ -140,6 +147,7 @@ impl Scope {
             client: source,
             topics: None,
             rename: None,
+            is_lost: false,
         });
         let counts_topic = TopicName::new(&*config.counts_topic);
         Ok(Self {
@@ -230,6 +238,19 @@ impl ClusterScope {
         self.rename
             .as_ref()
             .map_or_else(|| Some(topic.clone()), |rename| rename.revert(topic))
+    }
+
+    /// Returns the name by which the audit knows a topic that `client` lists, if it reads that topic.
+    pub(crate) fn listed_name(&self, local: &TopicName, scope: &Scope) -> Option<TopicName> {
+        if self.is_lost {
+            return self
+                .local_name(local)
+                .filter(|name| *name == scope.counts_topic);
+        }
+        if *local == scope.counts_topic {
+            return Some(local.clone());
+        }
+        self.audited_name(local, scope)
     }
 
     /// Returns the name that a topic of this cluster has in the source, if the audit covers it.

@@ -28,8 +28,10 @@ pub(crate) struct Audited {
 struct Chain<'a> {
     /// The original first.
     clusters: Vec<&'a Cluster>,
-    /// The clusters with another topic of its name.
+    /// The clusters with a topic of its name that no mirror copies into the chain.
     strangers: Vec<&'a str>,
+    /// The clusters that are lost, or come before a promoted copy. Only their counts matter.
+    former_tiers: Vec<&'a str>,
 }
 
 /// The reason that a pass cannot look at a topic.
@@ -52,9 +54,10 @@ pub(crate) async fn audit_topic(
         .into_ledger(topic, state, rules)
         .map(|found| ledger = found);
     let is_open = opened.is_ok();
-    let chain = opened
-        .map_err(Obstacle::Failed)
-        .and_then(|()| join_chain(context, topic, &mut ledger));
+    let chain = match opened {
+        Ok(()) => join_chain(context, topic, &mut ledger).await,
+        Err(error) => Err(Obstacle::Failed(error)),
+    };
     let mut open_transaction_ms = None;
     let mut dataset = loads
         .as_ref()
@@ -98,7 +101,7 @@ pub(crate) async fn audit_topic(
             .into_iter()
             .chain(context.counts_open_transaction_ms)
             .min(),
-        unread_counts: context.unread_counts(&ledger),
+        unread_counts: context.unread_counts(&ledger, &chain.former_tiers),
     };
     Audited {
         report: case.report(&context.question),
@@ -108,7 +111,7 @@ pub(crate) async fn audit_topic(
 }
 
 /// Finds the clusters that hold the topic, and makes them the ledger's tiers.
-fn join_chain<'a>(
+async fn join_chain<'a>(
     context: &'a Context,
     topic: &TopicName,
     ledger: &mut Ledger,
@@ -118,15 +121,19 @@ fn join_chain<'a>(
         ledger.looked_ms = None;
     }
     let was_tier = |name: &str| name == SOURCE || ledger.tiers.iter().any(|tier| tier.name == name);
-    let mut clusters = Vec::new();
+    let (mut clusters, mut former_tiers) = (Vec::new(), Vec::new());
     for (chosen, cluster) in context.scope.clusters.iter().zip(&context.clusters) {
         match cluster {
             _ if !chosen.takes(topic) => {}
+            Some(_) if chosen.is_lost => former_tiers.push(&*chosen.name),
             Some(cluster) if cluster.topics.contains_key(topic) || was_tier(&cluster.name) => {
                 cluster.check(topic).map_err(Obstacle::Failed)?;
                 clusters.push(cluster);
             }
-            None if was_tier(&chosen.name) || ledger.looked_ms.is_none() => {
+            None if was_tier(&chosen.name)
+                || chosen.rename.is_some()
+                || ledger.looked_ms.is_none() =>
+            {
                 return Err(Obstacle::Down(&chosen.name));
             }
             Some(_) | None => {}
@@ -142,7 +149,17 @@ fn join_chain<'a>(
         let listed = cluster.topics.get(topic);
         listed.is_some_and(|listed| listed.id != topic_id && Some(listed.derived_id) != topic_id)
     });
-    let strangers = strangers.map(|cluster| &*cluster.name).collect();
+    let mut strangers: Vec<&str> = strangers.map(|cluster| &*cluster.name).collect();
+    let promoted = promoted_tier(&clusters, topic)
+        .await
+        .map_err(Obstacle::Failed)?;
+    for former in clusters.drain(..promoted.unwrap_or(0)) {
+        former_tiers.push(&former.name);
+        // Counts reveal the marked records that only the former original has. Nothing reveals unmarked ones.
+        if context.rules.allow_unmarked && former.topics.contains_key(topic) {
+            strangers.push(&former.name);
+        }
+    }
     ledger.adopt(
         clusters.iter().map(|cluster| &*cluster.name),
         topic_id,
@@ -151,7 +168,19 @@ fn join_chain<'a>(
     Ok(Chain {
         clusters,
         strangers,
+        former_tiers,
     })
+}
+
+/// Returns the index of the last promoted copy. The chain begins there, because the clusters before it may have other
+/// records at its offsets.
+async fn promoted_tier(clusters: &[&Cluster], topic: &TopicName) -> Result<Option<usize>, Error> {
+    for (index, cluster) in clusters.iter().enumerate().skip(1).rev() {
+        if cluster.accepts_producers(topic).await? {
+            return Ok(Some(index));
+        }
+    }
+    Ok(None)
 }
 
 /// Looks at the logs from the last tier to the first, reads the new records, and measures the delays. Returns

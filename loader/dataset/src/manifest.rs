@@ -533,12 +533,18 @@ impl Manifest {
         })
     }
 
-    /// Returns the positions with the topic and partition of `key` whose own keys `other` lacks.
+    /// Returns the positions with the topic and partition of `key` that `other` has neither by key nor by id.
     fn same_partition_absent_from(&self, other: &Self, key: &PartitionKey) -> Vec<&PartitionState> {
         let states = self.partitions.iter();
         states
             .filter(|state| state.key.partition == key.partition && state.key.topic == key.topic)
             .filter(|state| other.partition(&state.key).is_none())
+            .filter(|state| {
+                !other
+                    .partitions
+                    .iter()
+                    .any(|one| one.is_same_partition(state))
+            })
             .collect()
     }
 

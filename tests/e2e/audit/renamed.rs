@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use test_support::{Kafka, KafkaOptions, random_topic, zookeeper};
 
 use super::*;
-use crate::datacentres::{blocks_of, renaming};
+use crate::datacentres::{blocks_of, renaming, run};
 use crate::harness::{assert_success, catching, list, pause, seeds, spawn};
 use crate::mirror::{end_of, wait_for};
 use crate::mirror_load::cluster_id;
@@ -78,6 +78,52 @@ fn the_files_of_the_manual_load_and_audit_two_datacentres_through_an_outage() {
     Server::new(&dc2, "web/2").count(*PAST_MS, 1..=2);
     let lost = || verdicts(&audit(&job, &["--grace=0s"]))[1] == json!(["dc2.t", "missing", "dc2"]);
     wait_until(PATIENCE, lost).unwrap();
+}
+
+#[test]
+fn a_promoted_copy_is_audited_with_and_without_its_datacentre() {
+    let (mut dc1, offline) = (broker_with(&[]), broker_with(&[]));
+    let (source, copy) = (&dc1.address.clone(), &offline.address);
+    let upstream = format!(
+        "[grouping]\n[audit]\ngrace = '0s'\n[[audit.upstream]]\nname = 'dc1'\nbrokers = ['{source}']\nrename = 'dc1.{{topic}}'\n"
+    );
+    let job = with_state(Job::new(copy, "dc1.t", &upstream));
+    server(source, "web/1").send_and_count(*PAST_MS, 1..=5);
+    let mirror = Process::of(&renaming(source, copy, "dc1.{topic}"));
+    wait_for(&offline, "dc1.t", 0, 5);
+    wait_for(&offline, &format!("dc1.{COUNTS_TOPIC}"), 0, 1);
+    drop(mirror);
+    server(source, "web/2").send_and_count(*PAST_MS, 1..=3);
+    job.load().expect(0);
+    audit(&job, &[]).expect(76);
+
+    // Other records take the offsets of those that were not copied.
+    run(&format!("logferry mirror promote dc1.t --brokers {copy}"));
+    Server {
+        topic: "dc1.t",
+        ..server(copy, "web/3")
+    }
+    .send_and_count(*PAST_MS + HOUR_MS, 1..=4);
+    job.load().expect(0);
+    assert_eq!(
+        verdicts(&audit(&job, &[])),
+        json!([["dc1.t", "missing", "source"]])
+    );
+
+    dc1.kill();
+    job.edit("name = 'dc1'", "name = 'dc1'\nlost = true");
+    let fresh = format!("--state={}/fresh", job.dir.path().display());
+    assert_eq!(audit(&job, &[&fresh]).expect(0).json["produced"], 9);
+    audit(&job, &[]).expect(65);
+
+    dc1.start_again();
+    wait_for(&dc1, "t", 0, 8);
+    job.edit("lost = true", "");
+    run(&format!(
+        "logferry mirror recover dc1.t --brokers {copy} --source {source}"
+    ));
+    job.load().expect(0);
+    assert_eq!(audit(&job, &[]).expect(0).json["produced"], 12);
 }
 
 const FAULTS: usize = 100;

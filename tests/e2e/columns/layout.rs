@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{declare, loaded_columns, smallest};
 use crate::harness::{Job, OurBroker, assert_has, assert_success, produce};
 
-const COORDINATES: &str = "_topic _partition _offset _timestamp _key";
+const COORDINATES: &str = "_topic _partition _offset _timestamp _key _cluster";
 
 /// Loads, and returns the names of the leaves in the new run's file, in their order.
 fn loaded_leaves(job: &Job) -> String {
@@ -117,7 +117,7 @@ fn a_dropped_field_that_is_also_the_key_can_be_left_out_without_losing_verify() 
     add();
     assert_eq!(
         loaded_leaves(&job),
-        "id _topic _partition _offset _timestamp"
+        "id _topic _partition _offset _timestamp _cluster"
     );
     assert_eq!(job.select("_key"), json!([["b'a@example.com'"], [null]]));
     job.prove(2, "without the key");
@@ -132,14 +132,17 @@ fn a_dropped_field_that_is_also_the_key_can_be_left_out_without_losing_verify() 
 fn a_schema_table_without_columns_adds_its_keys_to_the_inferred_ones() {
     let coordinates = "_topic _partition _offset _timestamp";
     for (key, others) in [
-        ("", format!("_rest {coordinates} _key")),
+        ("", format!("_rest {coordinates} _key _cluster")),
         (
             "headers = true",
-            format!("_rest {coordinates} _key _headers"),
+            format!("_rest {coordinates} _key _headers _cluster"),
         ),
-        ("key = false", format!("_rest {coordinates}")),
+        ("key = false", format!("_rest {coordinates} _cluster")),
         ("coordinates = false", "_rest".to_owned()),
-        ("rest_column = 'more'", format!("more {coordinates} _key")),
+        (
+            "rest_column = 'more'",
+            format!("more {coordinates} _key _cluster"),
+        ),
     ] {
         let (broker, old) = smallest(&[r#"{"a":1}"#]);
         old.load().expect(0);
@@ -232,7 +235,10 @@ fn a_field_that_a_later_job_left_out_is_announced_and_stays_out() {
 #[test]
 fn columns_that_are_inferred_despite_a_schema_table_need_version_4() {
     let (_broker, job) = smallest(&[r#"{"id":1}"#]);
-    job.edit("# inferred", "[schema]\nheaders = true");
+    job.edit(
+        "# inferred",
+        "[records]\ncluster = false\n[schema]\nheaders = true",
+    );
     job.load().expect(0);
     let manifest = std::path::Path::new(&job.dataset).join("run=000001/_manifest.json");
     assert_has(&std::fs::read_to_string(manifest).unwrap(), "\"version\":4");

@@ -40,7 +40,7 @@ pub(super) const MANIFESTS: &[Damage] = &[
     Damage {
         name: "a manifest is of a version that this build does not read",
         plant: |copy| {
-            copy.retype(&manifest_of(3), "\"version\":1", "\"version\":5");
+            copy.retype(&manifest_of(3), "\"version\":4", "\"version\":5");
             sign(manifest_of(3), "has version 5")
         },
     },

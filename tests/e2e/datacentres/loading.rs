@@ -111,3 +111,17 @@ fn another_topic_may_take_the_name_that_a_copy_gave_up() {
     job.load().expect(0);
     assert_eq!(loaded(&job), Vec::from_iter(0..15));
 }
+
+#[test]
+fn a_rewind_across_a_move_tells_a_renamed_topic_from_one_with_its_old_name() {
+    let [dc1, offline] = [0..5, 5..13].map(|n| OurBroker::holding(&events(n.start, n.end, 100)));
+    let job = Job::new(&dc1.address, "*t", "");
+    job.load().expect(0);
+    let _mirror = Process::of(&renaming(&dc1.address, &offline.address, "dc1.{topic}"));
+    wait_for(&offline, "dc1.t", 0, 5);
+    job.edit(&dc1.address, &offline.address);
+    job.load().expect(0);
+    job.prints("rewind", &["--to", "1"]);
+    job.load().expect(0);
+    assert_eq!(loaded(&job), Vec::from_iter(0..13));
+}

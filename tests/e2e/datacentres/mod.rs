@@ -49,7 +49,7 @@ fn fill(brokers: &str, topic: &str, numbers: Range<u64>) {
 
 /// Runs lines of the form `logferry ARGUMENTS`, which must succeed. Returns all that they printed.
 #[track_caller]
-fn run(lines: &str) -> String {
+pub(crate) fn run(lines: &str) -> String {
     let mut printed = String::new();
     for line in lines.lines() {
         let output = logferry()

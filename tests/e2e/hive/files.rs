@@ -122,7 +122,8 @@ fn files_for_hive_3_hold_the_same_values_and_a_switch_is_announced() {
     let broker = OurBroker::holding(&[record.as_str(), "{}", "bad"]);
     let columns = "{name='at', type='timestamp_us'}, {name='price', type='decimal(5,2)'}, \
                    {name='deep', type='map<list<struct<at: timestamp_us>>>'}";
-    let rejects = "[records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 50\n";
+    let rejects =
+        "[records]\ncluster = false\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 50\n";
     let [standard, old] = ["", HIVE_3].map(|output| job(&broker, output, columns, rejects));
     let values = r#"epoch_us("at"), price, epoch_us(deep['k'][1]."at"), len(deep['k']), epoch_ms(_timestamp)"#;
     for (job, version) in [(&standard, "\"version\":3"), (&old, "\"version\":4")] {

@@ -193,7 +193,7 @@ fn columns_are_added_and_other_shapes_refused(metastore: &Metastore) {
     );
     shown.add().load().expect(0);
     let columns = "n bigint\nname string\nts timestamp\n_topic string\n_partition int\n_offset bigint\n_timestamp timestamp\n\
-                   _key binary\ngeo struct<lat:double,tags:map<string,array<date>>>\n";
+                   _key binary\n_cluster string\ngeo struct<lat:double,tags:map<string,array<date>>>\n";
     assert_eq!(shown.ask("columns", &[]), columns);
 
     for (difference, problem) in [

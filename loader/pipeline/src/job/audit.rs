@@ -61,6 +61,9 @@ pub struct UpstreamConfig {
     /// The rule that turns its topics' names into the source's, such as `dc1.{topic}`. Default: they are the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rename: Option<String>,
+    /// True if the cluster is gone. Its counts are then read from their copy in the source.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
     /// TLS to the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
@@ -93,6 +96,7 @@ impl UpstreamConfig {
     #[must_use]
     pub const fn new(name: String, brokers: Vec<String>) -> Self {
         Self {
+            lost: false,
             name,
             brokers,
             topics: Vec::new(),

@@ -223,28 +223,44 @@ fn targets(job: &JobConfig, topics: Vec<TopicName>) -> Vec<Target> {
 
 /// Gives the topics with one original name one dataset.
 async fn by_original_name(session: &Session, topics: &[TopicName]) -> Result<Vec<Target>, Error> {
-    let (client, mut by_name) = (session.client().await?, BTreeMap::<_, Vec<_>>::new());
+    let (client, mut by_location) = (session.client().await?, BTreeMap::<_, Vec<_>>::new());
+    let mut add = |location, topic| by_location.entry(location).or_default().push(topic);
+    let mut absent = Vec::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
         for (topic, settings) in client.settings_of_topics(topics).await? {
-            let origin = match settings {
-                // Its load says that the topic does not exist.
+            match settings {
                 Err(error)
                     if matches!(error.root(), broker_client::Error::UnknownTopic { .. })
                         || error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
                 {
-                    None
+                    absent.push(topic)
                 }
-                settings => TopicOrigin::of_copy(&topic, &settings?),
-            };
-            let name = origin.map_or_else(|| topic.clone(), |origin| origin.topic);
-            by_name.entry(name).or_default().push(topic);
+                settings => {
+                    let origin = TopicOrigin::of_copy(&topic, &settings?);
+                    let name = origin.as_ref().map_or(&topic, |origin| &origin.topic);
+                    add(location(session.job(), name), topic);
+                }
+            }
         }
     }
-    let target = |(name, topics)| Target {
-        location: location(session.job(), &name),
-        topics,
-    };
-    Ok(by_name.into_iter().map(target).collect())
+    if !absent.is_empty() {
+        // A deleted topic stays with its dataset, whose load reports the deletion.
+        let stored = in_store(session).await?;
+        for topic in absent {
+            let holder = stored.iter().find(|target| target.topics.contains(&topic));
+            add(
+                holder.map_or_else(
+                    || location(session.job(), &topic),
+                    |target| target.location.clone(),
+                ),
+                topic,
+            );
+        }
+    }
+    Ok(by_location
+        .into_iter()
+        .map(|(location, topics)| Target { location, topics })
+        .collect())
 }
 
 /// Returns the location of the dataset for a value of the placeholder.
