@@ -118,7 +118,7 @@ impl Cluster {
             .is_some())
     }
 
-    /// Returns true if producers are known to write the topic here. Only logferry tells, to a user with DescribeConfigs.
+    /// Returns true if producers are known to write the topic here. Only logferry tells, to a user with `DescribeConfigs`.
     pub(crate) async fn accepts_producers(&self, topic: &TopicName) -> Result<bool, Error> {
         match self.has_copy(topic).await {
             Err(Error::Cluster { source, .. })

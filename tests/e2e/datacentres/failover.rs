@@ -10,6 +10,10 @@ use crate::mirror::{connect, end_of};
 use crate::mirror_groups::{commit, offsets};
 
 #[test]
+#[expect(
+    clippy::too_many_lines,
+    reason = "it follows the manual from top to bottom"
+)]
 fn the_drill_of_the_manual_loses_and_doubles_no_committed_record() {
     let (mut live, offline, runtime) = (
         OurBroker::start(),
@@ -130,7 +134,7 @@ fn promoting_a_paused_copy_says_what_is_missing() {
             ))
             .contains(words)
         })
-        .unwrap()
+        .unwrap();
     };
     shows("dc1.t-0 paused, 5000 records behind");
     wait_until(PATIENCE, || {

@@ -67,7 +67,7 @@ impl HighWatermarks {
         match shared.pool.run(write).await {
             Ok(Ok(written)) => *self = written,
             Ok(Err(failed)) => {
-                warn_seldom!(error = %failed.source, "cannot write {FILE_NAME}, retrying")
+                warn_seldom!(error = %failed.source, "cannot write {FILE_NAME}, retrying");
             }
             Err(_) => {}
         }

@@ -131,6 +131,53 @@ pub fn compose(
     base: Option<&Manifest>,
 ) -> Manifest {
     let ranges = merge_ranges(completed);
+    let mut files: Vec<_> = completed
+        .reports
+        .values()
+        .flat_map(|report| report.files.values().cloned())
+        .collect();
+    files.sort_by(|a, b| a.path.cmp(&b.path));
+    let claims = claims(plan, completed, base);
+    Manifest {
+        number: base.map_or(RunNumber(1), |manifest| manifest.number.next()),
+        uuid: run,
+        previous: base.map(Manifest::run_ref),
+        job: plan.job.clone(),
+        build: plan.build.clone(),
+        planned_at_ms: plan.planned_at_ms,
+        schema: plan.schema.clone(),
+        grouping: plan.grouping.clone(),
+        partitions: positions(plan, completed, &ranges, base),
+        ranges,
+        cluster_id: plan.source.cluster_id.clone(),
+        files,
+        accepted_gaps: plan.accepted_gaps.clone(),
+        left_out: plan.left_out.clone(),
+        unknown_fields: completed
+            .reports
+            .values()
+            .map(|report| report.unknown_fields)
+            .sum(),
+        event_time_from: event_time_from(completed),
+        partial: completed.partial,
+        complete_hours: claims.0,
+        complete_before_ms: claims.1,
+        untaken: completed.untaken(),
+        rewind: None,
+        file_format: plan
+            .avro_files
+            .map_or(FileFormat::Parquet, |_| FileFormat::Avro),
+        compatibility: plan.parquet.compatibility,
+    }
+}
+
+/// Returns the positions of `base`, advanced by the loaded ranges.
+fn positions(
+    plan: &Plan,
+    completed: &CompletedTasks,
+    ranges: &[LoadedRange],
+    base: Option<&Manifest>,
+) -> Vec<PartitionState> {
     let mut partitions: BTreeMap<_, PartitionState> = base
         .map_or(&[][..], |manifest| &manifest.partitions)
         .iter()
@@ -184,44 +231,7 @@ pub fn compose(
         state.epoch_starts = starts.into_values().collect();
         partitions.insert(key, state);
     }
-    let mut files: Vec<_> = completed
-        .reports
-        .values()
-        .flat_map(|report| report.files.values().cloned())
-        .collect();
-    files.sort_by(|a, b| a.path.cmp(&b.path));
-    let claims = claims(plan, completed, base);
-    Manifest {
-        number: base.map_or(RunNumber(1), |manifest| manifest.number.next()),
-        uuid: run,
-        previous: base.map(Manifest::run_ref),
-        job: plan.job.clone(),
-        build: plan.build.clone(),
-        planned_at_ms: plan.planned_at_ms,
-        schema: plan.schema.clone(),
-        grouping: plan.grouping.clone(),
-        partitions: partitions.into_values().collect(),
-        ranges,
-        cluster_id: plan.source.cluster_id.clone(),
-        files,
-        accepted_gaps: plan.accepted_gaps.clone(),
-        left_out: plan.left_out.clone(),
-        unknown_fields: completed
-            .reports
-            .values()
-            .map(|report| report.unknown_fields)
-            .sum(),
-        event_time_from: event_time_from(completed),
-        partial: completed.partial,
-        complete_hours: claims.0,
-        complete_before_ms: claims.1,
-        untaken: completed.untaken(),
-        rewind: None,
-        file_format: plan
-            .avro_files
-            .map_or(FileFormat::Parquet, |_| FileFormat::Avro),
-        compatibility: plan.parquet.compatibility,
-    }
+    partitions.into_values().collect()
 }
 
 fn event_time_from(completed: &CompletedTasks) -> Vec<u64> {

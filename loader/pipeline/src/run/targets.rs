@@ -233,7 +233,7 @@ async fn by_original_name(session: &Session, topics: &[TopicName]) -> Result<Vec
                     if matches!(error.root(), broker_client::Error::UnknownTopic { .. })
                         || error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
                 {
-                    absent.push(topic)
+                    absent.push(topic);
                 }
                 settings => {
                     let origin = TopicOrigin::of_copy(&topic, &settings?);

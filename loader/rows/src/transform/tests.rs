@@ -38,6 +38,7 @@ fn spec(columns: &[(&str, &str)], policy: RecordPolicy) -> TransformSettings {
         ..TableSchema::default()
     };
     TransformSettings {
+        clusters: BTreeMap::new(),
         schema,
         grouping: Grouping::default(),
         policy,
