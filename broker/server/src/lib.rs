@@ -34,6 +34,7 @@
 mod access;
 mod admin;
 mod broker;
+mod change_log;
 mod clock;
 mod cluster;
 mod config;

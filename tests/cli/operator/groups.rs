@@ -156,7 +156,7 @@ fn lag_includes_the_partitions_of_other_brokers_and_is_unknown_without_them() {
         client
             .commit_offsets("g", &"t".parse().unwrap(), &[(1, 9)].into())
             .await
-            .unwrap()
+            .unwrap();
     });
     nodes.sort_by_cached_key(|node| node.get("/audit").contains(r#""group":"g""#));
     let [other, coordinator] = &mut nodes;

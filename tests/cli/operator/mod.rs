@@ -7,6 +7,7 @@
 
 mod access;
 mod groups;
+mod growth;
 mod subjects;
 mod transactions;
 mod zookeeper;

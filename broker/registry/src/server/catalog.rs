@@ -1,11 +1,13 @@
 //! The registry's state: the result of applying the topic's records in order.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use broker_avro::budget::Budget;
 use broker_avro::schema::{MAX_SCHEMA_BYTES, SchemaText};
 use serde_json::Value;
+use uuid::Uuid;
 
 use super::content::Content;
 use super::records::Key;
@@ -37,6 +39,9 @@ pub(super) struct Catalog {
     subjects: BTreeMap<String, BTreeMap<i32, Version>>,
     /// The ids of each context.
     contexts: BTreeMap<String, Ids>,
+    /// The subject and number of each version, under the hash of each of its [`Term`]s.
+    index: BTreeSet<(u64, String, i32)>,
+    hasher: RandomState,
     /// The newest value of each key, with the fields that this registry does not know.
     values: HashMap<Key, Arc<Value>>,
     /// The number of records that were applied.
@@ -49,6 +54,17 @@ struct Ids {
     uses: HashMap<i32, BTreeSet<(String, i32)>>,
     /// The highest id ever given out.
     highest: i32,
+}
+
+/// A property by which versions are looked up.
+#[derive(Debug, Hash)]
+pub(super) enum Term<'a> {
+    /// The normal form of the schema.
+    Text(&'a str),
+    /// The GUID, with or without the contract.
+    Guid(Uuid),
+    /// The qualified subject and the number of a version that the schema refers to.
+    Reference(String, i32),
 }
 
 impl Catalog {
@@ -139,6 +155,7 @@ impl Catalog {
             .entry(id)
             .or_default();
         uses.insert((version.subject.clone(), version.number));
+        self.index.extend(self.index_entries(&version));
         let versions = self.subjects.entry(version.subject.clone()).or_default();
         versions.insert(version.number, version);
         Ok(())
@@ -149,11 +166,51 @@ impl Catalog {
             .subjects
             .get_mut(subject)
             .and_then(|versions| versions.remove(&number));
+        if let Some(removed) = &removed {
+            for entry in self.index_entries(removed) {
+                self.index.remove(&entry);
+            }
+        }
         if let Some((removed, ids)) = removed.zip(self.contexts.get_mut(context_of(subject)))
             && let Some(uses) = ids.uses.get_mut(&removed.id)
         {
             uses.remove(&(removed.subject, number));
         }
+    }
+
+    fn index_entries(&self, version: &Version) -> Vec<(u64, String, i32)> {
+        let (content, context) = (&version.content, context_of(&version.subject));
+        let own = [
+            Term::Text(&content.normal),
+            Term::Guid(content.guid),
+            Term::Guid(content.plain_guid),
+        ];
+        let references = content
+            .references
+            .iter()
+            .map(|to| Term::Reference(qualified(&to.subject, context), to.version));
+        references
+            .chain(own)
+            .map(|term| {
+                (
+                    self.hasher.hash_one(term),
+                    version.subject.clone(),
+                    version.number,
+                )
+            })
+            .collect()
+    }
+
+    /// The part of [`Self::all`] that may have a property. Hashes can collide, so the caller checks each version.
+    pub(super) fn candidates<'a>(
+        &'a self,
+        term: &Term<'_>,
+    ) -> impl Iterator<Item = &'a Version> + use<'a> {
+        let wanted = self.hasher.hash_one(term);
+        self.index
+            .range((wanted, String::new(), i32::MIN)..)
+            .take_while(move |(hash, ..)| *hash == wanted)
+            .filter_map(|(_, subject, number)| self.version(subject, *number))
     }
 
     pub(super) fn value(&self, key: &Key) -> Option<&Value> {

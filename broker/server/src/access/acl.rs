@@ -152,11 +152,11 @@ impl Acl {
 }
 
 /// The ACLs by resource.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Index(HashMap<Kind, Names>);
 
 /// The ACLs for one type of resource.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Names {
     literal: HashMap<String, Vec<Acl>>,
     prefixed: HashMap<String, Vec<Acl>>,
@@ -184,20 +184,24 @@ impl Index {
     pub(super) fn of(acls: &BTreeSet<Acl>) -> Self {
         let mut index = Self::default();
         for acl in acls {
-            let names = index.0.entry(acl.kind).or_default();
-            let by_name = match acl.pattern {
-                Pattern::Literal => &mut names.literal,
-                Pattern::Prefixed => {
-                    names.lengths.insert(acl.name.len());
-                    &mut names.prefixed
-                }
-            };
-            by_name
-                .entry(acl.name.clone())
-                .or_default()
-                .push(acl.clone());
+            index.insert(acl);
         }
         index
+    }
+
+    pub(super) fn insert(&mut self, acl: &Acl) {
+        let names = self.0.entry(acl.kind).or_default();
+        let by_name = match acl.pattern {
+            Pattern::Literal => &mut names.literal,
+            Pattern::Prefixed => {
+                names.lengths.insert(acl.name.len());
+                &mut names.prefixed
+            }
+        };
+        by_name
+            .entry(acl.name.clone())
+            .or_default()
+            .push(acl.clone());
     }
 
     /// Returns true if the client may perform an operation, or `None` if the resource has no ACL for anyone.

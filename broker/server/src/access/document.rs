@@ -13,7 +13,7 @@ use crate::cluster::topics::ChangeError;
 
 const FORMAT: u32 = 1;
 /// The size limit, which a node of ZooKeeper sets.
-const MAX_BYTES: usize = 1_000_000;
+pub(super) const MAX_BYTES: usize = 1_000_000;
 
 /// All rules. Unknown fields are refused, because a build that ignored a rule could allow too much.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -24,6 +24,13 @@ pub(crate) struct Document {
     pub(crate) acls: BTreeSet<Acl>,
     pub(crate) quotas: Quotas,
     pub(crate) users: BTreeMap<String, StoredUser>,
+}
+
+/// A change that a single broker appends to the document's file.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Change {
+    AddAcls(BTreeSet<Acl>),
 }
 
 /// A user's SCRAM credentials, in the text form of the users file.
@@ -81,6 +88,23 @@ impl Default for Document {
 }
 
 impl Document {
+    /// Reads a file with its appended changes.
+    pub(super) fn decode(content: &[u8]) -> Result<Self, String> {
+        let (json, changes) = crate::change_log::split(content)?;
+        let mut document: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+        for Change::AddAcls(acls) in changes {
+            document.acls.extend(acls);
+        }
+        Ok(document)
+    }
+
+    /// Adds ACLs, and returns the number of new ones.
+    pub(super) fn add_acls(&mut self, acls: &BTreeSet<Acl>) -> usize {
+        let before = self.acls.len();
+        self.acls.extend(acls.iter().cloned());
+        self.acls.len() - before
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         // It holds only finite numbers, text, lists, and maps with text as keys.
         serde_json::to_vec(self).unwrap_or_default()

@@ -9,9 +9,10 @@
 //! restores the node.
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
 };
 
 use broker_protocol::ErrorCode;
@@ -19,9 +20,15 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 pub(crate) use self::document::Document;
-use self::{acl::Index, quota::Debts};
+use self::{
+    acl::{Acl, Index},
+    document::{Change, MAX_BYTES},
+    quota::Debts,
+};
 use crate::{
+    change_log::ChangeLog,
     cluster::{
+        changes::on_disk,
         member::{Attempts, Member},
         topics::ChangeError,
     },
@@ -81,7 +88,7 @@ impl AclConfig {
 }
 
 /// One version of the document, ready for use.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Rules {
     pub(crate) document: Arc<Document>,
     pub(crate) acls: Index,
@@ -90,8 +97,9 @@ pub(crate) struct Rules {
 /// The rules in force, and the clients' debts under the quotas.
 #[derive(Debug)]
 pub(crate) struct Access {
+    path: PathBuf,
     /// Locked for the length of a change.
-    path: Mutex<PathBuf>,
+    log: Mutex<ChangeLog>,
     rules: RwLock<Arc<Rules>>,
     debts: Debts,
 }
@@ -103,12 +111,9 @@ pub(crate) struct Access {
 pub(crate) fn read_document(data_dir: &Path) -> Result<Option<Document>, Error> {
     let path = data_dir.join(FILE_NAME);
     match fs::read(&path) {
-        Ok(content) => serde_json::from_slice(&content)
+        Ok(content) => Document::decode(&content)
             .map(Some)
-            .map_err(|error| Error::Damaged {
-                path,
-                reason: error.to_string(),
-            }),
+            .map_err(|reason| Error::Damaged { path, reason }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(Error::File {
             operation: "read",
@@ -125,7 +130,8 @@ impl Access {
     /// See [`read_document`].
     pub(crate) fn open(config: &BrokerConfig, security: &Security) -> Result<Self, Error> {
         let access = Self {
-            path: Mutex::new(config.data_dir.join(FILE_NAME)),
+            path: config.data_dir.join(FILE_NAME),
+            log: Mutex::default(),
             rules: RwLock::default(),
             debts: Debts::default(),
         };
@@ -156,6 +162,60 @@ impl Access {
         }
     }
 
+    fn log(&self) -> MutexGuard<'_, ChangeLog> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Edits a single broker's document, and replaces its file. Blocks on the disk.
+    fn rewrite<T>(
+        &self,
+        log: &mut ChangeLog,
+        security: &Security,
+        edit: impl FnOnce(&mut Document) -> T,
+    ) -> Result<T, ChangeError> {
+        let (result, edited) = self.rules().document.edited(edit)?;
+        let Some(document) = edited else {
+            return Ok(result);
+        };
+        let content = document.encode();
+        *log = ChangeLog::default();
+        let stored = replace_private_file(&self.path, &content);
+        if stored
+            .as_ref()
+            .err()
+            .is_none_or(|failed| failed.new_content)
+        {
+            self.apply(Arc::new(document), security);
+        }
+        stored.map_err(|failed| {
+            ChangeError::refusal(
+                ErrorCode::KafkaStorageError,
+                format!("cannot write {FILE_NAME}: {}", failed.source),
+            )
+        })?;
+        // An appended ACL takes more bytes than one in the document, so the file's limit keeps the document's.
+        *log = ChangeLog::after(content.len(), MAX_BYTES);
+        Ok(result)
+    }
+
+    /// Adds ACLs to a single broker's rules in place. Blocks on the disk.
+    fn append(&self, mut acls: BTreeSet<Acl>, security: &Security) -> Result<usize, ChangeError> {
+        let mut log = self.log();
+        acls.retain(|acl| !self.rules().document.acls.contains(acl));
+        if acls.is_empty() {
+            return Ok(0);
+        }
+        if !log.append(&self.path, &Change::AddAcls(acls.clone())) {
+            return self.rewrite(&mut log, security, |document| document.add_acls(&acls));
+        }
+        let mut rules = self.rules.write().unwrap_or_else(PoisonError::into_inner);
+        let rules = Arc::make_mut(&mut rules);
+        for acl in &acls {
+            rules.acls.insert(acl);
+        }
+        Ok(Arc::make_mut(&mut rules.document).add_acls(&acls))
+    }
+
     /// Applies the cluster's document and keeps a copy. Blocks on the disk.
     pub(crate) fn follow(&self, document: Option<&Arc<Document>>, security: &Security) {
         let known = Arc::clone(&self.rules().document);
@@ -164,8 +224,8 @@ impl Access {
             return;
         }
         self.apply(Arc::clone(&document), security);
-        let path = self.path.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(failed) = replace_private_file(&path, &document.encode()) {
+        let _changing = self.log();
+        if let Err(failed) = replace_private_file(&self.path, &document.encode()) {
             warn!(
                 error = %failed.source,
                 "cannot write {FILE_NAME}; a rebuild of ZooKeeper from this directory would restore older rules"
@@ -185,30 +245,27 @@ pub(crate) async fn change<T: Send + 'static>(
     if let Some(member) = &broker.member {
         return Box::pin(change_in_cluster(member, edit)).await;
     }
-    crate::cluster::changes::on_disk(broker, move |broker| {
-        let path = broker
+    on_disk(broker, move |broker| {
+        broker
             .access
-            .path
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let (result, edited) = broker.access.rules().document.edited(&edit)?;
-        let Some(document) = edited else {
-            return Ok(result);
-        };
-        let stored = replace_private_file(&path, &document.encode());
-        if stored
-            .as_ref()
-            .err()
-            .is_none_or(|failed| failed.new_content)
-        {
-            broker.access.apply(Arc::new(document), &broker.security);
-        }
-        stored.map(|()| result).map_err(|failed| {
-            ChangeError::refusal(
-                ErrorCode::KafkaStorageError,
-                format!("cannot write {FILE_NAME}: {}", failed.source),
-            )
-        })
+            .rewrite(&mut broker.access.log(), &broker.security, edit)
+    })
+    .await
+}
+
+/// Adds ACLs, and returns the number of new ones. A single broker does so without rewriting the others.
+///
+/// # Errors
+/// See [`change`].
+pub(crate) async fn add_acls(
+    broker: &Arc<Shared>,
+    acls: BTreeSet<Acl>,
+) -> Result<usize, ChangeError> {
+    if broker.member.is_some() {
+        return change(broker, move |document| document.add_acls(&acls)).await;
+    }
+    on_disk(broker, move |broker| {
+        broker.access.append(acls, &broker.security)
     })
     .await
 }

@@ -2,7 +2,7 @@
 //!
 //! `meta.properties` identifies the cluster and node, like Apache Kafka's file of that name. `topics.json`
 //! holds topics, settings, leader epochs and allocated producer ids. Both are replaced atomically and carry a
-//! format, version and checksum.
+//! format, version and checksum. Between two replacements, `topics.json` grows by a [`ChangeLog`].
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -23,6 +23,7 @@ use tracing::{error, info};
 use uuid::Uuid;
 
 use crate::{
+    change_log::{self, ChangeLog},
     cluster::topic_config::Overrides,
     durable::{replace_file, replace_file_with, sync_folder},
     error::Error,
@@ -109,6 +110,8 @@ pub(crate) struct EmbeddedMetadata {
     path: PathBuf,
     cluster_id: String,
     body: Mutex<Body>,
+    /// Locked after `body`.
+    log: Mutex<ChangeLog>,
     /// Fsyncs a directory. Tests replace it to inject failures.
     sync_folder: fn(&Path) -> io::Result<()>,
 }
@@ -129,15 +132,64 @@ const fn is_zero(number: &i32) -> bool {
     *number == 0
 }
 
+/// A change of the [`Body`], in its stored form.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Change {
+    /// Inserts or replaces topics.
+    Put(#[serde(deserialize_with = "named")] BTreeMap<String, TopicRecord>),
+    Delete(Vec<String>),
+    FinishDelete(HashSet<Uuid>),
+    NextProducerId(i64),
+}
+
+impl Change {
+    fn put(name: &TopicName, record: &TopicRecord) -> Self {
+        Self::Put([(name.to_string(), record.clone())].into())
+    }
+}
+
 impl Body {
-    /// Inserts or replaces a topic.
-    fn put(&mut self, name: &TopicName, record: &TopicRecord) {
+    fn apply(&mut self, change: Change) {
+        match change {
+            Change::Put(topics) => {
+                for (topic, record) in topics {
+                    self.note_mirror_epoch(&record);
+                    self.topics.insert(topic, record);
+                }
+            }
+            Change::Delete(topics) => {
+                for topic in topics {
+                    if let Some(record) = self.topics.remove(&topic) {
+                        // Older files do not record the newest mirror epoch.
+                        self.note_mirror_epoch(&record);
+                        self.deleting.push(Deleting {
+                            topic,
+                            topic_id: record.topic_id,
+                        });
+                    }
+                }
+            }
+            Change::FinishDelete(ids) => self.deleting.retain(|gone| !ids.contains(&gone.topic_id)),
+            Change::NextProducerId(id) => self.next_producer_id = id,
+        }
+    }
+
+    fn note_mirror_epoch(&mut self, record: &TopicRecord) {
         let epoch = record
             .mirror
             .as_ref()
             .map_or(0, |mirror| mirror.mirror_epoch);
         self.newest_mirror_epoch = self.newest_mirror_epoch.max(epoch);
-        self.topics.insert(name.to_string(), record.clone());
+    }
+
+    fn require(&self, name: &TopicName) -> Result<(), Error> {
+        match self.topics.get(name.as_str()) {
+            Some(_) => Ok(()),
+            None => Err(Error::NoSuchTopic {
+                topic: name.to_string(),
+            }),
+        }
     }
 }
 
@@ -194,28 +246,43 @@ impl EmbeddedMetadata {
             path,
             cluster_id,
             body: Mutex::new(body),
+            log: Mutex::default(),
             sync_folder,
         })
     }
 
     fn lock(&self) -> MutexGuard<'_, Body> {
-        // A change is made on a copy and put in place whole, so a panic elsewhere leaves nothing half done.
+        // Applying a change cannot fail, so a panic elsewhere leaves nothing half done.
         self.body.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn change<T>(&self, edit: impl FnOnce(&mut Body) -> Result<T, Error>) -> Result<T, Error> {
-        let mut body = self.lock();
+    fn log(&self) -> MutexGuard<'_, ChangeLog> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes a change durable, and then applies it.
+    fn change(&self, body: &mut Body, change: Change) -> Result<(), Error> {
+        if self.log().append(&self.path, &change) {
+            body.apply(change);
+            return Ok(());
+        }
+        self.rewrite(body, |body| body.apply(change))
+    }
+
+    fn rewrite(&self, body: &mut Body, edit: impl FnOnce(&mut Body)) -> Result<(), Error> {
         let mut changed = body.clone();
-        let result = edit(&mut changed)?;
-        let written = replace_file_with(&self.path, render(&changed).as_bytes(), self.sync_folder);
-        if let Err(failed) = written {
+        edit(&mut changed);
+        let content = render(&changed);
+        if let Err(failed) = replace_file_with(&self.path, content.as_bytes(), self.sync_folder) {
+            *self.log() = ChangeLog::default();
             if failed.new_content {
-                self.take_back(&body);
+                self.take_back(body);
             }
             return Err(self.not_written(failed.source));
         }
+        *self.log() = ChangeLog::after(content.len(), usize::MAX);
         *body = changed;
-        Ok(result)
+        Ok(())
     }
 
     /// Restores the file after a change that did not become durable, so that a restart does not apply it.
@@ -259,58 +326,34 @@ impl MetadataStore for EmbeddedMetadata {
     }
 
     fn create_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error> {
-        self.change(|body| {
-            if body.topics.contains_key(name.as_str()) {
-                return Err(Error::TopicExists {
-                    topic: name.to_string(),
-                });
-            }
-            body.put(name, record);
-            Ok(())
-        })
+        let mut body = self.lock();
+        if body.topics.contains_key(name.as_str()) {
+            return Err(Error::TopicExists {
+                topic: name.to_string(),
+            });
+        }
+        self.change(&mut body, Change::put(name, record))
     }
 
     fn update_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error> {
-        self.change(|body| {
-            if !body.topics.contains_key(name.as_str()) {
-                return Err(Error::NoSuchTopic {
-                    topic: name.to_string(),
-                });
-            }
-            body.put(name, record);
-            Ok(())
-        })
+        let mut body = self.lock();
+        body.require(name)?;
+        self.change(&mut body, Change::put(name, record))
     }
 
     fn delete_topics(&self, names: &[TopicName]) -> Result<(), Error> {
-        self.change(|body| {
-            for name in names {
-                let topic = name.to_string();
-                let Some(TopicRecord {
-                    topic_id, mirror, ..
-                }) = body.topics.remove(&topic)
-                else {
-                    return Err(Error::NoSuchTopic { topic });
-                };
-                // Older files do not record the newest mirror epoch.
-                let epoch = mirror.map_or(0, |mirror| mirror.mirror_epoch);
-                body.newest_mirror_epoch = body.newest_mirror_epoch.max(epoch);
-                body.deleting.push(Deleting { topic, topic_id });
-            }
-            Ok(())
-        })
+        let mut body = self.lock();
+        names.iter().try_for_each(|name| body.require(name))?;
+        let names = names.iter().map(ToString::to_string).collect();
+        self.change(&mut body, Change::Delete(names))
     }
 
     fn finish_delete(&self, topic_ids: &HashSet<Uuid>) -> Result<(), Error> {
-        self.change(|body| {
-            body.deleting
-                .retain(|deleting| !topic_ids.contains(&deleting.topic_id));
-            Ok(())
-        })
+        self.change(&mut self.lock(), Change::FinishDelete(topic_ids.clone()))
     }
 
     fn raise_leader_epochs(&self, at_least: i32) -> Result<(), Error> {
-        self.change(|body| {
+        self.rewrite(&mut self.lock(), |body| {
             for epoch in body
                 .topics
                 .values_mut()
@@ -318,7 +361,6 @@ impl MetadataStore for EmbeddedMetadata {
             {
                 *epoch = epoch.saturating_add(1).max(at_least);
             }
-            Ok(())
         })
     }
 
@@ -327,11 +369,11 @@ impl MetadataStore for EmbeddedMetadata {
     }
 
     fn reserve_producer_ids(&self, count: u32) -> Result<Range<i64>, Error> {
-        self.change(|body| {
-            let start = body.next_producer_id;
-            body.next_producer_id = start.saturating_add(i64::from(count));
-            Ok(start..body.next_producer_id)
-        })
+        let mut body = self.lock();
+        let start = body.next_producer_id;
+        let end = start.saturating_add(i64::from(count));
+        self.change(&mut body, Change::NextProducerId(end))?;
+        Ok(start..end)
     }
 }
 
@@ -350,7 +392,12 @@ fn render(body: &Body) -> String {
 }
 
 fn parse(content: &[u8]) -> Result<Body, String> {
-    unseal(FORMAT, content)
+    let (document, changes) = change_log::split(content)?;
+    let mut body: Body = unseal(FORMAT, document)?;
+    for change in changes {
+        body.apply(change);
+    }
+    Ok(body)
 }
 
 fn checksum(bytes: &[u8]) -> String {
@@ -660,6 +707,16 @@ mod tests {
             .unwrap_err()
             .to_string();
         assert!(error.contains("checksum"), "{error}");
+    }
+
+    #[test]
+    fn appended_changes_still_open() {
+        let body = parse(include_bytes!("../../tests/data/appended-1/topics.json")).unwrap();
+        assert_eq!(Vec::from_iter(body.topics.keys()), ["kept"]);
+        assert_eq!((body.next_producer_id, body.deleting.len()), (1000, 0));
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/appended-1");
+        let access = crate::access::read_document(Path::new(folder)).unwrap();
+        assert_eq!(access.unwrap().acls.len(), 1);
     }
 
     #[test]

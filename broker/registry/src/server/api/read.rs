@@ -6,7 +6,7 @@ use broker_avro::schema::parse_json;
 use serde_json::{Map, Value, json};
 
 use super::{Answer, Answered, Call, Refusal};
-use crate::server::catalog::Version;
+use crate::server::catalog::{Term, Version};
 use crate::server::content::{Content, Language};
 use crate::subject::{context_of, qualified, split};
 
@@ -117,7 +117,11 @@ impl<'a> Call<'a> {
 
     pub(super) fn by_guid(self, guid: &str) -> Result<Value, Refusal> {
         let wanted: uuid::Uuid = guid.parse().map_err(|_| no_schema(guid))?;
-        let contents = || self.catalog.all().map(|version| &version.content);
+        let contents = || {
+            self.catalog
+                .candidates(&Term::Guid(wanted))
+                .map(|version| &version.content)
+        };
         let found = contents().find(|content| content.guid == wanted);
         let found = found.or_else(|| contents().find(|content| content.plain_guid == wanted));
         Ok(with_guid(found.ok_or_else(|| no_schema(guid))?, Map::new()))
@@ -199,7 +203,8 @@ impl<'a> Call<'a> {
         target: &Version,
         with_deleted: bool,
     ) -> impl Iterator<Item = &'a Version> {
-        self.catalog.all().filter(move |version| {
+        let term = Term::Reference(target.subject.clone(), target.number);
+        self.catalog.candidates(&term).filter(move |version| {
             let (mut references, context) = (
                 version.content.references.iter(),
                 context_of(&version.subject),

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::read::{described, identity};
 use super::settings::{Level, Mode};
 use super::{Answer, Answered, Call, Refusal};
-use crate::server::catalog::{GLOBAL_CONTEXT, OnConflict, Version};
+use crate::server::catalog::{GLOBAL_CONTEXT, OnConflict, Term, Version};
 use crate::server::content::{Content, Language};
 use crate::server::records::Key;
 use crate::subject::{context_of, qualified, split};
@@ -227,7 +227,11 @@ impl Call<'_> {
                 && known.content.is_same(&content)
                 && wanted.is_none_or(|id| id == known.id)
         };
-        if let Some(version) = self.catalog.all().find(has_same_content) {
+        if let Some(version) = self
+            .catalog
+            .candidates(&Term::Text(&content.normal))
+            .find(has_same_content)
+        {
             return Ok((version.id, Arc::clone(&version.content)));
         }
         match wanted.or_else(|| self.catalog.highest_id(context).checked_add(1)) {

@@ -2,10 +2,11 @@
 //!
 //! Deviation from Apache Kafka: a host must be `*` or an IP address, because a name would never match.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use broker_protocol::{
     ByteString, ErrorCode,
+    causes::in_full,
     messages::{
         CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
         DescribeAclsRequest, DescribeAclsResponse,
@@ -23,6 +24,7 @@ use super::{
 use crate::access::{
     Document,
     acl::{Acl, CLUSTER, Kind, Pattern, Permission, WILDCARD},
+    add_acls,
 };
 
 /// The code that matches every value in a filter.
@@ -111,18 +113,12 @@ pub(super) async fn create(
         .iter()
         .map(|creation| allowed.clone().and_then(|()| acl(creation)))
         .collect();
-    let valid: Vec<Acl> = wanted.iter().flatten().cloned().collect();
+    let valid: BTreeSet<Acl> = wanted.iter().flatten().cloned().collect();
     let mut stored = Ok(());
     if !valid.is_empty() {
-        let add = move |document: &mut Document| {
-            valid
-                .iter()
-                .filter(|acl| document.acls.insert((*acl).clone()))
-                .count()
-        };
-        stored = context
-            .change_rules(add)
+        stored = add_acls(context.broker, valid)
             .await
+            .map_err(|error| (error.error_code(), in_full(&error)))
             .map(|added| log_change(context, added, 0));
     }
     let results = wanted.into_iter().map(|wanted| {
