@@ -121,7 +121,7 @@ mod tests {
         let jobs = "aaaab".chars().map(|user| {
             let order = Arc::clone(&order);
             pool.run((user.to_string(), [127, 0, 0, 1].into()), move || {
-                order.lock().unwrap().push(user)
+                order.lock().unwrap().push(user);
             })
         });
         tokio::join!(biased; futures::future::join_all(jobs), async { drop(held) });

@@ -713,6 +713,9 @@ mod tests {
         let end = &metrics.state.certificate_end;
         end.with_label_values::<&str>(&[]).set(1);
         metrics.state.cluster.set([1; _]);
+        for lag in &metrics.state.clients.group_lag {
+            lag.with_label_values(&["billing", "orders"]).set(1);
+        }
         let text = metrics.text().unwrap();
         let exported: BTreeSet<(&str, &str)> = text
             .lines()

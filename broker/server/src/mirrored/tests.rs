@@ -75,7 +75,7 @@ async fn a_topic_belongs_to_one_mirror_until_it_ends() {
     let refused = second.follow(topic(1, &[])).await.unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "topic t is already copied by mirror[0] (a:1), but mirror[1] (b:2) also selects it; exclude it from one of them"
+        "topic t is already copied by mirror[0] (a:1), but mirror[1] (b:2) also selects it; exclude it from one of them, or give each its own `rename`"
     );
     assert_eq!(refused.kind(), MirrorErrorKind::Refused);
     first.follow(topic(1, &[])).await.unwrap();

@@ -406,6 +406,8 @@ proptest! {
         let found = JsonDecoder::for_columns(&no_columns).decode(&value);
         match expected {
             Err(error) if error.to_string().starts_with("number out of range") => {}
+            // The grammar allows a lone surrogate, and only a declared column refuses it.
+            Err(error) if error.to_string().contains("hex escape") => {}
             expected => prop_assert_eq!(found.is_ok(), expected.is_ok(), "{:?} {:?} {:?}", String::from_utf8_lossy(&value), found, expected),
         }
     }
