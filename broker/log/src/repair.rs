@@ -20,26 +20,35 @@ impl PartitionReader {
     /// Checks the batches from `offset` on until it has read `bytes`. Returns an offset of the first damaged one.
     ///
     /// # Errors
-    /// Those of [`Self::slice`], except for corruption.
+    /// Those of [`Self::slice`], except for corruption and failed reads, which count as damage.
     pub fn first_damage(&self, mut offset: i64, bytes: usize) -> Result<Option<i64>> {
         let mut read = 0;
         while read <= bytes {
             let slice = match self.slice(offset, ONE_BATCH) {
-                Err(Error::Corrupt { .. }) => return Ok(Some(offset)),
+                Err(Error::Corrupt { .. } | Error::Io { .. }) => return Ok(Some(offset)),
                 slice => slice?,
             };
             if slice.is_empty() {
                 break;
             }
-            if RecordBatch::parse(slice.read()?)
-                .and_then(|batch| batch.check_crc())
-                .is_err()
-            {
+            let batch = slice
+                .read()
+                .ok()
+                .and_then(|bytes| RecordBatch::parse(bytes).ok());
+            if !batch.is_some_and(|batch| self.is_intact(&batch)) {
                 return Ok(Some(offset));
             }
             (offset, read) = (slice.end_offset(), read + slice.len());
         }
         Ok(None)
+    }
+
+    /// The checksum does not cover the leader epoch. A mirrored batch may have none.
+    fn is_intact(&self, batch: &RecordBatch) -> bool {
+        let header = batch.header();
+        let expected = self.leader_epoch_at(header.next_offset() - 1);
+        batch.check_crc().is_ok()
+            && expected.is_none_or(|epoch| [epoch, -1].contains(&header.partition_leader_epoch))
     }
 }
 

@@ -172,7 +172,7 @@ fn is_leaving(brokers: &Brokers, broker: BrokerId) -> bool {
     brokers.get(&broker).is_none_or(|found| found.leaving)
 }
 
-/// Returns the first member in the order of the replicas, avoiding brokers that are about to stop.
+/// Returns the first member in the order of the replicas, avoiding brokers that are stopping or have a full disk.
 fn best_member(state: &State, brokers: &Brokers) -> Option<Life> {
     let members = state.replicas.iter().filter_map(|id| state.member(*id));
     members.min_by_key(|life| is_leaving(brokers, life.broker))

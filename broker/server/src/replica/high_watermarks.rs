@@ -3,7 +3,7 @@
 //! An entry names the topic id and the leader epoch of the last committed record. It therefore applies to no other log
 //! that has taken the place of its own, and the file may be old or lost.
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Mutex, time::Duration};
 
 use broker_log::PartitionLog;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,9 @@ use crate::{
 const FILE_NAME: &str = "high-watermarks.json";
 const FORMAT: &str = "logferry-high-watermarks";
 const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Held during a write. The last checkpoint may begin while a periodic one still runs.
+static WRITING: Mutex<()> = Mutex::new(());
 
 /// Each high watermark with the leader epoch before it, by topic id and partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +47,7 @@ impl HighWatermarks {
         entry.filter(applies).map_or(0, |(offset, _)| *offset)
     }
 
-    /// Replaces the file if a high watermark differs from these, which it holds.
+    /// Rewrites the file, whose content is `self`, if a high watermark has changed.
     pub(crate) async fn checkpoint(&mut self, shared: &Shared) {
         let mut now = Self::default();
         for topic in shared.topics.all() {
@@ -63,7 +66,10 @@ impl HighWatermarks {
             return;
         }
         let path = shared.config.data_dir.join(FILE_NAME);
-        let write = move || replace_file(&path, seal(FORMAT, &now).as_bytes()).map(|()| now);
+        let write = move || {
+            let _writing = WRITING.lock();
+            replace_file(&path, seal(FORMAT, &now).as_bytes()).map(|()| now)
+        };
         match shared.pool.run(write).await {
             Ok(Ok(written)) => *self = written,
             Ok(Err(failed)) => {

@@ -44,7 +44,7 @@ pub(crate) async fn run(shared: &Shared, member: &Member) {
                     let key = (topic.topic_id, partition.id().partition, end);
                     let is_intact = match before.get(&key) {
                         Some(false) => {
-                            let left = repair_from(shared, member, (&topic, partition), end).await;
+                            let left = repair_from(shared, member, &topic, partition, end).await;
                             damaged.extend(left.map(|offset| (partition.id().to_string(), offset)));
                             left.is_none()
                         }
@@ -63,7 +63,8 @@ pub(crate) async fn run(shared: &Shared, member: &Member) {
 async fn repair_from(
     shared: &Shared,
     member: &Member,
-    (topic, partition): (&Topic, &Arc<Partition>),
+    topic: &Topic,
+    partition: &Arc<Partition>,
     mut offset: i64,
 ) -> Option<i64> {
     let replicas = &topic.stored(partition.id().partition)?.state.replicas;
@@ -73,7 +74,7 @@ async fn repair_from(
             move || reader.first_damage(offset, PARTITION_MAX_BYTES.unsigned_abs() as usize);
         offset = shared.pool.run(check).await.ok()?.ok()??;
         for &broker in replicas.iter().filter(|id| **id != member.id()) {
-            let Some(intact) = fetch_batch(member, broker, (topic, partition), offset).await else {
+            let Some(intact) = fetch_batch(member, broker, topic, partition, offset).await else {
                 continue;
             };
             let (damaged, next) = (Arc::clone(partition), intact.header().next_offset());
@@ -93,7 +94,8 @@ async fn repair_from(
 async fn fetch_batch(
     member: &Member,
     broker: BrokerId,
-    (topic, partition): (&Topic, &Partition),
+    topic: &Topic,
+    partition: &Partition,
     offset: i64,
 ) -> Option<RecordBatch> {
     let wanted = FetchPartition {

@@ -13,6 +13,11 @@ use tracing::{info, warn};
 /// Maximum interval between measurements during appends, since other processes also write to the disk.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The free bytes above the floor below which a member's disk counts as full, unless it has refused a larger append.
+const FULL_BELOW_BYTES: u64 = 2 << 20;
+/// The further bytes that a full disk needs to count as free again.
+const HYSTERESIS_BYTES: u64 = 6 << 20;
+
 /// Appends would leave less than the floor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -35,6 +40,7 @@ pub(crate) struct Space {
     measured: Mutex<Option<Duration>>,
     /// True if the last append was refused.
     refuses: AtomicBool,
+    largest_refused: AtomicI64,
 }
 
 impl Space {
@@ -45,6 +51,7 @@ impl Space {
             left: AtomicI64::new(0),
             measured: Mutex::new(None),
             refuses: AtomicBool::new(false),
+            largest_refused: AtomicI64::new(0),
         }
     }
 
@@ -76,12 +83,20 @@ impl Space {
         *measured = Some(now);
         let floor = self.floor;
         let taken = if above < bytes || free < floor {
+            self.largest_refused.fetch_max(bytes, Ordering::AcqRel);
             Err(Full { free, floor })
         } else {
             Ok(())
         };
         self.log_change(taken);
         taken
+    }
+
+    /// Returns true if a disk with these free bytes should lead no partition.
+    pub(crate) fn is_full(&self, free: u64, was_full: bool) -> bool {
+        let needed =
+            FULL_BELOW_BYTES.max(self.largest_refused.load(Ordering::Acquire).unsigned_abs());
+        free.saturating_sub(self.floor) < needed + u64::from(was_full) * HYSTERESIS_BYTES
     }
 
     /// Logs when appends start and stop being refused.

@@ -21,9 +21,6 @@ use crate::{
 /// The time between two checks of the logs, and between two attempts to create one.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The free bytes above `min_free_bytes` below which a disk counts as full, and from which it no longer does.
-const DISK_MARGINS: (u64, u64) = (2 << 20, 8 << 20);
-
 /// Runs the tasks once the broker has registered, and returns only an error that ends the membership.
 pub(super) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: &Arc<Dialer>) -> Error {
     drop(member.views().wait_for(|view| view.number > 0).await);
@@ -122,15 +119,8 @@ async fn watch_disk(shared: &Arc<Shared>, member: &Member) {
             .run(move || broker.topics.dir().free_bytes())
             .await
         {
-            let usable = free.saturating_sub(shared.config.min_free_bytes.as_u64());
-            member.announce(|faults| {
-                faults.full_disk = usable
-                    < if faults.full_disk {
-                        DISK_MARGINS.1
-                    } else {
-                        DISK_MARGINS.0
-                    }
-            });
+            member
+                .announce(|faults| faults.full_disk = shared.space.is_full(free, faults.full_disk));
         }
         sleep(INTERVAL).await;
     }

@@ -1,7 +1,7 @@
 //! Keeps a broker without a session from serving the partitions that others have taken over (R12).
 //!
-//! Two signs show that: another broker knows a newer leader epoch, or no follower fetches any more. If all brokers have
-//! lost ZooKeeper, neither appears.
+//! Two signs show that: another broker knows a newer leader epoch, or no follower fetches any more. An outage of ZooKeeper
+//! itself causes neither.
 
 use std::{sync::Arc, time::Duration};
 
@@ -38,13 +38,17 @@ async fn suspend_leaders(shared: &Shared, member: &Member) {
                     .and_then(|peer| peer.newer(&topic, partition.id().partition));
                 let is_replaced =
                     newer.is_some() || partition.followers_silent_for(now) > Some(MAX_SILENCE);
-                if partition.suspend(is_isolated && is_replaced) {
+                if partition.set_suspended(is_isolated && is_replaced) {
                     warn_seldom!(
                         partition = %partition.id(),
                         "no longer serving as the leader, because this broker has lost ZooKeeper and its followers"
                     );
                 }
             }
+        }
+        if !is_isolated {
+            // The coordinators load the partitions that have resumed.
+            member.applied.send_modify(|_| {});
         }
     }
 }

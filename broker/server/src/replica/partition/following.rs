@@ -125,7 +125,7 @@ impl Partition {
     /// # Errors
     /// The log fails.
     pub(crate) fn cut_back(&self, from: Copied, leader: EpochEnd) -> Result<(), Unavailable> {
-        self.repair(from, |log| {
+        self.change_as_follower(from, |log| {
             self.truncate(log, cut(&Epochs(&self.reader), leader))
         })
     }
@@ -135,7 +135,7 @@ impl Partition {
     /// # Errors
     /// The log fails.
     pub(crate) fn start_again(&self, from: Copied, leader_start: i64) -> Result<(), Unavailable> {
-        self.repair(from, |log| {
+        self.change_as_follower(from, |log| {
             let message = "starting again at the leader's log start";
             info!(partition = %self.id, offset = leader_start, "{message}");
             log.truncate_fully_and_start_at(leader_start)?;
@@ -149,13 +149,13 @@ impl Partition {
     /// # Errors
     /// The log fails.
     pub(crate) fn follow_start(&self, from: Copied, leader_start: i64) -> Result<(), Unavailable> {
-        self.repair(from, |log| {
+        self.change_as_follower(from, |log| {
             let start = leader_start.min(log.high_watermark());
             log.advance_log_start(start).map(drop)
         })
     }
 
-    fn repair(
+    fn change_as_follower(
         &self,
         from: Copied,
         change: impl FnOnce(&mut PartitionLog) -> broker_log::Result<()>,

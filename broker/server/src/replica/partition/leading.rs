@@ -132,13 +132,9 @@ impl Partition {
                     let end = log.log_end_offset();
                     let begun = Leadership::begin(state.clone(), version, min_isr, lag, end, now);
                     if !begun.has_quorum() && log.high_watermark() < end {
-    warn_seldom!(
-                            partition = %self.id, readable_below = log.high_watermark(), log_end = end,
-                            "too few replicas are in sync to tell whether the last records are committed; until \
-                             more return, consumers get neither those records nor the latest offset"
-                        );
-}
-*leadership = Some(Box::new(begun));
+                        self.warn_of_uncommitted(log);
+                    }
+                    *leadership = Some(Box::new(begun));
                 }
             }
             self.leader_epoch
@@ -245,6 +241,14 @@ impl Partition {
         proposal.map(|(state, version)| (state.clone(), version))
     }
 
+    fn warn_of_uncommitted(&self, log: &PartitionLog) {
+        warn_seldom!(
+            partition = %self.id, readable_below = log.high_watermark(), log_end = log.log_end_offset(),
+            "too few replicas are in sync to tell whether the last records are committed; until more return, \
+             consumers get neither those records nor the latest offset"
+        );
+    }
+
     /// Inspects the leader's knowledge. Returns `None` unless this broker leads the partition in a cluster.
     fn as_leader<T>(&self, look: impl FnOnce(&Leadership) -> T) -> Option<T> {
         self.role().leadership.as_deref().map(look)
@@ -256,7 +260,7 @@ impl Partition {
     }
 
     /// Stops or resumes serving clients as the leader (R12). Returns true if a leader has just stopped.
-    pub(crate) fn suspend(&self, suspends: bool) -> bool {
+    pub(crate) fn set_suspended(&self, suspends: bool) -> bool {
         let mut role = self.role();
         let suspends = suspends && role.leadership.is_some();
         let has_stopped = !std::mem::replace(&mut role.is_suspended, suspends) && suspends;

@@ -465,7 +465,8 @@ fn look_as(answer: Answer, partition: &Partition, look: impl FnOnce() -> Found) 
         // Only the leader may tell a consumer that its position is wrong.
         Answer::AsFollower => Some(look())
             .filter(|found| {
-                matches!(found, Found::Slice { .. }) && partition.writer() != Writer::Nobody
+                matches!(found, Found::Slice { .. })
+                    && matches!(partition.writer(), Writer::Leader(_))
             })
             .unwrap_or(not_leader),
         Answer::Diverges(common) => Found::Diverging(
