@@ -4,11 +4,11 @@
 //! committed. A record is present if the copy has an equal, committed one at its offset. Each appended record names its
 //! original in a header, so a repeated recovery skips what an earlier one covered.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::record::{self, Record, RecordFingerprint, Records};
+use broker_client::protocol::record::{self, Compression, Record, RecordFingerprint, Records};
 use broker_client::{
     BatchKind, Client, FetchOptions, IsolationLevel, Producer, ProducerConfig, ProducerRecord,
     RangeFetch, RecordMatch,
@@ -18,8 +18,8 @@ use bytes::Bytes;
 use crate::checksum_at;
 use crate::follower::LARGEST_BATCH;
 
-/// The header of an appended record. Its value is the offset at which the recovery began, a space, and the fingerprint
-/// of the original.
+/// The header of an appended record. Its value is an offset, a space, and the fingerprint of the original. From that
+/// offset to the original, no other record was missing.
 const RECOVERED_HEADER: &str = "logferry.recovered";
 
 /// The reason that a partition cannot be recovered.
@@ -104,7 +104,7 @@ impl<'a> Recovery<'a> {
     /// # Errors
     /// See [`RecoveryError`].
     pub async fn count(&self, partition: i32, from: Option<i64>) -> Result<Recovered> {
-        self.compare(partition, from, None).await
+        self.recover(partition, from, None).await
     }
 
     /// Appends the missing records from an offset on, or from the start of both logs.
@@ -112,13 +112,17 @@ impl<'a> Recovery<'a> {
     /// # Errors
     /// See [`RecoveryError`]. The records before a failure stay appended.
     pub async fn append(&self, partition: i32, from: Option<i64>) -> Result<Recovered> {
-        let producer = self.copy.0.producer(ProducerConfig::default())?;
-        let appended = self.compare(partition, from, Some(&producer)).await?;
+        let producer = self.copy.0.producer(ProducerConfig {
+            // The source may have accepted a record only because it was compressed.
+            compression: Compression::Gzip,
+            ..ProducerConfig::default()
+        })?;
+        let appended = self.recover(partition, from, Some(&producer)).await?;
         producer.close().await?;
         Ok(appended)
     }
 
-    async fn compare(
+    async fn recover(
         &self,
         partition: i32,
         from: Option<i64>,
@@ -130,7 +134,7 @@ impl<'a> Recovery<'a> {
             covered,
             is_start_confirmed,
         } = self.plan(partition, from).await?;
-        let copy_end = log(self.copy, partition, IsolationLevel::ReadCommitted)
+        let copy_end = log_range(self.copy, partition, IsolationLevel::ReadCommitted)
             .await?
             .end;
         let mut copied = fetch(
@@ -145,7 +149,7 @@ impl<'a> Recovery<'a> {
             offsets.clone(),
             IsolationLevel::ReadCommitted,
         );
-        let (mut present, mut missing) = (VecDeque::new(), 0);
+        let (mut present, mut missing, mut covers_from) = (VecDeque::new(), 0, offsets.start);
         while let Some(records) = next_records(&mut originals).await? {
             let mut deliveries = Vec::new();
             for record in &records {
@@ -163,9 +167,10 @@ impl<'a> Recovery<'a> {
                         .with_partition(partition)
                         .with_header(
                             RECOVERED_HEADER,
-                            Bytes::from(format!("{} {fingerprint}", offsets.start)),
+                            Bytes::from(format!("{covers_from} {fingerprint}")),
                         );
                     deliveries.push(producer.send(marked).await?);
+                    covers_from = record.offset + 1;
                 }
             }
             for delivery in deliveries {
@@ -179,12 +184,12 @@ impl<'a> Recovery<'a> {
     }
 
     async fn plan(&self, partition: i32, from: Option<i64>) -> Result<Plan> {
-        let written = log(self.source, partition, IsolationLevel::ReadUncommitted).await?;
-        let source = log(self.source, partition, IsolationLevel::ReadCommitted).await?;
+        let written = log_range(self.source, partition, IsolationLevel::ReadUncommitted).await?;
+        let source = log_range(self.source, partition, IsolationLevel::ReadCommitted).await?;
         if source.end < written.end {
             return Err(RecoveryError::OpenTransaction { offset: source.end });
         }
-        let copy = log(self.copy, partition, IsolationLevel::ReadUncommitted).await?;
+        let copy = log_range(self.copy, partition, IsolationLevel::ReadUncommitted).await?;
         let shared = source.start.max(copy.start)..source.end.min(copy.end);
         let mut start = from.unwrap_or(shared.start);
         if start < source.start {
@@ -208,7 +213,9 @@ impl<'a> Recovery<'a> {
             offsets: start..source.end,
             copy_start: copy.start,
             covered: self.covered(partition, first_mark..copy.end).await?,
-            is_start_confirmed: is_start_confirmed || start == 0,
+            // A transaction that the promotion aborted may begin before the records that both logs still have.
+            is_start_confirmed: start == 0
+                || (is_start_confirmed && (from.is_some() || start == source.start)),
         })
     }
 
@@ -236,14 +243,21 @@ impl<'a> Recovery<'a> {
             offsets,
             IsolationLevel::ReadUncommitted,
         );
-        let mut last_by_start = BTreeMap::new();
+        let mut runs: Vec<(i64, RecordFingerprint)> = Vec::new();
         while let Some(records) = next_records(&mut copy).await? {
             for record in &records {
-                last_by_start.extend(recovered_header(&record?));
+                match (recovered_header(&record?), runs.last_mut()) {
+                    (Some((from, original)), Some((_, last)))
+                        if last.offset.checked_add(1) == Some(from) =>
+                    {
+                        *last = original;
+                    }
+                    (header, _) => runs.extend(header),
+                }
             }
         }
         let ((client, topic), mut covered) = (self.source, Vec::new());
-        for (start, last) in last_by_start {
+        for (start, last) in runs {
             // The header may stem from an earlier failover, after which the source was replaced.
             if client.match_record(topic, partition, last).await? == RecordMatch::Same {
                 covered.push(start..last.offset + 1);
@@ -263,7 +277,7 @@ fn recovered_header(record: &Record<'_>) -> Option<(i64, RecordFingerprint)> {
     start.parse().ok().zip(original.parse().ok())
 }
 
-async fn log(
+async fn log_range(
     (client, topic): Side<'_>,
     partition: i32,
     isolation: IsolationLevel,

@@ -1,17 +1,22 @@
 //! `logferry mirror promote`
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::{MIRROR, MIRROR_PAUSED, MIRROR_RETENTION};
 use broker_client::{Client, IsolationLevel, OffsetSpec};
 use clap::Args;
+use tokio::time::timeout;
 
 use super::copies::Copies;
 use crate::cli::topics::existing;
 use crate::cli::{out, warn};
 use crate::failure::{Failure, Outcome};
 use crate::words::counted;
+
+/// The limit of a lookup that is only for information.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Turn copies into ordinary topics: producers may write to them, and mirrors skip them until `demote`.
 ///
@@ -82,22 +87,28 @@ impl CopyEnds {
         let led: Vec<i32> = led.map(|one| one.partition).collect();
         // Nothing that is only for information may keep an operator from failing over.
         let ends = async |isolation| -> BTreeMap<i32, i64> {
-            let listed = client
-                .list_offsets(topic, &led, OffsetSpec::Latest, isolation)
-                .await;
-            let listed = listed.into_iter().flatten();
+            let listed = client.list_offsets(topic, &led, OffsetSpec::Latest, isolation);
+            let listed = timeout(LOOKUP_TIMEOUT, listed)
+                .await
+                .into_iter()
+                .flatten()
+                .flatten();
             listed
                 .filter_map(|(partition, end)| Some((partition, end.ok()?.offset)))
                 .collect()
         };
         let stable_offsets = ends(IsolationLevel::ReadCommitted).await;
         let high_watermarks = ends(IsolationLevel::ReadUncommitted).await;
-        let known_lags = mirror::noted_lags(client, topic, &high_watermarks).await;
+        let known_lags = timeout(
+            LOOKUP_TIMEOUT,
+            mirror::noted_lags(client, topic, &high_watermarks),
+        )
+        .await;
         Ok(Self {
             partitions: found.iter().map(|one| one.partition).collect(),
             high_watermarks,
             stable_offsets,
-            known_lags: known_lags.unwrap_or_default(),
+            known_lags: known_lags.ok().and_then(Result::ok).unwrap_or_default(),
         })
     }
 

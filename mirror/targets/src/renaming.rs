@@ -124,6 +124,17 @@ impl<T: Target> Target for Renaming<T> {
         self.target.has_own_epochs(&self.name(topic)?).await
     }
 
+    async fn checksum_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<u32>, TargetError> {
+        self.target
+            .checksum_at(&self.name(topic)?, partition, offset)
+            .await
+    }
+
     async fn batch_at(
         &self,
         topic: &TopicName,
