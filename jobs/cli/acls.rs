@@ -218,11 +218,13 @@ impl Edit {
 /// Refuses an ACL that a broker may store, but that no request would match.
 fn refuse_ineffective(acl: &Acl) -> Result<(), Failure> {
     let is_wildcard = acl.name == "*" && acl.pattern_type == PatternType::Literal;
+    let has_star = acl.name.ends_with('*')
+        || (acl.resource_type == ResourceType::Topic && acl.name.contains('*'));
     let is_miscased = |(kind, _): (&str, _)| kind != "User" && kind.eq_ignore_ascii_case("User");
     let remedy = if acl.host != "*" && acl.host.parse::<IpAddr>().is_err() {
         "give --host one IP address"
-    } else if acl.resource_type == ResourceType::Topic && acl.name.contains('*') && !is_wildcard {
-        "write a prefix without `*` and add --prefixed, or write '*' alone for all topics"
+    } else if has_star && !is_wildcard {
+        "write a prefix without `*` and add --prefixed, or write '*' alone for all names"
     } else if acl.principal.split_once(':').is_some_and(is_miscased) {
         "begin the principal with `User:`"
     } else {

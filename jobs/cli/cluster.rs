@@ -33,8 +33,8 @@ pub(super) struct ClusterCommand {
 enum What {
     /// Show the brokers, and the partitions that lack a leader or a replica.
     ///
-    /// Exits with 0 if every replica is in sync, 76 if some are not, there is no controller or ACLs may hide topics, and
-    /// 69 if a partition has no leader.
+    /// Exits with 0 if every replica is in sync, 76 if some are not, a broker has a full disk or a damaged batch, there is no
+    /// controller or ACLs may hide topics, and 69 if a partition has no leader.
     Status {
         /// Print JSON.
         #[arg(long)]

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::Brokers;
 use super::change::Change;
-use super::gaps::Gaps;
+use super::omissions::Omissions;
 use super::out::{self, Form, cell};
 use crate::failure::{Failure, Outcome};
 use crate::words::{counted, shell_quoted};
@@ -70,24 +70,25 @@ impl Groups {
 async fn list(client: &Client, json: bool) -> Outcome {
     let (mut groups, errors) = client.listed_groups().await?;
     groups.sort();
-    let mut gaps = Gaps::default();
-    gaps.check_rights(client, Listing::Groups).await;
-    gaps.check_coordinators(client, "__consumer_offsets", errors)
+    let mut omissions = Omissions::default();
+    omissions.check_rights(client, Listing::Groups).await;
+    omissions
+        .check_coordinators(client, "__consumer_offsets", errors)
         .await;
     let rows = groups
         .iter()
         .map(|one| [one.group.clone(), cell(one.state.as_ref())]);
-    let report = json!({"groups": groups, "incomplete": gaps});
+    let report = json!({"groups": groups, "incomplete": omissions});
     Form::new(json, 1).print(&report, || out::table(["GROUP", "STATE"], rows))?;
-    gaps.outcome()
+    omissions.outcome()
 }
 
 async fn delete(client: &Client, group: &str, change: Change, json: bool) -> Outcome {
     refuse_members(group, &existing(client, group).await?)?;
     let offsets = client.group_offsets_at(group, ISOLATION).await?;
-    let mut gaps = Gaps::default();
-    gaps.check_rights(client, Listing::Topics).await;
-    gaps.warn();
+    let mut omissions = Omissions::default();
+    omissions.check_rights(client, Listing::Topics).await;
+    omissions.warn();
     if change.execute {
         client.delete_group(group).await?;
     }
@@ -97,7 +98,7 @@ async fn delete(client: &Client, group: &str, change: Change, json: bool) -> Out
         partitions
             .push(json!({"topic": topic.as_str(), "partition": partition, "committed": at.offset}));
     }
-    let report = json!({"group": group, "partitions": partitions, "incomplete": gaps});
+    let report = json!({"group": group, "partitions": partitions, "incomplete": omissions});
     change.report(json, report, ["delete", "deleted"], lines)?;
     Ok(None)
 }

@@ -54,7 +54,7 @@ enum What {
 #[group(required = true)]
 struct Entity {
     /// Name of the user, without `User:`.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = super::users::user_name)]
     user: Option<String>,
     /// Each user without a quota of its own.
     #[arg(long, conflicts_with = "user")]

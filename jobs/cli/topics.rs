@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::gaps::Gaps;
+use super::omissions::Omissions;
 use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
 use crate::stderr;
@@ -252,14 +252,14 @@ fn split(config: &str) -> Result<(&str, &str), Failure> {
 async fn list(client: &Client, json: bool) -> Result<(), Failure> {
     let mut topics = client.topics(None).await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    let mut gaps = Gaps::default();
-    gaps.check_rights(client, Listing::Topics).await;
-    gaps.warn();
+    let mut omissions = Omissions::default();
+    omissions.check_rights(client, Listing::Topics).await;
+    omissions.warn();
     if json {
         let rows: Vec<_> = topics.iter().map(|topic| row(topic, |_| None)).collect();
         return Ok(out::json(&rows)?);
     }
-    if topics.is_empty() && gaps.is_empty() {
+    if topics.is_empty() && omissions.is_empty() {
         stderr::line("no topics");
     }
     for topic in topics {

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::Brokers;
 use super::change::Change;
-use super::gaps::Gaps;
+use super::omissions::Omissions;
 use super::out::{self, Form};
 use crate::failure::{Failure, Outcome};
 use crate::words::time;
@@ -76,11 +76,14 @@ impl Transactions {
 async fn coordinated(
     client: &Client,
     all: bool,
-    gaps: &mut Gaps,
+    omissions: &mut Omissions,
 ) -> Result<Vec<TransactionDescription>, Failure> {
     let (mut listed, errors) = client.listed_transactions().await?;
-    gaps.check_rights(client, Listing::TransactionalIds).await;
-    gaps.check_coordinators(client, "__transaction_state", errors)
+    omissions
+        .check_rights(client, Listing::TransactionalIds)
+        .await;
+    omissions
+        .check_coordinators(client, "__transaction_state", errors)
         .await;
     listed.retain(|one| all || !one.is_finished());
     listed.sort();
@@ -89,14 +92,14 @@ async fn coordinated(
     let described: Vec<_> = described.buffered(TOGETHER).collect().await;
     Ok(described
         .into_iter()
-        .filter_map(|one| gaps.note(one)?)
+        .filter_map(|one| omissions.note(one)?)
         .collect())
 }
 
 async fn list(client: &Client, all: bool, json: bool) -> Outcome {
-    let mut gaps = Gaps::default();
-    let found = coordinated(client, all, &mut gaps).await?;
-    gaps.check_rights(client, Listing::Topics).await;
+    let mut omissions = Omissions::default();
+    let found = coordinated(client, all, &mut omissions).await?;
+    omissions.check_rights(client, Listing::Topics).await;
     let rows = found.iter().map(|one| {
         [
             one.listed.transactional_id.clone(),
@@ -106,11 +109,11 @@ async fn list(client: &Client, all: bool, json: bool) -> Outcome {
             partitions(one),
         ]
     });
-    let report = json!({"transactions": found, "incomplete": gaps});
+    let report = json!({"transactions": found, "incomplete": omissions});
     Form::new(json, 1).print(&report, || {
         out::table(["ID", "PRODUCER", "STATE", "STARTED", "PARTITIONS"], rows)
     })?;
-    gaps.outcome()
+    omissions.outcome()
 }
 
 async fn terminate(client: &Client, id: &str, change: Change, json: bool) -> Outcome {

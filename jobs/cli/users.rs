@@ -34,10 +34,18 @@ enum What {
     Delete(Delete),
 }
 
+/// Refuses the spelling that ACLs use, which would name nobody here.
+pub(super) fn user_name(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.starts_with("User:") {
+        return Err("expected a name without `User:`");
+    }
+    Ok(text.to_owned())
+}
+
 #[derive(Debug, Args)]
 struct Set {
     /// Name of the user.
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(value_parser = user_name)]
     name: String,
     /// SCRAM-SHA-256 or SCRAM-SHA-512. Each has a password of its own.
     #[arg(long, default_value_t = Mechanism::ScramSha512, value_parser = scram)]

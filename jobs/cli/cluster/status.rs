@@ -8,7 +8,7 @@ use loader_pipeline::error::Exit;
 use serde::Serialize;
 
 use super::out;
-use crate::cli::gaps::Gaps;
+use crate::cli::omissions::Omissions;
 use crate::failure::Outcome;
 use crate::words::counted;
 
@@ -26,7 +26,7 @@ struct Status {
     /// The partitions that lack a leader or a replica, the former first.
     ailing: Vec<Ailing>,
     /// The reasons that partitions may be missing.
-    incomplete: Gaps,
+    incomplete: Omissions,
 }
 
 #[derive(Debug, Serialize)]
@@ -56,7 +56,10 @@ pub(super) async fn run(client: &Client, json: bool) -> Outcome {
         .incomplete
         .check_rights(client, Listing::Topics)
         .await;
-    status.faults = client.broker_faults().await?;
+    status.faults = status
+        .incomplete
+        .note(client.broker_faults().await)
+        .unwrap_or_default();
     if json {
         out::json(&status)?;
     } else {
@@ -116,7 +119,7 @@ impl Status {
             controller: cluster.controller,
             partition_count: partitions.len(),
             ailing,
-            incomplete: Gaps::default(),
+            incomplete: Omissions::default(),
         }
     }
 

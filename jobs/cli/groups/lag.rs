@@ -10,7 +10,7 @@ use broker_client::{Client, Error};
 use serde::Serialize;
 
 use super::ISOLATION;
-use crate::cli::gaps::Gaps;
+use crate::cli::omissions::Omissions;
 use crate::cli::out::{self, Form, cell};
 use crate::cli::topics;
 use crate::failure::{Failure, Outcome};
@@ -22,7 +22,7 @@ struct Report<'a> {
     #[serde(flatten)]
     described: GroupDescription,
     partitions: Vec<Row>,
-    incomplete: Gaps,
+    incomplete: Omissions,
 }
 
 #[derive(Debug, Serialize)]
@@ -47,10 +47,10 @@ pub(super) async fn run(
     let described = super::existing(client, group).await?;
     // The commits are read before the ends, so a busy group is never seen ahead of its log.
     let offsets = client.group_offsets_at(group, ISOLATION).await?;
-    let (mut gaps, mut partitions) = (Gaps::default(), Vec::new());
+    let (mut omissions, mut partitions) = (Omissions::default(), Vec::new());
     let mut topics = BTreeSet::from_iter(named);
     if topics.is_empty() {
-        gaps.check_rights(client, Listing::Topics).await;
+        omissions.check_rights(client, Listing::Topics).await;
         topics.extend(offsets.keys().map(|(topic, _)| topic.clone()));
         let assigned = described
             .members
@@ -59,8 +59,11 @@ pub(super) async fn run(
         topics.extend(assigned.filter_map(|(topic, _)| topic.parse().ok()));
     }
     for topic in topics {
-        for (partition, log) in gaps.note(logs(client, &topic).await).unwrap_or_default() {
-            let log = gaps.note(log);
+        for (partition, log) in omissions
+            .note(logs(client, &topic).await)
+            .unwrap_or_default()
+        {
+            let log = omissions.note(log);
             let committed = offsets.get(&(topic.clone(), partition)).map(|at| at.offset);
             let lag = committed
                 .zip(log.as_ref())
@@ -79,7 +82,7 @@ pub(super) async fn run(
         group,
         described,
         partitions,
-        incomplete: gaps,
+        incomplete: omissions,
     };
     Form::new(json, 1).print(&report, || report.print())?;
     report.incomplete.outcome()

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{ISOLATION, lag, refuse_members, unknown};
 use crate::cli::change::Change;
-use crate::cli::gaps::Gaps;
+use crate::cli::omissions::Omissions;
 use crate::cli::ranges::Position;
 use crate::cli::warn;
 use crate::failure::{Failure, Outcome};
@@ -49,10 +49,11 @@ impl Reset {
         let before = client.group_offsets_at(group, ISOLATION).await?;
         let mut topics = BTreeSet::from_iter(&self.topic);
         if topics.is_empty() {
-            let mut gaps = Gaps::default();
-            gaps.check_rights(client, Listing::Topics).await;
-            gaps.refuse()
-                .map_err(|gap| gap.and_then_try("or name the topics with --topic"))?;
+            let mut omissions = Omissions::default();
+            omissions.check_rights(client, Listing::Topics).await;
+            omissions
+                .refuse()
+                .map_err(|omission| omission.and_then_try("or name the topics with --topic"))?;
             topics.extend(before.keys().map(|(topic, _)| topic));
         }
         // Every offset is known before the first is committed.

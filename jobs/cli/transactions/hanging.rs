@@ -3,6 +3,8 @@
 //! A transaction hangs if its partition has it open both before and after the coordinators are found not to know it.
 //! Its age does not count, because producers choose the timestamps.
 
+use std::time::Duration;
+
 use broker_client::manage::{Listing, OpenTransaction, TransactionDescription};
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::MIRROR;
@@ -14,11 +16,14 @@ use serde_json::{Value, json};
 
 use super::{TOGETHER, coordinated};
 use crate::cli::change::Change;
-use crate::cli::gaps::Gaps;
+use crate::cli::omissions::Omissions;
 use crate::cli::out::{self, Form};
 use crate::cli::topics::existing;
 use crate::failure::{Failure, Outcome};
 use crate::words::shell_quoted;
+
+/// The time between two listings. While a coordinator moves, neither broker lists its transactions.
+const HAND_OVER: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(super) struct Abort {
@@ -46,10 +51,13 @@ enum Verdict<'a> {
 
 /// Returns the unfinished transactions of all coordinators, or fails if some may be missing.
 async fn all_coordinated(client: &Client) -> Result<Vec<TransactionDescription>, Failure> {
-    let mut gaps = Gaps::default();
-    let known = coordinated(client, false, &mut gaps).await?;
-    gaps.refuse()
-        .map_err(|gap| gap.concerning("cannot tell whether an open transaction hangs"))?;
+    let mut omissions = Omissions::default();
+    let mut known = coordinated(client, false, &mut omissions).await?;
+    tokio::time::sleep(HAND_OVER).await;
+    known.extend(coordinated(client, false, &mut omissions).await?);
+    omissions
+        .refuse()
+        .map_err(|omission| omission.concerning("cannot tell whether an open transaction hangs"))?;
     Ok(known)
 }
 
@@ -81,14 +89,14 @@ async fn judge<'a>(
 async fn open_in(
     client: &Client,
     named: &[TopicName],
-    gaps: &mut Gaps,
+    omissions: &mut Omissions,
 ) -> Result<Vec<OpenTransaction>, Failure> {
     let mut topics = Vec::new();
     for name in named {
         topics.push(existing(client, name).await?);
     }
     if named.is_empty() {
-        gaps.check_rights(client, Listing::Topics).await;
+        omissions.check_rights(client, Listing::Topics).await;
         topics = client.topics(None).await?;
     }
     let partitions = topics
@@ -104,19 +112,19 @@ async fn open_in(
     let answers: Vec<_> = asked.buffered(TOGETHER).collect().await;
     Ok(answers
         .into_iter()
-        .filter_map(|open| gaps.note(open))
+        .filter_map(|open| omissions.note(open))
         .flatten()
         .collect())
 }
 
 pub(super) async fn list(client: &Client, topics: &[TopicName], json: bool) -> Outcome {
-    let (mut gaps, mut hanging) = (Gaps::default(), Vec::new());
-    let open = open_in(client, topics, &mut gaps).await?;
+    let (mut omissions, mut hanging) = (Omissions::default(), Vec::new());
+    let open = open_in(client, topics, &mut omissions).await?;
     if !open.is_empty()
-        && let Some(known) = gaps.note(all_coordinated(client).await)
+        && let Some(known) = omissions.note(all_coordinated(client).await)
     {
         for one in open {
-            if let Some(Verdict::Hangs) = gaps.note(judge(client, &one, &known).await) {
+            if let Some(Verdict::Hangs) = omissions.note(judge(client, &one, &known).await) {
                 hanging.push(one);
             }
         }
@@ -127,12 +135,12 @@ pub(super) async fn list(client: &Client, topics: &[TopicName], json: bool) -> O
             in_words(one), one.topic, one.partition, one.start_offset
         )
     });
-    let is_well = hanging.is_empty() && gaps.is_empty();
+    let is_well = hanging.is_empty() && omissions.is_empty();
     let lines = lines.chain(is_well.then(|| "no transaction hangs".to_owned()));
     let report =
-        json!({"hanging": Value::from_iter(hanging.iter().map(as_json)), "incomplete": gaps});
+        json!({"hanging": Value::from_iter(hanging.iter().map(as_json)), "incomplete": omissions});
     Form::new(json, 1).print(&report, || out::lines(lines))?;
-    gaps.warn();
+    omissions.warn();
     Ok((!is_well).then_some(Exit::Partial))
 }
 

@@ -1,7 +1,7 @@
 //! An operator's requests about groups, ACLs, quotas, SCRAM users and transactions. They use only Kafka's APIs.
 //!
 //! All calls are cancel safe, but a cancelled or failed change may have happened. Brokers leave out of their lists
-//! whatever the user may not describe; [`Client::hidden`] tells whether a list can be trusted to be complete.
+//! whatever the user may not describe; [`Client::missing_right`] tells whether a list can be trusted to be complete.
 
 mod acls;
 mod groups;
@@ -21,7 +21,7 @@ pub use self::groups::{GroupDescription, GroupMember, ListedGroup};
 pub use self::quotas::{Quota, QuotaEntity};
 pub use self::transactions::{ListedTransaction, OpenTransaction, TransactionDescription};
 pub use self::users::ScramCredential;
-pub use self::visibility::{Hidden, Listing};
+pub use self::visibility::{Listing, MissingRight};
 use crate::backoff::{Subject, retry};
 use crate::client::{Answer, Client};
 use crate::error::{Error, Result};

@@ -35,7 +35,7 @@ pub enum Listing {
 /// The missing right for which a list may be incomplete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Hidden {
+pub enum MissingRight {
     /// `Describe` on all resources of the type, `*`.
     Wildcard,
     /// `Describe` on this name, or on this prefix if `*` follows it.
@@ -49,7 +49,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker answers until the deadline.
-    pub async fn hidden(&self, listing: Listing) -> Result<Option<Hidden>> {
+    pub async fn missing_right(&self, listing: Listing) -> Result<Option<MissingRight>> {
         let (acls, unread) = match self.acls().await {
             Ok(acls) => (Some(acls), None),
             Err(Error::Kafka {
@@ -59,7 +59,7 @@ impl Client {
             Err(Error::Kafka {
                 code: ErrorCode::ClusterAuthorizationFailed,
                 ..
-            }) => (None, Some(Hidden::Cluster)),
+            }) => (None, Some(MissingRight::Cluster)),
             // Some authorizers keep their rules elsewhere.
             Err(Error::Kafka { .. } | Error::UnsupportedApi { .. }) => (None, None),
             Err(error) => return Err(error),
@@ -74,7 +74,7 @@ impl Client {
             .await?
             .is_some()
         {
-            return Ok(Some(Hidden::Wildcard));
+            return Ok(Some(MissingRight::Wildcard));
         }
         let mut samples = BTreeMap::new();
         for acl in acls
@@ -98,7 +98,7 @@ impl Client {
         let names: Vec<String> = samples.keys().cloned().collect();
         let denied = self.first_denied(listing, &names).await?;
         Ok(denied
-            .map(|name| Hidden::Named(samples.remove(&name).unwrap_or(name)))
+            .map(|name| MissingRight::Named(samples.remove(&name).unwrap_or(name)))
             .or(unread))
     }
 

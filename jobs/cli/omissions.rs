@@ -2,7 +2,7 @@
 
 use anyhow::anyhow;
 use broker_client::Client;
-use broker_client::manage::{Hidden, Listing};
+use broker_client::manage::{Listing, MissingRight};
 use broker_client::protocol::error_code::ErrorCode;
 use loader_pipeline::error::Exit;
 use serde::{Serialize, Serializer};
@@ -11,20 +11,20 @@ use super::topics::topic_name;
 use crate::failure::{Failure, Outcome};
 use crate::stderr;
 
-/// The most gaps that are printed.
+/// The most omissions that are printed.
 const PRINTED: usize = 10;
 
-/// The gaps of one report. In JSON, each is a sentence.
+/// The omissions of one report. In JSON, each is a sentence.
 #[derive(Debug, Default)]
-pub(super) struct Gaps(Vec<Failure>);
+pub(super) struct Omissions(Vec<Failure>);
 
-impl Serialize for Gaps {
+impl Serialize for Omissions {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.collect_seq(self.0.iter().map(Failure::line))
     }
 }
 
-impl Gaps {
+impl Omissions {
     pub(super) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -36,7 +36,7 @@ impl Gaps {
 
     /// Notes a missing right for which brokers may shorten a list.
     pub(super) async fn check_rights(&mut self, client: &Client, listing: Listing) {
-        let Some(Some(hidden)) = self.note(Box::pin(client.hidden(listing)).await) else {
+        let Some(Some(hidden)) = self.note(Box::pin(client.missing_right(listing)).await) else {
             return;
         };
         let (noun, flag) = match listing {
@@ -45,8 +45,8 @@ impl Gaps {
             _ => ("topic", "--topic"),
         };
         let (resource, remedy) = match hidden {
-            Hidden::Wildcard => (format!("all {noun}s"), grant(&format!("{flag} '*'"))),
-            Hidden::Named(name) => (
+            MissingRight::Wildcard => (format!("all {noun}s"), grant(&format!("{flag} '*'"))),
+            MissingRight::Named(name) => (
                 format!("the {noun} `{name}`"),
                 format!(
                     "remove the denial that `logferry acls list` shows, if there is one, or {}",
@@ -72,16 +72,16 @@ impl Gaps {
         self.note(all_are_led(client, state_topic).await);
     }
 
-    /// Fails with the first gap.
+    /// Fails with the first omission.
     pub(super) fn refuse(self) -> Result<(), Failure> {
         self.0.into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// Prints the gaps as warnings.
+    /// Prints the omissions as warnings.
     pub(super) fn warn(&self) {
-        for gap in self.0.iter().take(PRINTED) {
-            super::warn(&gap.line());
-            stderr::lines(gap.remedy_lines());
+        for omission in self.0.iter().take(PRINTED) {
+            super::warn(&omission.line());
+            stderr::lines(omission.remedy_lines());
         }
         if self.0.len() > PRINTED {
             super::warn(&format!(
@@ -91,7 +91,7 @@ impl Gaps {
         }
     }
 
-    /// Prints the gaps, and returns a partial success if there is one.
+    /// Prints the omissions, and returns a partial success if there is one.
     pub(super) fn outcome(&self) -> Outcome {
         self.warn();
         Ok((!self.is_empty()).then_some(Exit::Partial))
