@@ -1,5 +1,6 @@
 //! `logferry mirror verify`
 
+use broker_client::manage::Listing;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::MIRROR;
 use broker_client::{Client, Error};
@@ -9,6 +10,7 @@ use mirror::{LARGEST_BATCH, PartitionReport, VerifyError};
 use serde::Serialize;
 
 use super::source::Source;
+use crate::cli::omissions::Omissions;
 use crate::cli::topics::topic_name;
 use crate::cli::{Brokers, out};
 use crate::failure::{Failure, Outcome};
@@ -20,7 +22,7 @@ use crate::words::counted;
 /// record is missing, duplicated, altered or unreadable. `--brokers` names the cluster with the copies.
 #[derive(Debug, Args)]
 pub(super) struct Verify {
-    /// Topics to compare. Default: all copies of the source's cluster.
+    /// Topics to compare. Default: all copies of the source's cluster, with exit code 76 if ACLs may hide some.
     topics: Vec<String>,
     #[command(flatten)]
     copy: Brokers,
@@ -41,7 +43,10 @@ impl Verify {
                 "read both with isolation.level=read_committed, or check that --brokers and --source are the right way round",
             ));
         }
-        let mut clean = true;
+        let (mut clean, mut omissions) = (true, Omissions::default());
+        if self.topics.is_empty() {
+            omissions.check_rights(&copy, Listing::Topics).await;
+        }
         for topic in self.chosen(&source, &copy).await? {
             let reports = mirror::verify(&source, &copy, &topic).await;
             for report in reports.map_err(incomparable)? {
@@ -49,7 +54,7 @@ impl Verify {
                 self.print(&report)?;
             }
         }
-        Ok((!clean).then_some(Exit::Data))
+        Ok((!clean).then_some(Exit::Data).or(omissions.outcome()?))
     }
 
     /// The topics that were named, or all copies.

@@ -153,6 +153,43 @@ fn promoting_a_paused_copy_says_what_is_missing() {
 }
 
 #[test]
+fn a_record_that_the_copy_refused_is_recovered_by_the_next_attempt() {
+    let (live, offline) = (OurBroker::holding(&events(0, 1, 100)), OurBroker::start());
+    let (dc1, copy) = (&live.address, &offline.address);
+    let mirror = Process::of(&renaming(dc1, copy, "dc1.{topic}"));
+    wait_for(&offline, "dc1.t", 0, 1);
+    drop(mirror);
+    let noise =
+        Vec::from_iter((0..4000_u64).map(|n| (n * n * 7919 % 1_000_003).to_string())).concat();
+    live.add(&[
+        r#"{"n":1}"#,
+        &format!(r#"{{"n":2,"noise":"{noise}"}}"#),
+        r#"{"n":3}"#,
+    ]);
+    let limit = |bytes| {
+        run(&format!(
+            "logferry topics config dc1.t --brokers {copy} --set max.message.bytes={bytes}"
+        ))
+    };
+    run(&format!("logferry mirror promote dc1.t --brokers {copy}"));
+    let recover = format!("logferry mirror recover dc1.t --brokers {copy} --source {dc1}");
+    limit(1000);
+    assert!(
+        !logferry()
+            .args(recover.split(' ').skip(1))
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    limit(1_000_000);
+    run(&recover);
+    let job = Job::smallest(copy, "dc1.t");
+    job.load().expect(0);
+    assert_eq!(loaded(&job), [0, 1, 2, 3]);
+}
+
+#[test]
 fn recoveries_in_any_order_and_after_retention_add_each_record_once() {
     let (live, offline) = (OurBroker::start(), OurBroker::start());
     let (dc1, copy) = (&live.address, &offline.address);
