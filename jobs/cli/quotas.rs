@@ -89,7 +89,9 @@ fn limit(text: &str) -> Result<(String, f64), &'static str> {
         .filter(|_| key.ends_with("_byte_rate"));
     match value.parse().ok().or_else(|| Some(size?.as_u64() as f64)) {
         Some(value) if value > 0.0 && f64::is_finite(value) => Ok((key.to_owned(), value)),
-        _ => Err("a limit is a number above 0; `logferry quotas remove` lifts one"),
+        _ => Err(
+            "a limit is a number above 0, or for bytes per second a size such as 50MB; `logferry quotas remove` lifts one",
+        ),
     }
 }
 

@@ -34,10 +34,13 @@ enum What {
     Delete(Delete),
 }
 
-/// Refuses the spelling that ACLs use, which would name nobody here.
+/// Refuses the spellings that ACLs use, which would name nobody here.
 pub(super) fn user_name(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.starts_with("User:") {
         return Err("expected a name without `User:`");
+    }
+    if text == "*" {
+        return Err("`*` is no wildcard here; a quota for all users has --default-user");
     }
     Ok(text.to_owned())
 }

@@ -15,7 +15,7 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
     ),
     (
         &[ErrorCode::ClusterAuthorizationFailed],
-        "grant this client's user the permission that the broker's message names, or else use `logferry acls`: a producer \
+        "have an administrator grant this client's user the permission on the cluster with `logferry acls`; a producer \
          gets this error if it may write to no topic, or before Kafka 2.8 without IdempotentWrite on the cluster; \
          `logferry docs access-control` lists each command's rights",
     ),

@@ -77,7 +77,7 @@ pub fn audit<'a>(
             summary.warnings.push(OTHER_WINDOWS.to_owned());
         }
         summary.warnings.extend(inbox.head.warning());
-        summary.warnings.extend(idle_upstreams(&context));
+        summary.warnings.extend(upstream_warnings(&context));
         state.write(Name::Head, &inbox.head)?;
         for cluster in context.clusters.iter().flatten() {
             cluster.client.close().await;
@@ -177,24 +177,26 @@ fn settle(
     Ok(None)
 }
 
-/// Warns of each upstream cluster that has none of the topics.
-fn idle_upstreams(context: &Context) -> impl Iterator<Item = String> {
-    let upstream = context
-        .clusters
-        .iter()
-        .take(context.scope.config.upstream.len())
-        .flatten();
-    let idle = upstream.filter(|cluster| {
-        !cluster
-            .topics
-            .keys()
-            .any(|topic| context.scope.takes(topic))
-    });
-    idle.map(|cluster| {
-        format!(
-            "the upstream cluster {} has none of the job's topics",
-            cluster.name
-        )
+/// Names the upstream clusters that are no tier of any topic, and so go unchecked.
+fn upstream_warnings(context: &Context) -> impl Iterator<Item = String> {
+    let upstream = context.scope.config.upstream.iter().zip(&context.clusters);
+    upstream.filter_map(|(config, cluster)| {
+        let state = match cluster {
+            _ if config.lost => {
+                "is marked as lost, so records that were never copied may be missing unnoticed"
+            }
+            None => "cannot be read; if it is gone, see `lost` in `logferry docs mirror-failover`",
+            Some(cluster)
+                if cluster
+                    .topics
+                    .keys()
+                    .any(|topic| context.scope.takes(topic)) =>
+            {
+                return None;
+            }
+            Some(_) => "has none of the job's topics",
+        };
+        Some(format!("the upstream cluster {} {state}", config.name))
     })
 }
 
