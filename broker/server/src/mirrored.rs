@@ -603,16 +603,6 @@ fn check_source(topics: &Topics, wanted: &MirroredTopic) -> Result<(), MirrorErr
     if wanted.partitions == 0 {
         return refuse(format!("topic {name} has no partitions at its source"));
     }
-    if let Some(other) = topics
-        .by_id(wanted.topic_id.0)
-        .filter(|other| other.name != *name)
-    {
-        return refuse(format!(
-            "the target cannot hold {name}, because it has that topic as {other}; restore the earlier `rename`, \
-             exclude the topic, or delete {other} there so that it is copied again",
-            other = other.name
-        ));
-    }
     check_origin(topics, name, &wanted.cluster_id)
 }
 

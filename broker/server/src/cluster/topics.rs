@@ -392,7 +392,8 @@ impl Topics {
             Some(topic) => Err(ChangeError::Setting {
                 code: ErrorCode::InconsistentTopicId,
                 message: format!(
-                    "topic {} already has the id {}",
+                    "topic {0} already has the id {1}, so the target has that topic as {0}; restore the earlier \
+                     `rename`, exclude the topic, or delete {0} there so that it is copied again",
                     topic.name,
                     TopicId(topic_id)
                 ),
