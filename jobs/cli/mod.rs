@@ -107,7 +107,10 @@ enum Command {
 pub fn main() -> ExitCode {
     #[cfg(feature = "failpoints")]
     loader_dataset::failpoint::arm();
-    let matches = help::by_task(Cli::command()).try_get_matches();
+    // The grouped help takes time to render, so only a command line that may print it is parsed again with it.
+    let matches = Cli::command()
+        .try_get_matches()
+        .or_else(|_| help::by_task(Cli::command()).try_get_matches());
     let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return refuse_arguments(error),

@@ -1,6 +1,6 @@
 //! Appends to a promoted copy the committed records that only its source has.
 //!
-//! Those are the records after the copy's end, and those of transactions that the promotion aborted and the source
+//! The copy lacks the records after its end, and the transactions that the promotion aborted and the source
 //! committed. A record is present if the copy has an equal, committed one at its offset. Each appended record names its
 //! original in a header, so a repeated recovery skips what an earlier one covered.
 

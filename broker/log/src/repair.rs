@@ -57,7 +57,7 @@ impl PartitionLog {
     /// the offset, the leader epoch and the size of a damaged batch.
     ///
     /// # Errors
-    /// [`Error::Io`], and those of [`PartitionReader::first_damage`].
+    /// The write or the fsync fails, or [`PartitionReader::first_damage`] does.
     pub fn repair(&mut self, intact: &RecordBatch) -> Result<bool> {
         let (reader, header) = (self.reader(), intact.header());
         let offset = header.base_offset.max(self.log_start);

@@ -35,7 +35,7 @@ impl Demote {
         let cluster_id = source.cluster().await?.cluster_id.unwrap_or_default();
         let mut pairs = Vec::new();
         for topic in &topics {
-            let original = check_topic(topic, &here, &source).await?;
+            let original = check_topic(topic, &here, &source, &cluster_id).await?;
             check_records((&here, topic), (&source, &original)).await?;
             pairs.push((topic, original));
         }
@@ -60,10 +60,10 @@ async fn check_topic(
     topic: &TopicName,
     here: &Client,
     source: &Client,
+    cluster_id: &str,
 ) -> Result<TopicName, Failure> {
     let Some(theirs) = source.counterpart_of(&existing(here, topic).await?).await? else {
         let origin = here.topic_origin(topic).await?;
-        let cluster_id = source.cluster().await?.cluster_id.unwrap_or_default();
         if let Some(origin) = origin
             .as_ref()
             .filter(|origin| origin.cluster_id != cluster_id)

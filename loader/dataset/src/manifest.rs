@@ -109,7 +109,13 @@ impl PartitionState {
 
     /// Returns true if ids show that both positions are in one partition.
     fn is_same_partition(&self, other: &Self) -> bool {
-        let names = |one: &Self, other: &Self| one.topic_ids().any(|id| Some(id) == other.topic_id);
+        let names = |one: &Self, other: &Self| {
+            other.topic_id.is_some_and(|id| {
+                one.topic_id == Some(id)
+                    || (id.is_derived()
+                        && TopicId::derived(&one.key.cluster_id, &one.key.topic) == id)
+            })
+        };
         self.key.partition == other.key.partition && (names(self, other) || names(other, self))
     }
 }

@@ -17,8 +17,6 @@ use crate::metadata::metadata_request;
 
 /// A name, and a suffix for prefixes, that no ACL is expected to mention. The broker's log shows it in a denial.
 const UNNAMED: &str = "-logferry-checks-its-rights";
-/// The length limit of a topic's name.
-const MAX_TOPIC_BYTES: usize = 249;
 
 /// A list that brokers filter by the user's rights.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +64,7 @@ impl Client {
         };
         let (resource_type, longest) = match listing {
             Listing::Groups => return Ok(unread),
-            Listing::Topics => (ResourceType::Topic, MAX_TOPIC_BYTES),
+            Listing::Topics => (ResourceType::Topic, TopicName::MAX_LEN),
             Listing::TransactionalIds => (ResourceType::TransactionalId, usize::MAX),
         };
         if self

@@ -49,7 +49,7 @@ pub struct Compatibility {
 }
 
 impl RegistryClient {
-    /// Lists the subjects in order: those of the configured context, or else all.
+    /// Lists the subjects in order. A configured context limits the list to its own subjects.
     ///
     /// # Errors
     /// The registry gave no usable answer until the deadline.

@@ -331,7 +331,7 @@ impl Sink<'_> {
     }
 }
 
-/// Returns those of `partitions` in which a connector has read beyond the files, each with a clause that says so.
+/// Returns the partitions in which a connector has read beyond the files, each with a clause that says so.
 async fn groups_ahead(
     client: &Client,
     job: &JobConfig,
