@@ -135,7 +135,22 @@ pub(crate) async fn elect_unclean(
     id: &TopicPartition,
 ) -> Result<(), ChangeError> {
     let mut attempts = Attempts::new(member);
-    let (session, view) = attempts.next().await?;
+    // Metadata omits a dead leader before the controller has removed it, and a clean election may still follow.
+    let is_pending = |view: &View| {
+        find(view, id).is_ok_and(|(stored, min_isr)| {
+            next(
+                &stored.state,
+                Event::Brokers(&view.registrations()),
+                min_isr,
+            ) != stored.state
+        })
+    };
+    let (session, view) = loop {
+        let (session, view) = attempts.next().await?;
+        if !is_pending(&view) && attempts.shown(|shown| shown.number >= view.number).await {
+            break (session, view);
+        }
+    };
     let term = term(&session, &view)?;
     let (stored, min_isr) = find(&view, id)?;
     if stored.state.leader.is_some() {
