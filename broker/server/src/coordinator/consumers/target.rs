@@ -10,7 +10,6 @@ use super::{
     assignors::{self, Candidate, DEFAULT},
     member::Consumer,
 };
-use crate::{pattern::matching, seldom::warn_seldom};
 
 /// The topics that a pattern matches among those that a client may describe.
 #[derive(Debug, Clone)]
@@ -128,7 +127,7 @@ impl Consumers {
     }
 
     fn assign(&mut self, catalog: &dyn Catalog) {
-        self.match_unheard(catalog);
+        self.update_matches(catalog);
         let names = self.subscribed().into_iter();
         let topics: BTreeMap<ByteString, TopicSize> = names
             .filter_map(|name| Some((name.clone(), catalog.size_of(&name)?)))
@@ -159,27 +158,28 @@ impl Consumers {
         self.topics = Some(topics);
     }
 
-    /// Drops unused matches. The rights of a member that was loaded are unknown until its next heartbeat, so its
-    /// pattern sees only the topics that the group has already.
-    fn match_unheard(&mut self, catalog: &dyn Catalog) {
+    /// Drops unused matches. The rights of a loaded member are unknown until its next heartbeat. Its pattern meanwhile
+    /// stands for the topics that members hold through that pattern, so no pattern is evaluated under the group's lock.
+    fn update_matches(&mut self, catalog: &dyn Catalog) {
         let used: BTreeSet<_> = self.members.values().filter_map(key_of).collect();
         self.matches.retain(|key, _| used.contains(key));
         for key in used {
             self.matches.entry(key).or_insert_with_key(|(pattern, _)| {
-                let partitions = self.members.values().flat_map(|member| &member.target);
-                let ids: BTreeSet<_> = partitions.map(|(id, _)| *id).collect();
-                let names = ids.into_iter().filter_map(|id| catalog.name_of(id));
-                let found = matching(pattern, names, |name| name).inspect_err(|problem| {
-                    warn_seldom!(
-                        ?pattern,
-                        problem,
-                        "a pattern has no topics until its member's next heartbeat"
-                    );
-                });
-                Adopted {
-                    names: found.into_iter().flatten().collect(),
-                    ..Adopted::default()
+                let mut adopted = Adopted::default();
+                for member in self
+                    .members
+                    .values()
+                    .filter(|member| member.details.pattern.as_ref() == Some(pattern))
+                {
+                    let held = member
+                        .target
+                        .iter()
+                        .filter_map(|(id, _)| catalog.name_of(*id));
+                    adopted
+                        .names
+                        .extend(held.filter(|name| !member.details.topics.contains(name)));
                 }
+                adopted
             });
         }
     }
