@@ -61,6 +61,7 @@ pub(crate) struct TestBroker {
     pub(crate) mirror: MirrorTarget,
     pub(crate) folder: Arc<TempDir>,
     stop: CancellationToken,
+    killed: CancellationToken,
     runtime: Option<Runtime>,
     served: Option<JoinHandle<Result<(), Error>>>,
 }
@@ -123,7 +124,8 @@ impl TestBroker {
             .build()
             .unwrap();
         let stop = CancellationToken::new();
-        let token = stop.clone();
+        let killed = CancellationToken::new();
+        let (token, frozen) = (stop.clone(), killed.clone());
         let cluster_id = broker.cluster_id();
         let mirror = broker.mirror_targets()("test".to_owned());
         let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -131,7 +133,13 @@ impl TestBroker {
             let listener = broker.bind().await?;
             let addresses = (listener.addresses(), listener.admin_addr());
             sender.send(addresses).unwrap();
-            broker.serve(listener, token).await
+            let mut serving = Box::pin(broker.serve(listener, token));
+            // A runtime that shuts down cancels blocking work first. The broker must not react by leaving its cluster.
+            tokio::select! {
+                biased;
+                () = frozen.cancelled() => std::future::pending().await,
+                served = &mut serving => served,
+            }
         });
         let (addresses, admin) = receiver.await.unwrap();
         Self {
@@ -142,6 +150,7 @@ impl TestBroker {
             mirror,
             folder,
             stop,
+            killed,
             runtime: Some(runtime),
             served: Some(served),
         }
@@ -184,6 +193,7 @@ impl TestBroker {
 
     /// Drops every task of the broker where it stands: no flush, no mark.
     pub(crate) async fn kill(mut self) -> Arc<TempDir> {
+        self.killed.cancel();
         let runtime = self.runtime.take().unwrap();
         tokio::task::spawn_blocking(move || runtime.shutdown_timeout(PATIENCE))
             .await
