@@ -39,11 +39,8 @@ impl Omissions {
         let Some(Some(hidden)) = self.note(Box::pin(client.missing_right(listing)).await) else {
             return;
         };
-        let (noun, flag) = match listing {
-            Listing::Groups => ("group", "--group"),
-            Listing::TransactionalIds => ("transactional id", "--transactional-id"),
-            _ => ("topic", "--topic"),
-        };
+        let noun = listing.noun();
+        let flag = format!("--{}", noun.replace(' ', "-"));
         let (resource, remedy) = match hidden {
             MissingRight::Wildcard => (format!("all {noun}s"), grant(&format!("{flag} '*'"))),
             MissingRight::Named(name) => (

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::CommittedOffset;
+use broker_client::manage::Listing;
 use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
 use futures::StreamExt as _;
@@ -37,6 +38,7 @@ pub(crate) async fn keep_in_step(common: &Common, wanted: &[String], interval: D
         common,
         wanted,
         settled: BTreeMap::new(),
+        are_rights_checked: false,
     };
     let mut logged_reason = None;
     while !wanted.is_empty() {
@@ -59,6 +61,7 @@ struct Groups<'a> {
     wanted: &'a [String],
     /// The offsets that the target last accepted for each group, and when.
     settled: BTreeMap<String, (GroupOffsets, Instant)>,
+    are_rights_checked: bool,
 }
 
 impl Groups<'_> {
@@ -93,6 +96,13 @@ impl Groups<'_> {
         let settled = settled.into_iter();
         self.settled
             .extend(settled.map(|(group, offsets)| (group, (offsets, now))));
+        if outcome.is_ok() && !self.are_rights_checked {
+            let check = self
+                .common
+                .client
+                .warn_of_hidden(Listing::Groups, self.wanted);
+            self.are_rights_checked = Box::pin(check).await.is_ok();
+        }
         outcome
     }
 

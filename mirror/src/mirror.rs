@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::Client;
+use broker_client::manage::Listing;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use futures::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore};
@@ -134,6 +135,7 @@ impl Control {
         if cluster_id == target_id {
             return Err(Error::SameCluster { cluster_id });
         }
+        Box::pin(client.warn_of_hidden(Listing::Topics, config.selection.patterns())).await?;
         let common = Arc::new(Common {
             client,
             target,

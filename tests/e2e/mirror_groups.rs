@@ -152,3 +152,21 @@ fn values(brokers: &str, topic: &str, partition: i32) -> Vec<(i64, i64)> {
         .map(|(offset, value)| (offset, number(value)))
         .collect()
 }
+
+#[test]
+fn a_mirror_warns_of_topics_and_groups_that_acls_hide() {
+    let acls = [(
+        "LOGFERRY__BROKER__ACLS",
+        r#"{enabled=true, super_users=["User:admin"]}"#,
+    )];
+    let (source, target) = (OurBroker::start_with(&acls), OurBroker::start());
+    let mirror = Process::of(
+        &(file(&source.address, &target.address, &["page_*"], "") + "sync_groups = ['billing']"),
+    );
+    let has_warned = || {
+        ["topics that match `page_*`", "groups that match `billing`"]
+            .iter()
+            .all(|text| mirror.log().contains(text))
+    };
+    assert!(wait_until(PATIENCE, has_warned).is_ok(), "{}", mirror.log());
+}

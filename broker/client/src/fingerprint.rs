@@ -91,6 +91,27 @@ impl Client {
         )
     }
 
+    /// Returns the fingerprint of the record or transaction marker at an offset, if the log has a readable one.
+    ///
+    /// # Errors
+    /// Those of [`Self::match_record`].
+    pub async fn fingerprint_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<RecordFingerprint>> {
+        let batch = self.readable_batch_at(topic, partition, offset).await?;
+        Ok(batch.and_then(|batch| {
+            let records = batch.records(self.inner.config.max_batch_bytes).ok()?;
+            let mut readable = (&records).into_iter().map_while(std::result::Result::ok);
+            readable
+                .find(|record| record.offset == offset)
+                .as_ref()
+                .map(RecordFingerprint::of)
+        }))
+    }
+
     /// Like [`Self::match_record`], for many partitions, of which it reads `concurrency` at a time. Each of those
     /// holds one connection and one batch. Cancel safe.
     ///

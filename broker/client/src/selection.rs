@@ -25,6 +25,12 @@ pub struct Selection {
 }
 
 impl Selection {
+    /// Returns the names and patterns that select topics.
+    #[must_use]
+    pub fn patterns(&self) -> &[String] {
+        &self.wanted
+    }
+
     /// Creates a selection. `*` matches zero or more characters, and `?` exactly one.
     ///
     /// # Errors

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::OnceLock;
 
+use broker_client::manage::Listing;
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::record::RecordFingerprint;
 use broker_client::protocol::topic_settings::MIRROR;
 use broker_client::{Client, FetchOptions, IsolationLevel, Rename};
 use loader_dataset::failpoint;
@@ -13,7 +15,7 @@ use loader_pipeline::source::snapshot::isolation;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::scope::{ClusterScope, Scope};
+use crate::scope::{ClusterScope, SOURCE, Scope};
 use crate::unsigned;
 
 /// The offsets of each partition of a topic.
@@ -56,6 +58,11 @@ impl Cluster {
             .await
             .map_err(failed)?;
         let id = client.cluster().await.map_err(failed)?.cluster_id;
+        if cluster.name == SOURCE {
+            Box::pin(client.warn_of_hidden(Listing::Topics, scope.selection.patterns()))
+                .await
+                .map_err(failed)?;
+        }
         let listed = client.topics(None).await.map_err(failed)?.into_iter();
         let topics = listed.filter(|topic| !topic.internal).filter_map(|topic| {
             let name = cluster.listed_name(&topic.name, scope)?;
@@ -118,16 +125,58 @@ impl Cluster {
             .is_some())
     }
 
-    /// Returns true if producers are known to write the topic here. Only logferry tells, to a user with `DescribeConfigs`.
-    pub(crate) async fn accepts_producers(&self, topic: &TopicName) -> Result<bool, Error> {
+    /// Returns true if producers, and no mirror of `upstream`, are known to write the topic here. Only logferry tells,
+    /// to a user with `DescribeConfigs`. For other users, it fails once the two logs differ.
+    pub(crate) async fn is_promoted(
+        &self,
+        topic: &TopicName,
+        upstream: &Self,
+    ) -> Result<bool, Error> {
         match self.has_copy(topic).await {
-            Err(Error::Cluster { source, .. })
-                if source.code() == Some(ErrorCode::TopicAuthorizationFailed) =>
-            {
-                Ok(false)
+            Err(error) if matches!(&error, Error::Cluster { source, .. } if source.code() == Some(ErrorCode::TopicAuthorizationFailed)) => {
+                match self.has_diverged(topic, upstream).await? {
+                    true => Err(error),
+                    false => Ok(false),
+                }
             }
             is_copy => Ok(!is_copy? && self.takes_mirrors && self.topics.contains_key(topic)),
         }
+    }
+
+    /// Returns true if both clusters have different records at the last offset that they share in some partition.
+    async fn has_diverged(&self, topic: &TopicName, upstream: &Self) -> Result<bool, Error> {
+        let (copies, originals) = (self.logs(topic).await?, upstream.logs(topic).await?);
+        for (&partition, copy) in &copies {
+            let shared = originals
+                .get(&partition)
+                .map(|original| original.start.max(copy.start)..original.end.min(copy.end));
+            let Some(offset) = shared.and_then(|mut shared| shared.next_back()) else {
+                continue;
+            };
+            let copied = self.fingerprint_at(topic, partition, offset).await?;
+            let original = upstream.fingerprint_at(topic, partition, offset).await?;
+            if copied
+                .zip(original)
+                .is_some_and(|(copied, original)| copied != original)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn fingerprint_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: u64,
+    ) -> Result<Option<RecordFingerprint>, Error> {
+        let name = self.local_name(topic);
+        let found = self
+            .client
+            .fingerprint_at(&name, partition, offset.cast_signed())
+            .await;
+        found.map_err(|error| self.failure(topic, error))
     }
 
     pub(crate) fn leader_epoch(&self, topic: &TopicName, partition: i32) -> Option<i32> {

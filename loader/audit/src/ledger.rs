@@ -74,6 +74,9 @@ pub(crate) struct Ledger {
     pub(crate) last_records: BTreeMap<i32, RecordFingerprint>,
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) event_times: EventTimes,
+    /// The clusters that come before a promoted copy. Their counts are still needed.
+    #[serde(deserialize_with = "crate::state::appended")]
+    pub(crate) former_tiers: Vec<String>,
 }
 
 /// One process that writes to the topic. Times are by its own clock, except `heard_ms`.

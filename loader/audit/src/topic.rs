@@ -132,6 +132,7 @@ async fn join_chain<'a>(
             }
             None if was_tier(&chosen.name)
                 || chosen.rename.is_some()
+                || ledger.former_tiers.contains(&chosen.name)
                 || ledger.looked_ms.is_none() =>
             {
                 return Err(Obstacle::Down(&chosen.name));
@@ -160,6 +161,7 @@ async fn join_chain<'a>(
             strangers.push(&former.name);
         }
     }
+    ledger.former_tiers = former_tiers.iter().map(|name| (*name).to_owned()).collect();
     ledger.adopt(
         clusters.iter().map(|cluster| &*cluster.name),
         topic_id,
@@ -175,8 +177,8 @@ async fn join_chain<'a>(
 /// Returns the index of the last promoted copy. The chain begins there, because the clusters before it may have other
 /// records at its offsets.
 async fn promoted_tier(clusters: &[&Cluster], topic: &TopicName) -> Result<Option<usize>, Error> {
-    for (index, cluster) in clusters.iter().enumerate().skip(1).rev() {
-        if cluster.accepts_producers(topic).await? {
+    for ((index, cluster), upstream) in clusters.iter().enumerate().skip(1).zip(clusters).rev() {
+        if Box::pin(cluster.is_promoted(topic, upstream)).await? {
             return Ok(Some(index));
         }
     }

@@ -160,6 +160,35 @@ fn no_report_is_healthy_while_acls_hide_a_part() {
 }
 
 #[test]
+fn a_pattern_that_exceeds_the_users_rights_is_warned_of() {
+    let node = secured(false);
+    node.by_admin("topics create page_views");
+    ends(
+        &node.pipe("{\"n\":1}\n", "produce page_views --client-config admin"),
+        0,
+        &[],
+    );
+    node.by_admin("acls add --principal User:alice --operation Read,DescribeConfigs --topic page_ --topic logferry. --prefixed --execute");
+    for (pattern, warns) in [("*", true), ("page_*", false)] {
+        let job = format!(
+            "name = 'j'\n[source]\nbrokers = ['{}']\ntopics = ['{pattern}']\n[source.sasl]\nmechanism = 'SCRAM-SHA-512'\n\
+             username = 'alice'\npassword = 'secret'\n[output]\ndataset = '{}/{{topic}}'\n",
+            node.address,
+            node.dir.path().join("datasets").display()
+        );
+        write(node.dir.path(), "job.toml", job);
+        for command in ["load --create", "audit"] {
+            let said = String::from_utf8(node.run(&format!("{command} job.toml")).stderr).unwrap();
+            assert_eq!(
+                said.contains("ACLs may hide topics that match"),
+                warns,
+                "{command} {pattern}: {said}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_stored_user_logs_in_until_another_deletes_it() {
     let node = secured(true);
     has(&node.by_admin("users set bob"), "would create");

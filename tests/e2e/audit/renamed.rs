@@ -7,6 +7,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use test_support::{Kafka, KafkaOptions, random_topic, zookeeper};
 
+use super::sites::{Right, WITH_ACLS, open_up, restrict};
 use super::*;
 use crate::datacentres::{blocks_of, renaming, run};
 use crate::harness::{assert_success, catching, list, pause, seeds, spawn};
@@ -124,6 +125,46 @@ fn a_promoted_copy_is_audited_with_and_without_its_datacentre() {
     ));
     job.load().expect(0);
     assert_eq!(audit(&job, &[]).expect(0).json["produced"], 12);
+}
+
+#[test]
+fn a_promoted_copy_is_not_complete_without_the_right_or_the_cluster_that_would_tell() {
+    let (mut live, offline) = (broker_with(&[]), OurBroker::start_with(WITH_ACLS));
+    let (source, copy) = (&live.address.clone(), &offline.address);
+    let upstream = format!(
+        "[grouping]\n[audit]\ngrace = '0s'\n[[audit.upstream]]\nname = 'live'\nbrokers = ['{source}']\n"
+    );
+    offline.create_topic(COUNTS_TOPIC, 1, &["retention.ms=-1"]);
+    let job = with_state(Job::new(copy, "t", &upstream));
+    job.edit("[output]", "retry_deadline = '2s'\n[output]");
+    server(source, "web/1").send_and_count(*PAST_MS, 1..=5);
+    let mirror = Process::start(source, copy, &["t"], "");
+    wait_for(&offline, "t", 0, 5);
+    drop(mirror);
+    job.load().expect(0);
+    restrict(&offline, "t", &[Right::Read]);
+    audit(&job, &[]).expect(0);
+    open_up(&offline, "t");
+
+    server(source, "web/2").send_and_count(*PAST_MS, 1..=3);
+    run(&format!("logferry mirror promote t --brokers {copy}"));
+    server(copy, "web/3").send_and_count(*PAST_MS + HOUR_MS, 1..=4);
+    job.load().expect(0);
+    restrict(&offline, "t", &[Right::Read]);
+    assert!(
+        audit(&job, &[])
+            .json
+            .to_string()
+            .contains("needs DescribeConfigs")
+    );
+    open_up(&offline, "t");
+    audit(&job, &[]).expect(65);
+    live.kill();
+    assert!(
+        audit(&job, &[]).json["topics"]
+            .to_string()
+            .contains("live cannot be read")
+    );
 }
 
 const FAULTS: usize = 100;

@@ -9,11 +9,13 @@ use std::collections::BTreeMap;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::messages::DescribeTransactionsRequest;
+use tracing::warn;
 
 use super::{PatternType, ResourceType};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::metadata::metadata_request;
+use crate::selection::is_pattern;
 
 /// A name, and a suffix for prefixes, that no ACL is expected to mention. The broker's log shows it in a denial.
 const UNNAMED: &str = "-logferry-checks-its-rights";
@@ -28,6 +30,18 @@ pub enum Listing {
     Groups,
     /// The transactional ids.
     TransactionalIds,
+}
+
+impl Listing {
+    /// Returns the word for one entry, such as `topic`.
+    #[must_use]
+    pub const fn noun(self) -> &'static str {
+        match self {
+            Self::Topics => "topic",
+            Self::Groups => "group",
+            Self::TransactionalIds => "transactional id",
+        }
+    }
 }
 
 /// The missing right for which a list may be incomplete.
@@ -100,6 +114,34 @@ impl Client {
             .or(unread))
     }
 
+    /// Logs a warning for each name or pattern, with `*` and `?`, that covers names which this user may not describe.
+    /// It asks about one name for each, and so does not notice the denial of another single name.
+    ///
+    /// # Errors
+    /// No broker answers until the deadline.
+    pub async fn warn_of_hidden(&self, listing: Listing, patterns: &[String]) -> Result<()> {
+        if listing == Listing::Groups && self.missing_right(listing).await?.is_none() {
+            return Ok(());
+        }
+        // A request for a named topic fails by itself.
+        for pattern in patterns
+            .iter()
+            .filter(|text| listing != Listing::Topics || is_pattern(text))
+        {
+            let sample = pattern.replacen('*', UNNAMED, 1).replace(['*', '?'], "-");
+            if self.first_denied(listing, &[sample]).await?.is_some() {
+                let noun = listing.noun();
+                // Servers hide this crate's other warnings by default.
+                warn!(
+                    target: "acls",
+                    "ACLs may hide {noun}s that match `{pattern}`, and those are left out; have an administrator \
+                     grant this user Describe on all such {noun}s, or name only the permitted ones"
+                );
+            }
+        }
+        Ok(())
+    }
+
     async fn first_denied(&self, listing: Listing, names: &[String]) -> Result<Option<String>> {
         if listing == Listing::Topics {
             let names: Vec<TopicName> = names.iter().filter_map(|name| name.parse().ok()).collect();
@@ -110,6 +152,17 @@ impl Client {
             return Ok(denied
                 .map(|topic| topic.name.unwrap_or_default().to_string())
                 .min());
+        }
+        if listing == Listing::Groups {
+            for name in names {
+                match self.group_offsets(name).await {
+                    Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+                        return Ok(Some(name.clone()));
+                    }
+                    other => other?,
+                };
+            }
+            return Ok(None);
         }
         // Any broker will do, because it checks the right before it looks for the id.
         let request = |_| DescribeTransactionsRequest {

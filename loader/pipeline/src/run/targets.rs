@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::TopicOrigin;
+use broker_client::manage::Listing;
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::selection::{Selection, fits, is_pattern, placeholder_value};
@@ -73,7 +74,11 @@ pub fn at_source(session: &Session) -> BoxFuture<'_, Result<Targets, Error>> {
         let (job, mut matched) = (session.job(), BTreeSet::new());
         let selection = selection(job)?;
         if job.source.has_patterns() {
-            let all = session.client().await?.topics(None).await?;
+            let client = session.client().await?;
+            client
+                .warn_of_hidden(Listing::Topics, &job.source.topics)
+                .await?;
+            let all = client.topics(None).await?;
             matched.extend(
                 all.into_iter()
                     .filter(|topic| selection.takes(topic))

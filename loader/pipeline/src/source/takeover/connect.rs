@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_client::Client;
+use broker_client::manage::Listing;
 use broker_client::protocol::ids::TopicName;
 use futures::{StreamExt as _, TryStreamExt as _};
 use loader_store::{Entry, Store, StorePath, Stores};
@@ -350,6 +351,10 @@ async fn groups_ahead(
         }
         _ => Err(error),
     };
+    let pattern = [format!("{GROUP_PREFIX}*")];
+    Box::pin(client.warn_of_hidden(Listing::Groups, &pattern))
+        .await
+        .or_else(unless_denied)?;
     let (groups, errors) = client.groups().await?;
     errors.into_iter().try_for_each(unless_denied)?;
     let is_connector = |group: &&String| {
