@@ -10,7 +10,7 @@ use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_pipeline::columns::SchemaChange;
 use loader_pipeline::error::{Error, chain};
-use loader_pipeline::run::progress::{Progress, Quiet};
+use loader_pipeline::scan::progress::{Progress, Quiet};
 
 use crate::stderr;
 use crate::words::counted;

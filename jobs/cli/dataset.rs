@@ -6,6 +6,7 @@ use clap::Args;
 use loader_dataset::DatasetLocation;
 use loader_dataset::layout::Layout;
 use loader_pipeline::job::JobConfig;
+use loader_pipeline::job::placeholders::placeholder;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{self, Target};
 use loader_store::Patience;
@@ -91,6 +92,6 @@ pub(super) async fn in_store(session: &Session) -> Result<Vec<Target>, Failure> 
 
 /// Returns true if the job's placeholder, filled with `topic`, gives this location.
 pub(super) fn is_of_topic(job: &JobConfig, location: &str, topic: &str) -> bool {
-    targets::placeholder(job)
+    placeholder(job)
         .is_some_and(|placeholder| job.output.dataset.replace(placeholder, topic) == location)
 }

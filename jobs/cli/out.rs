@@ -5,7 +5,7 @@
 use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write};
 
 use loader_pipeline::job::JobConfig;
-use loader_pipeline::run::targets::placeholder;
+use loader_pipeline::job::placeholders::placeholder;
 use serde::Serialize;
 
 use crate::words::printable;

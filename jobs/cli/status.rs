@@ -7,9 +7,10 @@ use std::path::PathBuf;
 use clap::Args;
 use loader_dataset::layout::RunNumber;
 use loader_pipeline::error::Error;
+use loader_pipeline::job::placeholders::TOPIC;
 use loader_pipeline::maintenance::status::{Status, status};
 use loader_pipeline::run::session::Session;
-use loader_pipeline::run::targets::{TOPIC, Target, at_source};
+use loader_pipeline::run::targets::{Target, at_source};
 use loader_store::Patience;
 
 use self::limits::Limits;

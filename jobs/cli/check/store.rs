@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use loader_dataset::DatasetLocation;
 use loader_pipeline::error::Exit;
+use loader_pipeline::job::placeholders::{TOPIC, placeholder};
 use loader_pipeline::run::session::Session;
-use loader_pipeline::run::targets::{TOPIC, Target, placeholder};
+use loader_pipeline::run::targets::Target;
 use loader_store::{HdfsStore, Login, StorePath, Usage};
 
 use super::{Findings, Found};

@@ -11,7 +11,7 @@ use broker_client::protocol::record::RecordFingerprint;
 use broker_client::protocol::topic_settings::MIRROR;
 use broker_client::{Client, FetchOptions, IsolationLevel, Rename};
 use loader_dataset::failpoint;
-use loader_pipeline::source::snapshot::isolation;
+use loader_pipeline::job::clients::isolation;
 use uuid::Uuid;
 
 use crate::error::Error;

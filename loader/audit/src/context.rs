@@ -7,8 +7,9 @@ use broker_client::protocol::ids::TopicName;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::PublishedFile;
+use loader_pipeline::job::placeholders::{ORIGINAL, placeholder};
 use loader_pipeline::run::session::Session;
-use loader_pipeline::run::targets::{ORIGINAL, location, placeholder};
+use loader_pipeline::run::targets::location;
 use tokio::sync::OnceCell;
 
 use crate::clusters::Cluster;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use broker_client::protocol::ids::TopicName;
 use broker_client::selection::{Selection, is_pattern};
 use broker_client::{ClientConfig, Clock as _, Rename, SystemClock};
+use loader_pipeline::job::clients::client_config;
 use loader_pipeline::job::{AuditConfig, JobConfig, OWN_TIERS};
-use loader_pipeline::run::load::client_config;
 
 use crate::error::Error;
 use crate::hour::hour_of;

@@ -677,3 +677,9 @@ fn transform_remedy(error: &TransformError) -> Option<String> {
     };
     Some(text.to_owned())
 }
+
+pub(crate) fn config(problem: String) -> Error {
+    Error::Config {
+        problems: vec![problem],
+    }
+}

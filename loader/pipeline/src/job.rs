@@ -3,6 +3,8 @@
 //! Every table rejects unknown keys. Sizes and durations are strings (`"256MiB"`, `"30s"`).
 
 mod audit;
+pub mod clients;
+pub mod placeholders;
 mod records;
 mod services;
 

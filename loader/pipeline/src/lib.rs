@@ -3,12 +3,15 @@
 //! ```text
 //! run::load ─► source: snapshot, columns ─► plan ─► tasks: range ─► rows ─► files ─► loader_dataset::commit
 //! ```
+//! Each module imports only those before it:
 //! - [`job`] is the job file;
+//! - [`scan`] turns ranges into Arrow batches;
 //! - [`source`] queries the cluster and the registry, and infers columns;
 //! - [`run`] plans a run, executes its tasks here or on YARN, and publishes it;
-//! - [`maintenance`] verifies, reports on and rewinds a dataset, and [`followers`] keep tables in step with it;
-//! - [`loader_dataset`] holds the documents and the commit protocol;
-//! - [`loader_rows`], whose modules are re-exported here, turns record batches into rows and rows into files.
+//! - [`followers`] keep tables in step with a dataset, and [`maintenance`] verifies, reports on and rewinds it.
+//!
+//! [`loader_dataset`] holds the documents and the commit protocol. [`loader_rows`], whose modules are re-exported here,
+//! turns record batches into rows and rows into files.
 //!
 //! This crate must never decide anything by the wall clock after planning, use a consumer group's offsets as
 //! its position, or fall back to an older run.
@@ -27,6 +30,7 @@ pub mod job;
 pub mod maintenance;
 mod released;
 pub mod run;
+pub mod scan;
 pub mod source;
 
 pub use loader_rows::{

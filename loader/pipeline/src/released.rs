@@ -977,9 +977,9 @@ pub mod history {
 pub mod progress {
     use super::*;
     use crate::columns::SchemaChange;
-    pub use crate::run::progress::{Quiet, Stage};
+    pub use crate::scan::progress::{Quiet, Stage};
 
-    /// The released form of [`run::progress::Progress`].
+    /// The released form of [`crate::scan::progress::Progress`].
     pub trait Progress: Send + Sync + std::fmt::Debug {
         fn planned(&self, plan: &Plan, finished: usize);
         fn advanced(&self, offsets: u64, bytes: u64);
@@ -1041,19 +1041,21 @@ pub mod progress {
     }
 
     adapter!(
-        Progress as run::progress::Progress,
+        Progress as crate::scan::progress::Progress,
         dataset::plan::Plan,
         dataset::manifest::Manifest,
         Released::approximate
     );
     adapter!(
-        run::progress::Progress as Progress,
+        crate::scan::progress::Progress as Progress,
         Plan,
         Manifest,
         Released::successor
     );
 
-    pub(super) fn successor(listener: &Arc<dyn Progress>) -> Arc<dyn run::progress::Progress> {
+    pub(super) fn successor(
+        listener: &Arc<dyn Progress>,
+    ) -> Arc<dyn crate::scan::progress::Progress> {
         Arc::new(Arc::clone(listener))
     }
 }
@@ -1288,11 +1290,11 @@ pub mod load {
     }
 
     pub fn store_config(job: &JobConfig) -> StoreConfig {
-        new::store_config(&job.successor())
+        job::clients::store_config(&job.successor())
     }
 
     pub fn client_config(job: &JobConfig) -> broker_client::ClientConfig {
-        new::client_config(&job.successor())
+        job::clients::client_config(&job.successor())
     }
 }
 
@@ -1370,8 +1372,9 @@ pub mod engine {
 pub mod targets {
     use super::session::Session;
     use super::*;
+    pub use crate::job::placeholders::TOPIC;
     use crate::run::targets as new;
-    pub use crate::run::targets::{TOPIC, Target, Targets};
+    pub use crate::run::targets::{Target, Targets};
 
     impl Target {
         pub fn is_matched(&self, job: &JobConfig) -> bool {
@@ -1398,8 +1401,8 @@ pub mod targets {
 
 pub mod snapshot {
     use super::*;
+    pub use crate::job::clients::isolation;
     use crate::source::snapshot as new;
-    pub use crate::source::snapshot::isolation;
 
     released_struct! {
         #[derive(Debug, Clone)]

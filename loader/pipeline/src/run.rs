@@ -9,7 +9,6 @@ pub(crate) mod limits;
 pub mod load;
 pub(crate) mod memory;
 pub(crate) mod planner;
-pub mod progress;
 pub mod session;
 pub mod targets;
 pub(crate) mod task;

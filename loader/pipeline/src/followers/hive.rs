@@ -30,7 +30,6 @@ use serde::{Deserialize, Serialize};
 pub use self::shape::Shape;
 use self::shape::is_same_location;
 use crate::error::Error;
-use crate::job::JobConfig;
 use crate::run::session::Session;
 
 /// The changes that [`register`] made.
@@ -96,26 +95,6 @@ pub fn prune<'a>(
         )
         .await
     })
-}
-
-/// Returns a client for the job's Metastore, if it has one.
-pub(crate) fn metastore(job: &JobConfig) -> Option<Metastore> {
-    let hive = job.hive.as_ref()?;
-    let user = ["HADOOP_USER_NAME", "USER", "LOGNAME"]
-        .into_iter()
-        .find_map(|name| std::env::var(name).ok());
-    Some(Metastore::new(loader_hive::Settings {
-        addresses: loader_hive::addresses(&hive.metastore).unwrap_or_default(),
-        kerberos: hive
-            .principal
-            .clone()
-            .map(|principal| loader_hive::Kerberos {
-                login: job.hadoop.clone(),
-                principal,
-            }),
-        user: user.unwrap_or_else(|| "logferry".to_owned()),
-        timeout: hive.timeout.as_duration(),
-    }))
 }
 
 /// `.logferry/hive`: the result of the last comparison. It is advisory, and only saves reading every manifest.

@@ -7,8 +7,8 @@ use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
 use super::JobConfig;
+use crate::job::placeholders::{ORIGINAL, TOPIC, placeholder};
 use crate::quantity::Period;
-use crate::run::targets::{ORIGINAL, TOPIC, placeholder};
 
 /// `[yarn]`
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

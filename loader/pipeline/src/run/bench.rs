@@ -25,13 +25,13 @@ use crate::decode::{Decoder, Refusal, ValueFormat};
 use crate::encode::FileEncoder;
 use crate::encode::parquet::ParquetEncoder;
 use crate::error::Error;
-use crate::run::load::{Load, Outcome, client_config};
+use crate::job::clients::{client_config, isolation};
+use crate::run::load::{Load, Outcome};
 use crate::run::memory::TaskMemory;
-use crate::run::progress::{Progress, Stage, cpu_time};
 use crate::run::session::Session;
-use crate::run::task::records_of;
+use crate::scan::progress::{Progress, Stage, cpu_time};
+use crate::scan::range::records_of;
 use crate::source::schemas::Schemas;
-use crate::source::snapshot::isolation;
 use crate::transform::{TransformError, coordinates};
 
 /// The number of rows decoded per batch, as in a load.

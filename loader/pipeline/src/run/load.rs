@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::{Client, ClientConfig, RecordMatch};
+use broker_client::{Client, RecordMatch};
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::assemble::{CompletedTasks, finished};
@@ -24,21 +24,20 @@ use loader_dataset::commit::{markers, rewind_cleanup};
 use loader_dataset::manifest::{LeftOut, Manifest};
 use loader_dataset::plan::{Plan, PlannedPartition};
 use loader_dataset::skip::Skip;
-use loader_store::{Patience, StoreConfig};
+use loader_store::Patience;
 use tokio_util::sync::CancellationToken;
 
 pub use self::single_task::SingleTask;
 use crate::columns::check_change_ignoring_case;
-use crate::error::Error;
+use crate::error::{Error, config};
 use crate::job::{EngineConfig, JobConfig};
-use crate::quantity::in_bytes;
 use crate::run::engine::Engine;
 use crate::run::limits::{check_rejected, check_untaken};
 use crate::run::planner::fingerprint;
-use crate::run::progress::{Progress, Quiet};
-use crate::run::session::Session;
+use crate::run::session::{Session, threads};
 use crate::run::targets::Target;
 use crate::run::task::TaskContext;
+use crate::scan::progress::{Progress, Quiet};
 
 /// One load of one dataset.
 #[derive(Debug, Clone)]
@@ -465,12 +464,6 @@ struct Driver {
     session: Session,
 }
 
-pub(crate) fn config(problem: String) -> Error {
-    Error::Config {
-        problems: vec![problem],
-    }
-}
-
 /// Opens the store of a dataset.
 ///
 /// # Errors
@@ -487,36 +480,6 @@ pub fn store_patience(engine: &EngineConfig, stop: &CancellationToken) -> Patien
     Patience::until(engine.store_patience.as_duration(), stop)
 }
 
-/// Returns a job's store settings.
-#[must_use]
-pub fn store_config(job: &JobConfig) -> StoreConfig {
-    StoreConfig {
-        operation_timeout: job.engine.store_timeout.as_duration(),
-        login: job.hadoop.clone(),
-        ..StoreConfig::default()
-    }
-}
-
-/// Returns the settings of the client of a job's source.
-#[must_use]
-pub fn client_config(job: &JobConfig) -> ClientConfig {
-    ClientConfig {
-        bootstrap: job.source.brokers.clone(),
-        tls: job.source.tls.clone(),
-        sasl: job.source.sasl.clone(),
-        client_id: format!("logferry-load-{}", job.name),
-        request_timeout: job.source.request_timeout.as_duration(),
-        retry_deadline: job.source.retry_deadline.as_duration(),
-        max_batch_bytes: in_bytes(job.source.max_batch_bytes),
-        ..ClientConfig::default()
-    }
-}
-
 pub(crate) fn lease_timeout(job: &JobConfig) -> Duration {
     job.engine.lease_timeout.as_duration()
-}
-
-pub(crate) fn threads(job: &JobConfig) -> usize {
-    let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    job.engine.threads.unwrap_or_else(cores).max(1)
 }

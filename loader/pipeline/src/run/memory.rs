@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use bytesize::ByteSize;
-use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 use crate::job::EngineConfig;
 use crate::quantity::in_bytes;
@@ -57,7 +57,8 @@ pub struct TaskMemory {
     encoders: Arc<Semaphore>,
     outgoing: Arc<Semaphore>,
     outgoing_bytes: u32,
-    oversize: Arc<Mutex<()>>,
+    /// Lets one task at a time work on data that is larger than its part.
+    pub(crate) oversize: Arc<Mutex<()>>,
 }
 
 impl TaskMemory {
@@ -141,20 +142,6 @@ impl TaskMemory {
             .acquire_many_owned(room)
             .await
             .ok()
-    }
-
-    /// Waits until a batch of this size may be decoded. A batch larger than a task's part gets a guard, which
-    /// the caller must keep until the rows are buffered or spilled.
-    pub(crate) async fn admit(&self, bytes: usize) -> Option<OwnedMutexGuard<()>> {
-        if bytes <= self.pending_bytes {
-            return None;
-        }
-        Some(self.admit_oversize().await)
-    }
-
-    /// Waits until no other task works on data that is larger than its part.
-    pub(crate) async fn admit_oversize(&self) -> OwnedMutexGuard<()> {
-        Arc::clone(&self.oversize).lock_owned().await
     }
 }
 

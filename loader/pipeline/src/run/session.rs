@@ -12,12 +12,11 @@ use loader_store::{Patience, StoreConfig, Stores};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use crate::error::Error;
-use crate::followers::hive;
+use crate::error::{Error, config};
 use crate::job::JobConfig;
+use crate::job::clients::{client_config, metastore, store_config};
 use crate::quantity::in_bytes;
 use crate::run::engine::Engine;
-use crate::run::load::{client_config, config, store_config, threads};
 use crate::run::memory::TaskMemory;
 use crate::run::task::TaskContext;
 use crate::run::yarn;
@@ -64,7 +63,7 @@ impl Session {
             client: OnceCell::new(),
             slots: Arc::new(Semaphore::new(threads(job).min(memory.most_tasks))),
             memory,
-            metastore: hive::metastore(job),
+            metastore: metastore(job),
         };
         Self {
             shared: Arc::new(shared),
@@ -171,4 +170,9 @@ impl Session {
             error = interrupted => Err(error),
         }
     }
+}
+
+pub(crate) fn threads(job: &JobConfig) -> usize {
+    let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    job.engine.threads.unwrap_or_else(cores).max(1)
 }

@@ -13,26 +13,13 @@ use broker_client::selection::{Selection, fits, is_pattern, placeholder_value};
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::latest_if_any;
 
-use crate::error::Error;
+use crate::error::{Error, config};
 use crate::job::JobConfig;
-use crate::run::load::config;
+use crate::job::placeholders::{ORIGINAL, TOPIC, placeholder};
 use crate::run::session::Session;
-
-/// Stands for the topic's name in `output.dataset` and `hive.table`.
-pub const TOPIC: &str = "{topic}";
-/// Stands there for the name that the topic has for its producers, which its renamed copies share.
-pub const ORIGINAL: &str = "{original}";
 
 /// The topics per request for their settings.
 const TOPICS_PER_REQUEST: usize = 200;
-
-/// Returns the placeholder in `output.dataset`; `None` if all topics share one dataset.
-#[must_use]
-pub fn placeholder(job: &JobConfig) -> Option<&'static str> {
-    [TOPIC, ORIGINAL]
-        .into_iter()
-        .find(|placeholder| job.output.dataset.contains(placeholder))
-}
 
 /// One dataset of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -274,17 +261,6 @@ pub fn location(job: &JobConfig, topic: &TopicName) -> String {
     job.output
         .dataset
         .replace(placeholder(job).unwrap_or(TOPIC), topic.as_str())
-}
-
-/// Returns the value of the placeholder in the URI of one of the job's datasets.
-pub(crate) fn name_in(job: &JobConfig, uri: &str) -> Option<TopicName> {
-    let placeholder = placeholder(job)?;
-    let [templates, names] = [&job.output.dataset, uri]
-        .map(|path| path.rsplit('/').filter(|name| !matches!(*name, "" | ".")));
-    let (template, name) = templates
-        .zip(names)
-        .find(|(template, _)| template.contains(placeholder))?;
-    placeholder_value(template, placeholder, name)?.parse().ok()
 }
 
 /// Lists the directory above the first placeholder of the path, and returns the names that its entries may stand for.

@@ -1,9 +1,7 @@
 //! One attempt of one task: reads ranges and atomically produces files and a report.
 //!
 //! ```text
-//! fetch range ─► record batches ─► RecordTransform ─► per directory: encoder ─► attempt/00000.part …
-//!                     └ counts by batch headers                                 attempt/attempt.json
-//!                                                                               rename to done
+//! scan ─► per directory: encoder ─► attempt/00000.part … ─► attempt/attempt.json ─► rename to done
 //! ```
 //! An attempt reads exactly its ranges from their stored starts. It deletes only its own abandoned files, and
 //! its only rename is to `done`. A later attempt finds that name taken and changes nothing.
@@ -12,13 +10,13 @@ mod encoder;
 mod explain;
 mod files;
 mod held;
-mod range;
 mod row_group;
 mod sink;
 mod spill;
 pub(crate) mod spool;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_client::Client;
 use broker_registry::client::RegistrySettings;
@@ -32,18 +30,13 @@ use loader_store::StorePath;
 use uuid::Uuid;
 
 use self::files::TaskFiles;
-use self::range::RangeReader;
-pub(crate) use self::range::{count_in, decompressed_cap, records_of};
 use crate::error::Error;
 use crate::run::memory::TaskMemory;
-use crate::run::progress::{Progress, Stage, StageClock};
+use crate::scan::progress::{Progress, Stage, StageClock};
+use crate::scan::{Scan, ScanSource, range};
 use crate::source::schemas::Schemas;
 use crate::transform::{Counts, RecordTransform};
 use crate::untaken::Untaken;
-
-/// The number of decoded rows that triggers a sort, unless the byte limit comes first. Sized to stay in the
-/// CPU caches.
-const DRAIN_ROWS: usize = 16 * 1024;
 
 /// The context shared by all attempts of a plan.
 #[derive(Debug, Clone)]
@@ -62,6 +55,20 @@ pub(crate) struct TaskContext {
     pub(crate) memory: TaskMemory,
     /// The receiver of progress reports.
     pub(crate) progress: Arc<dyn Progress>,
+}
+
+impl TaskContext {
+    fn source(&self) -> ScanSource<'_> {
+        let planned = &self.plan.source;
+        ScanSource {
+            client: &self.client,
+            isolation: planned.isolation,
+            max_batch_bytes: usize::try_from(planned.max_batch_bytes).unwrap_or(usize::MAX),
+            prefetch_bytes: self.memory.prefetch_bytes,
+            retry_deadline: Duration::from_millis(planned.retry_deadline_ms.unsigned_abs()),
+            skips: &self.plan.skips,
+        }
+    }
 }
 
 /// Runs one attempt and makes it the task's result, unless another attempt was first.
@@ -136,11 +143,18 @@ async fn write_files(
 ) -> Result<AttemptReport, Error> {
     let plan = &context.plan;
     let memory = &context.memory;
-    let mut transform =
+    let transform =
         RecordTransform::with_settings(Arc::new(plan.transform_settings()), &plan.format)?
             .with_guessed(&plan.guessed_columns)
             .with_max_pending(2 * memory.pending_bytes);
-    let mut files = TaskFiles::new(context, task, directory.clone(), &transform);
+    let mut scan = Scan {
+        source: context.source(),
+        sink: TaskFiles::new(context, task, directory.clone(), &transform),
+        transform,
+        pending_bytes: memory.pending_bytes,
+        oversize: &memory.oversize,
+        clock: StageClock::start(&*context.progress),
+    };
     let schemas = Schemas::new(
         &plan.source,
         context.registry.as_ref(),
@@ -148,56 +162,15 @@ async fn write_files(
         Some(&context.staging),
     );
     let mut ranges = Vec::with_capacity(task.ranges.len());
-    let mut clock = StageClock::start(&*context.progress);
     for range in &task.ranges {
-        let mut reader = RangeReader::new(context, range);
-        while let Some(records) = reader.next().await? {
-            clock.lap(Stage::Unpack);
-            let size = records.records.size_in_bytes();
-            let mut oversize = memory.admit(size).await;
-            if oversize.is_some() {
-                files.make_room(size)?;
-                transform.reserve_for_row(usize::MAX);
-            } else {
-                transform.reserve_for_row(memory.pending_bytes);
-            }
-            let mut wanted = records.wanted;
-            while let Some(left) = transform.push(
-                range.topic.as_str(),
-                range.partition,
-                &records.records,
-                wanted.clone(),
-            )? {
-                clock.lap(Stage::Decode);
-                match transform.needed_schema() {
-                    Some(id) => {
-                        transform.learn(id, schemas.writer(&plan.format, &range.topic, id).await?);
-                    }
-                    None => drain(&mut transform, &mut files, &mut clock).await?,
-                }
-                if transform.needs_memory() {
-                    oversize = Some(memory.admit_oversize().await);
-                    transform.reserve_for_row(usize::MAX);
-                }
-                wanted.start = left;
-            }
-            // A large batch is not kept while its rows are written.
-            drop(records.records);
-            clock.lap(Stage::Decode);
-            if oversize.is_some()
-                || transform.rows_pending() >= DRAIN_ROWS
-                || transform.bytes_pending() >= memory.pending_bytes
-            {
-                drain(&mut transform, &mut files, &mut clock).await?;
-            }
-        }
-        ranges.push(reader.finish()?);
+        let writer_schema = |id| schemas.writer(&plan.format, &range.topic, id);
+        ranges.push(scan.read(range, writer_schema).await?);
     }
-    drain(&mut transform, &mut files, &mut clock).await?;
+    scan.drain().await?;
     failpoint!("task.written");
-    let written = files.close().await?;
-    clock.lap(Stage::Encode);
-    report(task, ranges, written, transform.untaken())
+    let written = scan.sink.close().await?;
+    scan.clock.lap(Stage::Encode);
+    report(task, ranges, written, scan.transform.untaken())
 }
 
 /// Combines the counts of the ranges with those of the files.
@@ -237,17 +210,4 @@ fn report(
     report.event_time_from = written.event_time_from;
     report.untaken = untaken;
     Ok(report)
-}
-
-/// Sorts the decoded rows and passes them to the files.
-async fn drain(
-    transform: &mut RecordTransform,
-    files: &mut TaskFiles<'_>,
-    clock: &mut StageClock<'_>,
-) -> Result<(), Error> {
-    let chunk = transform.drain()?;
-    clock.lap(Stage::Group);
-    files.write(chunk).await?;
-    clock.lap(Stage::Encode);
-    Ok(())
 }

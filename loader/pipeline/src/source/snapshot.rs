@@ -9,9 +9,7 @@ use std::collections::BTreeMap;
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::{
-    Client, IsolationLevel, ListedOffset, OffsetSpec, TopicMetadata, TopicOrigin, TopicSetting,
-};
+use broker_client::{Client, ListedOffset, OffsetSpec, TopicMetadata, TopicOrigin, TopicSetting};
 use futures::StreamExt as _;
 use loader_dataset::manifest::{LeftOut, Manifest, PartitionState};
 use loader_dataset::plan::Isolation;
@@ -20,6 +18,7 @@ pub use super::continuity::LogOffsets;
 use super::continuity::PositionChecker;
 use super::known_positions::KnownPositions;
 use crate::error::Error;
+use crate::job::clients::isolation;
 use crate::job::{JobConfig, StartAt};
 use crate::source::takeover;
 
@@ -456,15 +455,6 @@ fn unplannable(error: broker_client::Error) -> Result<String, Error> {
     match error {
         broker_client::Error::NoLeader { .. } => Ok(error.to_string()),
         other => Err(other.into()),
-    }
-}
-
-/// Converts the job's isolation level to the client's.
-#[must_use]
-pub const fn isolation(isolation: Isolation) -> IsolationLevel {
-    match isolation {
-        Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
-        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
     }
 }
 

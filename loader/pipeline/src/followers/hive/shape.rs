@@ -13,11 +13,10 @@ use loader_hive::{Column, Definition, Metastore, Storage, Table, TableChange, Ta
 use super::columns::{self, TableColumn};
 use super::ddl::Dialect;
 use super::{avro_schema, hive3};
-use crate::error::Error;
+use crate::error::{Error, config};
+use crate::job::placeholders::{ORIGINAL, TOPIC, name_in, placeholder};
 use crate::job::{JobConfig, OutputConfig};
-use crate::run::load::config;
 use crate::run::session::Session;
-use crate::run::targets::{ORIGINAL, TOPIC, name_in, placeholder};
 
 /// A dataset as a table.
 #[derive(Debug, Clone)]

@@ -12,11 +12,11 @@ use loader_dataset::skip;
 
 use super::history::History;
 use crate::error::{Error, Exit, chain};
+use crate::job::clients::{client_config, isolation};
 use crate::job::{JobConfig, StartAt};
 use crate::quantity::in_bytes;
-use crate::run::load::client_config;
-use crate::run::task::{count_in, decompressed_cap};
-use crate::source::snapshot::{self, isolation};
+use crate::scan::range::{count_in, decompressed_cap};
+use crate::source::snapshot;
 
 /// A cluster, and the job that reaches it.
 #[derive(Clone)]

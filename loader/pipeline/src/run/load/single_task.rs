@@ -9,14 +9,14 @@ use loader_dataset::commit::staging::{read_plan, taken_over};
 use loader_dataset::layout::{Layout, StagingLayout};
 use loader_store::{StoreConfig, StorePath};
 
-use super::{config, confirm_topics};
-use crate::error::Error;
+use super::confirm_topics;
+use crate::error::{Error, config};
 use crate::job::EngineConfig;
 use crate::run::engine::attempts;
 use crate::run::memory::TaskMemory;
-use crate::run::progress::Progress;
 use crate::run::task::TaskContext;
 use crate::run::yarn::failures;
+use crate::scan::progress::Progress;
 use crate::source::connection::{planned_client_config, restored};
 
 /// The settings of tasks that run apart from their load.

@@ -1,11 +1,11 @@
 //! Queries the source about an unreadable range, so that the error can suggest a fix.
 
-use broker_client::FetchOptions;
 use loader_dataset::skip::Skip;
 
 use super::TaskContext;
 use crate::error::Error;
-use crate::source::snapshot::{isolation, readable_settings};
+use crate::scan::ScanSource;
+use crate::source::snapshot::readable_settings;
 
 /// Returns `error`, or a more specific one.
 pub(super) async fn explained(context: &TaskContext, error: Error) -> Error {
@@ -54,18 +54,15 @@ async fn damaged_offsets(context: &TaskContext, error: &broker_client::Error) ->
         .partitions
         .iter()
         .find(|p| p.topic == *topic && p.partition == *partition)?;
-    let options = FetchOptions {
-        isolation: isolation(plan.source.isolation),
-        prefetch_bytes: Some(1 << 20),
+    let source = ScanSource {
+        prefetch_bytes: 1 << 20,
+        ..context.source()
     };
     let start = planned.start.max(*offset);
     let (mut damaged, mut end) = (start, planned.end);
     while end - damaged > 1 {
         let middle = damaged.midpoint(end);
-        let mut fetch =
-            context
-                .client
-                .fetch_range(topic.clone(), *partition, middle..middle + 1, options);
+        let mut fetch = source.fetch(topic, *partition, middle..middle + 1);
         let base_offset = match fetch.next().await {
             Ok(found) => found.map_or(middle, |found| found.batch.header().base_offset),
             Err(broker_client::Error::CorruptBatch { offset, .. }) => offset,

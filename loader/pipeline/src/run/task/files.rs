@@ -28,6 +28,7 @@ use crate::encode::RowGroupCut;
 use crate::error::Error;
 use crate::rejected::rejected_schema;
 use crate::run::memory::Piece;
+use crate::scan::ScanSink;
 use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform};
 
 /// The maximum number of files being closed concurrently. Each waits for the disk or for its replicas.
@@ -86,41 +87,6 @@ impl<'a> TaskFiles<'a> {
             counts: BTreeMap::new(),
             samples: Vec::new(),
         }
-    }
-
-    /// Buffers a decoded chunk and writes any full row groups.
-    pub(super) async fn write(&mut self, chunk: Chunk) -> Result<(), Error> {
-        self.count(&chunk)?;
-        let batch = self.held.hold(chunk.rows);
-        let oversize = batch.bytes > self.context.memory.pending_bytes * 2;
-        for group in chunk.groups {
-            self.add(FileKind::Data, group, &batch)?;
-        }
-        drop(batch);
-        if let Some(rejected) = chunk.rejected {
-            let group = GroupRows {
-                directory: Arc::from(REJECTED),
-                rows: 0..rejected.num_rows(),
-                event_time_ms: None,
-                spans: Vec::new(),
-            };
-            let batch = self.held.hold(rejected);
-            self.add(FileKind::Rejected, group, &batch)?;
-        }
-        if oversize {
-            // An oversize chunk must not stay in memory even while earlier row groups are written.
-            self.spill_all()?;
-        }
-        self.write_full().await?;
-        self.make_room(0)
-    }
-
-    /// Spills the buffered rows if `bytes` more would exceed the limit. Blocks.
-    pub(super) fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
-        if self.held.is_full(bytes) {
-            self.spill_all()?;
-        }
-        Ok(())
     }
 
     fn spill_all(&mut self) -> Result<(), Error> {
@@ -376,5 +342,42 @@ impl OpenFile {
         (published.rows, published.ranges) = (rows, ranges);
         (published.min_event_time_ms, published.max_event_time_ms) = self.event_time_ms.unzip();
         Ok((ending, published))
+    }
+}
+
+impl ScanSink for TaskFiles<'_> {
+    /// Spills the buffered rows if `bytes` more would exceed the limit. Blocks.
+    fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
+        if self.held.is_full(bytes) {
+            self.spill_all()?;
+        }
+        Ok(())
+    }
+
+    /// Buffers a decoded chunk and writes any full row groups.
+    async fn write(&mut self, chunk: Chunk) -> Result<(), Error> {
+        self.count(&chunk)?;
+        let batch = self.held.hold(chunk.rows);
+        let oversize = batch.bytes > self.context.memory.pending_bytes * 2;
+        for group in chunk.groups {
+            self.add(FileKind::Data, group, &batch)?;
+        }
+        drop(batch);
+        if let Some(rejected) = chunk.rejected {
+            let group = GroupRows {
+                directory: Arc::from(REJECTED),
+                rows: 0..rejected.num_rows(),
+                event_time_ms: None,
+                spans: Vec::new(),
+            };
+            let batch = self.held.hold(rejected);
+            self.add(FileKind::Rejected, group, &batch)?;
+        }
+        if oversize {
+            // An oversize chunk must not stay in memory even while earlier row groups are written.
+            self.spill_all()?;
+        }
+        self.write_full().await?;
+        self.make_room(0)
     }
 }

@@ -4,13 +4,13 @@ use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
-use broker_client::{BatchKind, Client, FetchOptions};
+use broker_client::{BatchKind, Client};
 
 use crate::error::{Error, Exit};
 use crate::job::JobConfig;
 use crate::quantity::in_bytes;
-use crate::run::task::decompressed_cap;
-use crate::source::snapshot::isolation;
+use crate::scan::ScanSource;
+use crate::scan::range::decompressed_cap;
 
 /// Records sampled at each end, shared among the partitions.
 const RECORDS: usize = 10_000;
@@ -36,8 +36,14 @@ pub(super) async fn sample(
     stretches.retain(|(.., offsets)| !offsets.is_empty());
     let shares = stretches.len().max(1);
     let reader = SampleReader {
-        client,
-        job,
+        source: ScanSource {
+            client,
+            isolation: job.source.isolation,
+            max_batch_bytes: in_bytes(job.source.max_batch_bytes),
+            prefetch_bytes: 512 << 10,
+            retry_deadline: job.source.retry_deadline.as_duration(),
+            skips: &[],
+        },
         records: (RECORDS / shares).max(LEAST_RECORDS),
         bytes: BYTES / shares,
     };
@@ -61,8 +67,7 @@ pub(super) async fn sample(
 
 /// Reads a bounded sample.
 struct SampleReader<'a> {
-    client: &'a Client,
-    job: &'a JobConfig,
+    source: ScanSource<'a>,
     records: usize,
     bytes: usize,
 }
@@ -74,15 +79,8 @@ impl SampleReader<'_> {
         (topic, partition, offsets): Stretch<'_>,
         sampler: &mut Sampler<'_>,
     ) -> Result<i64, Error> {
-        let source = &self.job.source;
-        let options = FetchOptions {
-            isolation: isolation(source.isolation),
-            prefetch_bytes: Some(512 << 10),
-        };
-        let cap = decompressed_cap(in_bytes(source.max_batch_bytes));
-        let mut fetch = self
-            .client
-            .fetch_range(topic.clone(), partition, offsets.clone(), options);
+        let cap = decompressed_cap(self.source.max_batch_bytes);
+        let mut fetch = self.source.fetch(topic, partition, offsets.clone());
         let (mut count, mut bytes) = (0, 0);
         while count < self.records
             && bytes <= self.bytes

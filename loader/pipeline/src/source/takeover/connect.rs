@@ -25,7 +25,7 @@ use self::wal::LastCommit;
 use super::{NEW_TOPIC, Offsets};
 use crate::error::{Error, chain};
 use crate::job::JobConfig;
-use crate::run::load::store_config;
+use crate::job::clients::store_config;
 
 /// The maximum number of listings in flight.
 const LISTINGS_AT_ONCE: usize = 16;

@@ -11,29 +11,23 @@ use std::time::Duration;
 use broker_client::protocol::record::{
     RecordBatch as KafkaRecordBatch, RecordFingerprint, Records,
 };
-use broker_client::{BatchKind, FetchOptions, FetchedBatch, IsolationLevel, RangeFetch};
+use broker_client::{BatchKind, FetchedBatch, IsolationLevel, RangeFetch};
 use loader_dataset::manifest::LoadedRange;
 use loader_dataset::plan::{Isolation, TaskRange};
 use loader_dataset::skip::{self, Skip};
 
-use super::TaskContext;
+use super::ScanSource;
 use crate::error::Error;
-use crate::source::snapshot::isolation;
+use crate::scan::progress::Progress;
 use crate::transform::Counts;
 use crate::untaken::{Kind, Untaken};
 
 /// A larger batch is fingerprinted at once, so that it is not retained until the next one arrives.
 const MAX_RETAINED_BYTES: usize = 4 << 20;
 
-/// The data records of one batch, and its offsets within the range.
-pub(super) struct RangeRecords {
-    pub(super) records: Records,
-    pub(super) wanted: Range<i64>,
-}
-
 /// Walks a range in offset order.
-pub(super) struct RangeReader<'a> {
-    context: &'a TaskContext,
+pub(crate) struct RangeReader<'a> {
+    source: ScanSource<'a>,
     range: &'a TaskRange,
     /// The parts of the range between skipped offsets that are still to be fetched.
     parts: std::vec::IntoIter<Range<i64>>,
@@ -44,15 +38,15 @@ pub(super) struct RangeReader<'a> {
 }
 
 impl<'a> RangeReader<'a> {
-    pub(super) fn new(context: &'a TaskContext, range: &'a TaskRange) -> Self {
+    pub(crate) fn new(source: ScanSource<'a>, range: &'a TaskRange) -> Self {
         let parts = skip::remaining(
-            &context.plan.skips,
+            source.skips,
             &range.topic,
             range.partition,
             range.start..range.end,
         );
         Self {
-            context,
+            source,
             range,
             parts: parts.into_iter(),
             fetch: None,
@@ -61,15 +55,18 @@ impl<'a> RangeReader<'a> {
         }
     }
 
-    /// Returns the next batch with data, or `None` at the end of the range. Only the position ends a range,
-    /// never an empty fetch response.
-    pub(super) async fn next(&mut self) -> Result<Option<RangeRecords>, Error> {
+    /// Returns the records of the next batch with data, and its offsets within the range. Only the position ends a
+    /// range, never an empty fetch response.
+    pub(crate) async fn next(
+        &mut self,
+        progress: &dyn Progress,
+    ) -> Result<Option<(Records, Range<i64>)>, Error> {
         while let Some(FetchedBatch { batch, kind }) = self.next_batch().await? {
             let size = u64::try_from(batch.bytes().len()).unwrap_or(u64::MAX);
             let before = self.tally.position;
             let taken = self.take(&batch, kind)?;
             let moved = u64::try_from(self.tally.position - before).unwrap_or(0);
-            self.context.progress.advanced(moved, size);
+            progress.advanced(moved, size);
             if taken.is_some() {
                 return Ok(taken);
             }
@@ -82,7 +79,7 @@ impl<'a> RangeReader<'a> {
         let (topic, partition) = (&self.range.topic, self.range.partition);
         let partitions = [partition];
         let logs =
-            self.context
+            self.source
                 .client
                 .log_ranges(topic, &partitions, IsolationLevel::ReadUncommitted);
         // If the broker does not respond, the fetch reports that.
@@ -106,12 +103,11 @@ impl<'a> RangeReader<'a> {
     }
 
     async fn next_batch(&mut self) -> Result<Option<FetchedBatch>, Error> {
-        let (context, range) = (self.context, self.range);
+        let (source, range) = (self.source, self.range);
         loop {
             if let Some(fetch) = &mut self.fetch {
-                let patience =
-                    Duration::from_millis(context.plan.source.retry_deadline_ms.unsigned_abs());
-                let Ok(fetched) = tokio::time::timeout(patience, fetch.next()).await else {
+                let Ok(fetched) = tokio::time::timeout(source.retry_deadline, fetch.next()).await
+                else {
                     self.refuse_shortened_log().await?;
                     continue;
                 };
@@ -125,16 +121,7 @@ impl<'a> RangeReader<'a> {
                 return Ok(None);
             };
             self.tally.skip_to(&part);
-            let options = FetchOptions {
-                isolation: isolation(context.plan.source.isolation),
-                prefetch_bytes: Some(context.memory.prefetch_bytes),
-            };
-            self.fetch = Some(context.client.fetch_range(
-                range.topic.clone(),
-                range.partition,
-                part,
-                options,
-            ));
+            self.fetch = Some(source.fetch(&range.topic, range.partition, part));
         }
     }
 
@@ -142,15 +129,13 @@ impl<'a> RangeReader<'a> {
         &mut self,
         batch: &KafkaRecordBatch,
         kind: BatchKind,
-    ) -> Result<Option<RangeRecords>, Error> {
+    ) -> Result<Option<(Records, Range<i64>)>, Error> {
         let header = batch.header();
         let Some(wanted) = self.tally.enter(header.base_offset..header.next_offset()) else {
             return Ok(None);
         };
         let whole = wanted == (header.base_offset..header.next_offset());
-        if kind == BatchKind::Control
-            && self.context.plan.source.isolation == Isolation::ReadCommitted
-        {
+        if kind == BatchKind::Control && self.source.isolation == Isolation::ReadCommitted {
             self.tally.last_abort =
                 RecordFingerprint::of_abort_marker(batch).or(self.tally.last_abort);
         }
@@ -160,8 +145,7 @@ impl<'a> RangeReader<'a> {
                 .leave(&wanted, kind, records, header.partition_leader_epoch);
             return Ok(None);
         }
-        let most = usize::try_from(self.context.plan.source.max_batch_bytes).unwrap_or(usize::MAX);
-        let records = records_of(self.range, batch, most)?;
+        let records = records_of(self.range, batch, self.source.max_batch_bytes)?;
         let count = if whole {
             u64::try_from(header.records_count).unwrap_or(0)
         } else {
@@ -184,7 +168,7 @@ impl<'a> RangeReader<'a> {
                 self.fingerprint_last_data(&records);
             }
         }
-        Ok((kind == BatchKind::Data).then_some(RangeRecords { records, wanted }))
+        Ok((kind == BatchKind::Data).then_some((records, wanted)))
     }
 
     /// Notes the last record of the retained batch, whose decompressed form is `records`, and releases the batch.
@@ -200,7 +184,7 @@ impl<'a> RangeReader<'a> {
     ///
     /// # Errors
     /// Fails if an offset has no record and the topic does not allow holes.
-    pub(super) fn finish(mut self) -> Result<Tally, Error> {
+    pub(crate) fn finish(mut self) -> Result<Tally, Error> {
         if let Some((batch, _)) = &self.last_data {
             let records = records_of(self.range, batch, MAX_RETAINED_BYTES)?;
             self.fingerprint_last_data(&records);
@@ -254,16 +238,16 @@ pub(crate) fn count_in(
 
 /// The running offset counts of a range.
 #[derive(Debug, Clone)]
-pub(super) struct Tally {
-    pub(super) loaded: LoadedRange,
+pub(crate) struct Tally {
+    pub(crate) loaded: LoadedRange,
     /// The offsets that were skipped.
-    pub(super) untaken: Untaken,
+    pub(crate) untaken: Untaken,
     /// The last data record that was read.
-    pub(super) last_record: Option<RecordFingerprint>,
+    pub(crate) last_record: Option<RecordFingerprint>,
     /// The last marker of a transaction whose records were left out.
-    pub(super) last_abort: Option<RecordFingerprint>,
+    pub(crate) last_abort: Option<RecordFingerprint>,
     /// The first data record of each leader epoch.
-    pub(super) epoch_starts: BTreeMap<i32, RecordFingerprint>,
+    pub(crate) epoch_starts: BTreeMap<i32, RecordFingerprint>,
     position: i64,
     /// End of the part that is being read.
     part_end: i64,
@@ -349,7 +333,7 @@ impl Tally {
     }
 
     /// Takes the transform's counts for the data records.
-    pub(super) const fn take_counts(&mut self, counts: &Counts) {
+    pub(crate) const fn take_counts(&mut self, counts: &Counts) {
         self.loaded.counts.rows = counts.rows;
         self.loaded.counts.rejected = counts.rejected;
         self.loaded.counts.tombstones_skipped = counts.tombstones_skipped;
@@ -360,7 +344,7 @@ impl Tally {
 ///
 /// # Errors
 /// Fails if the sums do not match, which indicates a bug.
-pub(super) fn settle(tallies: Vec<Tally>) -> Result<Vec<LoadedRange>, Error> {
+pub(crate) fn settle(tallies: Vec<Tally>) -> Result<Vec<LoadedRange>, Error> {
     for tally in &tallies {
         let loaded = &tally.loaded;
         let counts = &loaded.counts;

@@ -47,7 +47,7 @@ pub trait Progress: Send + Sync + std::fmt::Debug {
 
 /// Reports a thread's CPU time per stage. Reads the thread's CPU clock once per lap.
 pub(crate) struct StageClock<'a> {
-    progress: &'a dyn Progress,
+    pub(crate) progress: &'a dyn Progress,
     last: Duration,
 }
 

@@ -1,0 +1,135 @@
+//! The scan: offset ranges of partitions to Arrow batches. It needs no plan, staging directory or store.
+//!
+//! ```text
+//! ScanSource ─► RangeReader: batches, counted by their headers ─► RecordTransform ─► ScanSink
+//! ```
+//! The transform's columns are the projection: no other field is decoded.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use broker_avro::framing::SchemaId;
+use broker_client::protocol::ids::TopicName;
+use broker_client::{Client, FetchOptions, RangeFetch};
+use loader_dataset::plan::{Isolation, TaskRange};
+use loader_dataset::skip::Skip;
+use tokio::sync::Mutex;
+
+use self::progress::{Stage, StageClock};
+use self::range::{RangeReader, Tally};
+use crate::decode::WriterSchema;
+use crate::error::Error;
+use crate::job::clients::isolation;
+use crate::transform::{Chunk, RecordTransform};
+
+pub mod progress;
+pub(crate) mod range;
+
+/// The number of decoded rows that triggers a sort, unless the byte limit comes first. Sized to stay in the
+/// CPU caches.
+const DRAIN_ROWS: usize = 16 * 1024;
+
+/// A cluster, and the settings with which its ranges are read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ScanSource<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) isolation: Isolation,
+    pub(crate) max_batch_bytes: usize,
+    pub(crate) prefetch_bytes: usize,
+    /// The wait for a batch after which the scan checks whether the log has become shorter.
+    pub(crate) retry_deadline: Duration,
+    /// The offsets to leave out.
+    pub(crate) skips: &'a [Skip],
+}
+
+impl ScanSource<'_> {
+    pub(crate) fn fetch(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offsets: Range<i64>,
+    ) -> RangeFetch {
+        let options = FetchOptions {
+            isolation: isolation(self.isolation),
+            prefetch_bytes: Some(self.prefetch_bytes),
+        };
+        self.client
+            .fetch_range(topic.clone(), partition, offsets, options)
+    }
+}
+
+/// Receives the rows of a scan.
+pub(crate) trait ScanSink {
+    /// Frees memory before a batch of `bytes` is decoded that exceeds the scan's own share.
+    fn make_room(&mut self, bytes: usize) -> Result<(), Error>;
+    async fn write(&mut self, chunk: Chunk) -> Result<(), Error>;
+}
+
+/// Decodes ranges into a sink, within a share of the memory. CPU work happens on the caller's thread.
+pub(crate) struct Scan<'a, S> {
+    pub(crate) source: ScanSource<'a>,
+    pub(crate) transform: RecordTransform,
+    pub(crate) sink: S,
+    /// The bytes of decoded rows at which they go to the sink.
+    pub(crate) pending_bytes: usize,
+    /// Locked while a larger batch or row is in memory. Concurrent scans share it.
+    pub(crate) oversize: &'a Mutex<()>,
+    pub(crate) clock: StageClock<'a>,
+}
+
+impl<S: ScanSink> Scan<'_, S> {
+    /// Decodes a range and returns its counts. Its last rows reach the sink with the next range or [`Self::drain`].
+    pub(crate) async fn read<F: Future<Output = Result<WriterSchema, Error>>>(
+        &mut self,
+        range: &TaskRange,
+        writer_schema: impl Fn(SchemaId) -> F,
+    ) -> Result<Tally, Error> {
+        let (topic, partition) = (range.topic.as_str(), range.partition);
+        let mut reader = RangeReader::new(self.source, range);
+        while let Some((records, mut wanted)) = reader.next(self.clock.progress).await? {
+            self.clock.lap(Stage::Unpack);
+            let (size, mut oversize) = (records.size_in_bytes(), None);
+            if size > self.pending_bytes {
+                oversize = Some(self.oversize.lock().await);
+                self.sink.make_room(size)?;
+                self.transform.reserve_for_row(usize::MAX);
+            } else {
+                self.transform.reserve_for_row(self.pending_bytes);
+            }
+            while let Some(left) =
+                self.transform
+                    .push(topic, partition, &records, wanted.clone())?
+            {
+                self.clock.lap(Stage::Decode);
+                match self.transform.needed_schema() {
+                    Some(id) => self.transform.learn(id, writer_schema(id).await?),
+                    None => self.drain().await?,
+                }
+                if self.transform.needs_memory() {
+                    oversize = Some(self.oversize.lock().await);
+                    self.transform.reserve_for_row(usize::MAX);
+                }
+                wanted.start = left;
+            }
+            // A large batch is not kept while its rows are written.
+            drop(records);
+            self.clock.lap(Stage::Decode);
+            if oversize.is_some()
+                || self.transform.rows_pending() >= DRAIN_ROWS
+                || self.transform.bytes_pending() >= self.pending_bytes
+            {
+                self.drain().await?;
+            }
+        }
+        reader.finish()
+    }
+
+    /// Sorts the decoded rows and passes them to the sink.
+    pub(crate) async fn drain(&mut self) -> Result<(), Error> {
+        let chunk = self.transform.drain()?;
+        self.clock.lap(Stage::Group);
+        self.sink.write(chunk).await?;
+        self.clock.lap(Stage::Encode);
+        Ok(())
+    }
+}
