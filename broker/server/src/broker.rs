@@ -10,48 +10,36 @@ use broker_log::{
     disk::{Disk, RealDisk},
 };
 use futures::future::BoxFuture;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info, warn};
 
 use crate::{
     access::Access,
+    background::{duties, housekeeping},
     clock::{Clock, SystemClock},
     cluster::{
         file_store::EmbeddedMetadata,
-        member::Member,
+        member::{Member, session},
+        node::Node,
         topic_config::{Overrides, TopicConfig},
         topics::Topics,
         zookeeper::Endpoint,
     },
-    config::BrokerConfig,
-    coordinator::{
-        Coordinator,
-        transactions::{self, Transactions},
-    },
+    config::{BrokerConfig, security::SecurityProtocol},
+    coordinator::transactions::{self},
     descriptors,
     error::Error,
+    http_access::HttpAccess,
     metrics::Metrics,
-    mirrored::{Claims, MirrorTarget, Rights, finish_promotions},
-    pool::{FairPool, Pool},
-    replica::{housekeeping, space::Space},
-    shared::{Shared, budget},
+    mirrored::{MirrorTarget, finish_promotions},
+    pool::Pool,
+    replica::space::Space,
+    security::{Security, reload::Reloader},
+    shared::Shared,
     steady_clock::SteadyClock,
-    wire::{
-        connection::RequestMemory,
-        fetch_sessions::FetchSessions,
-        listener::{self, Listeners},
-        security::{
-            Security,
-            config::SecurityProtocol,
-            http_access::HttpAccess,
-            reload::{self, Reloader},
-        },
-    },
+    wire::listener::{self, Listeners},
 };
-
-/// Limit on concurrent jobs in each of the pools for decompression and for patterns.
-const COMPUTING: usize = 2;
 
 /// Reports lost records. Gaps left by compaction, locally or at a mirror's source, are not losses.
 fn judge_holes(report: &mut RecoveryReport, topics: &Topics) {
@@ -150,47 +138,21 @@ impl Broker {
             judge_holes(report, &topics);
         }
         let work = TaskTracker::new();
-        let pool = Pool::new(work.clone());
-        let groups = Coordinator::new(
-            Arc::clone(&config),
-            Arc::clone(&clock),
-            Arc::clone(&topics),
-            member.clone(),
-            pool.clone(),
-            work.clone(),
-        );
-        let shared = Shared {
-            request_memory: RequestMemory::new(&config),
-            fetch_budget: budget(config.fetch_bytes_in_flight.as_u64()),
-            fetch_files: Arc::new(Semaphore::new(plan.answers)),
-            fetch_sessions: FetchSessions::new(config.max_fetch_sessions),
-            pool,
-            computing: FairPool::new(COMPUTING, work.clone()),
-            searching: FairPool::new(COMPUTING, work.clone()),
-            matching: FairPool::new(COMPUTING, work.clone()),
-            groups: Arc::new(groups),
-            transactions: Transactions::new(
-                &config,
-                Arc::clone(&clock),
-                Arc::clone(&topics),
-                member.clone(),
-            ),
+        let node = Node {
             space: Space::new(config.min_free_bytes.as_u64()),
             access: Access::open(&config, &security)?,
-            security,
-            metrics,
-            mirrors: Claims::default(),
-            mirror_rights: Rights::open(&config.data_dir)?,
-
-            max_connections: plan.connections,
             producer_ids: Mutex::new(0..0),
             steady_clock: SteadyClock::new(&*clock, last_written_ms),
+            pool: Pool::new(work.clone()),
+            security,
+            metrics,
             config,
             clock,
             topics,
             member,
             work,
         };
+        let shared = Shared::open(Arc::new(node), &plan)?;
         Ok(Self {
             shared: Arc::new(shared),
             recovery,
@@ -239,7 +201,7 @@ impl Broker {
     /// Returns a factory for in-process mirror targets. Its argument is the mirror's display name.
     pub fn mirror_targets(&self) -> impl Fn(String) -> MirrorTarget + use<> {
         let shared = Arc::clone(&self.shared);
-        move |name| MirrorTarget::new(&shared, name)
+        move |name| MirrorTarget::new(&shared.mirrors, name)
     }
 
     /// Opens the configured listeners, for [`Self::serve`]. Port 0 takes a free one.
@@ -278,7 +240,7 @@ impl Broker {
             let abort = CancellationToken::new();
             housekeeping::spawn(&shared, &upkeep, &stop);
             upkeep.spawn(become_ready(Arc::clone(&shared), self.ready, stop.clone()));
-            upkeep.spawn(reload::run(
+            upkeep.spawn(housekeeping::reload_security(
                 Arc::clone(&shared),
                 self.reloader,
                 stop.clone(),
@@ -354,7 +316,7 @@ async fn become_ready(shared: Arc<Shared>, ready: watch::Sender<bool>, stop: Can
         stop.run_until_cancelled(entered(&shared)).await.is_some()
     } else {
         shared.groups.load().await;
-        Box::pin(transactions::load(&shared)).await;
+        Box::pin(transactions::load(&shared.transactions)).await;
         shared.groups.is_loaded() && shared.transactions.is_loaded()
     };
     if !ready.send_replace(is_ready) && is_ready {
@@ -369,7 +331,8 @@ async fn live(
     stop: &CancellationToken,
 ) -> Result<(), Error> {
     if let Some(member) = &shared.member {
-        return member.run(shared, endpoints, stop).await;
+        let duties = |dialer| duties::run(shared, member, dialer);
+        return session::run(member, &shared.node, endpoints, stop, duties).await;
     }
     let Some(partitions) = housekeeping::disk_failed(shared, stop).await else {
         return Ok(());

@@ -5,14 +5,21 @@ use std::{path::PathBuf, time::Duration};
 use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    cluster::config::ClusterConfig,
-    coordinator,
-    quantity::{exact_size, text_duration},
-    wire::security::config::{
-        self as security, ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig,
-    },
+use self::{
+    acls::AclConfig,
+    cluster::ClusterConfig,
+    security::{ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig},
 };
+use crate::{
+    error::Problem,
+    quantity::{exact_size, text_duration},
+};
+
+pub(crate) mod acls;
+pub(crate) mod cluster;
+pub(crate) mod groups;
+pub(crate) mod security;
+pub(crate) mod transactions;
 
 /// The batch overhead that Apache Kafka adds to 1 MiB in its default of `message.max.bytes`.
 const RECORD_BATCH_OVERHEAD: u64 = 12;
@@ -156,11 +163,11 @@ pub struct BrokerConfig {
     #[serde(with = "text_duration")]
     pub drain_timeout: Duration,
     /// Consumer groups.
-    pub groups: coordinator::Config,
+    pub groups: groups::Config,
     /// Transactions.
-    pub transactions: coordinator::transactions::Config,
+    pub transactions: transactions::Config,
     /// Access control lists.
-    pub acls: crate::access::AclConfig,
+    pub acls: AclConfig,
     /// The cluster that this broker belongs to. Default: none, which makes it a single broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterConfig>,
@@ -209,37 +216,11 @@ impl Default for BrokerConfig {
             min_free_bytes: ByteSize::mib(64),
             flush_on_shutdown: true,
             drain_timeout: Duration::from_secs(10),
-            groups: coordinator::Config::default(),
-            transactions: coordinator::transactions::Config::default(),
-            acls: crate::access::AclConfig::default(),
+            groups: groups::Config::default(),
+            transactions: transactions::Config::default(),
+            acls: AclConfig::default(),
             cluster: None,
         }
-    }
-}
-
-/// One validation error in a [`BrokerConfig`].
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{key}: {what}")]
-#[non_exhaustive]
-pub struct Problem {
-    /// The field at fault, spelt as in the file.
-    pub key: &'static str,
-    /// The problem with the value, and the expected value.
-    pub what: String,
-}
-
-impl Problem {
-    /// Returns a problem for each check that is false.
-    pub(crate) fn of_checks(
-        checks: impl IntoIterator<Item = (bool, &'static str, &'static str)>,
-    ) -> Vec<Self> {
-        let wrong = checks.into_iter().filter(|(ok, ..)| !ok);
-        wrong
-            .map(|(_, key, what)| Self {
-                key,
-                what: what.to_owned(),
-            })
-            .collect()
     }
 }
 

@@ -8,7 +8,10 @@ use std::{
 
 use broker_log::TopicPartition;
 
-use crate::{cluster::error::ClusterError, config::Problem};
+use self::cluster::ClusterError;
+
+pub(crate) mod change;
+pub(crate) mod cluster;
 
 /// A failure to start, run or stop the broker.
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +41,7 @@ pub enum Error {
         path: PathBuf,
         /// The cause.
         #[source]
-        source: crate::wire::security::FileFault,
+        source: crate::security::FileFault,
     },
     /// The logs could not be opened, flushed or closed.
     #[error("cannot use the logs in {}", path.display())]
@@ -91,8 +94,8 @@ pub enum Error {
     },
     /// The directory has records of a partition that the metadata does not know.
     #[error(
-        "{} holds records of {partition}, which {} does not list; restore that file from a backup, or move the \
-         partition's directory away", path.display(), crate::cluster::file_store::FILE_NAME
+        "{} holds records of {partition}, which topics.json does not list; restore that file from a backup, or move the \
+         partition's directory away", path.display()
     )]
     UnknownPartition {
         /// The data directory.
@@ -295,6 +298,32 @@ fn join(problems: &[Problem]) -> String {
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join("; ")
+}
+
+/// One validation error in a [`BrokerConfig`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{key}: {what}")]
+#[non_exhaustive]
+pub struct Problem {
+    /// The field at fault, spelt as in the file.
+    pub key: &'static str,
+    /// The problem with the value, and the expected value.
+    pub what: String,
+}
+
+impl Problem {
+    /// Returns a problem for each check that is false.
+    pub(crate) fn of_checks(
+        checks: impl IntoIterator<Item = (bool, &'static str, &'static str)>,
+    ) -> Vec<Self> {
+        let wrong = checks.into_iter().filter(|(ok, ..)| !ok);
+        wrong
+            .map(|(_, key, what)| Self {
+                key,
+                what: what.to_owned(),
+            })
+            .collect()
+    }
 }
 
 #[cfg(test)]

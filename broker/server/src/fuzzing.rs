@@ -7,10 +7,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Broker,
-    wire::{
-        handlers::{self, Answers, Context, Reply},
-        security::Principal,
-    },
+    security::Principal,
+    wire::handlers::{self, Answers, Context, Reply},
 };
 
 /// Plays the bytes as requests against one group.
@@ -24,7 +22,7 @@ pub fn run_group(input: &[u8]) {
 /// Loads the groups and transactions, so that a broker that is not serving can handle their requests.
 pub async fn load_groups(broker: &Broker) {
     broker.shared().groups.load().await;
-    crate::coordinator::transactions::load(broker.shared()).await;
+    crate::coordinator::transactions::load(&broker.shared().transactions).await;
 }
 
 /// Handles `frames` (without length prefixes) like a connection on the first listener, batching adjacent

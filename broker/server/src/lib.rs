@@ -7,18 +7,18 @@
 //!           └─► coordinator: groups and transactions ────────┘
 //! ```
 //!
-//! - [`BrokerConfig`]: the settings. [`Broker`]: opens a data directory and serves it.
-//! - `wire`: listeners, connections, security, fetch sessions, and the handlers with their supported versions.
-//! - `cluster`: topics and their leaders; the store, which is a file or ZooKeeper; the controller.
-//! - `replica`: the logs on this machine, their replication and their housekeeping.
-//! - `coordinator`: consumer groups, their offsets, and transactions.
-//! - `access`: ACLs, quotas, and the users that Kafka's API keeps.
+//! The modules form layers, and each imports only those below it. From the top:
+//! - [`Broker`] opens a data directory and serves it. `join` turns it into a cluster's.
+//! - `wire`: listeners, connections, and the handlers with their supported versions.
+//! - `admin`: health, metrics and the audit page over HTTP.
+//! - `background`: housekeeping, and a member's standing tasks.
+//! - `shared`: all parts of the open broker, for the layers above.
 //! - `mirrored`: mirrored topics, and the interface that mirrors write through.
-//! - `shared`: the open broker's parts, as connections and housekeeping see them.
-//! - `admin`, `metrics`: health, metrics and the audit page over HTTP.
-//! - `pattern`: clients' regular expressions, with bounds.
-//! - `seldom`: rate limiting for log lines that clients can trigger.
-//! - `descriptors`: the file descriptor budget.
+//! - `coordinator`: consumer groups, their offsets, and transactions.
+//! - `cluster`: topics and their leaders; the store, which is a file or ZooKeeper; the controller; replication.
+//! - `access`: ACLs and quotas. `security`: TLS, SASL and users.
+//! - `replica`: the logs on this machine.
+//! - `metrics`, [`BrokerConfig`], [`Error`], and small helpers.
 //!
 //! Lock order: a group or a transactional id, the topic change lock, a partition's flush lock, its log, its role, its
 //! waiter list, the topic index. Only the flush lock is held across an `.await`. With one replica, a partition is a
@@ -33,6 +33,7 @@
 
 mod access;
 mod admin;
+mod background;
 mod broker;
 mod change_log;
 mod clock;
@@ -41,9 +42,13 @@ mod config;
 mod coordinator;
 mod descriptors;
 mod durable;
+mod envelope;
 mod error;
+mod fetch_sessions;
 #[cfg(fuzzing)]
 pub mod fuzzing;
+mod http_access;
+mod join;
 mod metrics;
 mod mirrored;
 mod pattern;
@@ -51,12 +56,13 @@ mod pool;
 mod quantity;
 mod released;
 mod replica;
+mod request_memory;
+mod security;
 mod seldom;
 mod shared;
 mod steady_clock;
 mod wire;
 
-pub use access::AclConfig;
 pub use admin::{
     AUDIT_FORMAT, AUDIT_VERSION, Admin, AdminHosts, AuditPage, MAX_AUDIT_BYTES, Pages,
     mirror_metrics,
@@ -64,13 +70,11 @@ pub use admin::{
 pub use broker::Broker;
 pub use broker_log::RecoveryReport;
 pub use clock::{Clock, SystemClock};
-pub use cluster::{
-    config::ClusterConfig,
-    error::ClusterError,
-    join::{Joined, add_to_cluster},
-};
-pub use config::{BrokerConfig, Problem, host_and_port};
-pub use coordinator::{Config as GroupConfig, transactions::Config as TransactionConfig};
+pub use config::BrokerConfig;
+pub use config::acls::AclConfig;
+pub use config::host_and_port;
+pub use config::{groups::Config as GroupConfig, transactions::Config as TransactionConfig};
+pub use error::Problem;
 pub use error::{Error, Kind as ErrorKind};
 pub use mirrored::{
     FollowedTopic, GroupPosition, MirrorError, MirrorErrorKind, MirrorReport, MirrorStatus,
@@ -79,10 +83,19 @@ pub use mirrored::{
 #[expect(deprecated, reason = "the paths of earlier releases")]
 pub use released::{Config, join_cluster};
 pub use wire::listener::Listeners;
-pub use wire::security::{
-    FileFault,
-    config::{ClientAuth, ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig, TlsVersion},
+pub use {
+    config::cluster::ClusterConfig,
+    error::cluster::ClusterError,
+    join::{Joined, add_to_cluster},
+};
+pub use {
+    config::security::{
+        ClientAuth, ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig, TlsVersion,
+    },
     http_access::HttpAccess,
-    reload::Reloader,
-    user_line::{UserLineFault, user_line},
+    security::{
+        FileFault,
+        reload::Reloader,
+        user_line::{UserLineFault, user_line},
+    },
 };

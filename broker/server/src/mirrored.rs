@@ -25,16 +25,19 @@ use broker_protocol::{
 
 use uuid::Uuid;
 
+use self::{claims::Source, error::failed};
 use crate::{
     cluster::{
         file_store::MirrorOf,
+        node::Node,
         topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides, VISIBILITY},
-        topics::{ChangeError, Topic, Topics},
+        topics::{Topic, Topics},
     },
     config::BrokerConfig,
+    coordinator::Coordinator,
+    error::change::ChangeError,
     pool::Failed,
     replica::partition::{Partition, Right, Unavailable, Writer},
-    shared::Shared,
 };
 
 mod claims;
@@ -47,14 +50,31 @@ mod remote;
 mod rights;
 
 pub(crate) use self::claims::Claims;
-use self::claims::Source;
 pub use self::claims::{MirrorReport, MirrorStatus};
-use self::error::failed;
 pub use self::error::{MirrorError, MirrorErrorKind};
 pub use self::groups::GroupPosition;
 pub(crate) use self::promotion::{demote, finish_promotions, promote};
 pub(crate) use self::remote::{Begun, Written};
 pub(crate) use self::rights::{Action, Applicant, Rights};
+
+/// The state that all mirrors into this broker share. It dereferences to its [`Node`].
+#[derive(Debug)]
+pub(crate) struct Mirrors {
+    pub(crate) node: Arc<Node>,
+    pub(crate) groups: Arc<Coordinator>,
+    /// The topics that each mirror owns.
+    pub(crate) claims: Claims,
+    /// The clients that may act as mirrors.
+    pub(crate) rights: Rights,
+}
+
+impl std::ops::Deref for Mirrors {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
+}
 
 /// Maximum length of a cluster id, in bytes.
 const MAX_CLUSTER_ID: usize = 255;
@@ -124,14 +144,14 @@ impl From<MirroredAt> for Standing {
 /// The broker as a mirror's target. Clones act for the same mirror.
 #[derive(Debug, Clone)]
 pub struct MirrorTarget {
-    shared: Arc<Shared>,
+    mirrors: Arc<Mirrors>,
     source: Arc<Source>,
 }
 
 impl MirrorTarget {
-    pub(crate) fn new(shared: &Arc<Shared>, name: String) -> Self {
+    pub(crate) fn new(mirrors: &Arc<Mirrors>, name: String) -> Self {
         Self {
-            shared: Arc::clone(shared),
+            mirrors: Arc::clone(mirrors),
             source: Arc::new(Source {
                 name,
                 is_elsewhere: false,
@@ -142,13 +162,13 @@ impl MirrorTarget {
     /// Registers a status callback. It receives the wall-clock time on each status request and must not
     /// block.
     pub fn watch(&self, watch: impl Fn(i64) -> MirrorReport + Send + Sync + 'static) {
-        self.shared.mirrors.watch(&self.source, Box::new(watch));
+        self.mirrors.claims.watch(&self.source, Box::new(watch));
     }
 
     /// Identity of this broker's cluster.
     #[must_use]
     pub fn cluster_id(&self) -> String {
-        self.shared.topics.cluster_id()
+        self.mirrors.topics.cluster_id()
     }
 
     /// Starts copying a topic: creates it or adds partitions, applies the settings, and fences all earlier
@@ -163,7 +183,7 @@ impl MirrorTarget {
     /// [`MirrorError::NotThisCopy`], [`MirrorError::MorePartitions`], [`MirrorError::Claimed`],
     /// [`MirrorError::Change`]. Per-partition errors are in the result.
     pub async fn follow(&self, topic: MirroredTopic) -> Result<FollowedTopic, MirrorError> {
-        if self.shared.member.is_some() {
+        if self.mirrors.member.is_some() {
             let what = "a member of a cluster cannot run a mirror; run `logferry mirror` beside the cluster";
             return Err(MirrorError::Invalid(what.to_owned()));
         }
@@ -176,22 +196,22 @@ impl MirrorTarget {
         topic: MirroredTopic,
         holds: Option<i32>,
     ) -> Result<FollowedTopic, MirrorError> {
-        let (shared, source) = (Arc::clone(&self.shared), Arc::clone(&self.source));
+        let (mirrors, source) = (Arc::clone(&self.mirrors), Arc::clone(&self.source));
         self.run(move || {
-            let begun = shared.mirrors.claim(&topic.name, &source)?;
+            let begun = mirrors.claims.claim(&topic.name, &source)?;
             let holds = match holds {
                 Some(mirror_epoch) => Some((topic.topic_id.0, mirror_epoch)),
                 None => begun,
             };
             let following = Following {
-                shared: &shared,
+                mirrors: &mirrors,
                 source: &source,
                 wanted: &topic,
                 holds,
             };
             let followed = following.run();
             if followed.is_err() || source.is_elsewhere {
-                shared.mirrors.leave(&topic.name, &source);
+                mirrors.claims.leave(&topic.name, &source);
             }
             followed
         })
@@ -214,7 +234,7 @@ impl MirrorTarget {
     /// Returns true if the copy may skip records that the source deleted before they were copied.
     #[must_use]
     pub fn accepts_gaps(&self, topic: &TopicName) -> bool {
-        let topic = self.shared.topics.get(topic.as_str());
+        let topic = self.mirrors.topics.get(topic.as_str());
         topic.is_some_and(|topic| topic.config.accepts_gaps)
     }
 
@@ -235,7 +255,9 @@ impl MirrorTarget {
     /// Returns the id of the topic with this name, if there is one.
     #[must_use]
     pub fn topic_id(&self, topic: &TopicName) -> Option<TopicId> {
-        Some(TopicId(self.shared.topics.get(topic.as_str())?.public_id()))
+        Some(TopicId(
+            self.mirrors.topics.get(topic.as_str())?.public_id(),
+        ))
     }
 
     /// Returns a copy's batch with this offset; `None` if it cannot be read.
@@ -248,7 +270,11 @@ impl MirrorTarget {
         partition: i32,
         offset: i64,
     ) -> Result<Option<RecordBatch>, MirrorError> {
-        let partition = self.shared.topics.partition(topic.as_str(), partition).ok();
+        let partition = self
+            .mirrors
+            .topics
+            .partition(topic.as_str(), partition)
+            .ok();
         let read = move || {
             let limits = ReadLimits {
                 max_bytes: 0,
@@ -293,11 +319,11 @@ impl MirrorTarget {
         let leaps = last.is_some_and(|last| last.saturating_sub(log_end) > i64::from(i32::MAX));
         if !leaps {
             to.partition.settled().await;
-            return append(&self.shared, to, believed, &batches);
+            return append(&self.mirrors, to, believed, &batches);
         }
         // The log is flushed before a large offset jump.
-        let (shared, to) = (Arc::clone(&self.shared), to.clone());
-        self.run(move || append(&shared, &to, believed, &batches))
+        let (mirrors, to) = (Arc::clone(&self.mirrors), to.clone());
+        self.run(move || append(&mirrors, &to, believed, &batches))
             .await
     }
 
@@ -308,7 +334,7 @@ impl MirrorTarget {
     /// See [`Self::append`]. Any other non-empty copy is left unchanged ([`MirrorError::Log`]).
     pub async fn begin_at(&self, to: &MirroredPartition, offset: i64) -> Result<(), MirrorError> {
         let (now, may_skip) = (
-            self.shared.now(),
+            self.mirrors.now(),
             self.accepts_gaps(&to.partition.id().topic),
         );
         self.change(to, move |partition, right| {
@@ -351,40 +377,40 @@ impl MirrorTarget {
         &self,
         work: impl FnOnce() -> Result<T, MirrorError> + Send + 'static,
     ) -> Result<T, MirrorError> {
-        run(&self.shared, work).await
+        run(&self.mirrors, work).await
     }
 }
 
 async fn run<T: Send + 'static>(
-    shared: &Shared,
+    mirrors: &Mirrors,
     work: impl FnOnce() -> Result<T, MirrorError> + Send + 'static,
 ) -> Result<T, MirrorError> {
-    let done = shared.pool.run(work).await;
+    let done = mirrors.pool.run(work).await;
     done.unwrap_or_else(|Failed| Err(MirrorError::Internal))
 }
 
 fn append(
-    shared: &Shared,
+    mirrors: &Mirrors,
     to: &MirroredPartition,
     believed: Option<i64>,
     batches: &[RecordBatch],
 ) -> Result<i64, MirrorError> {
-    let now = shared.now();
+    let now = mirrors.now();
     let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
-    shared
+    mirrors
         .take_space(bytes, now.monotonic)
         .map_err(|full| MirrorError::Full(full.to_string()))?;
     let appended = to
         .partition
         .append_replicated(batches, to.right, believed, now);
     let log_end = appended.map_err(|error| failed(&to.partition, &error))?;
-    shared.metrics.mirror_bytes.inc_by(bytes as u64);
+    mirrors.metrics.mirror_bytes.inc_by(bytes as u64);
     Ok(log_end)
 }
 
 /// A mirror's request to start or resume copying a topic.
 struct Following<'a> {
-    shared: &'a Shared,
+    mirrors: &'a Mirrors,
     source: &'a Arc<Source>,
     wanted: &'a MirroredTopic,
     /// Topic id and mirror epoch that this mirror holds. The epoch alone would not reveal a recreated copy.
@@ -393,11 +419,11 @@ struct Following<'a> {
 
 impl Following<'_> {
     fn run(&self) -> Result<FollowedTopic, MirrorError> {
-        let (wanted, topics) = (self.wanted, &self.shared.topics);
+        let (wanted, topics) = (self.wanted, &self.mirrors.topics);
         check_source(topics, wanted)?;
         let settings = wanted.settings.as_deref();
         let (overrides, mut left_out) =
-            overrides(&self.shared.config, settings.unwrap_or_default());
+            overrides(&self.mirrors.config, settings.unwrap_or_default());
         let is_new = topics.get(wanted.name.as_str()).is_none();
         if is_new {
             topics.create_as(
@@ -451,7 +477,7 @@ impl Following<'_> {
     }
 
     fn here(&self) -> Result<Arc<Topic>, MirrorError> {
-        let here = self.shared.topics.get(self.wanted.name.as_str());
+        let here = self.mirrors.topics.get(self.wanted.name.as_str());
         here.ok_or_else(|| ChangeError::Unknown.into())
     }
 
@@ -473,7 +499,7 @@ impl Following<'_> {
 
     /// Continues under the current epoch, including any new partitions.
     fn go_on(&self, mirror_epoch: i32) -> Result<FollowedTopic, MirrorError> {
-        let topics = &self.shared.topics;
+        let topics = &self.mirrors.topics;
         topics.as_it_is(&self.wanted.name, |topic| {
             let newest = check_copy(topic, self.wanted)?.mirror_epoch;
             self.check_holds(newest)?;
@@ -494,7 +520,7 @@ impl Following<'_> {
             }
             if newest == MirrorOf::NOT_BEGUN {
                 // Start above any epoch that was issued before the topic became a copy.
-                newest = self.shared.topics.newest_mirror_epoch();
+                newest = self.mirrors.topics.newest_mirror_epoch();
             }
             topic.mirror = Some(MirrorOf {
                 cluster_id: self.wanted.cluster_id.clone(),
@@ -505,10 +531,10 @@ impl Following<'_> {
         let begin = |topic: &Topic| {
             let followed = begin_all(topic, is_new);
             let begun = (topic.topic_id, followed.mirror_epoch);
-            self.shared.mirrors.begun(&topic.name, self.source, begun);
+            self.mirrors.claims.begun(&topic.name, self.source, begun);
             Ok(followed)
         };
-        self.shared
+        self.mirrors
             .topics
             .change_mirror(&self.wanted.name, raise, begin)
     }

@@ -109,6 +109,12 @@ impl FairPool {
     }
 }
 
+/// Creates a semaphore with one permit per byte.
+pub(crate) fn budget(bytes: u64) -> Arc<Semaphore> {
+    let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+    Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -71,3 +71,8 @@ pub(crate) mod exact_size {
         to.collect_str(&format_args!("{}{name}", bytes / unit))
     }
 }
+
+/// Whole milliseconds, saturating: settings are signed 64-bit on the wire.
+pub(crate) fn millis(duration: std::time::Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}

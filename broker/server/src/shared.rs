@@ -1,57 +1,31 @@
-//! The broker state that connections and housekeeping share, and operations that span its parts.
+//! The broker state that connections and housekeeping share.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::sync::Arc;
 
-use broker_protocol::ErrorCode;
-use broker_replication::BrokerId;
 use tokio::sync::Semaphore;
-use tokio_util::task::TaskTracker;
 
 use crate::{
-    access::Access,
-    clock::Clock,
-    cluster::topics::Topics,
-    cluster::{error::ClusterError, member::Member},
-    config::BrokerConfig,
+    cluster::node::Node,
     coordinator::{Coordinator, transactions::Transactions},
+    descriptors,
     error::Error,
-    metrics::Metrics,
-    mirrored::{Claims, Rights},
-    pool::{Failed, FairPool, Pool},
-    replica::{
-        partition::Now,
-        space::{Full, Space},
-    },
-    seldom::warn_seldom,
-    steady_clock::SteadyClock,
-    wire::{connection::RequestMemory, fetch_sessions::FetchSessions, security::Security},
+    fetch_sessions::FetchSessions,
+    mirrored::{Claims, Mirrors, Rights},
+    pool::{FairPool, budget},
+    request_memory::RequestMemory,
 };
 
-/// Producer ids taken from the metadata at a time; those not given out when the broker stops are lost.
-const PRODUCER_ID_BLOCK: u32 = 1000;
+/// Limit on concurrent jobs in each of the pools for decompression and for patterns.
+const COMPUTING: usize = 2;
 
-/// The state shared by all connections.
+/// The state shared by all connections. It dereferences to its [`Node`].
 #[derive(Debug)]
 pub(crate) struct Shared {
-    /// The validated configuration.
-    pub(crate) config: Arc<BrokerConfig>,
-    /// Wall clock.
-    pub(crate) clock: Arc<dyn Clock>,
-    /// The jump-resistant clock for irreversible operations.
-    pub(crate) steady_clock: SteadyClock,
-    /// Topics, their logs, the metadata.
-    pub(crate) topics: Arc<Topics>,
-    /// The membership in a cluster; `None` for a single broker.
-    pub(crate) member: Option<Arc<Member>>,
+    pub(crate) node: Arc<Node>,
     /// Consumer groups.
     pub(crate) groups: Arc<Coordinator>,
     /// Transactional ids.
-    pub(crate) transactions: Transactions,
-    /// The pool for blocking work.
-    pub(crate) pool: Pool,
+    pub(crate) transactions: Arc<Transactions>,
     /// The pool for decompressing produced batches, each up to 128 MiB. Only writes use it, so no query delays them.
     pub(crate) computing: FairPool,
     /// The pool for finding offsets by time, which decompresses stored batches.
@@ -66,113 +40,48 @@ pub(crate) struct Shared {
     pub(crate) fetch_files: Arc<Semaphore>,
     /// The fetch session cache.
     pub(crate) fetch_sessions: FetchSessions,
-    /// The free space guard.
-    pub(crate) space: Space,
-    /// Certificates, keys and users.
-    pub(crate) security: Security,
-    /// The metrics.
-    pub(crate) metrics: Metrics,
-    /// The topics that each mirror owns.
-    pub(crate) mirrors: Claims,
-    /// The clients that may act as mirrors.
-    pub(crate) mirror_rights: Rights,
-    /// ACLs, quotas, and the users that Kafka's API keeps.
-    pub(crate) access: Access,
+    pub(crate) mirrors: Arc<Mirrors>,
     /// The effective connection limit.
     pub(crate) max_connections: usize,
-    pub(crate) producer_ids: Mutex<std::ops::Range<i64>>,
-    pub(crate) work: TaskTracker,
-}
-
-/// Creates a semaphore with one permit per byte.
-pub(crate) fn budget(bytes: u64) -> Arc<Semaphore> {
-    let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-    Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)))
 }
 
 impl Shared {
-    /// The time of an append.
-    pub(crate) fn now(&self) -> Now {
-        Now {
-            wall_ms: self.clock.now_ms(),
-            monotonic: self.clock.monotonic(),
-        }
-    }
-
-    /// Returns the time for irreversible operations, in milliseconds.
-    pub(crate) fn steady_now_ms(&self) -> i64 {
-        self.steady_clock.now_ms(&*self.clock)
-    }
-
-    /// Reserves disk space for an append. `now` is monotonic time.
-    ///
-    /// # Errors
-    /// Less than `min_free_bytes` would be left.
-    pub(crate) fn take_space(&self, bytes: usize, now: Duration) -> Result<(), Full> {
-        let free = || self.topics.dir().free_bytes().ok();
-        self.space.take(bytes, now, free)
-    }
-
-    /// Returns the leader of a partition, if that is another broker.
-    pub(crate) fn other_leader(&self, topic: &str, index: i32) -> Option<BrokerId> {
-        let me = self.member.as_ref()?.id();
-        self.topics
-            .get(topic)?
-            .stored(index)?
-            .state
-            .leader
-            .filter(|leader| *leader != me)
-    }
-
-    /// Returns a producer id that no other producer of this broker or cluster has or had.
-    ///
-    /// # Errors
-    /// A block of ids could not be reserved in the metadata.
-    pub(crate) async fn fresh_producer_id(self: &Arc<Self>) -> Result<i64, ErrorCode> {
-        self.next_producer_id().await.map_err(|error| {
-            warn_seldom!(
-                error = &error as &dyn std::error::Error,
-                "cannot allocate a producer id"
-            );
-            // Producers retry this code. COORDINATOR_NOT_AVAILABLE makes an idempotent Java producer look for a
-            // coordinator it lacks.
-            ErrorCode::CoordinatorLoadInProgress
+    pub(crate) fn open(node: Arc<Node>, plan: &descriptors::Plan) -> Result<Self, Error> {
+        let config = &node.config;
+        let groups = Arc::new(Coordinator::new(
+            Arc::clone(config),
+            Arc::clone(&node.clock),
+            Arc::clone(&node.topics),
+            node.member.clone(),
+            node.pool.clone(),
+            node.work.clone(),
+        ));
+        Ok(Self {
+            request_memory: RequestMemory::new(config),
+            fetch_budget: budget(config.fetch_bytes_in_flight.as_u64()),
+            fetch_files: Arc::new(Semaphore::new(plan.answers)),
+            fetch_sessions: FetchSessions::new(config.max_fetch_sessions),
+            computing: FairPool::new(COMPUTING, node.work.clone()),
+            searching: FairPool::new(COMPUTING, node.work.clone()),
+            matching: FairPool::new(COMPUTING, node.work.clone()),
+            transactions: Arc::new(Transactions::new(Arc::clone(&node), Arc::clone(&groups))),
+            groups: Arc::clone(&groups),
+            mirrors: Arc::new(Mirrors {
+                node: Arc::clone(&node),
+                groups,
+                claims: Claims::default(),
+                rights: Rights::open(&config.data_dir)?,
+            }),
+            max_connections: plan.connections,
+            node,
         })
     }
+}
 
-    async fn next_producer_id(self: &Arc<Self>) -> Result<i64, Error> {
-        let take = |ids: &Mutex<std::ops::Range<i64>>| {
-            ids.lock().unwrap_or_else(PoisonError::into_inner).next()
-        };
-        if let Some(id) = take(&self.producer_ids) {
-            return Ok(id);
-        }
-        let mut block = self.reserve_producer_ids().await?;
-        let id = block.next().unwrap_or(block.start);
-        // Two concurrent callers each reserve a block, and one block is wasted.
-        *self
-            .producer_ids
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = block;
-        Ok(id)
-    }
+impl std::ops::Deref for Shared {
+    type Target = Node;
 
-    async fn reserve_producer_ids(self: &Arc<Self>) -> Result<std::ops::Range<i64>, Error> {
-        if let Some(member) = &self.member {
-            let unreachable = || ClusterError::from(broker_client::zookeeper::api::Error::Timeout);
-            let session = member.session().ok_or_else(unreachable)?;
-            let reserved = session.reserve_producer_ids(member.id(), 0, PRODUCER_ID_BLOCK);
-            let reserved = tokio::time::timeout(session.timeout(), reserved).await;
-            return Ok(reserved.map_err(|_| unreachable())??);
-        }
-        let this = Arc::clone(self);
-        let reserved = self
-            .pool
-            .run(move || this.topics.reserve_producer_ids(PRODUCER_ID_BLOCK));
-        reserved.await.unwrap_or_else(|Failed| {
-            Err(Error::Internal {
-                operation: "reserving producer ids",
-            })
-        })
+    fn deref(&self) -> &Node {
+        &self.node
     }
 }

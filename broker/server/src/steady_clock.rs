@@ -20,7 +20,7 @@ use std::{sync::Mutex, sync::PoisonError, time::Duration};
 
 use tracing::{info, warn};
 
-use crate::{clock::Clock, cluster::topic_config::millis};
+use crate::{clock::Clock, quantity::millis};
 
 /// The time for which the wall clock must run steadily after a jump before it is trusted.
 const DOUBT: Duration = Duration::from_secs(24 * 3600);

@@ -10,8 +10,8 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// The type of all principals that clients have.
-pub(crate) const USER: &str = "User:";
+use crate::config::acls::USER;
+
 /// The name that stands for every resource, user or host.
 pub(crate) const WILDCARD: &str = "*";
 /// The name of the one resource of type [`Kind::Cluster`].

@@ -2,14 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_protocol::{
-    ErrorCode,
-    sasl::scram::{Credential, Hash},
-};
+use broker_protocol::ErrorCode;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{acl::Acl, quota::Quotas};
-use crate::cluster::topics::ChangeError;
+use crate::{error::change::ChangeError, security::stored_user::StoredUser};
 
 const FORMAT: u32 = 1;
 /// The size limit, which a node of ZooKeeper sets.
@@ -31,49 +28,6 @@ pub(crate) struct Document {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Change {
     AddAcls(BTreeSet<Acl>),
-}
-
-/// A user's SCRAM credentials, in the text form of the users file.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct StoredUser {
-    #[serde(
-        rename = "SCRAM-SHA-256",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
-    sha256: Option<String>,
-    #[serde(
-        rename = "SCRAM-SHA-512",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
-    sha512: Option<String>,
-}
-
-impl std::fmt::Debug for StoredUser {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("StoredUser").finish_non_exhaustive()
-    }
-}
-
-impl StoredUser {
-    pub(crate) fn credential(&self, hash: Hash) -> Option<Credential> {
-        let text = match hash {
-            Hash::Sha256 => &self.sha256,
-            Hash::Sha512 => &self.sha512,
-        };
-        Credential::parse(hash, text.as_ref()?).ok()
-    }
-
-    /// Sets or deletes a credential, and returns true if there was one.
-    pub(crate) fn replace(&mut self, hash: Hash, credential: Option<&Credential>) -> bool {
-        let text = match hash {
-            Hash::Sha256 => &mut self.sha256,
-            Hash::Sha512 => &mut self.sha512,
-        };
-        std::mem::replace(text, credential.map(Credential::stored_text)).is_some()
-    }
 }
 
 impl Default for Document {
@@ -99,7 +53,7 @@ impl Document {
     }
 
     /// Adds ACLs, and returns the number of new ones.
-    pub(super) fn add_acls(&mut self, acls: &BTreeSet<Acl>) -> usize {
+    pub(crate) fn add_acls(&mut self, acls: &BTreeSet<Acl>) -> usize {
         let before = self.acls.len();
         self.acls.extend(acls.iter().cloned());
         self.acls.len() - before
@@ -111,7 +65,7 @@ impl Document {
     }
 
     /// Returns the result of an edit, and the new document if it differs.
-    pub(super) fn edited<T>(
+    pub(crate) fn edited<T>(
         &self,
         edit: impl FnOnce(&mut Self) -> T,
     ) -> Result<(T, Option<Self>), ChangeError> {

@@ -3,7 +3,7 @@
 //! ```text
 //!  a change ─► `document` ─► access.json, or one node in ZooKeeper ─► Rules ─► `acl`: may a client do this?
 //!                                                                       ├────► `quota`: how long must it pause?
-//!                                                                       └────► the users of `wire/security`
+//!                                                                       └────► the users of `security`
 //! ```
 //! A change is durable before it applies. A member keeps a copy in `access.json`, from which `cluster join --rebuild`
 //! restores the node.
@@ -16,7 +16,6 @@ use std::{
 };
 
 use broker_protocol::ErrorCode;
-use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 pub(crate) use self::document::Document;
@@ -27,16 +26,10 @@ use self::{
 };
 use crate::{
     change_log::ChangeLog,
-    cluster::{
-        changes::on_disk,
-        member::{Attempts, Member},
-        topics::ChangeError,
-    },
-    config::{BrokerConfig, Problem},
+    config::BrokerConfig,
     durable::replace_private_file,
-    error::Error,
-    shared::Shared,
-    wire::security::Security,
+    error::{Error, change::ChangeError},
+    security::Security,
 };
 
 pub(crate) mod acl;
@@ -44,48 +37,6 @@ pub(crate) mod document;
 pub(crate) mod quota;
 
 const FILE_NAME: &str = "access.json";
-
-/// Configuration of access control, `[broker.acls]`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct AclConfig {
-    /// Checks every request against the ACLs. Default false, which allows everything. Kafka: `authorizer.class.name`.
-    pub enabled: bool,
-    /// Principals that may do everything, such as `User:admin`. Default: none. Kafka: `super.users`.
-    pub super_users: Vec<String>,
-    /// Opens a resource that no ACL mentions to everyone. Default false. Kafka: `allow.everyone.if.no.acl.found`.
-    pub allow_everyone_if_no_acl_found: bool,
-}
-
-impl AclConfig {
-    /// Returns all validation errors.
-    pub(crate) fn problems(&self) -> Vec<Problem> {
-        let is_principal = |text: &String| {
-            text.strip_prefix(acl::USER).is_some_and(|name| {
-                !name.is_empty() && name != "*" && name.trim() == name && !name.contains(";User:")
-            })
-        };
-        Problem::of_checks([
-            (
-                self.super_users.iter().all(is_principal),
-                "acls.super_users",
-                "must list single users as User:NAME, such as [\"User:admin\", \"User:broker\"]",
-            ),
-            (
-                !self.enabled || !self.super_users.is_empty(),
-                "acls.super_users",
-                "is empty, so a wrong ACL could lock everyone out; name an administrator, such as [\"User:admin\"]",
-            ),
-        ])
-    }
-
-    /// Returns true if a user name is among the super users.
-    pub(crate) fn is_super_user(&self, name: &str) -> bool {
-        self.super_users
-            .iter()
-            .any(|principal| principal.strip_prefix(acl::USER) == Some(name))
-    }
-}
 
 /// One version of the document, ready for use.
 #[derive(Debug, Clone, Default)]
@@ -162,12 +113,12 @@ impl Access {
         }
     }
 
-    fn log(&self) -> MutexGuard<'_, ChangeLog> {
+    pub(crate) fn log(&self) -> MutexGuard<'_, ChangeLog> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Edits a single broker's document, and replaces its file. Blocks on the disk.
-    fn rewrite<T>(
+    pub(crate) fn rewrite<T>(
         &self,
         log: &mut ChangeLog,
         security: &Security,
@@ -199,7 +150,11 @@ impl Access {
     }
 
     /// Adds ACLs to a single broker's rules in place. Blocks on the disk.
-    fn append(&self, mut acls: BTreeSet<Acl>, security: &Security) -> Result<usize, ChangeError> {
+    pub(crate) fn append(
+        &self,
+        mut acls: BTreeSet<Acl>,
+        security: &Security,
+    ) -> Result<usize, ChangeError> {
         let mut log = self.log();
         acls.retain(|acl| !self.rules().document.acls.contains(acl));
         if acls.is_empty() {
@@ -230,65 +185,6 @@ impl Access {
                 error = %failed.source,
                 "cannot write {FILE_NAME}; a rebuild of ZooKeeper from this directory would restore older rules"
             );
-        }
-    }
-}
-
-/// Edits the document, and returns the result of `edit` once this broker applies the change. Cancel safe.
-///
-/// # Errors
-/// The document would be too large, or could not be stored. In a cluster, the change may have happened.
-pub(crate) async fn change<T: Send + 'static>(
-    broker: &Arc<Shared>,
-    edit: impl Fn(&mut Document) -> T + Send + Sync + 'static,
-) -> Result<T, ChangeError> {
-    if let Some(member) = &broker.member {
-        return Box::pin(change_in_cluster(member, edit)).await;
-    }
-    on_disk(broker, move |broker| {
-        broker
-            .access
-            .rewrite(&mut broker.access.log(), &broker.security, edit)
-    })
-    .await
-}
-
-/// Adds ACLs, and returns the number of new ones. A single broker does so without rewriting the others.
-///
-/// # Errors
-/// See [`change`].
-pub(crate) async fn add_acls(
-    broker: &Arc<Shared>,
-    acls: BTreeSet<Acl>,
-) -> Result<usize, ChangeError> {
-    if broker.member.is_some() {
-        return change(broker, move |document| document.add_acls(&acls)).await;
-    }
-    on_disk(broker, move |broker| {
-        broker.access.append(acls, &broker.security)
-    })
-    .await
-}
-
-async fn change_in_cluster<T: Send>(
-    member: &Member,
-    edit: impl Fn(&mut Document) -> T + Send + Sync,
-) -> Result<T, ChangeError> {
-    let mut attempts = Attempts::new(member);
-    loop {
-        let (session, view) = attempts.next().await?;
-        let (document, version) = view.access.clone().unzip();
-        let document = document.unwrap_or_default();
-        let (result, edited) = document.edited(&edit)?;
-        // Storing an unchanged document shows that the view was not behind.
-        if attempts
-            .stored(session.store_access(edited.as_ref().unwrap_or(&document), version))
-            .await?
-        {
-            attempts
-                .shown(|view| view.access.as_ref().map(|(_, shown)| *shown) > version)
-                .await;
-            return Ok(result);
         }
     }
 }

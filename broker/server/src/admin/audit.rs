@@ -134,7 +134,7 @@ impl AuditPage {
             groups: lag::of_groups(shared),
             mirrors: Vec::new(),
         });
-        page.add_mirrors(&shared.mirrors.reports(page.generated_at_ms));
+        page.add_mirrors(&shared.mirrors.claims.reports(page.generated_at_ms));
         page
     }
 

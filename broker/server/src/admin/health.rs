@@ -90,7 +90,7 @@ impl Pages for Health {
 
     fn mirrors(&self) -> Option<Vec<MirrorReport>> {
         let broker = self.broker()?;
-        Some(broker.mirrors.reports(broker.clock.now_ms()))
+        Some(broker.mirrors.claims.reports(broker.clock.now_ms()))
     }
 
     /// Returns fresh metrics, or the previous sample if the disk times out. Cancel safe.

@@ -1,7 +1,15 @@
 //! Samples the gauges for logs, disk, groups and file descriptors.
 
+use broker_replication::State;
+
 use super::{lag, mirrors};
-use crate::{cluster::topics::Topic, descriptors, replica::partition::Partition, shared::Shared};
+use crate::{
+    cluster::{member::Member, topics::Topic},
+    descriptors,
+    metrics::cluster::ClusterState,
+    replica::partition::Partition,
+    shared::Shared,
+};
 
 /// The most pairs of group and topic that get series, because clients choose how many there are.
 const MAX_LAG_SERIES: usize = 2000;
@@ -20,7 +28,7 @@ struct Sum {
 pub(super) fn observe(shared: &Shared) {
     let state = &shared.metrics.state;
     let each = shared.config.metrics_per_partition;
-    let mirrors = shared.mirrors.reports(shared.clock.now_ms());
+    let mirrors = shared.mirrors.claims.reports(shared.clock.now_ms());
     mirrors::observe(&state.mirrors, &mirrors, each);
     if each {
         // Drop the series of deleted topics.
@@ -29,7 +37,7 @@ pub(super) fn observe(shared: &Shared) {
         state.partition_bytes.reset();
     }
     if let Some(member) = &shared.member {
-        state.cluster.observe(member);
+        observe_cluster(&state.cluster, member);
     }
     let topics = shared.topics.all();
     let mut sum = Sum::default();
@@ -132,4 +140,32 @@ fn observe_partition(shared: &Shared, topic: &Topic, index: i32, partition: &Par
 
 fn signed(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
+}
+
+/// Samples the member's view.
+fn observe_cluster(gauges: &ClusterState, member: &Member) {
+    let view = member.view();
+    let led = |holds: fn(&State, usize) -> bool| {
+        let each = view.live_topics().map(|(_, topic)| {
+            let states = topic.states.iter().flatten().map(|stored| &stored.state);
+            let min_isr = topic.min_isr();
+            states
+                .filter(|state| state.leader == Some(member.id()) && holds(state, min_isr))
+                .count()
+        });
+        each.sum()
+    };
+    let is_controller = view
+        .controller
+        .is_some_and(|(node, _)| node.brokerid == member.id());
+    gauges.set([
+        usize::from(member.is_in_touch()),
+        usize::from(is_controller && member.is_in_touch()),
+        view.brokers.len(),
+        view.states().filter(|state| state.leader.is_none()).count(),
+        led(|_, _| true),
+        led(|state, _| state.isr.len() < state.origin().len()),
+        led(|state, min_isr| state.isr.len() < min_isr),
+        led(|state, _| state.is_moving()),
+    ]);
 }

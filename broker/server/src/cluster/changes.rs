@@ -10,9 +10,10 @@ use uuid::Uuid;
 pub(crate) use self::in_cluster::{
     MIN_ISR, check_replicas, create as create_in_cluster, create_as,
 };
-use super::{topic_config::Overrides, topics::ChangeError};
-use crate::{pool::Failed, shared::Shared};
+use super::topic_config::Overrides;
+use crate::{cluster::node::Node, error::change::ChangeError, pool::Failed};
 
+pub(crate) mod access;
 mod in_cluster;
 
 /// The partitions and replicas of a new topic.
@@ -48,9 +49,9 @@ pub(crate) struct Created {
 }
 
 /// Creates a topic.
-pub(crate) async fn create(broker: &Arc<Shared>, wish: Wish) -> Result<Created, ChangeError> {
-    if let Some(member) = &broker.member {
-        return in_cluster::create(member, &broker.config, wish).await;
+pub(crate) async fn create(node: &Arc<Node>, wish: Wish) -> Result<Created, ChangeError> {
+    if let Some(member) = &node.member {
+        return in_cluster::create(member, &node.config, wish).await;
     }
     let partitions = match &wish.shape {
         Shape::Spread {
@@ -69,17 +70,16 @@ pub(crate) async fn create(broker: &Arc<Shared>, wish: Wish) -> Result<Created, 
             ));
         }
         Shape::Assigned(replicas) => {
-            check_alone(broker, replicas)?;
+            check_alone(node, replicas)?;
             replicas.len()
         }
     };
-    on_disk(broker, move |broker| {
+    on_disk(node, move |node| {
         let topic_id = if wish.validate_only {
-            broker.topics.check_create(&wish.name, partitions)?;
+            node.topics.check_create(&wish.name, partitions)?;
             Uuid::nil()
         } else {
-            broker
-                .topics
+            node.topics
                 .create(&wish.name, partitions, wish.overrides.clone())?
                 .topic_id
         };
@@ -95,62 +95,52 @@ pub(crate) async fn create(broker: &Arc<Shared>, wish: Wish) -> Result<Created, 
 
 /// Adds partitions up to `total`, on the `assigned` brokers if given.
 pub(crate) async fn grow(
-    broker: &Arc<Shared>,
+    node: &Arc<Node>,
     name: TopicName,
     total: usize,
     assigned: Option<Vec<Vec<BrokerId>>>,
     validate_only: bool,
 ) -> Result<(), ChangeError> {
-    if let Some(member) = &broker.member {
-        return in_cluster::grow(
-            member,
-            &broker.config,
-            &name,
-            total,
-            assigned,
-            validate_only,
-        )
-        .await;
+    if let Some(member) = &node.member {
+        return in_cluster::grow(member, &node.config, &name, total, assigned, validate_only).await;
     }
-    check_alone(broker, assigned.as_deref().unwrap_or_default())?;
+    check_alone(node, assigned.as_deref().unwrap_or_default())?;
     if validate_only {
         return Ok(());
     }
-    on_disk(broker, move |broker| {
-        broker.topics.grow(name.as_str(), total)
-    })
-    .await
+    on_disk(node, move |node| node.topics.grow(name.as_str(), total)).await
 }
 
 /// Replaces a topic's settings with the result of `edit`, which may be called more than once.
 pub(crate) async fn configure(
-    broker: &Arc<Shared>,
+    node: &Arc<Node>,
     name: TopicName,
     validate_only: bool,
     edit: impl Fn(&Overrides) -> Result<Overrides, ChangeError> + Send + 'static,
 ) -> Result<(), ChangeError> {
-    match &broker.member {
+    match &node.member {
         Some(member) => in_cluster::configure(member, &name, validate_only, edit).await,
         None => {
-            on_disk(broker, move |broker| {
-                broker.topics.configure(&name, validate_only, edit)
+            on_disk(node, move |node| {
+                node.topics.configure(&name, validate_only, edit)
             })
             .await
         }
     }
 }
 
-/// Deletes topics and their committed offsets.
+/// Deletes topics. A single broker calls `on_deleted` with each name; a member learns of it from its next view.
 pub(crate) async fn delete(
-    broker: &Arc<Shared>,
+    node: &Arc<Node>,
     topic_ids: HashSet<Uuid>,
+    on_deleted: impl Fn(&str) + Send + 'static,
 ) -> Result<(), ChangeError> {
-    if let Some(member) = &broker.member {
+    if let Some(member) = &node.member {
         return in_cluster::delete(member, &topic_ids).await;
     }
-    on_disk(broker, move |broker| {
-        for name in broker.topics.delete_all(&topic_ids)? {
-            broker.groups.forget_topic(name.as_str());
+    on_disk(node, move |node| {
+        for name in node.topics.delete_all(&topic_ids)? {
+            on_deleted(name.as_str());
         }
         Ok(())
     })
@@ -159,19 +149,19 @@ pub(crate) async fn delete(
 
 /// Runs a single broker's change on the pool.
 pub(crate) async fn on_disk<T: Send + 'static>(
-    broker: &Arc<Shared>,
-    change: impl FnOnce(&Shared) -> Result<T, ChangeError> + Send + 'static,
+    node: &Arc<Node>,
+    change: impl FnOnce(&Node) -> Result<T, ChangeError> + Send + 'static,
 ) -> Result<T, ChangeError> {
-    let this = Arc::clone(broker);
-    let changed = broker.pool.run(move || change(&this)).await;
+    let this = Arc::clone(node);
+    let changed = node.pool.run(move || change(&this)).await;
     changed.unwrap_or_else(|Failed| {
         let message = "the change failed with an internal broker error";
         Err(ChangeError::refusal(ErrorCode::KafkaStorageError, message))
     })
 }
 
-fn check_alone(broker: &Shared, replicas: &[Vec<BrokerId>]) -> Result<(), ChangeError> {
-    let node_id = broker.config.node_id;
+fn check_alone(node: &Node, replicas: &[Vec<BrokerId>]) -> Result<(), ChangeError> {
+    let node_id = node.config.node_id;
     if replicas.iter().all(|replicas| *replicas == [node_id]) {
         return Ok(());
     }

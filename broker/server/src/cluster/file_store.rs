@@ -14,10 +14,7 @@ use std::{
 };
 
 use broker_protocol::{TopicId, TopicName};
-use serde::{
-    Deserialize, Deserializer, Serialize,
-    de::{DeserializeOwned, Error as _},
-};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use serde_json::Value;
 use tracing::{error, info};
 use uuid::Uuid;
@@ -26,6 +23,7 @@ use crate::{
     change_log::{self, ChangeLog},
     cluster::topic_config::Overrides,
     durable::{replace_file, replace_file_with, sync_folder},
+    envelope::{checksum, seal, unseal},
     error::Error,
 };
 
@@ -34,7 +32,6 @@ pub(crate) const FILE_NAME: &str = "topics.json";
 /// The file that names cluster and node.
 pub(crate) const PROPERTIES: &str = "meta.properties";
 const FORMAT: &str = "logferry-topics";
-const VERSION: u64 = 1;
 
 /// The stored form of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -377,16 +374,6 @@ impl MetadataStore for EmbeddedMetadata {
     }
 }
 
-/// `{"format":…,"version":…,"checksum":"crc32c:…","body":{…}}`; the checksum is over the body as
-/// `serde_json` prints it without white space, so that re-indenting the file does no harm.
-pub(crate) fn seal(format: &str, body: &impl Serialize) -> String {
-    let text = serde_json::json!(body).to_string();
-    format!(
-        "{{\"format\":\"{format}\",\"version\":{VERSION},\"checksum\":\"{}\",\n\"body\":{text}}}\n",
-        checksum(text.as_bytes())
-    )
-}
-
 fn render(body: &Body) -> String {
     seal(FORMAT, body)
 }
@@ -398,39 +385,6 @@ fn parse(content: &[u8]) -> Result<Body, String> {
         body.apply(change);
     }
     Ok(body)
-}
-
-fn checksum(bytes: &[u8]) -> String {
-    format!("crc32c:{:08x}", crc32c::crc32c(bytes))
-}
-
-/// Checks the envelope that [`seal`] wrote, and decodes the body.
-pub(crate) fn unseal<T: DeserializeOwned>(format: &str, content: &[u8]) -> Result<T, String> {
-    let value: Value =
-        serde_json::from_slice(content).map_err(|error| format!("it is not JSON: {error}"))?;
-    let field = |name: &str| {
-        value
-            .get(name)
-            .ok_or_else(|| format!("`{name}` is missing"))
-    };
-    if field("format")?.as_str() != Some(format) {
-        return Err(format!("`format` is not {format}"));
-    }
-    let version = field("version")?;
-    if version.as_u64() != Some(VERSION) {
-        return Err(format!(
-            "unsupported version {version}: this build reads version {VERSION}"
-        ));
-    }
-    let body = field("body")?;
-    let expected = checksum(body.to_string().as_bytes());
-    let stored = field("checksum")?;
-    if stored.as_str() != Some(&expected) {
-        return Err(format!(
-            "checksum mismatch: stored {stored}, computed {expected}"
-        ));
-    }
-    T::deserialize(body).map_err(|error| format!("its body is invalid: {error}"))
 }
 
 /// Deserializes topics one by one, so that an error can name the topic.

@@ -10,16 +10,15 @@
 //! - `changes`: creating, growing, configuring and deleting topics, in either store.
 //! - `file_store`: a single broker's store. `zookeeper`: a cluster's store.
 //! - `member`: this broker's life in a cluster. `controller`: the one broker that elects leaders.
-//! - `join`: the step from a single broker to a cluster.
+//! - `replication`: the tasks that keep replicas in step. `node`: the state that they share with the layers above.
 
 pub(crate) mod changes;
-pub(crate) mod config;
 pub(crate) mod controller;
-pub(crate) mod error;
 pub(crate) mod file_store;
-pub(crate) mod join;
 pub(crate) mod layout;
 pub(crate) mod member;
+pub(crate) mod node;
+pub(crate) mod replication;
 pub(crate) mod topic_config;
 pub(crate) mod topics;
 pub(crate) mod zookeeper;

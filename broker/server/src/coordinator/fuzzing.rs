@@ -11,12 +11,12 @@ use bytes::Bytes;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    config::Config,
     member::{Member, Profile},
     records::{Committed, Entry, Key, decode},
     requests::{Caller, Join, Sync},
     state::{At, Group, Journal, State},
 };
+use crate::config::groups::Config;
 
 /// The number of member ids kept for later requests.
 const KNOWN: usize = 8;

@@ -24,7 +24,6 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::warn;
 
 use super::{
-    config::Config,
     consumers::{Heartbeat, Refusal, Requester},
     journal::{OffsetsTopic, Undecided},
     member::{Answer, own},
@@ -36,8 +35,12 @@ use super::{
     state_topic::Owed,
 };
 use crate::{
-    clock::Clock, cluster::member::Member, cluster::topics::Topics, pool::Pool,
-    replica::partition::Pass, seldom::warn_seldom,
+    clock::Clock,
+    cluster::{member::Member, topics::Topics},
+    config::groups::Config,
+    pool::Pool,
+    replica::partition::Pass,
+    seldom::warn_seldom,
 };
 
 mod moving;

@@ -20,7 +20,6 @@
 //!
 //! Lock order: a group or a transactional id, then a change of topics (to create the topic), then a partition's log.
 
-mod config;
 mod consumers;
 mod flexible;
 #[cfg(any(test, fuzzing))]
@@ -45,8 +44,6 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transactions;
-
-pub use config::Config;
 
 pub(crate) use consumers::{ASSIGNORS, Heartbeat, Matched, Refusal, Requester};
 pub(crate) use groups::Coordinator;

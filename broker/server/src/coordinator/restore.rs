@@ -7,13 +7,13 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{
-    config::Config,
     consumers::Part,
     journal::Undecided,
     offsets::Offsets,
     records::{Entry, StoredGroup},
     state::Group,
 };
+use crate::config::groups::Config;
 
 /// One group's entries.
 #[derive(Default)]

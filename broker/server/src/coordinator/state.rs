@@ -29,12 +29,12 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{
-    config::Config,
     consumers::{Catalog, Consumers, Part},
     member::{Member, Profile, reply, vote},
     offsets::Offsets,
     records::{Key, StoredGroup, StoredMember},
 };
+use crate::config::groups::Config;
 
 /// Persistent storage for group state.
 pub(crate) trait Journal {

@@ -10,12 +10,12 @@ use bytes::Bytes;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    config::Config,
     member::Profile,
     records::{Committed, Entry, Key, decode},
     requests::{Caller, Join, Sync},
     state::{At, Group, Journal, State},
 };
+use crate::config::groups::Config;
 
 type Joined = oneshot::Receiver<JoinGroupResponse>;
 type Synced = oneshot::Receiver<SyncGroupResponse>;

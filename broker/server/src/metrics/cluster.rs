@@ -1,16 +1,14 @@
 //! The metrics of a broker in a cluster. A single broker exports none of them.
 
-use broker_replication::State;
 use prometheus::{IntGaugeVec, Registry};
 
 use super::{Definition, Kind, define, gauges};
-use crate::cluster::member::Member;
 
 const fn gauge(name: &'static str, help: &'static str) -> Definition {
     define(name, Kind::Gauge, &[], help)
 }
 
-/// The definitions, in the order of the values in [`ClusterState::observe`].
+/// The definitions, in the order of the values in [`ClusterState::set`].
 pub(super) const METRICS: [Definition; 8] = [
     gauge(
         "broker_cluster_zookeeper_session",
@@ -49,35 +47,7 @@ impl ClusterState {
         Self(METRICS.map(|definition| gauges(registry, &definition)))
     }
 
-    /// Samples the member's view.
-    pub(crate) fn observe(&self, member: &Member) {
-        let view = member.view();
-        let led = |holds: fn(&State, usize) -> bool| {
-            let each = view.live_topics().map(|(_, topic)| {
-                let states = topic.states.iter().flatten().map(|stored| &stored.state);
-                let min_isr = topic.min_isr();
-                states
-                    .filter(|state| state.leader == Some(member.id()) && holds(state, min_isr))
-                    .count()
-            });
-            each.sum()
-        };
-        let is_controller = view
-            .controller
-            .is_some_and(|(node, _)| node.brokerid == member.id());
-        self.set([
-            usize::from(member.is_in_touch()),
-            usize::from(is_controller && member.is_in_touch()),
-            view.brokers.len(),
-            view.states().filter(|state| state.leader.is_none()).count(),
-            led(|_, _| true),
-            led(|state, _| state.isr.len() < state.origin().len()),
-            led(|state, min_isr| state.isr.len() < min_isr),
-            led(|state, _| state.is_moving()),
-        ]);
-    }
-
-    pub(super) fn set(&self, values: [usize; METRICS.len()]) {
+    pub(crate) fn set(&self, values: [usize; METRICS.len()]) {
         for (gauge, value) in self.0.iter().zip(values) {
             gauge
                 .with_label_values::<&str>(&[])

@@ -10,16 +10,15 @@
 
 use std::sync::OnceLock;
 
+use broker_protocol::messages::TABLE;
 use broker_protocol::{ErrorCode, messages::ApiKey};
 use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge,
     IntGaugeVec, Opts, Registry, core::Collector,
 };
 
-use crate::wire::handlers::SERVED;
-
 mod clients;
-mod cluster;
+pub(crate) mod cluster;
 
 /// A Prometheus metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -361,7 +360,7 @@ pub(crate) struct ApiMetrics {
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
-    /// Indexed like [`SERVED`]; created on first use.
+    /// Indexed like [`TABLE`]; created on first use.
     apis: Vec<OnceLock<ApiMetrics>>,
     requests: IntCounterVec,
     request_seconds: HistogramVec,
@@ -476,7 +475,7 @@ impl Metrics {
         let [inward, outward] = DIRECTIONS;
         let [limit, address_limit] = TURNED_AWAY;
         Self {
-            apis: SERVED.iter().map(|_| OnceLock::new()).collect(),
+            apis: TABLE.iter().map(|_| OnceLock::new()).collect(),
             requests,
             request_seconds: histograms(&registry, &REQUEST_SECONDS),
             errors: counters(&registry, &ERRORS),
@@ -500,7 +499,7 @@ impl Metrics {
 
     /// The counters of a served API.
     pub(crate) fn api(&self, api: ApiKey) -> Option<&ApiMetrics> {
-        let row = SERVED.iter().position(|row| row.api == api)?;
+        let row = TABLE.iter().position(|row| row.0 == api)?;
         let made = self.apis.get(row)?.get_or_init(|| ApiMetrics {
             requests: self.requests.with_label_values(&[api.name()]),
             seconds: self.request_seconds.with_label_values(&[api.name()]),

@@ -10,7 +10,7 @@ use broker_protocol::{ErrorCode, TopicName, copies::Standing};
 use uuid::Uuid;
 
 use super::{
-    Begun, MirrorError, MirroredTopic, NO_MIRROR, check_copy, check_holds, check_paused,
+    Begun, MirrorError, MirroredTopic, Mirrors, NO_MIRROR, check_copy, check_holds, check_paused,
     check_source, overrides, promotion::set_source, with_own,
 };
 use crate::{
@@ -19,10 +19,10 @@ use crate::{
         file_store::MirrorOf,
         member::{Attempts, Member},
         topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides},
-        topics::{ChangeError, Topic, first_epoch},
+        topics::{Topic, first_epoch},
         zookeeper::{Origin, TopicView, View},
     },
-    shared::Shared,
+    error::change::ChangeError,
 };
 
 /// The settings of replication, which are the cluster's own.
@@ -30,7 +30,7 @@ const OWN_SETTINGS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
 
 /// A standalone mirror's request to begin or continue a copy.
 pub(super) struct Beginning<'a> {
-    pub(super) shared: &'a Arc<Shared>,
+    pub(super) mirrors: &'a Arc<Mirrors>,
     pub(super) member: &'a Member,
     pub(super) wanted: &'a MirroredTopic,
     /// The mirror's epoch, if it has one.
@@ -43,10 +43,12 @@ impl Beginning<'_> {
     /// Creates, grows and configures the copy, and fences the earlier mirrors unless this one is the newest. A request
     /// that changes nothing needs no ZooKeeper.
     pub(super) async fn run(&self) -> Result<Begun, MirrorError> {
-        let Self { shared, wanted, .. } = *self;
-        check_source(&shared.topics, wanted)?;
+        let Self {
+            mirrors, wanted, ..
+        } = *self;
+        check_source(&mirrors.topics, wanted)?;
         let (settings, left_out) = overrides(
-            &shared.config,
+            &mirrors.config,
             wanted.settings.as_deref().unwrap_or_default(),
         );
         let mut begun = Begun {
@@ -55,14 +57,14 @@ impl Beginning<'_> {
             left_out,
             partitions: Vec::new(),
         };
-        if shared.topics.get(wanted.name.as_str()).is_none() {
+        if mirrors.topics.get(wanted.name.as_str()).is_none() {
             self.create(settings.clone()).await?;
             if self.validate_only {
                 return Ok(begun);
             }
             begun.is_new = true;
         }
-        let here = shared
+        let here = mirrors
             .topics
             .get(wanted.name.as_str())
             .ok_or(ChangeError::Unknown)?;
@@ -99,14 +101,14 @@ impl Beginning<'_> {
 
     async fn create(&self, overrides: Overrides) -> Result<(), ChangeError> {
         let Self {
-            shared,
+            mirrors,
             member,
             wanted,
             validate_only,
             ..
         } = *self;
         let source_id = wanted.topic_id.0;
-        shared.topics.check_id(source_id)?;
+        mirrors.topics.check_id(source_id)?;
         let mut attempts = Attempts::new(member);
         let (session, _) = attempts.next().await?;
         let is_spent = attempts.answer(session.was_deleted(source_id)).await? == Some(Some(true));
@@ -117,7 +119,7 @@ impl Beginning<'_> {
             }),
             public_id: is_spent.then_some(source_id),
             created_in: if is_spent && !validate_only {
-                Some(fresh_epoch(shared, member, 0).await?)
+                Some(fresh_epoch(mirrors, member, 0).await?)
             } else {
                 None
             },
@@ -133,7 +135,7 @@ impl Beginning<'_> {
             validate_only,
         };
         let topic_id = if is_spent { Uuid::new_v4() } else { source_id };
-        changes::create_as(member, &shared.config, wish, topic_id, &origin)
+        changes::create_as(member, &mirrors.config, wish, topic_id, &origin)
             .await
             .map(drop)
     }
@@ -144,7 +146,7 @@ impl Beginning<'_> {
             return Ok(());
         }
         changes::grow(
-            self.shared,
+            &self.mirrors.node,
             here.name.clone(),
             total,
             None,
@@ -158,7 +160,7 @@ impl Beginning<'_> {
         if merged(&here.overrides) == here.overrides {
             return Ok(());
         }
-        changes::configure(self.shared, here.name.clone(), false, move |now| {
+        changes::configure(&self.mirrors.node, here.name.clone(), false, move |now| {
             Ok(merged(now))
         })
         .await
@@ -199,8 +201,8 @@ impl Beginning<'_> {
 
 /// Returns a leader epoch above `highest`, above the epochs of deleted topics, and above the seconds since 2026, from
 /// which a single broker takes its epochs.
-async fn fresh_epoch(shared: &Shared, member: &Member, highest: i32) -> Result<i32, ChangeError> {
-    let highest = highest.max(first_epoch(shared.clock.now_ms()));
+async fn fresh_epoch(mirrors: &Mirrors, member: &Member, highest: i32) -> Result<i32, ChangeError> {
+    let highest = highest.max(first_epoch(mirrors.clock.now_ms()));
     let mut attempts = Attempts::new(member);
     loop {
         let (session, _) = attempts.next().await?;
@@ -212,7 +214,7 @@ async fn fresh_epoch(shared: &Shared, member: &Member, highest: i32) -> Result<i
 
 /// Turns a copy into an ordinary topic. Its leaders admit producers once the controller has raised their epochs.
 pub(super) async fn promote(
-    shared: &Arc<Shared>,
+    mirrors: &Arc<Mirrors>,
     member: &Member,
     name: &TopicName,
 ) -> Result<(), MirrorError> {
@@ -224,7 +226,7 @@ pub(super) async fn promote(
         .iter()
         .flatten();
     let highest = states.map(|stored| stored.state.leader_epoch).max();
-    let first = fresh_epoch(shared, member, highest.unwrap_or(0)).await?;
+    let first = fresh_epoch(mirrors, member, highest.unwrap_or(0)).await?;
     change_origin(member, name, |old| {
         let mut origin = Origin {
             owner: None,
@@ -242,7 +244,7 @@ pub(super) async fn promote(
         overrides.remove(MIRROR_ACCEPT_GAPS);
         Ok(overrides)
     };
-    changes::configure(shared, name.clone(), false, without_controls).await?;
+    changes::configure(&mirrors.node, name.clone(), false, without_controls).await?;
     let is_raised = |view: &View| {
         view.topic(name.as_str()).is_none_or(|topic| {
             let mut states = topic.states.iter().flatten();

@@ -4,7 +4,8 @@ pub use broker_protocol::copies::RefusalKind as MirrorErrorKind;
 use broker_protocol::{ErrorCode, TopicId, TopicName};
 
 use crate::{
-    cluster::{topic_config::MIRROR_PAUSED, topics::ChangeError},
+    cluster::topic_config::MIRROR_PAUSED,
+    error::change::ChangeError,
     replica::partition::{Partition, Unavailable},
 };
 

@@ -29,14 +29,14 @@ impl MirrorTarget {
         group: &str,
         positions: Vec<GroupPosition>,
     ) -> Result<bool, MirrorError> {
-        let groups = &self.shared.groups;
-        let committed_ms = self.shared.clock.now_ms();
+        let groups = &self.mirrors.groups;
+        let committed_ms = self.mirrors.clock.now_ms();
         let refused = |code: ErrorCode| MirrorError::Change {
             message: format!("cannot store the offsets of group {group}: {code}"),
             code,
         };
         let begun = positions.into_iter().filter_map(|position| {
-            let topics = &self.shared.topics;
+            let topics = &self.mirrors.topics;
             let copy = topics.partition(position.topic.as_str(), position.partition);
             let start = copy.ok()?.reader().offsets().log_start;
             let offset = position.offset.max(start);

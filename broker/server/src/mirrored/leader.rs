@@ -17,9 +17,9 @@ use super::{MirrorError, MirrorTarget, MirroredPartition, failed};
 use crate::{
     cluster::{
         member::{Attempts, Member},
-        topics::ChangeError,
         zookeeper::{TopicView, View},
     },
+    error::change::ChangeError,
     replica::partition::{SourceEpochs, Unavailable},
 };
 
@@ -92,12 +92,12 @@ impl Leader<'_> {
 
     /// Returns the copy's position, once all its records are committed.
     pub(super) async fn position(&self) -> Result<Standing, MirrorError> {
-        let (partition, shared) = (&self.to.partition, &self.target.shared);
+        let (partition, mirrors) = (&self.to.partition, &self.target.mirrors);
         let offsets = partition.reader().offsets();
-        let topic = shared.topics.get(partition.id().topic.as_str());
+        let topic = mirrors.topics.get(partition.id().topic.as_str());
         if topic.is_some_and(|topic| topic.config.log.visibility == Visibility::Flushed) {
             let flushed =
-                partition.flush_to(&shared.pool, offsets.log_end, shared.clock.monotonic());
+                partition.flush_to(&mirrors.pool, offsets.log_end, mirrors.clock.monotonic());
             flushed.await.map_err(|error| self.failed(&error))?;
         }
         let confirmed = partition.confirmed(offsets.log_end, self.leader_epoch, self.deadline);

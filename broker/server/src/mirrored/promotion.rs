@@ -10,7 +10,7 @@ use std::{fs, path::PathBuf, sync::Arc};
 
 use broker_protocol::{ErrorCode, TopicId, TopicName, causes::in_full};
 
-use super::{MirrorError, check_origin, cluster, failed, run};
+use super::{MirrorError, Mirrors, check_origin, cluster, failed, run};
 use crate::{
     clock::Clock,
     cluster::{
@@ -20,18 +20,17 @@ use crate::{
     },
     durable::{replace_file, sync_folder},
     replica::partition::{Now, Writer},
-    shared::Shared,
 };
 
 /// Promotes a copy: fences its mirror, aborts open transactions and admits producers.
 ///
 /// # Errors
 /// No such topic, or metadata that cannot be written.
-pub(crate) async fn promote(shared: &Arc<Shared>, name: TopicName) -> Result<(), MirrorError> {
-    let (this, topic) = (Arc::clone(shared), name.clone());
-    match &shared.member {
-        Some(member) => cluster::promote(shared, member, &name).await?,
-        None => run(shared, move || release(&this, &name)).await?,
+pub(crate) async fn promote(mirrors: &Arc<Mirrors>, name: TopicName) -> Result<(), MirrorError> {
+    let (this, topic) = (Arc::clone(mirrors), name.clone());
+    match &mirrors.member {
+        Some(member) => cluster::promote(mirrors, member, &name).await?,
+        None => run(mirrors, move || release(&this, &name)).await?,
     }
     tracing::info!(%topic, "mirror promoted: the topic accepts producers");
     Ok(())
@@ -43,15 +42,15 @@ pub(crate) async fn promote(shared: &Arc<Shared>, name: TopicName) -> Result<(),
 /// # Errors
 /// The topic does not exist, mirrors a different cluster or cannot be a copy; or the metadata write failed.
 pub(crate) async fn demote(
-    shared: &Arc<Shared>,
+    mirrors: &Arc<Mirrors>,
     name: TopicName,
     cluster_id: String,
 ) -> Result<(), MirrorError> {
-    check_origin(&shared.topics, &name, &cluster_id)?;
-    let (this, topic) = (Arc::clone(shared), name.clone());
-    match &shared.member {
+    check_origin(&mirrors.topics, &name, &cluster_id)?;
+    let (this, topic) = (Arc::clone(mirrors), name.clone());
+    match &mirrors.member {
         Some(member) => cluster::demote(member, &name, &cluster_id).await?,
-        None => run(shared, move || bind(&this, &name, &cluster_id)).await?,
+        None => run(mirrors, move || bind(&this, &name, &cluster_id)).await?,
     }
     tracing::info!(%topic, "topic demoted to a mirror: producers are refused");
     Ok(())
@@ -76,7 +75,7 @@ pub(super) fn set_source(
     )))
 }
 
-fn bind(shared: &Shared, name: &TopicName, cluster_id: &str) -> Result<(), MirrorError> {
+fn bind(mirrors: &Mirrors, name: &TopicName, cluster_id: &str) -> Result<(), MirrorError> {
     let begin = |topic: &mut Topic| set_source(&mut topic.mirror, name, cluster_id);
     // Produce requests may be in flight. A mirror that already writes the topic continues.
     let close = |topic: &Topic| {
@@ -88,14 +87,14 @@ fn bind(shared: &Shared, name: &TopicName, cluster_id: &str) -> Result<(), Mirro
         }
         Ok(())
     };
-    shared.topics.change_mirror(name, begin, close)
+    mirrors.topics.change_mirror(name, begin, close)
 }
 
 /// Raises the topic's leader epochs above the source's, aborts open transactions, and clears producer state,
 /// because the source's producer ids can collide with local ones.
-fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
+fn release(mirrors: &Mirrors, name: &TopicName) -> Result<(), MirrorError> {
     let end = |topic: &mut Topic| {
-        let note = note_of(&shared.topics, topic);
+        let note = note_of(&mirrors.topics, topic);
         replace_file(&note, &[]).map_err(|failed| MirrorError::Change {
             message: format!("cannot write {}: {}", note.display(), failed.source),
             code: ErrorCode::KafkaStorageError,
@@ -104,7 +103,7 @@ fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
         for name in [MIRROR_PAUSED, MIRROR_ACCEPT_GAPS] {
             topic.overrides.remove(name);
         }
-        topic.config = TopicConfig::new(&shared.config, &topic.overrides);
+        topic.config = TopicConfig::new(&mirrors.config, &topic.overrides);
         for (index, slot) in topic.partitions.iter().enumerate() {
             let epoch = slot.as_ref().map(|partition| partition.leader_epoch());
             if let (Some(epoch), Some(stored)) = (epoch, topic.leader_epochs.get_mut(index)) {
@@ -118,13 +117,13 @@ fn release(shared: &Shared, name: &TopicName) -> Result<(), MirrorError> {
             let Some(partition) = slot.as_ref().filter(|partition| !partition.is_offline()) else {
                 continue;
             };
-            let released = partition.release(epoch, shared.now());
+            let released = partition.release(epoch, mirrors.now());
             released.map_err(|error| failed(partition, &error))?;
         }
-        remove_note(&shared.topics, topic);
+        remove_note(&mirrors.topics, topic);
         Ok(())
     };
-    shared.topics.change_mirror(name, end, release)
+    mirrors.topics.change_mirror(name, end, release)
 }
 
 /// Returns the empty file that exists from before a promotion is stored until the logs are released.

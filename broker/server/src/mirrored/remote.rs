@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    Applicant, FollowedTopic, MirrorError, MirrorTarget, MirroredPartition, MirroredTopic,
+    Applicant, FollowedTopic, MirrorError, MirrorTarget, MirroredPartition, MirroredTopic, Mirrors,
     NO_MIRROR, Source, check_copy, check_holds, check_paused, check_source,
     cluster::Beginning,
     leader::{Leader, await_news},
@@ -24,7 +24,6 @@ use super::{
 use crate::{
     cluster::topics::Topic,
     replica::partition::{Right, Writer},
-    shared::Shared,
 };
 
 /// The time that a request may wait for ZooKeeper and the followers. A mirror waits twice as long for the response.
@@ -68,9 +67,9 @@ pub(crate) struct Written<'a> {
 
 impl MirrorTarget {
     /// Creates the target for one request from a remote mirror.
-    pub(crate) fn elsewhere(shared: &Arc<Shared>) -> Self {
+    pub(crate) fn elsewhere(mirrors: &Arc<Mirrors>) -> Self {
         Self {
-            shared: Arc::clone(shared),
+            mirrors: Arc::clone(mirrors),
             source: Arc::new(Source {
                 name: "a standalone mirror".to_owned(),
                 is_elsewhere: true,
@@ -91,11 +90,11 @@ impl MirrorTarget {
         applicant: &Applicant<'_>,
         validate_only: bool,
     ) -> Result<Begun, MirrorError> {
-        let (shared, holds) = (&self.shared, (mirror_epoch >= 0).then_some(mirror_epoch));
-        if let Some(member) = &shared.member {
+        let (mirrors, holds) = (&self.mirrors, (mirror_epoch >= 0).then_some(mirror_epoch));
+        if let Some(member) = &mirrors.member {
             let (wanted, user) = (&topic, applicant.principal.name());
             return Beginning {
-                shared,
+                mirrors,
                 member,
                 wanted,
                 holds,
@@ -110,7 +109,7 @@ impl MirrorTarget {
         }
         let topic_id = topic.topic_id.0;
         let followed = self.follow_as(topic, holds).await?;
-        applicant.take_ownership(shared, topic_id).await;
+        applicant.take_ownership(mirrors, topic_id).await;
         Ok(followed.into())
     }
 
@@ -120,11 +119,11 @@ impl MirrorTarget {
     /// # Errors
     /// Same as `begin`.
     fn check(&self, wanted: &MirroredTopic) -> Result<FollowedTopic, MirrorError> {
-        let topics = &self.shared.topics;
+        let topics = &self.mirrors.topics;
         check_source(topics, wanted)?;
-        self.shared.mirrors.check(&wanted.name, &self.source)?;
+        self.mirrors.claims.check(&wanted.name, &self.source)?;
         let settings = wanted.settings.as_deref().unwrap_or_default();
-        let (_, left_out) = overrides(&self.shared.config, settings);
+        let (_, left_out) = overrides(&self.mirrors.config, settings);
         let mut partitions = Vec::new();
         if let Some(here) = topics.get(wanted.name.as_str()) {
             check_copy(&here, wanted)?;
@@ -165,10 +164,10 @@ impl MirrorTarget {
         mirror_epoch: i32,
         deadline: Instant,
     ) -> Result<Arc<Topic>, MirrorError> {
-        let find = || self.shared.topics.by_id(topic_id);
+        let find = || self.mirrors.topics.by_id(topic_id);
         let newest = find().and_then(|topic| Some(topic.mirror.as_ref()?.mirror_epoch));
         if let Some(member) = self
-            .shared
+            .mirrors
             .member
             .as_ref()
             .filter(|_| newest < Some(mirror_epoch))
@@ -235,7 +234,7 @@ impl Written<'_> {
     fn leader(&self) -> Option<Leader<'_>> {
         Some(Leader {
             target: self.target,
-            member: self.target.shared.member.as_ref()?,
+            member: self.target.mirrors.member.as_ref()?,
             to: &self.to,
             leader_epoch: self.to.right.leader_epoch?,
             deadline: self.deadline,

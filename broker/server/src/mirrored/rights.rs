@@ -21,10 +21,10 @@ use std::{
 use tracing::warn;
 use uuid::Uuid;
 
-use super::MirrorError;
+use super::{MirrorError, Mirrors};
 use crate::{
     cluster::topics::Topics, config::BrokerConfig, durable::replace_file, error::Error,
-    seldom::warn_seldom, shared::Shared, wire::security::Principal,
+    security::Principal, seldom::warn_seldom,
 };
 
 const FILE_NAME: &str = "mirror-owners.json";
@@ -66,15 +66,15 @@ impl Applicant<'_> {
     ///
     /// # Errors
     /// [`MirrorError::NotAllowed`].
-    pub(crate) fn check(&self, shared: &Shared, action: Action) -> Result<(), MirrorError> {
-        let (config, user) = (&shared.config, self.principal.name());
+    pub(crate) fn check(&self, mirrors: &Mirrors, action: Action) -> Result<(), MirrorError> {
+        let (config, user) = (&mirrors.config, self.principal.name());
         let names_some = !config.mirror_listeners.is_empty() || !config.mirror_users.is_empty();
         let allowed = match action {
             _ if names_some => self.is_named(config),
             _ if self.is_local() => true,
             Action::Write(topic_id) => {
-                let is_taken = owner(shared, topic_id).is_some_and(|owner| owner != user);
-                !is_taken || !has_been_begun(&shared.topics, topic_id)
+                let is_taken = owner(mirrors, topic_id).is_some_and(|owner| owner != user);
+                !is_taken || !has_been_begun(&mirrors.topics, topic_id)
             }
             Action::Promote => true,
             Action::Demote => false,
@@ -96,15 +96,15 @@ impl Applicant<'_> {
     }
 
     /// Records this client as the owner of a copy that it has begun. Cancel safe.
-    pub(super) async fn take_ownership(&self, shared: &Arc<Shared>, topic_id: Uuid) {
-        let (this, user) = (Arc::clone(shared), self.principal.name().to_owned());
-        let before = shared.mirror_rights.owners().insert(topic_id, user.clone());
+    pub(super) async fn take_ownership(&self, mirrors: &Arc<Mirrors>, topic_id: Uuid) {
+        let (this, user) = (Arc::clone(mirrors), self.principal.name().to_owned());
+        let before = mirrors.rights.owners().insert(topic_id, user.clone());
         if before == Some(user) {
             return;
         }
-        let stored = shared
+        let stored = mirrors
             .pool
-            .run(move || this.mirror_rights.store(&this.topics))
+            .run(move || this.rights.store(&this.topics))
             .await;
         if let Ok(Err(error)) = stored {
             warn!(%error, "cannot write {FILE_NAME}; after a restart, the first user \
@@ -113,10 +113,10 @@ impl Applicant<'_> {
     }
 }
 
-fn owner(shared: &Shared, topic_id: Uuid) -> Option<String> {
-    match &shared.topics.by_id(topic_id)?.view {
+fn owner(mirrors: &Mirrors, topic_id: Uuid) -> Option<String> {
+    match &mirrors.topics.by_id(topic_id)?.view {
         Some(view) => view.origin.owner.clone(),
-        None => shared.mirror_rights.owners().get(&topic_id).cloned(),
+        None => mirrors.rights.owners().get(&topic_id).cloned(),
     }
 }
 

@@ -3,23 +3,20 @@
 //! An entry names the topic id and the leader epoch of the last committed record. It therefore applies to no other log
 //! that has taken the place of its own, and the file may be old or lost.
 
-use std::{collections::BTreeMap, path::Path, sync::Mutex, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Mutex};
 
 use broker_log::PartitionLog;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 use uuid::Uuid;
 
+use super::partition::Partition;
 use crate::{
-    cluster::file_store::{seal, unseal},
     durable::replace_file,
-    seldom::warn_seldom,
-    shared::Shared,
+    envelope::{seal, unseal},
 };
 
-const FILE_NAME: &str = "high-watermarks.json";
+pub(crate) const FILE_NAME: &str = "high-watermarks.json";
 const FORMAT: &str = "logferry-high-watermarks";
-const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Held during a write. The last checkpoint may begin while a periodic one still runs.
 static WRITING: Mutex<()> = Mutex::new(());
@@ -47,44 +44,19 @@ impl HighWatermarks {
         entry.filter(applies).map_or(0, |(offset, _)| *offset)
     }
 
-    /// Rewrites the file, whose content is `self`, if a high watermark has changed.
-    pub(crate) async fn checkpoint(&mut self, shared: &Shared) {
-        let mut now = Self::default();
-        for topic in shared.topics.all() {
-            for partition in topic.online() {
-                let (reader, index) = (partition.reader(), partition.id().partition);
-                let offset = reader.offsets().high_watermark;
-                if let Some(epoch) = reader.leader_epoch_at(offset - 1) {
-                    now.0
-                        .entry(topic.topic_id)
-                        .or_default()
-                        .insert(index, (offset, epoch));
-                }
-            }
-        }
-        if now == *self {
-            return;
-        }
-        let path = shared.config.data_dir.join(FILE_NAME);
-        let write = move || {
-            let _writing = WRITING.lock();
-            replace_file(&path, seal(FORMAT, &now).as_bytes()).map(|()| now)
-        };
-        match shared.pool.run(write).await {
-            Ok(Ok(written)) => *self = written,
-            Ok(Err(failed)) => {
-                warn_seldom!(error = %failed.source, "cannot write {FILE_NAME}, retrying");
-            }
-            Err(_) => {}
+    /// Notes a partition's current high watermark.
+    pub(crate) fn insert(&mut self, topic_id: Uuid, partition: &Partition) {
+        let offset = partition.reader().offsets().high_watermark;
+        if let Some(epoch) = partition.reader().leader_epoch_at(offset - 1) {
+            let topic = self.0.entry(topic_id).or_default();
+            topic.insert(partition.id().partition, (offset, epoch));
         }
     }
-}
 
-/// Writes checkpoints until the future is dropped.
-pub(crate) async fn run(shared: &Shared) {
-    let mut written = HighWatermarks::default();
-    loop {
-        sleep(INTERVAL).await;
-        written.checkpoint(shared).await;
+    /// Replaces the file. Blocks on the disk.
+    pub(crate) fn write(&self, data_dir: &Path) -> std::io::Result<()> {
+        let _writing = WRITING.lock();
+        let content = seal(FORMAT, self);
+        replace_file(&data_dir.join(FILE_NAME), content.as_bytes()).map_err(|failed| failed.source)
     }
 }

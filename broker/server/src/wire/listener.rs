@@ -22,14 +22,13 @@ use tracing::debug;
 use crate::{
     admin::{Admin, AdminHosts, Health},
     cluster::zookeeper::Endpoint,
-    config::BrokerConfig,
+    config::{BrokerConfig, security::ListenerConfig},
     error::Error,
     seldom::warn_seldom,
     shared::Shared,
     wire::{
         admission::Admission,
         connection::{self, Accepted},
-        security::config::ListenerConfig,
     },
 };
 

@@ -1,9 +1,7 @@
-//! The way from a socket to a response: listeners, connections, security and one handler per API.
+//! The way from a socket to a response: listeners, connections and one handler per API.
 
 pub(crate) mod admission;
 pub(crate) mod connection;
-pub(crate) mod fetch_sessions;
 pub(crate) mod handlers;
 pub(crate) mod listener;
-pub(crate) mod security;
 pub(crate) mod stream;

@@ -12,10 +12,10 @@ use crate::{
     cluster::{
         member::{Attempts, Member},
         topic_config::Overrides,
-        topics::ChangeError,
         zookeeper::{NewTopic, Origin, View},
     },
     config::BrokerConfig,
+    error::change::ChangeError,
 };
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";

@@ -13,10 +13,10 @@ use crate::{
     cluster::{
         changes::check_replicas,
         member::{Attempts, Member},
-        topics::ChangeError,
         zookeeper::{Session, Stored, Term, View},
     },
     config::BrokerConfig,
+    error::change::ChangeError,
 };
 
 fn term(session: &Session, view: &View) -> Result<Term, ChangeError> {

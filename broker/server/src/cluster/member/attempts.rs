@@ -10,9 +10,9 @@ use tokio::{
 };
 
 use super::Member;
-use crate::cluster::{
-    topics::ChangeError,
-    zookeeper::{Session, View, is_conflict},
+use crate::{
+    cluster::zookeeper::{Session, View, is_conflict},
+    error::change::ChangeError,
 };
 
 /// The time limit of a change, which is below the usual time-out of clients.

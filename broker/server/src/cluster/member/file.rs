@@ -13,8 +13,9 @@ use tracing::warn;
 use uuid::Uuid;
 
 use crate::{
-    cluster::file_store::{PROPERTIES, seal, unseal},
+    cluster::file_store::PROPERTIES,
     durable::replace_file,
+    envelope::{seal, unseal},
     error::Error,
     replica::damage::sound_ends,
 };

@@ -10,7 +10,10 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep};
 
 use super::Member;
-use crate::{cluster::layout::PeerPlacements, seldom::warn_seldom, shared::Shared};
+use crate::{
+    cluster::{layout::PeerPlacements, node::Node},
+    seldom::warn_seldom,
+};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Twice the longest time between two fetches of a follower.
@@ -18,11 +21,11 @@ const MAX_SILENCE: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until the future is dropped. A broker that does not answer delays no suspension.
-pub(super) async fn run(shared: &Shared, member: &Member) {
-    tokio::join!(suspend_leaders(shared, member), follow_peers(member));
+pub(crate) async fn run(node: &Node, member: &Member) {
+    tokio::join!(suspend_leaders(node, member), follow_peers(member));
 }
 
-async fn suspend_leaders(shared: &Shared, member: &Member) {
+async fn suspend_leaders(node: &Node, member: &Member) {
     let mut was_isolated = false;
     loop {
         sleep(INTERVAL).await;
@@ -30,8 +33,8 @@ async fn suspend_leaders(shared: &Shared, member: &Member) {
         if !std::mem::replace(&mut was_isolated, is_isolated) && !is_isolated {
             continue;
         }
-        let (peer, now) = (member.peer_placements(), shared.clock.monotonic());
-        for topic in shared.topics.all() {
+        let (peer, now) = (member.peer_placements(), node.clock.monotonic());
+        for topic in node.topics.all() {
             for partition in topic.online() {
                 let newer = peer
                     .as_ref()

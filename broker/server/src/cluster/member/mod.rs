@@ -12,7 +12,6 @@ use std::{
     time::Duration,
 };
 
-use broker_client::Dialer;
 use broker_log::Opened;
 use broker_replication::{BrokerId, Life};
 use tokio::{
@@ -24,29 +23,22 @@ use tracing::{info, warn};
 
 pub(crate) use self::{attempts::Attempts, file::MemberFile};
 use super::{
-    config::ClusterConfig,
-    error::ClusterError,
     file_store,
     layout::PeerPlacements,
-    zookeeper::{Endpoint, Faults, Session, View},
+    zookeeper::{Faults, Session, View},
 };
 use crate::{
     clock::Clock,
-    config::BrokerConfig,
-    error::Error,
-    replica::{high_watermarks::HighWatermarks, partition::Replication},
-    shared::Shared,
+    config::{BrokerConfig, cluster::ClusterConfig},
+    error::{Error, cluster::ClusterError},
+    replica::partition::Replication,
 };
 
 mod attempts;
-mod duties;
 mod file;
-mod isolation;
+pub(crate) mod isolation;
 mod peers;
-mod session;
-
-/// The time that a stopping broker spends on its last checkpoint, and on deleting its registration.
-const RESIGN: Duration = Duration::from_secs(1);
+pub(crate) mod session;
 
 /// A broker's membership in a cluster.
 #[derive(Debug)]
@@ -58,13 +50,13 @@ pub(crate) struct Member {
     pub(crate) file: MemberFile,
     pub(crate) replication: Arc<Replication>,
     /// Set at the first registration.
-    life: OnceLock<Life>,
+    pub(crate) life: OnceLock<Life>,
     /// The session, once it has registered this broker.
     session: Mutex<Option<Arc<Session>>>,
     /// The newest view.
     view: watch::Sender<Arc<View>>,
     /// The newest view whose roles the partitions have taken.
-    applied: watch::Sender<Arc<View>>,
+    pub(crate) applied: watch::Sender<Arc<View>>,
     /// The time before which the session cannot have expired.
     lease: Mutex<Option<Instant>>,
     leaving: CancellationToken,
@@ -201,36 +193,6 @@ impl Member {
             );
         }
         address.map(str::to_owned)
-    }
-
-    /// Takes part in the cluster until `stop`, then hands the leaderships over and resigns.
-    ///
-    /// # Errors
-    /// The broker cannot be a member, or a log has gone offline. An unreachable ZooKeeper is waited for.
-    pub(crate) async fn run(
-        self: &Arc<Self>,
-        shared: &Arc<Shared>,
-        endpoints: &[Endpoint],
-        stop: &CancellationToken,
-    ) -> Result<(), Error> {
-        let ensemble = self.settings.ensemble().await?;
-        let dialer = Dialer::new(&self.settings.client(&shared.config)).await;
-        let dialer = dialer.map_err(ClusterError::from)?;
-        let dialer = self.peers.dialer.get_or_init(|| Arc::new(dialer));
-        let leave = async {
-            stop.cancelled().await;
-            self.hand_over(shared.config.drain_timeout).await;
-        };
-        let outcome = tokio::select! {
-            error = Box::pin(session::keep(shared, self, &ensemble, endpoints)) => Err(error),
-            error = Box::pin(duties::run(shared, self, dialer)) => Err(error),
-            () = leave => Ok(()),
-        };
-        drop(timeout(RESIGN, HighWatermarks::default().checkpoint(shared)).await);
-        if let Some(session) = self.replace_session(None) {
-            drop(timeout(RESIGN, session.resign(self.id)).await);
-        }
-        outcome
     }
 
     /// Waits until this broker leads nothing that another could lead (R10).

@@ -5,36 +5,81 @@ use std::{
     time::Duration,
 };
 
-use broker_client::zookeeper::{Ensemble, api};
+use broker_client::{
+    Dialer,
+    zookeeper::{Ensemble, api},
+};
 use broker_protocol::causes::in_full;
 use broker_replication::Life;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::{Member, file::Record};
 use crate::{
     cluster::{
-        error::ClusterError,
         file_store,
+        node::Node,
+        replication::checkpoint,
         zookeeper::{BrokerNode, Endpoint, Presence, Session, Watches},
     },
-    error::{Error, Kind},
+    error::{Error, Kind, cluster::ClusterError},
+    replica::high_watermarks::HighWatermarks,
     seldom::warn_seldom,
-    shared::Shared,
 };
 
 /// The pause after a failed request.
 const RETRY: Duration = Duration::from_millis(200);
 
+/// The time that a stopping broker spends on its last checkpoint, and on deleting its registration.
+const RESIGN: Duration = Duration::from_secs(1);
+
+/// Takes part in the cluster and runs `duties` until `stop`, then hands the leaderships over and resigns.
+///
+/// # Errors
+/// The broker cannot be a member, or a log has gone offline. An unreachable ZooKeeper is waited for.
+pub(crate) async fn run<F: Future<Output = Error>>(
+    member: &Arc<Member>,
+    node: &Arc<Node>,
+    endpoints: &[Endpoint],
+    stop: &CancellationToken,
+    duties: impl FnOnce(Arc<Dialer>) -> F,
+) -> Result<(), Error> {
+    let ensemble = member.settings.ensemble().await?;
+    let dialer = Dialer::new(&member.settings.client(&node.config)).await;
+    let dialer = dialer.map_err(ClusterError::from)?;
+    let dialer = member.peers.dialer.get_or_init(|| Arc::new(dialer));
+    let leave = async {
+        stop.cancelled().await;
+        member.hand_over(node.config.drain_timeout).await;
+    };
+    let outcome = tokio::select! {
+        error = Box::pin(keep(node, member, &ensemble, endpoints)) => Err(error),
+        error = Box::pin(duties(Arc::clone(dialer))) => Err(error),
+        () = leave => Ok(()),
+    };
+    drop(
+        timeout(
+            RESIGN,
+            checkpoint::store(node, &mut HighWatermarks::default()),
+        )
+        .await,
+    );
+    if let Some(session) = member.replace_session(None) {
+        drop(timeout(RESIGN, session.resign(member.id)).await);
+    }
+    outcome
+}
+
 /// Opens one session after another, and returns only an error that no retry mends.
-pub(super) async fn keep(
-    shared: &Arc<Shared>,
+async fn keep(
+    node: &Arc<Node>,
     member: &Arc<Member>,
     ensemble: &Ensemble,
     endpoints: &[Endpoint],
 ) -> Error {
     let attendance = Attendance {
-        shared,
+        node,
         member,
         endpoints,
     };
@@ -58,7 +103,7 @@ pub(super) async fn keep(
 }
 
 struct Attendance<'a> {
-    shared: &'a Arc<Shared>,
+    node: &'a Arc<Node>,
     member: &'a Arc<Member>,
     endpoints: &'a [Endpoint],
 }
@@ -81,7 +126,7 @@ impl Attendance<'_> {
 
     /// Checks that the chroot holds this directory's cluster. A new directory adopts the cluster, or founds one.
     async fn check_cluster(&self, session: &Session, ensemble: &Ensemble) -> Result<(), Error> {
-        let own = self.shared.topics.cluster_id();
+        let own = self.node.topics.cluster_id();
         if !own.is_empty() {
             let found = session.cluster_id(Some(&own)).await?;
             let address = ensemble.address.clone();
@@ -90,13 +135,13 @@ impl Attendance<'_> {
                 .ok_or_else(|| ClusterError::NoCluster { address, own }.into());
         }
         let cluster_id = session.found(None).await?;
-        self.on_disk(move |shared, member| {
-            let config = &shared.config;
+        self.on_disk(move |node, member| {
+            let config = &node.config;
             file_store::write_cluster_id(&config.data_dir, &cluster_id, config.node_id)?;
-            shared.topics.adopt_cluster_id(cluster_id);
+            node.topics.adopt_cluster_id(cluster_id);
             member
                 .file
-                .change(shared.topics.dir(), |record| record.stamp(&config.data_dir))
+                .change(node.topics.dir(), |record| record.stamp(&config.data_dir))
         })
         .await
     }
@@ -220,16 +265,16 @@ impl Attendance<'_> {
         &self,
         edit: impl FnOnce(&mut Record) + Send + 'static,
     ) -> Result<(), Error> {
-        self.on_disk(|shared, member| member.file.change(shared.topics.dir(), edit))
+        self.on_disk(|node, member| member.file.change(node.topics.dir(), edit))
             .await
     }
 
     async fn on_disk(
         &self,
-        work: impl FnOnce(&Shared, &Member) -> Result<(), Error> + Send + 'static,
+        work: impl FnOnce(&Node, &Member) -> Result<(), Error> + Send + 'static,
     ) -> Result<(), Error> {
-        let (shared, member) = (Arc::clone(self.shared), Arc::clone(self.member));
-        let done = self.shared.pool.run(move || work(&shared, &member)).await;
+        let (node, member) = (Arc::clone(self.node), Arc::clone(self.member));
+        let done = self.node.pool.run(move || work(&node, &member)).await;
         done.unwrap_or(Err(Error::Internal {
             operation: "writing cluster.json",
         }))

@@ -1,15 +1,13 @@
 //! The table of topic settings: Kafka's names, types, defaults, valid values, and their effect in this
 //! broker.
 
-use std::time::Duration;
-
 use broker_client::TopicOrigin;
 use broker_protocol::topic_settings::{
     MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION, VISIBILITY,
 };
 use bytesize::ByteSize;
 
-use crate::config::BrokerConfig;
+use crate::{config::BrokerConfig, quantity::millis};
 
 /// Kafka's config types, as `DescribeConfigs` numbers them (KIP-569).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -530,11 +528,6 @@ pub(crate) fn unlimited(limit: i64) -> String {
 /// A size as a signed number, saturating.
 pub(crate) fn bytes_as_long(size: ByteSize) -> i64 {
     i64::try_from(size.as_u64()).unwrap_or(i64::MAX)
-}
-
-/// Whole milliseconds, saturating: settings are signed 64-bit on the wire.
-pub(crate) fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 
 use broker_log::{CompactionConfig, LogConfig, TimestampType, Visibility};
 
-use crate::config::BrokerConfig;
+use crate::{config::BrokerConfig, quantity::millis};
 
 mod keys;
 mod overrides;
@@ -16,7 +16,7 @@ mod overrides;
 pub(crate) use broker_protocol::topic_settings::{
     MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, VISIBILITY,
 };
-pub(crate) use keys::{Effect, KEYS, Kind, bytes_as_long, key, millis, unlimited};
+pub(crate) use keys::{Effect, KEYS, Kind, bytes_as_long, key, unlimited};
 pub(crate) use overrides::Overrides;
 
 /// The name of the topic that stores group state.

@@ -16,7 +16,7 @@ use prometheus::Histogram;
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{ChangeError, Topic, Topics, partition_id};
+use super::{Topic, Topics, partition_id};
 use crate::{
     cluster::{
         file_store::{MirrorOf, read_cluster_id},
@@ -25,7 +25,7 @@ use crate::{
         zookeeper::{TopicView, View},
     },
     config::BrokerConfig,
-    error::Error,
+    error::{Error, change::ChangeError},
     replica::{
         damage::sound_ends,
         high_watermarks::HighWatermarks,

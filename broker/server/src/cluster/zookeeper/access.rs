@@ -3,7 +3,7 @@
 use broker_client::zookeeper::api::{self, CreateMode};
 
 use super::{Session, nodes::ACCESS};
-use crate::{access::Document, cluster::error::ClusterError};
+use crate::{access::Document, error::cluster::ClusterError};
 
 impl Session {
     /// Replaces the document at `version`, or creates it.

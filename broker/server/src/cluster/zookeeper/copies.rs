@@ -9,7 +9,7 @@ use super::{
     Origin, Session, Stored, TopicView,
     nodes::{self, TopicNode, encode},
 };
-use crate::cluster::error::ClusterError;
+use crate::error::cluster::ClusterError;
 
 /// The distance between issued leader epochs. It covers the elections that the issuing broker does not know of.
 const EPOCH_MARGIN: i32 = 1000;

@@ -14,7 +14,7 @@ use super::{
     nodes::{self, ClusterNode, encode},
     view::Registered,
 };
-use crate::{cluster::error::ClusterError, seldom::warn_seldom};
+use crate::{error::cluster::ClusterError, seldom::warn_seldom};
 
 /// The time between two looks at a registration that may be a dead broker's.
 const RETRY: Duration = Duration::from_millis(100);

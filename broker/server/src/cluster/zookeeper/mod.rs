@@ -16,7 +16,7 @@ pub(crate) use self::{
     topics::NewTopic,
     view::{Stored, TopicView, View, Watches},
 };
-use super::error::ClusterError;
+use crate::error::cluster::ClusterError;
 
 mod access;
 mod copies;

@@ -11,7 +11,7 @@ use super::{
     Session, TopicView, is_conflict,
     nodes::{self, ConfigNode, Origin, ProducerIdsNode, TopicNode, encode},
 };
-use crate::cluster::{error::ClusterError, topic_config::Overrides};
+use crate::{cluster::topic_config::Overrides, error::cluster::ClusterError};
 
 /// A topic to create.
 #[derive(Debug)]

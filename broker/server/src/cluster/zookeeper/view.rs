@@ -21,8 +21,7 @@ use super::{
     nodes::{self, BrokerNode, ConfigNode, ControllerNode, Origin, StateNode, TopicNode},
 };
 use crate::{
-    access::Document,
-    cluster::{error::ClusterError, topic_config::Overrides},
+    access::Document, cluster::topic_config::Overrides, error::cluster::ClusterError,
     seldom::warn_seldom,
 };
 

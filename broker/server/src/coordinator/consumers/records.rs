@@ -25,12 +25,14 @@ use super::{
     Consumers, Refusal, TopicIdPartition, by_topic, claim,
     member::{Classic, Consumer, Current, Details, Progress},
 };
-use crate::coordinator::{
-    config::Config,
-    flexible::{array, nullable, put_array, put_bytes, put_tags, put_text, tags, text},
-    records::{Key, Unreadable, put_string, string, version},
-    state::{At, Group},
-    subscription::{CONSUMER, Subscription},
+use crate::{
+    config::groups::Config,
+    coordinator::{
+        flexible::{array, nullable, put_array, put_bytes, put_tags, put_text, tags, text},
+        records::{Key, Unreadable, put_string, string, version},
+        state::{At, Group},
+        subscription::{CONSUMER, Subscription},
+    },
 };
 
 /// A bound on the bytes of a record beside its key and value.

@@ -19,11 +19,13 @@ use super::{
     ASSIGNORS, FixedTopics, Heartbeat, Matched, Requester, TopicIdPartition, TopicSize,
     assignors::{Candidate, assign},
 };
-use crate::coordinator::{
-    Config,
-    records::{Key, decode},
-    restore::restore,
-    state::{At, Group, Journal},
+use crate::{
+    config::groups::Config,
+    coordinator::{
+        records::{Key, decode},
+        restore::restore,
+        state::{At, Group, Journal},
+    },
 };
 
 const TOPICS: FixedTopics<'_> = FixedTopics(&[("a", 7), ("b", 5), ("c", 1)]);

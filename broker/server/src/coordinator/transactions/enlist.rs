@@ -11,13 +11,12 @@ use broker_protocol::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{Partitions, add, verify};
+use super::{Partitions, Transactions, add, verify};
 use crate::{
     cluster::topic_config::TRANSACTION_STATE,
     coordinator::state_topic::COMMIT_TIMEOUT,
     replica::partition::{Partition, Pass, Producer},
     seldom::warn_seldom,
-    shared::Shared,
 };
 
 /// The time for which a coordinator that is loading or moving is asked again, and the pause in between.
@@ -75,7 +74,7 @@ impl NotEnlisted {
 /// # Errors
 /// The claim is false, or nobody can confirm it now.
 pub(crate) async fn enlist(
-    broker: &Arc<Shared>,
+    txns: &Arc<Transactions>,
     claim: &Claim,
     partitions: &[&Partition],
 ) -> Result<Vec<Pass>, NotEnlisted> {
@@ -99,7 +98,7 @@ pub(crate) async fn enlist(
         let asked = if unopened.is_empty() {
             Ok(())
         } else {
-            ask(broker, claim, &unopened)
+            ask(txns, claim, &unopened)
                 .await
                 .map_err(NotEnlisted::from_coordinator)
         };
@@ -121,7 +120,7 @@ pub(crate) async fn enlist(
 }
 
 async fn ask(
-    broker: &Arc<Shared>,
+    txns: &Arc<Transactions>,
     claim: &Claim,
     partitions: &Partitions,
 ) -> Result<(), ErrorCode> {
@@ -130,14 +129,13 @@ async fn ask(
         producer,
         adds,
     } = claim;
-    let coordinator = broker.other_leader(
-        TRANSACTION_STATE,
-        broker.transactions.home_of(transactional_id),
-    );
-    let Some((member, coordinator)) = broker.member.as_ref().zip(coordinator) else {
+    let coordinator = txns
+        .node
+        .other_leader(TRANSACTION_STATE, txns.home_of(transactional_id));
+    let Some((member, coordinator)) = txns.node.member.as_ref().zip(coordinator) else {
         return match adds {
-            true => add(broker, transactional_id, *producer, partitions).await,
-            false => verify(broker, transactional_id, *producer, partitions).await,
+            true => add(txns, transactional_id, *producer, partitions).await,
+            false => verify(txns, transactional_id, *producer, partitions).await,
         };
     };
     let topics = partitions

@@ -17,7 +17,7 @@ use futures::{FutureExt as _, future::join_all};
 use tokio::time::sleep;
 
 use super::{
-    Cell,
+    Cell, Transactions,
     state::{Partitions, Phase},
 };
 use crate::{
@@ -25,7 +25,6 @@ use crate::{
     coordinator::state_topic::{COMMIT_TIMEOUT, Owed},
     replica::partition::Precondition,
     seldom::warn_seldom,
-    shared::Shared,
 };
 
 /// The first and the longest pause between two attempts.
@@ -35,7 +34,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_m
 type Written = (ByteString, i32, Result<(), ErrorCode>);
 
 /// Begins to complete the id's transaction, if it is decided and no task has taken it on.
-pub(super) fn begin(broker: &Arc<Shared>, cell: &Arc<Cell>) {
+pub(super) fn begin(txns: &Arc<Transactions>, cell: &Arc<Cell>) {
     let mut inner = cell.lock();
     let Some(transaction) = inner
         .transaction
@@ -51,28 +50,24 @@ pub(super) fn begin(broker: &Arc<Shared>, cell: &Arc<Cell>) {
         producer_id: transaction.producer.id,
         producer_epoch: transaction.producer.epoch,
         commits,
-        coordinator_epoch: broker.transactions.topic.epoch_of(&cell.id),
+        coordinator_epoch: txns.topic.epoch_of(&cell.id),
         raises_epoch: transaction.raised,
     };
     let left = transaction.partitions.clone();
     inner.is_completing = true;
     drop(inner);
-    let mut completing = Box::pin(complete(Arc::clone(broker), Arc::clone(cell), marker, left));
+    let mut completing = Box::pin(complete(Arc::clone(txns), Arc::clone(cell), marker, left));
     // A single broker has nothing to wait for, so the records are visible before the producer gets its response.
     if completing.as_mut().now_or_never().is_none() {
-        broker.work.spawn(
-            broker
-                .transactions
-                .stop
-                .clone()
-                .run_until_cancelled_owned(completing),
-        );
+        txns.node
+            .work
+            .spawn(txns.stop.clone().run_until_cancelled_owned(completing));
     }
 }
 
-async fn complete(broker: Arc<Shared>, cell: Arc<Cell>, marker: Marker, mut left: Partitions) {
+async fn complete(txns: Arc<Transactions>, cell: Arc<Cell>, marker: Marker, mut left: Partitions) {
     let (mut pause, longest) = PAUSES;
-    while let Err(code) = attempt(&broker, &cell, &marker, &mut left).await {
+    while let Err(code) = attempt(&txns, &cell, &marker, &mut left).await {
         if cell.lock().is_gone {
             break;
         }
@@ -90,18 +85,18 @@ async fn complete(broker: Arc<Shared>, cell: Arc<Cell>, marker: Marker, mut left
 
 /// Writes the markers that are `left`, and removes the partitions that have theirs.
 async fn attempt(
-    broker: &Shared,
+    txns: &Transactions,
     cell: &Cell,
     marker: &Marker,
     left: &mut Partitions,
 ) -> Result<(), ErrorCode> {
-    cell.settle(broker).await?;
+    cell.settle(txns).await?;
     let mut outcome = Ok(());
-    for (topic, index, written) in deliver(broker, marker, left).await {
+    for (topic, index, written) in deliver(txns, marker, left).await {
         match written {
             // A newer epoch in the partition shows that an earlier attempt's marker is there.
             Ok(()) | Err(ErrorCode::InvalidProducerEpoch | ErrorCode::PolicyViolation) => {}
-            Err(ErrorCode::UnknownTopicOrPartition) if is_deleted(broker, &topic, index).await => {}
+            Err(ErrorCode::UnknownTopicOrPartition) if is_deleted(txns, &topic, index).await => {}
             Err(code) => {
                 outcome = Err(code);
                 continue;
@@ -117,15 +112,15 @@ async fn attempt(
     let complete = inner
         .transaction
         .as_ref()
-        .map(|transaction| transaction.complete(broker.clock.now_ms()));
-    cell.write(broker, &mut inner, complete)?;
+        .map(|transaction| transaction.complete(txns.node.clock.now_ms()));
+    cell.write(txns, &mut inner, complete)?;
     inner.is_completing = false;
     Ok(())
 }
 
 /// Returns true if a partition does not exist. A member asks ZooKeeper, because any broker's view may be behind.
-async fn is_deleted(broker: &Shared, topic: &str, index: i32) -> bool {
-    let Some(member) = &broker.member else {
+async fn is_deleted(txns: &Transactions, topic: &str, index: i32) -> bool {
+    let Some(member) = &txns.node.member else {
         return true;
     };
     let Some(session) = member.session() else {
@@ -138,11 +133,11 @@ async fn is_deleted(broker: &Shared, topic: &str, index: i32) -> bool {
 }
 
 /// Sends the marker to the leaders of all partitions at once, and returns an outcome for each partition.
-async fn deliver(broker: &Shared, marker: &Marker, partitions: &Partitions) -> Vec<Written> {
+async fn deliver(txns: &Transactions, marker: &Marker, partitions: &Partitions) -> Vec<Written> {
     let (mut here, mut elsewhere) = (Vec::new(), BTreeMap::<BrokerId, Partitions>::new());
     for (name, indexes) in partitions {
         for &index in indexes {
-            match broker.other_leader(name, index) {
+            match txns.node.other_leader(name, index) {
                 Some(leader) => {
                     let topics = elsewhere.entry(leader).or_default();
                     topics.entry(name.clone()).or_default().insert(index);
@@ -151,14 +146,14 @@ async fn deliver(broker: &Shared, marker: &Marker, partitions: &Partitions) -> V
                     (
                         name.clone(),
                         index,
-                        write_marker(broker, name, index, marker).await,
+                        write_marker(txns, name, index, marker).await,
                     )
                 }),
             }
         }
     }
     let sent = elsewhere.into_iter().filter_map(|(leader, partitions)| {
-        Some(send(broker.member.as_ref()?, leader, marker, partitions))
+        Some(send(txns.node.member.as_ref()?, leader, marker, partitions))
     });
     let (mut written, sent) = futures::join!(join_all(here), join_all(sent));
     written.extend(sent.into_iter().flatten());
@@ -221,12 +216,13 @@ async fn send(
 /// # Errors
 /// `POLICY_VIOLATION` for a copy; the marker is outdated; or the errors of an append.
 pub(crate) async fn write_marker(
-    broker: &Shared,
+    txns: &Transactions,
     topic: &str,
     index: i32,
     marker: &Marker,
 ) -> Result<(), ErrorCode> {
-    let topic = broker
+    let topic = txns
+        .node
         .topics
         .get(topic)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
@@ -237,16 +233,15 @@ pub(crate) async fn write_marker(
     }
     partition.settled().await;
     let placed = if topic.name.as_str() == CONSUMER_OFFSETS {
-        broker
-            .groups
-            .end_transaction(partition, marker, broker.now())?
+        txns.groups
+            .end_transaction(partition, marker, txns.node.now())?
     } else {
-        let appended = partition.append_marker(marker, Precondition::default(), broker.now());
+        let appended = partition.append_marker(marker, Precondition::default(), txns.node.now());
         appended.map_err(|error| error.error_code())?
     };
     match Owed::of(partition, &placed, false) {
         Some(owed) => owed
-            .wait(&broker.pool, &*broker.clock)
+            .wait(&txns.node.pool, &*txns.node.clock)
             .await
             .map_err(|error| error.error_code()),
         None => Ok(()),

@@ -28,7 +28,6 @@ use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-pub use self::config::Config;
 pub(crate) use self::{
     enlist::{Claim, NotEnlisted, enlist},
     markers::write_marker,
@@ -37,17 +36,16 @@ pub(crate) use self::{
     upkeep::{abort_overdue, expire, follow_leaderships, load, reset_all, warn_of_hanging},
 };
 use super::{
-    own,
+    Coordinator, own,
     state_topic::{AppendOptions, Definition, Owed, StateTopic, Unwritten, state_topic_settings},
 };
 use crate::{
     clock::Clock,
-    cluster::{member::Member, topic_config::TRANSACTION_STATE, topics::Topics},
+    cluster::{node::Node, topic_config::TRANSACTION_STATE},
+    pool::budget,
     seldom::warn_seldom,
-    shared::{Shared, budget},
 };
 
-mod config;
 mod enlist;
 mod markers;
 mod record;
@@ -63,6 +61,9 @@ const ID_BYTES: usize = 400;
 /// The transactional ids that this broker coordinates.
 #[derive(Debug)]
 pub(crate) struct Transactions {
+    node: Arc<Node>,
+    /// Applies the markers in `__consumer_offsets`.
+    groups: Arc<Coordinator>,
     topic: Arc<StateTopic>,
     /// Locked before a cell.
     cells: RwLock<HashMap<ByteString, Arc<Cell>>>,
@@ -117,7 +118,7 @@ impl Cell {
     /// Appends the id's next state, or a tombstone, and adopts it.
     fn write(
         &self,
-        broker: &Shared,
+        txns: &Transactions,
         inner: &mut Inner,
         next: Option<Transaction>,
     ) -> Result<(), ErrorCode> {
@@ -126,7 +127,7 @@ impl Cell {
         }
         // If a topic flushes its records, the coordinator flushes too, so both survive a power cut.
         let is_flushed = |name: &ByteString| {
-            broker.topics.get(name).is_some_and(|topic| {
+            txns.node.topics.get(name).is_some_and(|topic| {
                 topic.config.log.visibility == Visibility::Flushed
                     || topic.config.log.flush_messages == 1
             })
@@ -135,7 +136,7 @@ impl Cell {
             .iter()
             .flat_map(|next| next.partitions.keys())
             .any(is_flushed);
-        let topic = &broker.transactions.topic;
+        let topic = &txns.topic;
         let (key, value) = (record::key(&self.id), next.as_ref().map(record::value));
         let ongoing = next.as_ref().filter(|next| next.phase == Phase::Ongoing);
         let size = key.len() + value.as_ref().map_or(0, Bytes::len) + record::MAX_TAG_BYTES;
@@ -163,18 +164,18 @@ impl Cell {
         inner.deadline = ongoing.map(|next| {
             inner
                 .deadline
-                .unwrap_or_else(|| broker.clock.monotonic() + duration(next.timeout_ms.into()))
+                .unwrap_or_else(|| txns.node.clock.monotonic() + duration(next.timeout_ms.into()))
         });
         inner.transaction = next;
         Ok(())
     }
 
     /// Waits until the id's records are flushed and replicated as far as they must be. Cancel safe.
-    async fn settle(&self, broker: &Shared) -> Result<(), ErrorCode> {
+    async fn settle(&self, txns: &Transactions) -> Result<(), ErrorCode> {
         let Some(owed) = self.lock().owed.clone() else {
             return Ok(());
         };
-        owed.settle(&broker.pool, &*broker.clock).await?;
+        owed.settle(&txns.node.pool, &*txns.node.clock).await?;
         self.lock().owed.take_if(|later| later.is(&owed));
         Ok(())
     }
@@ -185,12 +186,9 @@ fn duration(milliseconds: i64) -> Duration {
 }
 
 impl Transactions {
-    pub(crate) fn new(
-        config: &crate::BrokerConfig,
-        clock: Arc<dyn Clock>,
-        topics: Arc<Topics>,
-        member: Option<Arc<Member>>,
-    ) -> Self {
+    pub(crate) fn new(node: Arc<Node>, groups: Arc<Coordinator>) -> Self {
+        let config = &node.config;
+        let (topics, clock) = (Arc::clone(&node.topics), Arc::clone(&node.clock));
         let like_offsets = config
             .cluster
             .as_ref()
@@ -203,12 +201,19 @@ impl Transactions {
             settings: state_topic_settings(),
         };
         Self {
-            topic: Arc::new(StateTopic::new(definition, topics, clock, member)),
+            topic: Arc::new(StateTopic::new(
+                definition,
+                topics,
+                clock,
+                node.member.clone(),
+            )),
             cells: RwLock::default(),
             loaded: AtomicBool::new(false),
             unread: Mutex::default(),
             room: budget(config.transactions.max_ids_bytes.as_u64()),
             stop: CancellationToken::new(),
+            node,
+            groups,
         }
     }
 
@@ -216,8 +221,8 @@ impl Transactions {
     ///
     /// # Errors
     /// The topic cannot be created; clients retry.
-    pub(crate) async fn make_topic(&self, broker: &Shared) -> Result<(), ErrorCode> {
-        self.topic.make(&broker.pool, &broker.config).await
+    pub(crate) async fn make_topic(&self) -> Result<(), ErrorCode> {
+        self.topic.make(&self.node.pool, &self.node.config).await
     }
 
     /// Returns the partition of `__transaction_state` whose leader coordinates an id.

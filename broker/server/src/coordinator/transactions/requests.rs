@@ -7,10 +7,10 @@ use broker_protocol::{ByteString, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Cell, duration, markers,
+    Cell, Transactions, duration, markers,
     state::{Blocked, Moment, Partitions, Step, Transaction},
 };
-use crate::{replica::partition::Producer, seldom::warn_seldom, shared::Shared};
+use crate::{replica::partition::Producer, seldom::warn_seldom};
 
 /// The time that a request waits for the markers of the transaction before. Then the client repeats it.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -22,12 +22,12 @@ const UNKNOWN: ErrorCode = ErrorCode::InvalidProducerIdMapping;
 /// # Errors
 /// The timeout is out of range, another producer has taken the id over, or the coordinator is unavailable.
 pub(crate) async fn init(
-    broker: &Arc<Shared>,
+    txns: &Arc<Transactions>,
     id: &ByteString,
     claimed: Option<Producer>,
     timeout_ms: i32,
 ) -> Result<Producer, ErrorCode> {
-    let limit = broker.config.transactions.max_timeout;
+    let limit = txns.node.config.transactions.max_timeout;
     if timeout_ms <= 0 || duration(timeout_ms.into()) > limit {
         warn_seldom!(
             timeout_ms,
@@ -36,9 +36,9 @@ pub(crate) async fn init(
         );
         return Err(ErrorCode::InvalidTransactionTimeout);
     }
-    broker.transactions.make_topic(broker).await?;
-    let cell = broker.transactions.find_or_make(id)?;
-    change(broker, &cell, |known, at| {
+    txns.make_topic().await?;
+    let cell = txns.find_or_make(id)?;
+    change(txns, &cell, |known, at| {
         Transaction::init(known, claimed, timeout_ms, at)
     })
     .await
@@ -49,12 +49,12 @@ pub(crate) async fn init(
 /// # Errors
 /// The producer is unknown or fenced, or the coordinator is unavailable or busy.
 pub(crate) async fn add(
-    broker: &Arc<Shared>,
+    txns: &Arc<Transactions>,
     id: &str,
     producer: Producer,
     partitions: &Partitions,
 ) -> Result<(), ErrorCode> {
-    change_known(broker, id, |known, at| known.add(producer, partitions, at))
+    change_known(txns, id, |known, at| known.add(producer, partitions, at))
         .await
         .map(drop)
 }
@@ -64,12 +64,12 @@ pub(crate) async fn add(
 /// # Errors
 /// `INVALID_TXN_STATE` if it does not; otherwise see [`add`].
 pub(crate) async fn verify(
-    broker: &Arc<Shared>,
+    txns: &Arc<Transactions>,
     id: &str,
     producer: Producer,
     partitions: &Partitions,
 ) -> Result<(), ErrorCode> {
-    change_known(broker, id, |known, _| known.verify(producer, partitions))
+    change_known(txns, id, |known, _| known.verify(producer, partitions))
         .await
         .map(drop)
 }
@@ -79,19 +79,19 @@ pub(crate) async fn verify(
 /// # Errors
 /// `INVALID_TXN_STATE` if there is nothing to end or the outcome is another; otherwise see [`add`].
 pub(crate) async fn end(
-    broker: &Arc<Shared>,
+    txns: &Arc<Transactions>,
     id: &str,
     producer: Producer,
     commits: bool,
     raises: bool,
 ) -> Result<Producer, ErrorCode> {
     let is_copy = |name: &ByteString| {
-        broker
+        txns.node
             .topics
             .get(name)
             .is_some_and(|topic| topic.mirror.is_some())
     };
-    change_known(broker, id, |known, at| {
+    change_known(txns, id, |known, at| {
         match known.end(producer, commits, raises, at)? {
             // A topic that was demoted takes no marker, and its new source has aborted the records.
             Step::To(next) if commits && next.partitions.keys().any(is_copy) => {
@@ -104,12 +104,12 @@ pub(crate) async fn end(
 }
 
 async fn change_known(
-    broker: &Arc<Shared>,
+    txns: &Arc<Transactions>,
     id: &str,
     step: impl Fn(&Transaction, Moment) -> Result<Step, Blocked> + Send + Sync,
 ) -> Result<Producer, ErrorCode> {
-    let cell = broker.transactions.find(id)?.ok_or(UNKNOWN)?;
-    change(broker, &cell, |known, at| {
+    let cell = txns.find(id)?.ok_or(UNKNOWN)?;
+    change(txns, &cell, |known, at| {
         step(known.ok_or(Blocked::Refused(UNKNOWN))?, at)
     })
     .await
@@ -117,24 +117,26 @@ async fn change_known(
 
 /// Runs a transition, and returns the id's producer once the state is stored.
 pub(super) async fn change(
-    broker: &Arc<Shared>,
+    txns: &Arc<Transactions>,
     cell: &Arc<Cell>,
     step: impl Fn(Option<&Transaction>, Moment) -> Result<Step, Blocked> + Send + Sync,
 ) -> Result<Producer, ErrorCode> {
     let (mut fresh_id, mut deadline) = (None, None);
     loop {
-        broker.transactions.topic.settled(&cell.id).await;
+        txns.topic.settled(&cell.id).await;
         let completed = cell.completed.notified();
         let at = Moment {
-            wall_ms: broker.clock.now_ms(),
+            wall_ms: txns.node.clock.now_ms(),
             fresh_id: fresh_id.take(),
         };
-        let applied = apply(broker, cell, |known| step(known, at));
-        markers::begin(broker, cell);
+        let applied = apply(txns, cell, |known| step(known, at));
+        markers::begin(txns, cell);
         match applied {
-            Ok(producer) => return cell.settle(broker).await.map(|()| producer),
+            Ok(producer) => return cell.settle(txns).await.map(|()| producer),
             Err(Blocked::Refused(code)) => return Err(code),
-            Err(Blocked::NeedsId) => fresh_id = Some(Box::pin(broker.fresh_producer_id()).await?),
+            Err(Blocked::NeedsId) => {
+                fresh_id = Some(Box::pin(txns.node.fresh_producer_id()).await?);
+            }
             Err(Blocked::Busy) => {
                 let deadline = *deadline.get_or_insert_with(|| Instant::now() + PATIENCE);
                 timeout_at(deadline, completed)
@@ -146,7 +148,7 @@ pub(super) async fn change(
 }
 
 fn apply(
-    broker: &Shared,
+    txns: &Transactions,
     cell: &Cell,
     step: impl FnOnce(Option<&Transaction>) -> Result<Step, Blocked>,
 ) -> Result<Producer, Blocked> {
@@ -157,10 +159,10 @@ fn apply(
     match step(inner.transaction.as_ref())? {
         Step::Unchanged => {}
         Step::To(next) => cell
-            .write(broker, &mut inner, Some(next))
+            .write(txns, &mut inner, Some(next))
             .map_err(Blocked::Refused)?,
         Step::AbortFirst(next) => {
-            cell.write(broker, &mut inner, Some(next))
+            cell.write(txns, &mut inner, Some(next))
                 .map_err(Blocked::Refused)?;
             return Err(Blocked::Busy);
         }

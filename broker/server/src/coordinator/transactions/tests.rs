@@ -16,6 +16,7 @@ use crate::{
     Broker,
     cluster::topic_config::Overrides,
     replica::partition::{Precondition, Producer},
+    shared::Shared,
 };
 
 const AT: Moment = Moment {
@@ -112,7 +113,7 @@ async fn open(folder: &std::path::Path) -> Arc<Shared> {
             .topics
             .create(&TopicName::new("orders").unwrap(), 1, Overrides::default()),
     );
-    load(&broker).await;
+    load(&broker.transactions).await;
     broker
 }
 
@@ -120,12 +121,18 @@ async fn open(folder: &std::path::Path) -> Arc<Shared> {
 async fn an_idle_id_expires_for_good_and_an_open_one_stays() {
     let folder = tempfile::tempdir().unwrap();
     let broker = open(folder.path()).await;
-    init(&broker, &"idle".into(), None, 60_000).await.unwrap();
-    let producer = init(&broker, &"open".into(), None, 60_000).await.unwrap();
-    add(&broker, "open", producer, &orders()).await.unwrap();
+    init(&broker.transactions, &"idle".into(), None, 60_000)
+        .await
+        .unwrap();
+    let producer = init(&broker.transactions, &"open".into(), None, 60_000)
+        .await
+        .unwrap();
+    add(&broker.transactions, "open", producer, &orders())
+        .await
+        .unwrap();
     let day_ms = 24 * 3600 * 1000;
     for (days, left) in [(6, (2, 1)), (8, (1, 1))] {
-        expire(&broker, broker.clock.now_ms() + days * day_ms);
+        expire(&broker.transactions, broker.clock.now_ms() + days * day_ms);
         assert_eq!(broker.transactions.count(), left);
     }
     drop(broker);

@@ -12,20 +12,16 @@ use futures::{StreamExt as _, stream};
 use tracing::{error, info, warn};
 
 use super::{
-    Cell, Inner, Phase, duration, markers, record,
+    Cell, Inner, Phase, Transactions, duration, markers, record,
     requests::change,
     state::{Moment, Step, Transaction},
 };
 use crate::{
-    cluster::{
-        changes,
-        member::Member,
-        topic_config::{TRANSACTION_STATE, millis},
-        topics::ChangeError,
-    },
+    cluster::{changes, member::Member, topic_config::TRANSACTION_STATE},
     coordinator::state_topic::{self, LoadError, MAX_DECOMPRESSED, read_batches},
+    error::change::ChangeError,
+    quantity::millis,
     replica::partition::{Partition, Writer},
-    shared::Shared,
 };
 
 /// The time beyond `transactions.max_timeout` after which an open transaction counts as hanging, as in Kafka.
@@ -34,30 +30,30 @@ const GRACE: Duration = Duration::from_secs(300);
 const ABORTS: usize = 64;
 
 /// Loads a single broker's ids, and ends the transactions that were decided or that it does not know.
-pub(crate) async fn load(broker: &Arc<Shared>) {
-    let this = Arc::clone(broker);
-    let Ok(cells) = broker.pool.run(move || load_all(&this)).await else {
+pub(crate) async fn load(txns: &Arc<Transactions>) {
+    let this = Arc::clone(txns);
+    let Ok(cells) = txns.node.pool.run(move || load_all(&this)).await else {
         return warn!("internal error while loading transactions; they are not served");
     };
-    abort_unknown(broker).await;
-    cells.iter().for_each(|cell| markers::begin(broker, cell));
-    broker.transactions.loaded.store(true, Ordering::Release);
+    abort_unknown(txns).await;
+    cells.iter().for_each(|cell| markers::begin(txns, cell));
+    txns.loaded.store(true, Ordering::Release);
 }
 
-fn load_all(broker: &Shared) -> Vec<Arc<Cell>> {
-    let Some(topic) = broker.transactions.topic.existing() else {
+fn load_all(txns: &Transactions) -> Vec<Arc<Cell>> {
+    let Some(topic) = txns.topic.existing() else {
         return Vec::new();
     };
-    broker.transactions.topic.warn_of_settings(&topic);
+    txns.topic.warn_of_settings(&topic);
     let mut cells = Vec::new();
     for (index, slot) in topic.indexed() {
         match slot.map_or_else(
             || Err("the partition is offline".into()),
-            |partition| load_partition(broker, partition),
+            |partition| load_partition(txns, partition),
         ) {
             Ok(loaded) => cells.extend(loaded),
             Err(error) => {
-                broker.transactions.unread().insert(index);
+                txns.unread().insert(index);
                 error!(
                     partition = index,
                     error = &*error as &dyn std::error::Error,
@@ -72,7 +68,7 @@ fn load_all(broker: &Shared) -> Vec<Arc<Cell>> {
 }
 
 /// Adds one partition's ids. Blocks on the disk.
-fn load_partition(broker: &Shared, partition: &Partition) -> Result<Vec<Arc<Cell>>, LoadError> {
+fn load_partition(txns: &Transactions, partition: &Partition) -> Result<Vec<Arc<Cell>>, LoadError> {
     let mut found = HashMap::new();
     read_batches(partition, |batch| {
         for read in &batch.records(MAX_DECOMPRESSED)? {
@@ -84,7 +80,7 @@ fn load_partition(broker: &Shared, partition: &Partition) -> Result<Vec<Arc<Cell
         }
         Ok(())
     })?;
-    let (transactions, now) = (&broker.transactions, broker.now());
+    let now = txns.node.now();
     let cells = found
         .into_iter()
         .map(|(id, transaction): (_, Transaction)| {
@@ -101,22 +97,21 @@ fn load_partition(broker: &Shared, partition: &Partition) -> Result<Vec<Arc<Cell
                 deadline,
                 ..Inner::default()
             };
-            let room = transactions.room_for(&id);
+            let room = txns.room_for(&id);
             Cell::new(id, inner, room)
         });
     let cells: Vec<Arc<Cell>> = cells.collect();
-    transactions
-        .cells_mut()
+    txns.cells_mut()
         .extend(cells.iter().map(|cell| (cell.id.clone(), Arc::clone(cell))));
     Ok(cells)
 }
 
 /// Aborts the open transactions of a single broker that its coordinator has no record of, as after a power cut.
-async fn abort_unknown(broker: &Shared) {
-    if broker.transactions.are_damaged() {
+async fn abort_unknown(txns: &Transactions) {
+    if txns.are_damaged() {
         return;
     }
-    let open = broker.transactions.collect(|_, inner| {
+    let open = txns.collect(|_, inner| {
         inner
             .transaction
             .clone()
@@ -126,7 +121,8 @@ async fn abort_unknown(broker: &Shared) {
         .into_iter()
         .map(|known| (known.producer.id, known))
         .collect();
-    for topic in broker
+    for topic in txns
+        .node
         .topics
         .all()
         .iter()
@@ -142,7 +138,7 @@ async fn abort_unknown(broker: &Shared) {
                     continue;
                 }
                 let marker = Marker::aborting(&producer);
-                let written = markers::write_marker(broker, name, index, &marker).await;
+                let written = markers::write_marker(txns, name, index, &marker).await;
                 let outcome = match written {
                     Ok(()) => "it was aborted",
                     Err(_) => "end it with `logferry transactions abort`",
@@ -160,18 +156,18 @@ async fn abort_unknown(broker: &Shared) {
 ///
 /// # Errors
 /// The topic cannot be deleted, in which case the ids remain.
-pub(crate) async fn reset_all(broker: &Arc<Shared>) -> Result<(), ChangeError> {
-    let transactions = &broker.transactions;
+pub(crate) async fn reset_all(txns: &Arc<Transactions>) -> Result<(), ChangeError> {
     // A transaction that began while `abort_unknown` runs would count as unknown, so only one caller may resume service.
-    if !transactions.loaded.swap(false, Ordering::AcqRel) {
+    if !txns.loaded.swap(false, Ordering::AcqRel) {
         let message = "the transactions are being loaded; try again";
         return Err(ChangeError::refusal(
             ErrorCode::CoordinatorLoadInProgress,
             message,
         ));
     }
-    let deleted = changes::on_disk(broker, |broker| match broker.transactions.are_damaged() {
-        true => broker.topics.delete(TRANSACTION_STATE),
+    let this = Arc::clone(txns);
+    let deleted = changes::on_disk(&txns.node, move |node| match this.are_damaged() {
+        true => node.topics.delete(TRANSACTION_STATE),
         false => Err(ChangeError::refusal(
             ErrorCode::InvalidRequest,
             "another request has replaced the damaged topic",
@@ -179,32 +175,28 @@ pub(crate) async fn reset_all(broker: &Arc<Shared>) -> Result<(), ChangeError> {
     })
     .await;
     if deleted.is_ok() {
-        forget(broker, |_| true);
-        transactions.unread().clear();
-        abort_unknown(broker).await;
+        forget(txns, |_| true);
+        txns.unread().clear();
+        abort_unknown(txns).await;
     }
-    transactions.loaded.store(true, Ordering::Release);
+    txns.loaded.store(true, Ordering::Release);
     deleted
 }
 
-fn forget(broker: &Shared, is_gone: impl Fn(&str) -> bool) {
-    for (_, cell) in broker
-        .transactions
-        .cells_mut()
-        .extract_if(|id, _| is_gone(id))
-    {
+fn forget(txns: &Transactions, is_gone: impl Fn(&str) -> bool) {
+    for (_, cell) in txns.cells_mut().extract_if(|id, _| is_gone(id)) {
         cell.lock().is_gone = true;
         cell.completed.notify_waiters();
     }
 }
 
 /// Loads and forgets ids as the leaderships change, until the future is dropped.
-pub(crate) async fn follow_leaderships(broker: &Arc<Shared>, member: &Member) {
+pub(crate) async fn follow_leaderships(txns: &Arc<Transactions>, member: &Member) {
     member.shows(|_| true).await;
-    broker.transactions.loaded.store(true, Ordering::Release);
-    let this = Arc::clone(broker);
+    txns.loaded.store(true, Ordering::Release);
+    let this = Arc::clone(txns);
     let take_over = move || {
-        let topic = &this.transactions.topic;
+        let topic = &this.topic;
         let (loaded, pause) = topic.take_over(
             |index| forget(&this, |id| topic.home_of(id) == index),
             |partition| load_partition(&this, partition),
@@ -215,13 +207,13 @@ pub(crate) async fn follow_leaderships(broker: &Arc<Shared>, member: &Member) {
             .for_each(|cell| markers::begin(&this, cell));
         pause
     };
-    state_topic::follow_leaderships(member, &broker.pool, take_over).await;
+    state_topic::follow_leaderships(member, &txns.node.pool, take_over).await;
 }
 
 /// Aborts the transactions whose timeout has passed. Cancel safe.
-pub(crate) async fn abort_overdue(broker: &Arc<Shared>) {
-    let now = broker.clock.monotonic();
-    let overdue = broker.transactions.collect(|cell, inner| {
+pub(crate) async fn abort_overdue(txns: &Arc<Transactions>) {
+    let now = txns.node.clock.monotonic();
+    let overdue = txns.collect(|cell, inner| {
         let seen = inner
             .transaction
             .as_ref()
@@ -233,8 +225,8 @@ pub(crate) async fn abort_overdue(broker: &Arc<Shared>) {
             Some(known) if *known == seen => known.decide_raising(false, at).map(Step::To),
             _ => Ok(Step::Unchanged),
         };
-        if broker.transactions.check_served(&cell.id).is_ok()
-            && change(broker, &cell, step)
+        if txns.check_served(&cell.id).is_ok()
+            && change(txns, &cell, step)
                 .await
                 .is_ok_and(|next| next != seen.producer)
         {
@@ -247,21 +239,18 @@ pub(crate) async fn abort_overdue(broker: &Arc<Shared>) {
 }
 
 /// Forgets the ids that were idle for `transactions.id_retention`. `steady_ms` comes from the clock that does not jump.
-pub(crate) fn expire(broker: &Shared, steady_ms: i64) {
-    let since_ms = steady_ms.saturating_sub(millis(broker.config.transactions.id_retention));
+pub(crate) fn expire(txns: &Transactions, steady_ms: i64) {
+    let since_ms = steady_ms.saturating_sub(millis(txns.node.config.transactions.id_retention));
     let is_idle = |inner: &Inner| {
         inner
             .transaction
             .as_ref()
             .is_none_or(|known| !known.phase.is_open() && known.updated_ms <= since_ms)
     };
-    for cell in broker
-        .transactions
-        .collect(|cell, inner| is_idle(inner).then(|| Arc::clone(cell)))
-    {
-        let (mut cells, mut inner) = (broker.transactions.cells_mut(), cell.lock());
+    for cell in txns.collect(|cell, inner| is_idle(inner).then(|| Arc::clone(cell))) {
+        let (mut cells, mut inner) = (txns.cells_mut(), cell.lock());
         // After a failure, the next round tries again.
-        if is_idle(&inner) && cell.write(broker, &mut inner, None).is_ok() {
+        if is_idle(&inner) && cell.write(txns, &mut inner, None).is_ok() {
             inner.is_gone = true;
             cells.remove(&cell.id);
         }
@@ -269,9 +258,9 @@ pub(crate) fn expire(broker: &Shared, steady_ms: i64) {
 }
 
 /// Warns if a partition has a transaction that is older than any coordinator allows (KIP-664), and returns true then.
-pub(crate) fn warn_of_hanging(broker: &Shared, partition: &Partition) -> bool {
-    let oldest = partition.oldest_transaction(broker.clock.monotonic());
-    let limit = broker.config.transactions.max_timeout + GRACE;
+pub(crate) fn warn_of_hanging(txns: &Transactions, partition: &Partition) -> bool {
+    let oldest = partition.oldest_transaction(txns.node.clock.monotonic());
+    let limit = txns.node.config.transactions.max_timeout + GRACE;
     let Some((producer, age)) =
         oldest.filter(|(_, age)| *age > limit && partition.writer() == Writer::Producers)
     else {

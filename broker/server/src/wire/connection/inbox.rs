@@ -31,8 +31,8 @@ use super::{
     gather::{self, Gather},
 };
 use crate::{
-    config::BrokerConfig,
-    shared::{Shared, budget},
+    request_memory::LARGE_BUFFERS,
+    shared::Shared,
     wire::{handlers, stream::Stream},
 };
 
@@ -44,9 +44,6 @@ const LARGE_BUFFER: usize = 256 * 1024;
 
 /// Buffer size for a producer whose requests are gathered.
 const WIDE_BUFFER: usize = gather::GOAL + LARGE_BUFFER;
-
-/// The broker's total budget for large buffers.
-const LARGE_BUFFERS: usize = 32 * 1024 * 1024;
 
 /// Requests up to this many bytes are read without a permit.
 const SMALL_REQUEST: usize = 64 * 1024;
@@ -68,30 +65,6 @@ const LINGER: Duration = Duration::from_millis(100);
 
 /// The first bytes of a TLS handshake, as they appear in a frame's length prefix.
 const TLS_HELLO: [u8; 2] = [0x16, 0x03];
-
-/// A broker's memory for requests that are being read.
-#[derive(Debug)]
-pub(crate) struct RequestMemory {
-    /// Bytes of requests that may still be read.
-    in_flight: Arc<Semaphore>,
-    /// The reserve for one request of maximum size, in addition to `in_flight`.
-    set_aside: Arc<Semaphore>,
-    /// The budget for large buffers.
-    large: Arc<Semaphore>,
-}
-
-impl RequestMemory {
-    /// Creates the budgets. `config` must be validated, so that the largest request fits in the in-flight
-    /// budget.
-    pub(crate) fn new(config: &BrokerConfig) -> Self {
-        let in_flight = config.request_bytes_in_flight.as_u64() - config.max_request_bytes.as_u64();
-        Self {
-            in_flight: budget(in_flight),
-            set_aside: Arc::new(Semaphore::new(1)),
-            large: Arc::new(Semaphore::new(LARGE_BUFFERS)),
-        }
-    }
-}
 
 /// The requests of one connection.
 pub(super) struct Inbox {

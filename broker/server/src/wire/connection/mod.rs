@@ -29,19 +29,18 @@ use tracing::{debug, error};
 
 use self::inbox::Inbox;
 use crate::{
+    config::security::ListenerConfig,
+    security::{Principal, Refusal, Session, subject},
     shared::Shared,
     wire::{
         admission::Ticket,
         handlers::{self, Answers, Context, Reply},
-        security::{Principal, Refusal, Session, config::ListenerConfig, subject},
         stream::Stream,
     },
 };
 
 mod gather;
 mod inbox;
-
-pub(crate) use self::inbox::RequestMemory;
 
 /// Timeout for the TLS shutdown.
 const GOODBYE: Duration = Duration::from_secs(1);

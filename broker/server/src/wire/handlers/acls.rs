@@ -21,10 +21,12 @@ use super::{
     Context, Operation, Resource,
     refusal::{Refusal, invalid, outcome},
 };
-use crate::access::{
-    Document,
-    acl::{Acl, CLUSTER, Kind, Pattern, Permission, WILDCARD},
-    add_acls,
+use crate::{
+    access::{
+        Document,
+        acl::{Acl, CLUSTER, Kind, Pattern, Permission, WILDCARD},
+    },
+    cluster::changes::access::add_acls,
 };
 
 /// The code that matches every value in a filter.
@@ -116,7 +118,7 @@ pub(super) async fn create(
     let valid: BTreeSet<Acl> = wanted.iter().flatten().cloned().collect();
     let mut stored = Ok(());
     if !valid.is_empty() {
-        stored = add_acls(context.broker, valid)
+        stored = add_acls(&context.broker.node, valid)
             .await
             .map_err(|error| (error.error_code(), in_full(&error)))
             .map(|added| log_change(context, added, 0));

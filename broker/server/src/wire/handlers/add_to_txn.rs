@@ -92,9 +92,9 @@ async fn add(
     let added = if !is_valid || partitions.values().all(|indexes| indexes.is_empty()) {
         Err(ErrorCode::OperationNotAttempted)
     } else if transaction.verify_only {
-        transactions::verify(context.broker, id, producer, &partitions).await
+        transactions::verify(&context.broker.transactions, id, producer, &partitions).await
     } else {
-        transactions::add(context.broker, id, producer, &partitions).await
+        transactions::add(&context.broker.transactions, id, producer, &partitions).await
     };
     let added = fenced_as(version >= KNOWS_FENCED, added);
     let topics = partitions.into_iter().map(|(name, indexes)| {
@@ -172,5 +172,5 @@ async fn add_group(
         id: request.producer_id,
         epoch: request.producer_epoch,
     };
-    transactions::add(context.broker, id, producer, &partitions).await
+    transactions::add(&context.broker.transactions, id, producer, &partitions).await
 }

@@ -24,8 +24,9 @@ use super::{
     refusal::{Refusal, outcome},
 };
 use crate::{
-    cluster::{changes, topic_config::Overrides, topics::ChangeError},
+    cluster::{changes, topic_config::Overrides},
     config::BrokerConfig,
+    error::change::ChangeError,
 };
 
 pub(super) async fn handle(
@@ -161,7 +162,7 @@ pub(super) async fn change(
         checked.map_err(|message| ChangeError::refusal(ErrorCode::InvalidConfig, message))?;
         Ok(edited)
     };
-    let changed = changes::configure(context.broker, name, target.validate_only, edit).await;
+    let changed = changes::configure(&context.broker.node, name, target.validate_only, edit).await;
     changed.map_err(|error| (error.error_code(), in_full(&error)))
 }
 

@@ -12,7 +12,7 @@ use broker_protocol::{
 };
 
 use super::{Context, Operation, Resource};
-use crate::cluster::{changes, topics::ChangeError};
+use crate::{cluster::changes, error::change::ChangeError};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -87,7 +87,7 @@ async fn grow(
         return Err((ErrorCode::InvalidReplicaAssignment, message));
     }
     changes::grow(
-        context.broker,
+        &context.broker.node,
         current.name.clone(),
         total,
         assigned,

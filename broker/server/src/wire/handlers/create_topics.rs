@@ -85,7 +85,7 @@ async fn create(
         overrides,
         validate_only,
     };
-    let created = changes::create(context.broker, wish).await;
+    let created = changes::create(&context.broker.node, wish).await;
     let created = created.map_err(|error| (error.error_code(), in_full(&error)))?;
     let may_see = context.may(Operation::DescribeConfigs, Resource::Topic(&topic.name));
     let result = CreatableTopicResult {

@@ -20,10 +20,12 @@ use super::{
 use crate::{
     cluster::{
         changes,
+        node::Node,
         topic_config::{CONSUMER_OFFSETS, TRANSACTION_STATE},
-        topics::{ChangeError, Topic},
+        topics::Topic,
     },
     coordinator::transactions,
+    error::change::ChangeError,
     shared::Shared,
 };
 
@@ -50,7 +52,9 @@ pub(super) async fn handle(
         .iter()
         .map(|topic| find(context, topic, &mut doomed))
         .collect();
-    let together = changes::delete(context.broker, doomed)
+    let groups = Arc::clone(&context.broker.groups);
+    let forget = move |name: &str| groups.forget_topic(name);
+    let together = changes::delete(&context.broker.node, doomed, forget)
         .await
         .map_err(|error| refusal(&error));
     for (topic, found) in topics.into_iter().zip(found) {
@@ -137,7 +141,7 @@ async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal>
             async move { reset_groups(&broker).await }.boxed()
         }
         TRANSACTION_STATE if broker.transactions.are_damaged() => {
-            async move { transactions::reset_all(&broker).await }.boxed()
+            async move { transactions::reset_all(&broker.transactions).await }.boxed()
         }
         _ => return invalid("an internal topic can be deleted only if it is damaged"),
     };
@@ -149,12 +153,9 @@ async fn delete_own(context: &Context<'_>, topic: &Topic) -> Result<(), Refusal>
 }
 
 async fn reset_groups(broker: &Arc<Shared>) -> Result<(), ChangeError> {
-    let reset = |broker: &Shared| {
-        broker
-            .groups
-            .reset_all(|| broker.topics.delete(CONSUMER_OFFSETS))
-    };
-    changes::on_disk(broker, reset).await
+    let groups = Arc::clone(&broker.groups);
+    let reset = move |node: &Node| groups.reset_all(|| node.topics.delete(CONSUMER_OFFSETS));
+    changes::on_disk(&broker.node, reset).await
 }
 
 fn refusal(error: &ChangeError) -> Refusal {

@@ -18,11 +18,11 @@ use super::{Context, Operation, Resource, once_each};
 use crate::{
     cluster::{
         file_store::MirrorOf,
-        topic_config::{Effect, KEYS, Kind, MIRROR, Overrides, bytes_as_long, millis, unlimited},
+        topic_config::{Effect, KEYS, Kind, MIRROR, Overrides, bytes_as_long, unlimited},
         topics::Topic,
     },
-    config::BrokerConfig,
-    wire::security::config::ListenerConfig,
+    config::{BrokerConfig, security::ListenerConfig},
+    quantity::millis,
 };
 
 /// Kind of resource: a topic.

@@ -18,7 +18,7 @@ use super::{
     sasl_authenticate, sasl_handshake,
     throttle::{Throttle, announce},
 };
-use crate::{access::quota::Measure, wire::security::Session};
+use crate::{access::quota::Measure, security::Session};
 
 /// The keys of the APIs that share consumers and their tools send (KIP-932).
 const SHARE_GROUPS: [i16; 7] = [76, 77, 78, 79, 90, 91, 92];

@@ -28,7 +28,7 @@ pub(super) async fn handle(
     let ended = match context.check(Operation::Write, Resource::TransactionalId(id)) {
         Ok(()) => {
             transactions::end(
-                context.broker,
+                &context.broker.transactions,
                 id,
                 producer,
                 request.committed,

@@ -45,10 +45,10 @@ use super::{
 };
 use crate::{
     cluster::topics::Topic,
+    fetch_sessions::{Answered, Asked, TopicRef},
     pool::Failed,
     replica::partition::{Interest, Partition, Watch, Writer},
     seldom::warn_seldom,
-    wire::fetch_sessions::{Answered, Asked, TopicRef},
 };
 
 /// Cached reads up to this size run on the runtime thread, which is cheaper than handing them to the pool.

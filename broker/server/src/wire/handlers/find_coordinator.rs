@@ -41,7 +41,7 @@ pub(super) async fn handle(
         // cluster without a coordinator.
         let _made = match request.key_type {
             GROUP => broker.groups.make_topic().await,
-            _ => broker.transactions.make_topic(broker).await,
+            _ => broker.transactions.make_topic().await,
         };
     }
     let layout = context.layout();

@@ -134,14 +134,14 @@ async fn change_mirror(
     } else {
         Action::Promote
     };
-    let allowed = context.applicant().check(context.broker, action);
+    let allowed = context.applicant().check(&context.broker.mirrors, action);
     allowed.map_err(|error| (error.error_code(), error.to_string()))?;
     if target.validate_only {
         return Ok(());
     }
     let changed = match source {
-        None => mirrored::promote(context.broker, name).await,
-        Some(cluster_id) => mirrored::demote(context.broker, name, cluster_id).await,
+        None => mirrored::promote(&context.broker.mirrors, name).await,
+        Some(cluster_id) => mirrored::demote(&context.broker.mirrors, name, cluster_id).await,
     };
     changed.map_err(|error| (error.error_code(), error.to_string()))
 }

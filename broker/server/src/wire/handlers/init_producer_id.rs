@@ -37,7 +37,7 @@ async fn init(
             context.check(Operation::IdempotentWrite, Resource::Cluster)?;
         }
         return Ok(Producer {
-            id: context.broker.fresh_producer_id().await?,
+            id: context.broker.node.fresh_producer_id().await?,
             epoch: 0,
         });
     };
@@ -50,7 +50,7 @@ async fn init(
         return Err(ErrorCode::InvalidRequest);
     }
     transactions::init(
-        context.broker,
+        &context.broker.transactions,
         id,
         Some(has).filter(|has| has.id >= 0),
         request.transaction_timeout_ms,

@@ -22,8 +22,9 @@ use crate::{
         changes::{self, Shape, Wish},
         layout::Layout,
         topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE},
-        topics::{ChangeError, Topic},
+        topics::Topic,
     },
+    error::change::ChangeError,
     seldom::warn_seldom,
 };
 
@@ -139,7 +140,7 @@ async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, Er
     // State topics need their own settings: default retention would delete their state.
     let made = match name.as_str() {
         CONSUMER_OFFSETS => Some(broker.groups.make_topic().await),
-        TRANSACTION_STATE => Some(broker.transactions.make_topic(broker).await),
+        TRANSACTION_STATE => Some(broker.transactions.make_topic().await),
         _ => None,
     };
     if let Some(made) = made {
@@ -161,7 +162,7 @@ async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, Er
         overrides: Overrides::default(),
         validate_only: false,
     };
-    match changes::create(broker, wish).await {
+    match changes::create(&broker.node, wish).await {
         Ok(_) | Err(ChangeError::Exists { .. }) => broker
             .topics
             .get(name.as_str())

@@ -29,7 +29,7 @@ pub(super) async fn handle(
     request: MirrorAppendRequest,
 ) -> MirrorAppendResponse {
     let (target, deadline) = (
-        MirrorTarget::elsewhere(context.broker),
+        MirrorTarget::elsewhere(&context.broker.mirrors),
         MirrorTarget::deadline(),
     );
     let mut tried = Vec::with_capacity(request.topics.len());
@@ -38,7 +38,7 @@ pub(super) async fn handle(
         let found = target.topic(topic_id, mirror_epoch, deadline).await;
         let topic = context
             .applicant()
-            .check(context.broker, Action::Write(topic_id))
+            .check(&context.broker.mirrors, Action::Write(topic_id))
             .and(found)
             .and_then(|topic| {
                 context

@@ -76,8 +76,8 @@ async fn begin(context: &Context<'_>, request: MirrorBeginRequest) -> Result<Beg
         context.check_mirror(topic.name.as_str(), operation)?;
     }
     let applicant = context.applicant();
-    applicant.check(context.broker, Action::Write(request.topic_id))?;
-    let target = MirrorTarget::elsewhere(context.broker);
+    applicant.check(&context.broker.mirrors, Action::Write(request.topic_id))?;
+    let target = MirrorTarget::elsewhere(&context.broker.mirrors);
     let begun = target.begin(
         topic,
         request.mirror_epoch,

@@ -25,8 +25,8 @@ async fn change(
 ) -> Result<(), MirrorError> {
     context
         .applicant()
-        .check(context.broker, Action::Write(request.topic_id))?;
-    let target = MirrorTarget::elsewhere(context.broker);
+        .check(&context.broker.mirrors, Action::Write(request.topic_id))?;
+    let target = MirrorTarget::elsewhere(&context.broker.mirrors);
     let (mirror_epoch, deadline) = (request.mirror_epoch, MirrorTarget::deadline());
     let topic = target
         .topic(request.topic_id, mirror_epoch, deadline)

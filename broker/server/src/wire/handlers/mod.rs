@@ -14,10 +14,10 @@ use self::rights::Resource;
 use crate::{
     access::acl::Operation,
     cluster::layout::{Layout, Node},
-    config,
+    config::{self, security::ListenerConfig},
     mirrored::Applicant,
+    security::Principal,
     shared::Shared,
-    wire::security::{Principal, config::ListenerConfig},
 };
 
 mod acls;

@@ -8,14 +8,14 @@ use uuid::Uuid;
 use super::{Context, Operation, refusal::Refusal};
 use crate::{
     access::{
-        self, Document,
+        Document,
         acl::{CLUSTER, Kind, Subject},
     },
-    cluster::topics::Topic,
+    cluster::{changes::access, topics::Topic},
     mirrored::MirrorError,
     replica::partition::Partition,
+    security::printable,
     seldom::warn_seldom,
-    wire::security::printable,
 };
 
 /// The object of an operation.
@@ -231,7 +231,7 @@ impl Context<'_> {
         &self,
         edit: impl Fn(&mut Document) -> T + Send + Sync + 'static,
     ) -> Result<T, Refusal> {
-        let changed = access::change(self.broker, edit).await;
+        let changed = access::change(&self.broker.node, edit).await;
         changed.map_err(|error| (error.error_code(), in_full(&error)))
     }
 

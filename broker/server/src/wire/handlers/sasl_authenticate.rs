@@ -11,7 +11,7 @@ use broker_protocol::{
 };
 
 use super::Context;
-use crate::wire::security::Session;
+use crate::security::Session;
 
 /// Before authentication.
 pub(super) fn handle(

@@ -10,7 +10,7 @@ use broker_protocol::{
 };
 
 use super::Context;
-use crate::wire::security::Session;
+use crate::security::Session;
 
 /// First version after which tokens travel in `SaslAuthenticate`.
 const WITH_AUTHENTICATE: i16 = 1;

@@ -22,8 +22,8 @@ use super::{
     refusal::{Refusal, outcome, refuse},
 };
 use crate::{
-    access::{Document, document::StoredUser},
-    wire::security::Principal,
+    access::Document,
+    security::{Principal, stored_user::StoredUser},
 };
 
 /// The mechanisms by Kafka's codes.

@@ -12,7 +12,7 @@ use super::{Context, Operation, Resource};
 use crate::{
     access::quota::{Measure, Meter},
     clock::Clock,
-    cluster::config::BROKER_CLIENT_ID,
+    config::cluster::BROKER_CLIENT_ID,
 };
 
 /// The quotas of a request's client; most have none.

@@ -96,7 +96,7 @@ async fn stage(
         },
         adds: version >= ADDS,
     };
-    let pass = match enlist(context.broker, &claim, &[&partition])
+    let pass = match enlist(&context.broker.transactions, &claim, &[&partition])
         .await
         .map(|mut passes| passes.pop())
     {

@@ -65,7 +65,9 @@ async fn write(
     let write_one = |partition_index| async move {
         let written = match marker {
             Ok(_) if name == TRANSACTION_STATE => Err(ErrorCode::InvalidTopicException),
-            Ok(marker) => write_marker(context.broker, name, partition_index, &marker).await,
+            Ok(marker) => {
+                write_marker(&context.broker.transactions, name, partition_index, &marker).await
+            }
             Err(code) => Err(code),
         };
         WritableTxnMarkerPartitionResult {

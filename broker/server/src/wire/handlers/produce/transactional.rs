@@ -67,7 +67,7 @@ pub(super) async fn enlist_all(
     for ((claim, version), pieces) in claims {
         let partitions: Vec<&Partition> =
             pieces.iter().map(|(piece, _)| &*piece.partition).collect();
-        let passes = match enlist(context.broker, &claim, &partitions).await {
+        let passes = match enlist(&context.broker.transactions, &claim, &partitions).await {
             Ok(passes) => passes,
             Err(cause) => {
                 for (piece, result) in pieces {

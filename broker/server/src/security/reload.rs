@@ -3,24 +3,22 @@
 use std::{fmt, sync::Arc};
 
 use broker_protocol::causes::in_full;
-use tokio::{
-    sync::Notify,
-    time::{MissedTickBehavior, interval},
-};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::Notify;
 use tracing::{info, warn};
 
-use crate::{error::Error, pool::Failed, shared::Shared};
+use crate::error::Error;
 
 /// A handle that makes a broker reload its certificates and users, changed or not. The broker logs the
 /// outcome.
 #[derive(Debug, Clone, Default)]
-pub struct Reloader(Arc<Notify>);
+pub struct Reloader {
+    pub(crate) requests: Arc<Notify>,
+}
 
 impl Reloader {
     /// Requests a reload. Requests are coalesced, and deferred until the broker is serving.
     pub fn reload(&self) {
-        self.0.notify_one();
+        self.requests.notify_one();
     }
 }
 
@@ -84,30 +82,10 @@ pub(super) fn log_outcomes(why: Why, certificates: &Outcome, users: &Outcome) {
     }
 }
 
-/// Checks the files every `reload_interval` and on request, until `stop`.
-pub(crate) async fn run(shared: Arc<Shared>, reloader: Reloader, stop: CancellationToken) {
-    let has_files = shared.security.has_files();
-    let mut ticks = interval(shared.config.reload_interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    ticks.tick().await;
-    loop {
-        let why = tokio::select! {
-            () = stop.cancelled() => return,
-            () = reloader.0.notified() => Why::Asked,
-            _ = ticks.tick(), if has_files => Why::Interval,
-        };
-        let this = Arc::clone(&shared);
-        let look = move || this.security.refresh(why, this.clock.now_ms());
-        if shared.pool.run(look).await == Err(Failed) {
-            warn!("internal error while reloading certificates and users");
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::security::FileFault;
+    use crate::security::FileFault;
 
     #[test]
     fn an_outcome_says_why_in_one_line() {

@@ -15,14 +15,17 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, future::ready, stream};
-use tokio::time::sleep;
+use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{debug, warn};
 
+use super::compaction;
 use crate::{
+    background::pause_unless,
     coordinator::transactions,
     pool::Failed,
-    replica::{compaction, partition::Partition},
+    replica::partition::Partition,
+    security::reload::{Reloader, Why},
     shared::Shared,
 };
 
@@ -69,7 +72,7 @@ pub(crate) async fn disk_failed(shared: &Shared, stop: &CancellationToken) -> Op
 async fn timeouts(shared: Arc<Shared>) {
     loop {
         sleep(TIMEOUT_INTERVAL).await;
-        transactions::abort_overdue(&shared).await;
+        transactions::abort_overdue(&shared.transactions).await;
     }
 }
 
@@ -85,14 +88,6 @@ fn every(
         while pause_unless(&stop, pause).await {
             run(&shared, &stop, work).await;
         }
-    }
-}
-
-/// Waits; false if the broker stops.
-pub(crate) async fn pause_unless(stop: &CancellationToken, pause: Duration) -> bool {
-    tokio::select! {
-        () = stop.cancelled() => false,
-        () = sleep(pause) => true,
     }
 }
 
@@ -132,9 +127,9 @@ fn upkeep(shared: &Shared, stop: &CancellationToken) {
         }
     }
     shared.groups.expire(steady_ms);
-    transactions::expire(shared, steady_ms);
+    transactions::expire(&shared.transactions, steady_ms);
     let hanging = partitions(shared, stop)
-        .filter(|partition| transactions::warn_of_hanging(shared, partition));
+        .filter(|partition| transactions::warn_of_hanging(&shared.transactions, partition));
     shared
         .metrics
         .state
@@ -213,6 +208,30 @@ pub(crate) async fn flush(shared: &Shared, partition: Arc<Partition>) {
         Ok(()) => debug!(partition = %partition.id(), end_offset, "flushed"),
         Err(error) => {
             warn!(partition = %partition.id(), error = error.message(), "cannot flush the log");
+        }
+    }
+}
+
+/// Checks the certificates and users every `reload_interval` and on request, until `stop`.
+pub(crate) async fn reload_security(
+    shared: Arc<Shared>,
+    reloader: Reloader,
+    stop: CancellationToken,
+) {
+    let has_files = shared.security.has_files();
+    let mut ticks = interval(shared.config.reload_interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticks.tick().await;
+    loop {
+        let why = tokio::select! {
+            () = stop.cancelled() => return,
+            () = reloader.requests.notified() => Why::Asked,
+            _ = ticks.tick(), if has_files => Why::Interval,
+        };
+        let this = Arc::clone(&shared);
+        let look = move || this.security.refresh(why, this.clock.now_ms());
+        if shared.pool.run(look).await == Err(Failed) {
+            warn!("internal error while reloading certificates and users");
         }
     }
 }

@@ -23,8 +23,8 @@ use broker_protocol::saved_text::without_bom;
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-use super::{FileFault, Stamp, config::SaslConfig, data_dir::Seed, reload::Why, unusable};
-use crate::{access::document::StoredUser, error::Error};
+use super::{FileFault, Stamp, data_dir::Seed, reload::Why, stored_user::StoredUser, unusable};
+use crate::{config::security::SaslConfig, error::Error};
 
 /// All SASL users.
 #[derive(Debug)]
@@ -155,7 +155,7 @@ impl Users {
 
     /// Returns the reason, if any, that this user can never authenticate with this mechanism. Only for
     /// logging.
-    pub(super) fn obstacle(&self, username: &str, mechanism: Mechanism) -> Option<String> {
+    pub(crate) fn obstacle(&self, username: &str, mechanism: Mechanism) -> Option<String> {
         match self.users().get(username) {
             None => Some("there is no such user".to_owned()),
             Some(user) if user.has(mechanism) => None,

@@ -165,7 +165,7 @@ mod tests {
     use broker_protocol::sasl::{Secret, scram::Client};
 
     use super::*;
-    use crate::wire::security::config::SaslConfig;
+    use crate::config::security::SaslConfig;
 
     fn users() -> Users {
         let config = SaslConfig {

@@ -7,8 +7,10 @@ use std::{
 
 use tracing::warn;
 
-use super::config::{ClientAuth, ListenerConfig, SecurityProtocol};
-use crate::config::{BrokerConfig, host_and_port};
+use crate::config::{
+    BrokerConfig, host_and_port,
+    security::{ClientAuth, ListenerConfig, SecurityProtocol},
+};
 
 /// A warning about the listeners or their files.
 #[derive(Debug, PartialEq, Eq)]
@@ -116,7 +118,7 @@ mod tests {
     use std::{fs, os::unix::fs::PermissionsExt};
 
     use super::*;
-    use crate::wire::security::config::{SaslConfig, TlsConfig};
+    use crate::config::security::{SaslConfig, TlsConfig};
 
     fn config(
         listeners: &[(&str, &str, SecurityProtocol)],

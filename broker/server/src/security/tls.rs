@@ -23,14 +23,11 @@ use tokio_rustls::{
 use x509_cert::{certificate::Version, der::Decode};
 use zeroize::Zeroizing;
 
-use super::{
-    FileFault, Stamp,
-    config::{ClientAuth, SecurityProtocol, TlsConfig, TlsVersion},
-    reload::Why,
-    unusable,
-    validity::Validity,
+use super::{FileFault, Stamp, reload::Why, unusable, validity::Validity};
+use crate::{
+    config::security::{ClientAuth, SecurityProtocol, TlsConfig, TlsVersion},
+    error::Error,
 };
-use crate::error::Error;
 
 /// The loaded files of `[broker.tls]`.
 #[derive(Debug)]

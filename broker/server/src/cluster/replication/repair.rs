@@ -19,11 +19,11 @@ use broker_replication::BrokerId;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::{fetcher::PARTITION_MAX_BYTES, partition::Partition};
+use super::fetcher::PARTITION_MAX_BYTES;
 use crate::{
-    cluster::{member::Member, topics::Topic},
+    cluster::{member::Member, node::Node, topics::Topic},
+    replica::partition::Partition,
     seldom::warn_seldom,
-    shared::Shared,
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -32,19 +32,19 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ANNOUNCED: usize = 100;
 
 /// Watches the followers until the future is dropped, and announces the damage that it cannot repair.
-pub(crate) async fn run(shared: &Shared, member: &Member) {
+pub(crate) async fn run(node: &Node, member: &Member) {
     // The offsets at which followers stood in the last round, and whether the log is known to be intact there.
     let mut stood = HashMap::new();
     loop {
         sleep(INTERVAL).await;
         let (before, mut damaged) = (std::mem::take(&mut stood), BTreeMap::new());
-        for topic in shared.topics.all() {
+        for topic in node.topics.all() {
             for partition in topic.online() {
                 for end in partition.lagging_ends() {
                     let key = (topic.topic_id, partition.id().partition, end);
                     let is_intact = match before.get(&key) {
                         Some(false) => {
-                            let left = repair_from(shared, member, &topic, partition, end).await;
+                            let left = repair_from(node, member, &topic, partition, end).await;
                             damaged.extend(left.map(|offset| (partition.id().to_string(), offset)));
                             left.is_none()
                         }
@@ -61,7 +61,7 @@ pub(crate) async fn run(shared: &Shared, member: &Member) {
 
 /// Repairs the batches that a fetch from `offset` would get. Returns the offset of one that stays damaged.
 async fn repair_from(
-    shared: &Shared,
+    node: &Node,
     member: &Member,
     topic: &Topic,
     partition: &Arc<Partition>,
@@ -72,14 +72,14 @@ async fn repair_from(
         let reader = partition.reader().clone();
         let check =
             move || reader.first_damage(offset, PARTITION_MAX_BYTES.unsigned_abs() as usize);
-        offset = shared.pool.run(check).await.ok()?.ok()??;
+        offset = node.pool.run(check).await.ok()?.ok()??;
         for &broker in replicas.iter().filter(|id| **id != member.id()) {
             let Some(intact) = fetch_batch(member, broker, topic, partition, offset).await else {
                 continue;
             };
             let (damaged, next) = (Arc::clone(partition), intact.header().next_offset());
             let repair = move || damaged.with_log_for_long(|log| log.repair(&intact));
-            if matches!(shared.pool.run(repair).await, Ok(Ok(true))) {
+            if matches!(node.pool.run(repair).await, Ok(Ok(true))) {
                 warn!(partition = %partition.id(), offset, from = broker, "repaired a damaged batch; check this broker's disk");
                 offset = next;
                 continue 'batches;

@@ -27,8 +27,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::partition::{Copied, Partition, Unavailable, Writer};
-use crate::{cluster::member::Member, seldom::warn_seldom, shared::Shared};
+use crate::{
+    cluster::{member::Member, node::Node},
+    replica::partition::{Copied, Partition, Unavailable, Writer},
+    seldom::warn_seldom,
+};
 
 /// The size limit of a response, which its first batch may exceed.
 const MAX_BYTES: i32 = 8 << 20;
@@ -97,13 +100,13 @@ impl Sink for Followed {
 }
 
 /// Keeps one task for each route, until the future is dropped.
-pub(crate) async fn run(shared: &Arc<Shared>, member: &Member, dialer: &Arc<Dialer>, me: Life) {
+pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>, me: Life) {
     let mut applied = member.applied();
     let mut lanes: BTreeMap<Route, watch::Sender<Arc<[Followed]>>> = BTreeMap::new();
     let mut tasks = JoinSet::new();
     loop {
         applied.mark_unchanged();
-        let routes = routes(shared, member, me);
+        let routes = routes(node, member, me);
         lanes.retain(|route, _| routes.contains_key(route));
         for (route, followed) in routes {
             if let Some(lane) = lanes.get(&route) {
@@ -115,7 +118,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, member: &Member, dialer: &Arc<Dial
             let (sender, followed) = watch::channel(followed.into());
             let settings = member.settings();
             let fetcher = Fetcher {
-                shared: Arc::clone(shared),
+                node: Arc::clone(node),
                 route: route.clone(),
                 me,
                 patience: MAX_WAIT + settings.max_replica_lag,
@@ -131,11 +134,11 @@ pub(crate) async fn run(shared: &Arc<Shared>, member: &Member, dialer: &Arc<Dial
     }
 }
 
-fn routes(shared: &Shared, member: &Member, me: Life) -> BTreeMap<Route, Vec<Followed>> {
+fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<Route, Vec<Followed>> {
     let view = member.view();
     let throttles = member.settings().catch_up_rate.as_u64() > 0;
     let mut routes: BTreeMap<(BrokerId, bool), Vec<Followed>> = BTreeMap::new();
-    for topic in shared.topics.all() {
+    for topic in node.topics.all() {
         for partition in topic.online() {
             let Writer::Leader(leader) = partition.writer() else {
                 continue;
@@ -180,7 +183,7 @@ fn routes(shared: &Shared, member: &Member, me: Life) -> BTreeMap<Route, Vec<Fol
 
 /// The task of one route.
 struct Fetcher {
-    shared: Arc<Shared>,
+    node: Arc<Node>,
     route: Route,
     me: Life,
     /// The time limit of a fetch.
@@ -262,8 +265,8 @@ impl Fetcher {
             let one = &mut slot.sink;
             one.from.position = one.partition.position();
             if one.flushes {
-                let (end, now) = (one.from.position.end, self.shared.clock.monotonic());
-                if let Err(error) = one.partition.flush_to(&self.shared.pool, end, now).await {
+                let (end, now) = (one.from.position.end, self.node.clock.monotonic());
+                if let Err(error) = one.partition.flush_to(&self.node.pool, end, now).await {
                     self.pause(slot, &error.message());
                 }
             }
@@ -307,7 +310,7 @@ impl Fetcher {
             return sleep(GRACE).await;
         }
         while let Some((slot, answer)) = lane.next_answer() {
-            match apply(&self.shared, &slot.sink.partition, slot.sink.from, answer).await {
+            match apply(&self.node, &slot.sink.partition, slot.sink.from, answer).await {
                 Ok(()) => slot.succeeded(),
                 Err(cause) => self.pause(slot, &cause),
             }
@@ -323,7 +326,7 @@ impl Fetcher {
 
 /// Applies one partition's part of a response.
 async fn apply(
-    shared: &Shared,
+    node: &Node,
     partition: &Arc<Partition>,
     from: Copied,
     answer: Answer,
@@ -334,17 +337,17 @@ async fn apply(
         Answer::Diverged(common) => {
             let (epoch, end) = (common.epoch, common.end_offset);
             let cut = move |log: &Partition| log.cut_back(from, EpochEnd { epoch, end });
-            return on_disk(shared, partition, cut).await;
+            return on_disk(node, partition, cut).await;
         }
         Answer::OutOfRange(start @ 0..) => {
-            return on_disk(shared, partition, move |log| log.start_again(from, start)).await;
+            return on_disk(node, partition, move |log| log.start_again(from, start)).await;
         }
         Answer::OutOfRange(_) => return failed(ErrorCode::OffsetOutOfRange),
         Answer::Failed(code) => return failed(code),
     };
     let records = data.records.unwrap_or_default().into_bytes();
     if !records.is_empty() || data.high_watermark > partition.reader().offsets().high_watermark {
-        append(shared, partition, from, records, data.high_watermark).await?;
+        append(node, partition, from, records, data.high_watermark).await?;
     }
     let (own, start) = (partition.reader().offsets(), data.log_start_offset);
     if start.min(own.high_watermark) > own.log_start {
@@ -352,21 +355,21 @@ async fn apply(
             position: partition.position(),
             ..from
         };
-        on_disk(shared, partition, move |log| log.follow_start(from, start)).await?;
+        on_disk(node, partition, move |log| log.follow_start(from, start)).await?;
     }
     Ok(())
 }
 
 async fn append(
-    shared: &Shared,
+    node: &Node,
     partition: &Arc<Partition>,
     mut from: Copied,
     records: Bytes,
     high_watermark: i64,
 ) -> Result<(), String> {
-    let now = shared.now();
+    let now = node.now();
     if !records.is_empty() {
-        let taken = shared.take_space(records.len(), now.monotonic);
+        let taken = node.take_space(records.len(), now.monotonic);
         taken.map_err(|full| full.to_string())?;
     }
     let batches: Result<Vec<RecordBatch>, _> = batches(records).collect();
@@ -386,25 +389,25 @@ async fn append(
     if let Some(first) =
         first.filter(|first| from.position.last_epoch.is_none() && *first < from.position.end)
     {
-        on_disk(shared, partition, move |log| log.start_again(from, first)).await?;
+        on_disk(node, partition, move |log| log.start_again(from, first)).await?;
         from.position.end = first;
     }
     partition.settled().await;
     let copied = partition.copy(from, &batches, high_watermark, now);
     if copied.map_err(|error| error.message())? {
-        let flushed = partition.flush_to(&shared.pool, partition.position().end, now.monotonic);
+        let flushed = partition.flush_to(&node.pool, partition.position().end, now.monotonic);
         flushed.await.map_err(|error| error.message())?;
     }
     Ok(())
 }
 
 async fn on_disk(
-    shared: &Shared,
+    node: &Node,
     partition: &Arc<Partition>,
     change: impl FnOnce(&Partition) -> Result<(), Unavailable> + Send + 'static,
 ) -> Result<(), String> {
     let partition = Arc::clone(partition);
-    let changed = shared.pool.run(move || change(&partition)).await;
+    let changed = node.pool.run(move || change(&partition)).await;
     let changed = changed.unwrap_or(Err(Unavailable::Poisoned));
     changed.map_err(|error| error.message())
 }

@@ -9,12 +9,14 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use super::{Member, isolation};
 use crate::{
-    cluster::{controller, error::ClusterError},
+    cluster::{
+        controller,
+        member::{Member, isolation},
+        replication::{checkpoint, fetcher, in_sync, repair},
+    },
     coordinator::transactions,
-    error::Error,
-    replica::{fetcher, high_watermarks, in_sync, repair},
+    error::{Error, cluster::ClusterError},
     shared::Shared,
 };
 
@@ -22,7 +24,7 @@ use crate::{
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the tasks once the broker has registered, and returns only an error that ends the membership.
-pub(super) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: &Arc<Dialer>) -> Error {
+pub(crate) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: Arc<Dialer>) -> Error {
     drop(member.views().wait_for(|view| view.number > 0).await);
     let Some(&me) = member.life.get() else {
         return Error::Internal {
@@ -31,15 +33,18 @@ pub(super) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: &Arc
     };
     let others = async {
         tokio::join!(
-            controller::run(member, dialer),
-            fetcher::run(shared, member, dialer, me),
+            controller::run(member, &dialer),
+            fetcher::run(&shared.node, member, &dialer, me),
             in_sync::run(shared, member),
-            high_watermarks::run(shared),
+            checkpoint::run(shared),
             Box::pin(repair::run(shared, member)),
             Box::pin(isolation::run(shared, member)),
             watch_disk(shared, member),
             shared.groups.follow_leaderships(member),
-            Box::pin(transactions::follow_leaderships(shared, member)),
+            Box::pin(transactions::follow_leaderships(
+                &shared.transactions,
+                member
+            )),
         )
     };
     tokio::select! {

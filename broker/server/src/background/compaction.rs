@@ -14,13 +14,14 @@ use broker_log::{CompactionLimits, Dirtiness, TopicPartition};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::{
+    housekeeping::{flush, partitions},
+    pause_unless,
+};
 use crate::{
-    cluster::topic_config::millis,
     pool::Failed,
-    replica::{
-        housekeeping::{flush, partitions, pause_unless},
-        partition::{Partition, Unavailable},
-    },
+    quantity::millis,
+    replica::partition::{Partition, Unavailable},
     seldom::warn_seldom,
     shared::Shared,
 };

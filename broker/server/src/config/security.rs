@@ -6,7 +6,8 @@ use broker_protocol::sasl::{Mechanism, Secret};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    config::{BrokerConfig, Problem, REACHABLE, host_and_port, is_reachable},
+    config::{BrokerConfig, REACHABLE, host_and_port, is_reachable},
+    error::Problem,
     quantity::text_duration,
 };
 

@@ -6,7 +6,7 @@ use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    config::Problem,
+    error::Problem,
     quantity::{exact_size, text_duration},
 };
 

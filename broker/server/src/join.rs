@@ -11,21 +11,20 @@ use broker_protocol::{TopicId, TopicName};
 use broker_replication::{BrokerId, Life};
 use uuid::Uuid;
 
-use super::{
-    error::ClusterError,
-    file_store::{FILE_NAME, MirrorOf, read_cluster_id},
-    member::MemberFile,
-    topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE},
-    topics::first_epoch,
-    zookeeper::{NewTopic, Origin, Session, Stored, Watches},
-};
 use crate::{
     access::read_document,
     broker::Broker,
     clock::{Clock as _, SystemClock},
+    cluster::{
+        file_store::{FILE_NAME, MirrorOf, read_cluster_id},
+        member::MemberFile,
+        topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE},
+        topics::first_epoch,
+        zookeeper::{NewTopic, Origin, Session, Stored, Watches},
+    },
     config::BrokerConfig,
     coordinator::{state_topic_settings, transactions},
-    error::Error,
+    error::{Error, cluster::ClusterError},
 };
 
 /// The broker epoch of the entries. Real ones are higher.
@@ -139,7 +138,7 @@ async fn of_single_broker(broker: &Broker) -> Result<Holdings, Error> {
     // Loading moves the groups of older directories into the partitions where a cluster looks for them.
     shared.groups.load().await;
     // Only a single broker ends the transactions that a power cut has left without a coordinator.
-    Box::pin(transactions::load(shared)).await;
+    Box::pin(transactions::load(&shared.transactions)).await;
     shared.transactions.stop();
     shared.groups.stop();
     let mut topics = BTreeMap::new();

@@ -9,15 +9,14 @@
 //! passwords and keys never reach a log or a response, and a client cannot see which credential was wrong.
 //! Certificates, keys and users are reloaded when their files change ([`Security::refresh`]).
 
-pub(crate) mod config;
 mod data_dir;
 mod failures;
-pub(crate) mod http_access;
 pub(crate) mod reload;
 pub(crate) mod session;
+pub(crate) mod stored_user;
 mod tls;
 pub(crate) mod user_line;
-mod users;
+pub(crate) mod users;
 mod validity;
 mod warnings;
 
@@ -89,7 +88,7 @@ pub enum FileFault {
 pub(crate) struct Principal(Arc<str>);
 
 impl Principal {
-    const ANONYMOUS: &str = "ANONYMOUS";
+    pub(crate) const ANONYMOUS: &str = "ANONYMOUS";
 
     /// Creates a principal from a SASL name or a certificate subject.
     pub(crate) fn user(name: &str) -> Self {

@@ -6,27 +6,25 @@ use futures::future::join_all;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
-use crate::{
-    cluster::{
-        member::Member,
-        zookeeper::{PIPELINE, Stored},
-    },
-    shared::Shared,
+use crate::cluster::{
+    member::Member,
+    node::Node,
+    zookeeper::{PIPELINE, Stored},
 };
 
 /// The time between two looks at the followers.
 const INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs both duties until the future is dropped. A write that waits for ZooKeeper does not delay the other.
-pub(crate) async fn run(shared: &Shared, member: &Member) {
-    tokio::join!(commit(shared), store_proposals(shared, member));
+pub(crate) async fn run(node: &Node, member: &Member) {
+    tokio::join!(commit(node), store_proposals(node, member));
 }
 
 /// Moves the high watermarks that a follower outside the in-sync set has stopped holding back, which no event reports.
-async fn commit(shared: &Shared) {
+async fn commit(node: &Node) {
     loop {
         sleep(INTERVAL).await;
-        for topic in shared.topics.all() {
+        for topic in node.topics.all() {
             for partition in topic.online() {
                 partition.commit().await;
             }
@@ -35,7 +33,7 @@ async fn commit(shared: &Shared) {
 }
 
 /// Stores the changes that the leaders propose. A proposal is repeated until its partition has read a newer state.
-async fn store_proposals(shared: &Shared, member: &Member) {
+async fn store_proposals(node: &Node, member: &Member) {
     loop {
         sleep(INTERVAL).await;
         let (view, mut proposals) = (member.view(), Vec::new());
@@ -44,7 +42,7 @@ async fn store_proposals(shared: &Shared, member: &Member) {
             .iter()
             .filter(|(_, broker)| broker.node.logferry.faults.full_disk);
         let full_disks: Vec<_> = full.map(|(id, _)| *id).collect();
-        for topic in shared.topics.all() {
+        for topic in node.topics.all() {
             for partition in topic.online() {
                 let old = topic.stored(partition.id().partition);
                 if let (Some((state, version)), Some(old)) = (partition.proposal(&full_disks), old)

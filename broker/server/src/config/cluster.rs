@@ -6,11 +6,11 @@ use broker_client::{ClientConfig, SaslConfig, SecretSource, TlsConfig, zookeeper
 use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
-use super::error::ClusterError;
+use super::security::{ListenerConfig, SecurityProtocol};
 use crate::{
-    config::{BrokerConfig, Problem, host_and_port, is_reachable},
+    config::{BrokerConfig, host_and_port, is_reachable},
+    error::{Problem, cluster::ClusterError},
     quantity::{exact_size, text_duration},
-    wire::security::config::{ListenerConfig, SecurityProtocol},
 };
 
 /// The start of the client id with which a broker calls another.

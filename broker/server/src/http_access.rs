@@ -6,11 +6,10 @@ use broker_protocol::sasl::{Mechanism, Secret, plain, scram::Client};
 use tokio::sync::Semaphore;
 use tokio_rustls::{TlsAcceptor, rustls::pki_types::CertificateDer};
 
-use super::{
-    Principal, Refusal, Session, config::SecurityProtocol, printable, subject, users::Users,
-};
 use crate::{
     access::acl::{Kind, Operation, Subject},
+    config::security::SecurityProtocol,
+    security::{Principal, Refusal, Session, printable, subject, users::Users},
     seldom::warn_seldom,
     shared::Shared,
 };

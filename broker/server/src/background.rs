@@ -1,0 +1,18 @@
+//! The tasks that run beside the connections: housekeeping on every broker, and the duties of a cluster's member.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) mod compaction;
+pub(crate) mod duties;
+pub(crate) mod housekeeping;
+
+/// Waits; false if the broker stops.
+async fn pause_unless(stop: &CancellationToken, pause: Duration) -> bool {
+    tokio::select! {
+        () = stop.cancelled() => false,
+        () = sleep(pause) => true,
+    }
+}

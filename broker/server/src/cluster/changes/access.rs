@@ -1,0 +1,65 @@
+//! The changes of ACLs, quotas and users, on a single broker or in a cluster.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::on_disk;
+use crate::{
+    access::{Document, acl::Acl},
+    cluster::{
+        member::{Attempts, Member},
+        node::Node,
+    },
+    error::change::ChangeError,
+};
+
+/// Edits the document, and returns the result of `edit` once this broker applies the change. Cancel safe.
+///
+/// # Errors
+/// The document would be too large, or could not be stored. In a cluster, the change may have happened.
+pub(crate) async fn change<T: Send + 'static>(
+    node: &Arc<Node>,
+    edit: impl Fn(&mut Document) -> T + Send + Sync + 'static,
+) -> Result<T, ChangeError> {
+    if let Some(member) = &node.member {
+        return Box::pin(change_in_cluster(member, edit)).await;
+    }
+    on_disk(node, move |node| {
+        node.access
+            .rewrite(&mut node.access.log(), &node.security, edit)
+    })
+    .await
+}
+
+/// Adds ACLs, and returns the number of new ones. A single broker does so without rewriting the others.
+///
+/// # Errors
+/// See [`change`].
+pub(crate) async fn add_acls(node: &Arc<Node>, acls: BTreeSet<Acl>) -> Result<usize, ChangeError> {
+    if node.member.is_some() {
+        return change(node, move |document| document.add_acls(&acls)).await;
+    }
+    on_disk(node, move |node| node.access.append(acls, &node.security)).await
+}
+
+async fn change_in_cluster<T: Send>(
+    member: &Member,
+    edit: impl Fn(&mut Document) -> T + Send + Sync,
+) -> Result<T, ChangeError> {
+    let mut attempts = Attempts::new(member);
+    loop {
+        let (session, view) = attempts.next().await?;
+        let (document, version) = view.access.clone().unzip();
+        let document = document.unwrap_or_default();
+        let (result, edited) = document.edited(&edit)?;
+        // Storing an unchanged document shows that the view was not behind.
+        if attempts
+            .stored(session.store_access(edited.as_ref().unwrap_or(&document), version))
+            .await?
+        {
+            attempts
+                .shown(|view| view.access.as_ref().map(|(_, shown)| *shown) > version)
+                .await;
+            return Ok(result);
+        }
+    }
+}

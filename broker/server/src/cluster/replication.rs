@@ -1,0 +1,6 @@
+//! The tasks that keep replicas in step: fetches, the in-sync set, repairs and checkpoints.
+
+pub(crate) mod checkpoint;
+pub(crate) mod fetcher;
+pub(crate) mod in_sync;
+pub(crate) mod repair;

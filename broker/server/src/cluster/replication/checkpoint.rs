@@ -1,0 +1,42 @@
+//! Stores the high watermarks periodically (R13).
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::{
+    cluster::node::Node,
+    replica::high_watermarks::{FILE_NAME, HighWatermarks},
+    seldom::warn_seldom,
+};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Writes checkpoints until the future is dropped.
+pub(crate) async fn run(node: &Node) {
+    let mut written = HighWatermarks::default();
+    loop {
+        sleep(INTERVAL).await;
+        store(node, &mut written).await;
+    }
+}
+
+/// Rewrites the file, whose content is `written`, if a high watermark has changed.
+pub(crate) async fn store(node: &Node, written: &mut HighWatermarks) {
+    let mut now = HighWatermarks::default();
+    for topic in node.topics.all() {
+        for partition in topic.online() {
+            now.insert(topic.topic_id, partition);
+        }
+    }
+    if now == *written {
+        return;
+    }
+    let data_dir = node.config.data_dir.clone();
+    let write = move || now.write(&data_dir).map(|()| now);
+    match node.pool.run(write).await {
+        Ok(Ok(now)) => *written = now,
+        Ok(Err(error)) => warn_seldom!(%error, "cannot write {FILE_NAME}, retrying"),
+        Err(_) => {}
+    }
+}
