@@ -25,4 +25,5 @@ pub mod shutdown;
 mod stderr;
 pub mod supervisor;
 pub mod telemetry;
+mod textfile;
 mod words;

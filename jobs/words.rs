@@ -34,13 +34,6 @@ pub(crate) fn shell_quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Returns `text` as the value of a label in Prometheus' text format.
-pub(crate) fn label(text: &str) -> String {
-    text.replace('\\', r"\\")
-        .replace('"', "\\\"")
-        .replace('\n', r"\n")
-}
-
 /// Returns `text` with control and invisible characters escaped: `\n`, `\u{1b}`, `\u{200b}`.
 pub(crate) fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());

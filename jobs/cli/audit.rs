@@ -152,7 +152,7 @@ impl Audit {
     async fn once(&self, scope: &Scope, question: Question) -> Outcome {
         let mut document = self.json.then(Document::default);
         let mut saved = (self.html.is_some() || self.save.is_some()).then(Saved::default);
-        let mut metrics = self.metrics.as_ref().map(|_| Metrics::default());
+        let mut metrics = self.metrics.as_ref().map(|_| Metrics::new(scope.name()));
         let mut each = |topic: TopicReport| -> io::Result<()> {
             match &mut document {
                 Some(document) => document.print_topic(&topic)?,

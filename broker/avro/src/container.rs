@@ -87,9 +87,7 @@ impl Codec {
 }
 
 fn crc32(bytes: &[u8]) -> [u8; 4] {
-    let mut crc = flate2::Crc::new();
-    crc.update(bytes);
-    crc.sum().to_be_bytes()
+    crc32fast::hash(bytes).to_be_bytes()
 }
 
 /// Returns the header of a file.

@@ -22,6 +22,8 @@ pub use self::config::{IdType, RegistryKind, RegistrySettings, Timeouts};
 pub use self::error::Error;
 pub use self::files::read_schema_file;
 use self::http::Http;
+#[doc(hidden)]
+pub use self::http::http_client;
 pub use self::subjects::{Compatibility, SubjectDescription};
 #[expect(deprecated, reason = "the released names")]
 pub use crate::released::{Registry, RegistryConfig};

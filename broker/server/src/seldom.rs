@@ -7,7 +7,7 @@ use std::{
 };
 
 /// Minimum interval between lines from one call site.
-const INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time of a call site's last line, and the number suppressed since.
 #[derive(Debug, Default)]
@@ -19,10 +19,10 @@ impl Seldom {
     }
 
     /// Returns the suppressed count if a line is due; otherwise increments it.
-    pub(crate) fn due(&self, now: Instant) -> Option<u64> {
+    pub(crate) fn due(&self, now: Instant, interval: Duration) -> Option<u64> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (last, others) = &mut *state;
-        if last.is_some_and(|last| now.duration_since(last) < INTERVAL) {
+        if last.is_some_and(|last| now.duration_since(last) < interval) {
             *others += 1;
             return None;
         }
@@ -35,7 +35,7 @@ impl Seldom {
 macro_rules! warn_seldom {
     ($($line:tt)*) => {{
         static SAID: $crate::seldom::Seldom = $crate::seldom::Seldom::new();
-        if let Some(others) = SAID.due(std::time::Instant::now()) {
+        if let Some(others) = SAID.due(std::time::Instant::now(), $crate::seldom::INTERVAL) {
             let others = (others > 0).then_some(others);
             tracing::warn!(others, $($line)*);
         }
@@ -50,10 +50,10 @@ mod tests {
     #[test]
     fn one_line_per_interval_counts_the_suppressed_ones() {
         let (seldom, begin) = (Seldom::new(), Instant::now());
-        assert_eq!(seldom.due(begin), Some(0));
-        assert_eq!(seldom.due(begin), None);
-        assert_eq!(seldom.due(begin + INTERVAL / 2), None);
-        assert_eq!(seldom.due(begin + INTERVAL), Some(2));
-        assert_eq!(seldom.due(begin + INTERVAL * 2), Some(0));
+        assert_eq!(seldom.due(begin, INTERVAL), Some(0));
+        assert_eq!(seldom.due(begin, INTERVAL), None);
+        assert_eq!(seldom.due(begin + INTERVAL / 2, INTERVAL), None);
+        assert_eq!(seldom.due(begin + INTERVAL, INTERVAL), Some(2));
+        assert_eq!(seldom.due(begin + INTERVAL * 2, INTERVAL), Some(0));
     }
 }

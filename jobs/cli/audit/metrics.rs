@@ -1,67 +1,67 @@
 //! An audit as a text file for Prometheus' node exporter.
 
-use std::collections::BTreeMap;
-use std::fmt::{Display, Write as _};
+#![expect(clippy::cast_precision_loss, reason = "samples are floats")]
 
 use loader_audit::{Summary, TopicReport};
 
-use crate::words::label;
+use crate::textfile::{Gauge, Textfile};
 
-/// The name of each gauge after `logferry_audit_`, and its help.
-type Gauge = (&'static str, &'static str);
-
-const TIME: Gauge = ("timestamp_seconds", "The start of the last audit.");
+const TIME: Gauge = (
+    "logferry_audit_timestamp_seconds",
+    "The start of the last audit.",
+);
 const THROUGH: Gauge = (
-    "complete_through_timestamp_seconds",
+    "logferry_audit_complete_through_timestamp_seconds",
     "The watermark of all topics, or 0.",
 );
 const PROBLEMS: Gauge = (
-    "problems",
+    "logferry_audit_problems",
     "The clusters, datasets and topics that could not be read.",
 );
-const TOPICS: Gauge = ("topics", "The topics with each verdict.");
+const TOPICS: Gauge = ("logferry_audit_topics", "The topics with each verdict.");
 const TOPIC_THROUGH: Gauge = (
-    "topic_complete_through_timestamp_seconds",
+    "logferry_audit_topic_complete_through_timestamp_seconds",
     "The watermark of a topic, or 0.",
 );
 const PRODUCED: Gauge = (
-    "produced_records",
+    "logferry_audit_produced_records",
     "The records that producers counted in the report's hours.",
 );
 const RECORDS: Gauge = (
-    "records",
+    "logferry_audit_records",
     "The records of these hours in a tier, by state. Zeros are left out.",
 );
-const DELAY: Gauge = ("delay_seconds", "The delay from the tier before.");
+const DELAY: Gauge = (
+    "logferry_audit_delay_seconds",
+    "The delay from the tier before.",
+);
 
-/// The samples of each gauge, as lines that lack the name and the first label.
-#[derive(Debug, Default)]
-pub(super) struct Metrics(BTreeMap<Gauge, String>);
+/// The gauges of one audit.
+#[derive(Debug)]
+pub(super) struct Metrics<'a> {
+    audit: &'a str,
+    file: Textfile,
+}
 
-impl Metrics {
-    fn set(&mut self, gauge: Gauge, labels: &[(&str, &str)], value: impl Display) {
-        let lines = self.0.entry(gauge).or_default();
-        for (name, text) in labels {
-            let _infallible = write!(lines, ",{name}=\"{}\"", label(text));
-        }
-        let _infallible = writeln!(lines, "}} {value}");
+impl<'a> Metrics<'a> {
+    pub(super) fn new(audit: &'a str) -> Self {
+        let file = Textfile::default();
+        Self { audit, file }
+    }
+
+    fn set(&mut self, gauge: Gauge, labels: &[(&str, &str)], value: f64) {
+        let labels = [&[("audit", self.audit)], labels].concat();
+        self.file.add(gauge, &labels, value);
     }
 
     pub(super) fn add(&mut self, report: &TopicReport) {
         let topic = ("topic", &*report.topic);
-        self.set(
-            TOPIC_THROUGH,
-            &[topic],
-            report.complete_through_ms.unwrap_or(0) / 1000,
-        );
-        self.set(PRODUCED, &[topic], report.total.produced);
+        self.set(TOPIC_THROUGH, &[topic], seconds(report.complete_through_ms));
+        self.set(PRODUCED, &[topic], report.total.produced as f64);
         for tier in &report.total.tiers {
             for (state, records) in tier.each().into_iter().filter(|(_, records)| *records > 0) {
-                self.set(
-                    RECORDS,
-                    &[topic, ("tier", &tier.tier), ("state", state)],
-                    records,
-                );
+                let labels = [topic, ("tier", &tier.tier), ("state", state)];
+                self.set(RECORDS, &labels, records as f64);
             }
         }
         for delay in &report.delays {
@@ -71,38 +71,23 @@ impl Metrics {
                 ("1", delay.most_ms),
             ] {
                 let labels = [topic, ("tier", &delay.to), ("quantile", quantile)];
-                self.set(
-                    DELAY,
-                    &labels,
-                    format_args!("{}.{:03}", ms / 1000, ms % 1000),
-                );
+                self.set(DELAY, &labels, ms as f64 / 1000.0);
             }
         }
     }
 
     pub(super) fn text(mut self, summary: &Summary) -> String {
-        self.set(TIME, &[], summary.audited_at_ms / 1000);
-        self.set(
-            THROUGH,
-            &[],
-            summary.complete_through_ms.unwrap_or(0) / 1000,
-        );
-        self.set(PROBLEMS, &[], summary.problems.len());
+        self.set(TIME, &[], seconds(Some(summary.audited_at_ms)));
+        self.set(THROUGH, &[], seconds(summary.complete_through_ms));
+        self.set(PROBLEMS, &[], summary.problems.len() as f64);
         for (verdict, topics) in summary.verdicts.each() {
-            self.set(
-                TOPICS,
-                &[("verdict", &verdict.to_string().replace(' ', "_"))],
-                topics,
-            );
+            let verdict = verdict.to_string().replace(' ', "_");
+            self.set(TOPICS, &[("verdict", &verdict)], topics as f64);
         }
-        let (mut text, audit) = (String::new(), label(&summary.name));
-        for ((name, help), lines) in self.0 {
-            let name = format!("logferry_audit_{name}");
-            let _infallible = writeln!(text, "# HELP {name} {help}\n# TYPE {name} gauge");
-            for rest in lines.lines() {
-                let _infallible = writeln!(text, "{name}{{audit=\"{audit}\"{rest}");
-            }
-        }
-        text
+        self.file.into_text()
     }
+}
+
+fn seconds(time_ms: Option<i64>) -> f64 {
+    (time_ms.unwrap_or(0) / 1000) as f64
 }

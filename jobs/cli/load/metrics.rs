@@ -1,5 +1,7 @@
 //! Writes the result of a load as a text file for Prometheus' node exporter.
 
+#![expect(clippy::cast_precision_loss, reason = "samples are floats")]
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -10,12 +12,12 @@ use super::now_ms;
 use super::report::Summary;
 use crate::failure::Failure;
 use crate::replace;
-use crate::words::label;
+use crate::textfile::{Gauge, Textfile, series};
 
 const DATASET_SUCCESS: &str = "logferry_dataset_last_success_timestamp_seconds";
 
-/// Name and help of each gauge of the job, in the order of their values in [`samples`].
-const LOAD_GAUGES: [(&str, &str); 4] = [
+/// Name and help of each gauge of the job, in the order of their values in [`render`].
+const LOAD_GAUGES: [Gauge; 4] = [
     (
         "logferry_load_exit_code",
         "The exit code of the last load, before its hook.",
@@ -34,7 +36,7 @@ const LOAD_GAUGES: [(&str, &str); 4] = [
     ),
 ];
 /// The same for each dataset.
-const DATASET_GAUGES: [(&str, &str); 5] = [
+const DATASET_GAUGES: [Gauge; 5] = [
     (
         "logferry_dataset_exit_code",
         "The dataset's own exit code in the last load.",
@@ -57,9 +59,6 @@ const DATASET_GAUGES: [(&str, &str); 5] = [
     ),
 ];
 
-/// Values by `name{labels}`.
-type Samples = BTreeMap<String, String>;
-
 /// Replaces the file atomically. The times of earlier successes are taken over from it.
 pub(super) fn write(
     file: &Path,
@@ -69,7 +68,7 @@ pub(super) fn write(
     took: Duration,
 ) -> Result<(), Failure> {
     let before = std::fs::read_to_string(file).unwrap_or_default();
-    let text = render(&samples(&before, job, summary, exit, took));
+    let text = render(&before, job, summary, exit, took);
     replace::file(file, &text).map_err(|error| unwritable(file, error))
 }
 
@@ -84,76 +83,41 @@ fn unwritable(file: &Path, error: std::io::Error) -> Failure {
         .try_this("set `metrics.file` to a file in a directory that this user may write to")
 }
 
-fn samples(
+fn render(
     before: &str,
     job: &str,
     summary: &Summary,
     exit: Option<Exit>,
     took: Duration,
-) -> Samples {
-    let before: BTreeMap<&str, &str> = before
-        .lines()
-        .filter_map(|line| line.rsplit_once(' '))
-        .collect();
-    let now = (now_ms() / 1000).to_string();
-    let mut samples = Samples::new();
-    // Prometheus sets the label `job` itself.
-    let of_job = format!("load=\"{}\"", label(job));
-    let mut set = |name: &str, labels: &str, value: Option<String>| {
-        let key = format!("{name}{{{labels}}}");
-        let value = value.or_else(|| before.get(&*key).map(|earlier| (*earlier).to_owned()));
-        samples.insert(key, value.unwrap_or_else(|| "0".to_owned()));
+) -> String {
+    let samples = before.lines().filter_map(|line| line.rsplit_once(' '));
+    let (earlier, mut file) = (BTreeMap::from_iter(samples), Textfile::default());
+    let now = (now_ms() / 1000) as f64;
+    // The gauge after the last value is the time of the last success.
+    let mut add = |gauges: &[Gauge], labels: &[(&str, &str)], values: &[f64], succeeded: bool| {
+        for (index, &gauge) in gauges.iter().enumerate() {
+            let value = values
+                .get(index)
+                .copied()
+                .or_else(|| succeeded.then_some(now));
+            let value = value.or_else(|| earlier.get(&*series(gauge, labels))?.parse().ok());
+            file.add(gauge, labels, value.unwrap_or(0.0));
+        }
     };
-    let of_load = [
-        exit.map_or(0, Exit::code).to_string(),
-        now.clone(),
-        format!("{:.3}", took.as_secs_f64()),
-    ];
-    let values = of_load
-        .into_iter()
-        .map(Some)
-        .chain([exit.is_none().then(|| now.clone())]);
-    LOAD_GAUGES
-        .iter()
-        .zip(values)
-        .for_each(|((name, _), value)| set(name, &of_job, value));
-    for result in &summary.datasets {
-        let labels = format!("{of_job},dataset=\"{}\"", label(&result.dataset));
-        let counts = [
-            result.exit.into(),
-            result.rows,
-            result.rejected,
-            result.bytes,
-        ]
-        .map(|count| Some(count.to_string()));
-        let values = counts
-            .into_iter()
-            .chain([(result.exit == 0).then(|| now.clone())]);
-        DATASET_GAUGES
-            .iter()
-            .zip(values)
-            .for_each(|((name, _), value)| set(name, &labels, value));
+    let code = exit.map_or(0, Exit::code);
+    let values = [code.into(), now, took.as_millis() as f64 / 1000.0];
+    // Prometheus sets the label `job` itself.
+    add(&LOAD_GAUGES, &[("load", job)], &values, exit.is_none());
+    for one in &summary.datasets {
+        let labels = [("load", job), ("dataset", &one.dataset)];
+        let values = [one.exit.into(), one.rows, one.rejected, one.bytes].map(|n| n as f64);
+        add(&DATASET_GAUGES, &labels, &values, one.exit == 0);
     }
+    let mut text = file.into_text();
     if summary.datasets.is_empty() {
         // The load failed before it knew its datasets, so all of them keep their times.
-        let kept = before
-            .iter()
-            .filter(|(key, _)| key.starts_with(DATASET_SUCCESS));
-        samples.extend(kept.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
-    }
-    samples
-}
-
-fn render(samples: &Samples) -> String {
-    let mut text = String::new();
-    for (name, help) in LOAD_GAUGES.into_iter().chain(DATASET_GAUGES) {
-        text += &format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
-        for (key, value) in samples
-            .iter()
-            .filter(|(key, _)| key.split('{').next() == Some(name))
-        {
-            text += &format!("{key} {value}\n");
-        }
+        let lines = before.split_inclusive('\n');
+        text.extend(lines.filter(|line| line.contains(DATASET_SUCCESS)));
     }
     text
 }

@@ -3,14 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Context as _;
-use bytes::Bytes;
+use broker_registry::client::http_client;
 use clap::Args;
-use http_body_util::{BodyExt as _, Empty};
-use hyper::{Request, StatusCode, client::conn::http1, header};
-use hyper_util::rt::TokioIo;
 use loader_pipeline::error::Exit;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::cli::out;
@@ -33,14 +28,18 @@ pub(super) struct Status {
 impl Status {
     pub(super) async fn run(self) -> Outcome {
         let address = config::read_admin_address(&self.file)?;
-        let answered = timeout(PATIENCE, get(&address, "/mirrors")).await;
+        let answered = timeout(PATIENCE, get(&address)).await;
         let answered = answered.map_err(anyhow::Error::from).flatten();
-        let (status, text) = answered.map_err(|error| {
+        let (is_ready, text) = answered.map_err(|error| {
             let what = format!("the mirror process does not respond at {address}");
             let remedy = "start it, or check that it runs with this file";
-            Failure::new(Exit::Unavailable, error.context(what)).try_this(remedy)
+            Failure::new(
+                Exit::Unavailable,
+                anyhow::anyhow!("{what}: {}", error.root_cause()),
+            )
+            .try_this(remedy)
         })?;
-        if status != StatusCode::OK {
+        if !is_ready {
             let what = format!(
                 "the process is not ready: {}",
                 text.trim().replace('\n', "; ")
@@ -56,22 +55,11 @@ impl Status {
     }
 }
 
-/// Fetches a path from an admin address.
-async fn get(address: &str, path: &str) -> anyhow::Result<(StatusCode, String)> {
-    let stream = TcpStream::connect(reachable(address)).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let request = Request::get(path).header(header::HOST, address);
-    let request = request.body(Empty::<Bytes>::new())?;
-    let answer = async move {
-        let response = sender.send_request(request).await?;
-        let status = response.status();
-        let body = response.into_body().collect().await?.to_bytes();
-        let text = String::from_utf8(body.into()).context("the response is not text")?;
-        Ok((status, text))
-    };
-    let (answered, served) = tokio::join!(answer, connection);
-    served?;
-    answered
+/// Returns whether the process is ready, and its page about the mirrors.
+async fn get(address: &str) -> anyhow::Result<(bool, String)> {
+    let request = http_client(None)?.get(format!("http://{}/mirrors", reachable(address)));
+    let response = request.header("host", address).send().await?;
+    Ok((response.status().is_success(), response.text().await?))
 }
 
 /// Replaces a wildcard listen address with the loopback address.

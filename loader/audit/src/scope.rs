@@ -75,6 +75,12 @@ impl Scope {
         Self::new(topic.to_owned(), (&[topic.to_owned()], &[]), source, config)
     }
 
+    /// Returns the job's name, or the topic or pattern.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Returns the question about the directory of one hour, which is spelled as for [`hour_of`]. If the job groups by
     /// another time than the producers count by, the audits of this scope then also cover the other windows that may
     /// hold records of that directory.

@@ -13,9 +13,8 @@ use std::sync::Arc;
 use arrow_array::Array as _;
 use broker_protocol::record::{BatchBuilder, Compression, RecordBatch, Records, stamp};
 use loader_rows::columns::{Column, ColumnType, TableSchema};
+use loader_rows::decode::Decoder;
 use loader_rows::decode::ValueFormat;
-use loader_rows::decode::json::JsonDecoder;
-use loader_rows::encode::FileEncoder;
 use loader_rows::encode::parquet::{DictionaryRule, ParquetEncoder, ParquetSettings};
 use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
 use loader_rows::transform::{RecordTransform, TransformSettings};
@@ -138,12 +137,12 @@ fn iterate(batches: &[Records]) -> Result<u64> {
 }
 
 fn decode(batches: &[Records]) -> Result<u64> {
-    let mut decoder = JsonDecoder::for_columns(&spec().schema);
+    let mut decoder = Decoder::for_json(&spec().schema);
     let mut rows = 0;
     for (index, records) in batches.iter().enumerate() {
         for record in records {
             if let Some(value) = record?.value {
-                decoder.decode(value).map_err(|reject| reject.reason)?;
+                decoder.decode_json(value).map_err(|reject| reject.reason)?;
             }
         }
         if index % 16 == 15 || index + 1 == batches.len() {
@@ -171,9 +170,9 @@ fn write(batches: &[Records], options: &ParquetSettings) -> Result<u64> {
     })?;
     let mut bytes = 0;
     for rows in files.into_values() {
-        let mut file = Box::new(ParquetEncoder::in_memory(Arc::clone(&schema), options)?);
-        bytes += file.write_row_group(&rows)?.len();
-        bytes += file.close()?.bytes.len();
+        let mut file = ParquetEncoder::in_memory(Arc::clone(&schema), options)?;
+        bytes += file.write_batches(&rows)?.len();
+        bytes += file.finish()?.0.len();
     }
     Ok(u64::try_from(bytes)?)
 }

@@ -15,17 +15,18 @@
 use std::io::Write;
 use std::sync::Arc;
 
+use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::SchemaRef;
 use broker_avro::container::{Codec, Marker};
 use broker_avro::framing::Framing;
 use broker_avro::schema::{Schema, SchemaText};
 use broker_protocol::successor::Released;
 use broker_protocol::{delegate_to_successor, released_struct};
+use bytes::Bytes;
 use bytesize::ByteSize;
 
 use self::schema::{Column, TableSchema};
-use crate::decode::json::JsonDecoder;
-use crate::decode::{Decoder, UnusableFormat, ValueFormat};
+use crate::decode::{Decoder, Reject, UnusableFormat, ValueFormat};
 use crate::encode::avro::{AvroEncoder, AvroSettings};
 use crate::encode::parquet::{Compression, DictionaryRule, ParquetEncoder, ParquetSettings};
 use crate::encode::{EncodeError, RowGroupCut};
@@ -378,13 +379,6 @@ impl Decoder {
     }
 }
 
-impl JsonDecoder {
-    #[must_use]
-    pub fn new(schema: &TableSchema) -> Self {
-        Self::for_columns(&schema.successor())
-    }
-}
-
 impl RecordTransform {
     pub fn new(spec: Arc<TransformSpec>) -> Result<Self, TransformError> {
         Self::for_format(spec, &Format::Json)
@@ -434,5 +428,61 @@ impl AvroEncoder {
     #[must_use]
     pub fn new(schema: &arrow_schema::Schema, options: AvroOptions, marker: Marker) -> Self {
         Self::with_settings(schema, options.successor(), marker)
+    }
+}
+
+pub trait FileEncoder: Send + std::fmt::Debug {
+    fn write_row_group(&mut self, rows: &[RecordBatch]) -> Result<Bytes, EncodeError>;
+
+    fn close(self: Box<Self>) -> Result<EncodedTail, EncodeError>;
+}
+
+#[derive(Debug, Clone)]
+pub struct EncodedTail {
+    pub bytes: Bytes,
+    pub rows: u64,
+}
+
+impl FileEncoder for ParquetEncoder {
+    fn write_row_group(&mut self, rows: &[RecordBatch]) -> Result<Bytes, EncodeError> {
+        Ok(self.write_batches(rows)?.into())
+    }
+
+    fn close(self: Box<Self>) -> Result<EncodedTail, EncodeError> {
+        let (bytes, rows) = self.finish()?;
+        let bytes = bytes.into();
+        Ok(EncodedTail { bytes, rows })
+    }
+}
+
+#[derive(Debug)]
+pub struct JsonDecoder(Decoder);
+
+impl JsonDecoder {
+    #[must_use]
+    pub fn new(schema: &TableSchema) -> Self {
+        Self(Decoder::for_json(&schema.successor()))
+    }
+
+    pub fn decode(&mut self, value: &[u8]) -> Result<u64, Reject> {
+        self.0.decode_json(value)
+    }
+
+    pub fn push_nulls(&mut self) {
+        self.0.push_nulls();
+    }
+
+    #[must_use]
+    pub const fn rows(&self) -> usize {
+        self.0.rows()
+    }
+
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.0.bytes()
+    }
+
+    pub fn finish(&mut self) -> Result<Vec<ArrayRef>, arrow_schema::ArrowError> {
+        self.0.finish()
     }
 }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+pub use broker_protocol::causes::in_full as chain;
+
 use crate::StorePath;
 
 /// The cause of an [`enum@Error`]: an operating system error or the NameNode's response.
@@ -472,17 +474,4 @@ impl Error {
             Self::Io { .. } => "see the cause; check the store's own logs",
         }
     }
-}
-
-/// An error and its causes on one line.
-#[must_use]
-pub fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text.push_str(": ");
-        text.push_str(&error.to_string());
-        cause = error.source();
-    }
-    text
 }

@@ -13,13 +13,14 @@
 //! read, the caller must check the outcome, rewrite under a new name, or do without. Its [`Tries`] share the
 //! same limit.
 
-use std::hash::{BuildHasher as _, Hasher as _};
+use std::hash::Hasher as _;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use bytes::Bytes;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -28,10 +29,12 @@ use crate::{
     Entry, Error, FileWriter, Operation, RenameSemantics, Result, Store, StorePath, chain,
 };
 
-/// The initial backoff, which doubles with each retry.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// The maximum backoff.
-const LONGEST_PAUSE: Duration = Duration::from_secs(15);
+/// The delays between retries. With their jitter, they grow from half a second to 15 s on average.
+const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(333))
+    .with_max_delay(Duration::from_secs(10))
+    .with_jitter()
+    .without_max_times();
 
 /// The time budget for retrying transient errors. Once one clone has exhausted it, all clones stop retrying.
 #[derive(Clone, Debug, Default)]
@@ -87,7 +90,7 @@ impl Patience {
         Tries {
             patience: self.clone(),
             until: None,
-            pause: FIRST_PAUSE,
+            delays: BACKOFF.build(),
             ends_all: true,
         }
     }
@@ -129,7 +132,7 @@ impl Patience {
 pub struct Tries {
     patience: Patience,
     until: Option<Instant>,
-    pause: Duration,
+    delays: ExponentialBackoff,
     ends_all: bool,
 }
 
@@ -149,27 +152,18 @@ impl Tries {
             }
             return false;
         }
-        let pause = jittered(self.pause).min(until.saturating_duration_since(now));
+        let pause = self.delays.next().unwrap_or_default().min(until - now);
         tracing::warn!(
             error = %chain(error),
             pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX),
             left_s = until.saturating_duration_since(now).as_secs(),
             "transient store error, retrying"
         );
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
         tokio::select! {
             () = tokio::time::sleep(pause) => true,
             () = self.patience.over.cancelled() => false,
         }
     }
-}
-
-/// Returns a random duration between 75% and 125% of `pause`.
-fn jittered(pause: Duration) -> Duration {
-    // Each hasher gets a new key, which is random enough for jitter.
-    let chance = std::hash::RandomState::new().build_hasher().finish() % 512;
-    let quarters = u32::try_from(chance).unwrap_or(0);
-    pause * (768 + quarters) / 1024
 }
 
 /// A store wrapper that retries; see the module documentation.

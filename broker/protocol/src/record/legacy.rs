@@ -12,7 +12,6 @@
 //! Format: Kafka's `LegacyRecord` and `AbstractLegacyRecordBatch` (KIP-31, KIP-32).
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use flate2::Crc;
 use twox_hash::XxHash32;
 
 use super::codec::decompress;
@@ -111,12 +110,11 @@ impl<'a> Message<'a> {
         };
         let stored = fields.try_get_u32();
         let stored = stored.map_err(|_| wrong(RecordFault::Overrun("checksum")))?;
-        let mut crc = Crc::new();
-        crc.update(fields);
-        if crc.sum() != stored {
+        let computed = crc32fast::hash(fields);
+        if computed != stored {
             return Err(Error::Crc {
                 stored,
-                computed: crc.sum(),
+                computed,
                 base_offset,
             });
         }
@@ -298,12 +296,11 @@ mod tests {
             covered.put_i32(field.map_or(-1, |field| i32::try_from(field.len()).unwrap()));
             covered.put_slice(field.unwrap_or_default());
         }
-        let mut crc = Crc::new();
-        crc.update(&covered);
+        let computed = crc32fast::hash(&covered);
         let mut message = Vec::new();
         message.put_i64(offset);
         message.put_i32(i32::try_from(covered.len() + 4).unwrap());
-        message.put_u32(crc.sum());
+        message.put_u32(computed);
         message.extend(covered);
         message
     }

@@ -12,16 +12,13 @@ use broker_avro::schema::parse_json;
 use broker_client::protocol::causes::in_full;
 use broker_client::{Secret, SecretSource};
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::header::{self, HeaderValue};
-use hyper::{Method, Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
+use reqwest::header::{self, HeaderValue};
+use reqwest::{StatusCode, redirect};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
-use tokio_rustls::rustls::{self, pki_types::ServerName};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, crypto::ring};
 
 use super::{Error, RegistryKind, RegistrySettings, Timeouts};
 use crate::{MAX_BODY_BYTES, MEDIA_TYPE};
@@ -31,9 +28,6 @@ pub(super) struct Http<'a> {
     pub(super) config: &'a RegistrySettings,
     pub(super) timeouts: Timeouts,
 }
-
-trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Connection for T {}
 
 impl Http<'_> {
     /// Sends a GET, or a POST if there is a body. Returns `None` if the registry itself says "not found".
@@ -114,7 +108,7 @@ impl Http<'_> {
         while !bases.is_empty() {
             for base in &bases {
                 let url = format!("{}{path}", base.to_string().trim_end_matches('/'));
-                let sent = timeout(self.timeouts.request, self.send(base, path, body, &url)).await;
+                let sent = timeout(self.timeouts.request, self.send(&url, body)).await;
                 last = match sent {
                     Ok(Ok((status, _))) if may_pass(status) => unavailable(&url, status),
                     Ok(Ok((status, answer))) => return Ok((url, status, answer)),
@@ -136,103 +130,34 @@ impl Http<'_> {
         Err(last)
     }
 
-    async fn send(
-        self,
-        base: &Uri,
-        path: &str,
-        body: Option<&Value>,
-        url: &str,
-    ) -> Result<(StatusCode, Bytes), Error> {
-        let mut request = Request::builder()
-            .method(if body.is_some() {
-                Method::POST
-            } else {
-                Method::GET
-            })
-            .uri(format!("{}{path}", base.path().trim_end_matches('/')))
-            .header(
-                header::HOST,
-                base.authority().map_or("", |host| host.as_str()),
-            )
-            .header(
-                header::USER_AGENT,
-                concat!("logferry/", env!("CARGO_PKG_VERSION")),
-            )
-            .header(header::ACCEPT, "*/*");
-        if body.is_some() {
-            request = request.header(header::CONTENT_TYPE, MEDIA_TYPE);
+    async fn send(self, url: &str, body: Option<&Value>) -> Result<(StatusCode, Bytes), Error> {
+        let (credentials, mut tls) = (self.authorization().await?, None);
+        if url.starts_with("https:") {
+            let settings = self.config.tls.clone().unwrap_or_default();
+            tls = Some(settings.connector().await.map_err(in_settings)?);
         }
-        if let Some(credentials) = self.authorization().await? {
+        let client = http_client(tls.as_ref())?;
+        let mut request = match body {
+            Some(body) => client
+                .post(url)
+                .header(header::CONTENT_TYPE, MEDIA_TYPE)
+                .body(body.to_string()),
+            None => client.get(url),
+        };
+        if let Some(credentials) = credentials {
             request = request.header(header::AUTHORIZATION, credentials);
         }
-        let body = Full::new(Bytes::from(body.map(Value::to_string).unwrap_or_default()));
-        let request = request
-            .body(body)
-            .map_err(|error| Error::Config(error.to_string()))?;
-        let broken = |error: hyper::Error| unavailable(url, in_full(&error));
-        let stream = TokioIo::new(self.connect(base, url).await?);
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream)
-            .await
-            .map_err(broken)?;
-        let exchange = async {
-            let response = sender.send_request(request).await.map_err(broken)?;
-            let status = response.status();
-            match Limited::new(response.into_body(), MAX_BODY_BYTES)
-                .collect()
-                .await
-            {
-                Ok(answer) => Ok((status, answer.to_bytes())),
-                Err(error) if error.is::<LengthLimitError>() => Err(Error::TooLarge {
+        let failed = |error| request_error(url, &error);
+        let (mut response, mut answer) = (request.send().await.map_err(failed)?, Vec::new());
+        while let Some(chunk) = response.chunk().await.map_err(failed)? {
+            if answer.len() + chunk.len() > MAX_BODY_BYTES {
+                return Err(Error::TooLarge {
                     url: url.to_owned(),
-                }),
-                Err(error) => Err(unavailable(url, in_full(&*error))),
+                });
             }
-        };
-        // The exchange reports a failure of the connection.
-        let driving = async {
-            drop(connection.await);
-            std::future::pending().await
-        };
-        tokio::select! {
-            answer = exchange => answer,
-            never = driving => never,
+            answer.extend_from_slice(&chunk);
         }
-    }
-
-    async fn connect(self, base: &Uri, url: &str) -> Result<Box<dyn Connection>, Error> {
-        let is_secure = base.scheme_str() == Some("https");
-        let host = base.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = base.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
-        let stream = TcpStream::connect((host, port))
-            .await
-            .map_err(|error| unavailable(url, error))?;
-        if !is_secure {
-            return Ok(Box::new(stream));
-        }
-        let connector = self
-            .config
-            .tls
-            .clone()
-            .unwrap_or_default()
-            .connector()
-            .await
-            .map_err(in_settings)?;
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|error| Error::Config(error.to_string()))?;
-        match connector.connect(name, stream).await {
-            Ok(stream) => Ok(Box::new(stream)),
-            Err(error)
-                if error
-                    .get_ref()
-                    .is_some_and(|cause| cause.is::<rustls::Error>()) =>
-            {
-                Err(Error::Tls {
-                    url: url.to_owned(),
-                    problem: error.to_string(),
-                })
-            }
-            Err(error) => Err(unavailable(url, error)),
-        }
+        Ok((response.status(), answer.into()))
     }
 
     async fn authorization(self) -> Result<Option<HeaderValue>, Error> {
@@ -270,6 +195,49 @@ impl Http<'_> {
             .map_err(|_| Error::Config("the token is not one line of text".to_owned()))?;
         value.set_sensitive(true);
         Ok(Some(value))
+    }
+}
+
+/// Returns an HTTP client that uses no proxy and follows no redirect. Without `tls` it trusts no certificate, and so
+/// needs none on this machine.
+///
+/// # Errors
+/// [`Error::Config`] if the TLS library refuses the settings.
+pub fn http_client(tls: Option<&TlsConnector>) -> Result<reqwest::Client, Error> {
+    let tls = match tls {
+        Some(connector) => ClientConfig::clone(connector.config()),
+        None => ClientConfig::builder_with_provider(ring::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| Error::Config(error.to_string()))?
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth(),
+    };
+    reqwest::Client::builder()
+        .tls_backend_preconfigured(tls)
+        .no_proxy()
+        .redirect(redirect::Policy::none())
+        .user_agent(concat!("logferry/", env!("CARGO_PKG_VERSION")))
+        .build()
+        .map_err(|error| Error::Config(in_full(&error)))
+}
+
+/// Classifies a failed request by its innermost cause.
+fn request_error(url: &str, error: &reqwest::Error) -> Error {
+    let mut cause: &dyn std::error::Error = error;
+    // The `source` of an I/O error skips the error that it wraps.
+    while let Some(inner) = match cause.downcast_ref::<std::io::Error>() {
+        Some(wrapper) => wrapper.get_ref().map(|inner| inner as _),
+        None => cause.source(),
+    } {
+        cause = inner;
+    }
+    let (url, problem) = (url.to_owned(), cause.to_string());
+    if error.is_builder() {
+        Error::Config(problem)
+    } else if error.is_connect() && cause.is::<rustls::Error>() {
+        Error::Tls { url, problem }
+    } else {
+        Error::Unavailable { url, problem }
     }
 }
 

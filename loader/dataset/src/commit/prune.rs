@@ -7,7 +7,7 @@
 //! ```
 //! The run itself is never renamed away and put back without its data: its number would be free in between,
 //! and a load paused before its rename could publish there. Instead the marker comes first. A run without it
-//! is complete, and a run with it must not be read. The next prune resumes an interrupted one.
+//! has lost nothing to a prune, and a run with it must not be read. The next prune resumes an interrupted one.
 
 use std::time::Duration;
 

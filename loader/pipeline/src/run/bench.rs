@@ -22,7 +22,6 @@ use rustix::time::ClockId;
 use serde::Serialize;
 
 use crate::decode::{Decoder, Refusal, ValueFormat};
-use crate::encode::FileEncoder;
 use crate::encode::parquet::ParquetEncoder;
 use crate::error::Error;
 use crate::job::clients::{client_config, isolation};
@@ -238,23 +237,23 @@ fn encode_all(plan: &Plan, rows: &[RecordBatch]) -> Result<u64, Error> {
     let Some(first) = rows.first() else {
         return Ok(0);
     };
-    let mut encoder = Box::new(ParquetEncoder::in_memory(first.schema(), &plan.parquet)?);
+    let mut encoder = ParquetEncoder::in_memory(first.schema(), &plan.parquet)?;
     let mut cut = plan.parquet.row_group_cut();
     let mut group = Vec::new();
     let mut bytes = 0;
     for batch in rows {
         for piece in cut.split(batch, 0..batch.num_rows()) {
             if piece.starts_group {
-                bytes += encoder.write_row_group(&group)?.len();
+                bytes += encoder.write_batches(&group)?.len();
                 group.clear();
             }
             group.push(batch.slice(piece.rows.start, piece.rows.len()));
         }
     }
     if !group.is_empty() {
-        bytes += encoder.write_row_group(&group)?.len();
+        bytes += encoder.write_batches(&group)?.len();
     }
-    bytes += encoder.close()?.bytes.len();
+    bytes += encoder.finish()?.0.len();
     Ok(u64::try_from(bytes).unwrap_or(u64::MAX))
 }
 

@@ -202,9 +202,9 @@ fn inferred_columns_decode_their_own_samples() {
         ..TableSchema::default()
     };
     schema.validate([]).unwrap();
-    let mut decoder = crate::decode::json::JsonDecoder::for_columns(&schema);
+    let mut decoder = crate::decode::Decoder::for_json(&schema);
     for sample in samples {
-        assert_eq!(decoder.decode(sample.as_bytes()), Ok(0));
+        assert_eq!(decoder.decode_json(sample.as_bytes()), Ok(0));
     }
     assert_eq!(decoder.finish().unwrap().len(), 4);
 }

@@ -13,59 +13,11 @@ use super::expansion::BEYOND_LIMIT;
 use super::object::{ObjectBuilder, Scratch};
 use super::rows::RowBuilder;
 use super::{Cursor, Fault, FaultKind, MAX_DEPTH, Reject};
-use crate::columns::TableSchema;
 
-/// Decodes JSON values into the columns of one schema (without coordinates).
-#[derive(Debug)]
-pub struct JsonDecoder {
-    rows: RowBuilder,
-}
+#[expect(deprecated, reason = "the path of earlier releases")]
+pub use crate::released::JsonDecoder;
 
-impl JsonDecoder {
-    /// A decoder for the schema's columns and its rest column.
-    #[must_use]
-    pub fn for_columns(schema: &TableSchema) -> Self {
-        Self {
-            rows: RowBuilder::new(schema),
-        }
-    }
-
-    /// Appends exactly one row, or nothing. Returns the number of unknown fields, top-level or nested, kept
-    /// or dropped.
-    ///
-    /// # Errors
-    /// Returns the reason that the record is bad. Earlier rows are untouched.
-    pub fn decode(&mut self, value: &[u8]) -> Result<u64, Reject> {
-        decode(&mut self.rows, value)
-    }
-
-    /// Appends a row of nulls, for a tombstone. Every column must be nullable.
-    pub fn push_nulls(&mut self) {
-        self.rows.push_nulls();
-    }
-
-    /// Rows appended since the last [`Self::finish`].
-    #[must_use]
-    pub const fn rows(&self) -> usize {
-        self.rows.len()
-    }
-
-    /// Bytes of the values held.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        self.rows.bytes()
-    }
-
-    /// Returns all rows, one array per column with the rest column last, and resets the decoder.
-    ///
-    /// # Errors
-    /// Fails if Arrow rejects the buffers, which indicates a bug.
-    pub fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
-        self.rows.finish()
-    }
-}
-
-/// See [`JsonDecoder::decode`].
+/// See [`Decoder::decode_json`](super::Decoder::decode_json).
 pub(super) fn decode(rows: &mut RowBuilder, value: &[u8]) -> Result<u64, Reject> {
     rows.append(value.len(), |columns, scratch| {
         let read = read_object(columns, scratch, value);

@@ -98,6 +98,22 @@ impl Decoder {
         Ok(Self { rows, reading })
     }
 
+    /// Like [`Self::for_format`] for JSON, which can fill any columns.
+    #[must_use]
+    pub fn for_json(schema: &TableSchema) -> Self {
+        let (rows, reading) = (RowBuilder::new(schema), Reading::Json);
+        Self { rows, reading }
+    }
+
+    /// Like [`Self::decode`] for a JSON value.
+    ///
+    /// # Errors
+    /// The reason that the record is bad.
+    #[inline]
+    pub fn decode_json(&mut self, value: &[u8]) -> Result<u64, Reject> {
+        json::decode(&mut self.rows, value)
+    }
+
     /// Sets the zone for times without one. The default is UTC.
     pub(crate) fn in_zone(mut self, zone: TimeZone) -> Self {
         self.rows.scratch.zone = zone;
@@ -121,7 +137,7 @@ impl Decoder {
     pub fn decode(&mut self, value: &[u8], headers: Headers<'_>) -> Result<u64, Refusal> {
         let rows = &mut self.rows;
         let decoded = match &self.reading {
-            Reading::Json => json::decode(rows, value),
+            Reading::Json => self.decode_json(value),
             Reading::Avro(avro) => return avro.decode(rows, value, headers),
             Reading::Raw => rows.append_whole(value),
             Reading::Text => match simdutf8::compat::from_utf8(value) {

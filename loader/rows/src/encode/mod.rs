@@ -1,7 +1,7 @@
 //! Arrow rows to the bytes of a file.
 //!
 //! ```text
-//! rows of a directory ─► RowGroupCut (by rows and bytes of the input) ─► FileEncoder ─► bytes
+//! rows of a directory ─► RowGroupCut (by rows and bytes of the input) ─► ParquetEncoder ─► bytes
 //! ```
 //! A file's bytes depend only on its rows, not on their batching: [`RowGroupCut`] ends the row groups, each
 //! is encoded [`Leaf`] by leaf in steps determined by its values, and an encoder writes no time or build
@@ -26,22 +26,8 @@ pub use leaves::{Leaf, LeafSource};
 pub use row_groups::bytes_of;
 pub use row_groups::{GroupPiece, RowGroupCut};
 
-/// Writes the rows of one file. Not async and CPU-bound: run it off the runtime's threads.
-pub trait FileEncoder: Send + Debug {
-    /// Encodes one row group from consecutive batches, and returns the bytes that are ready for the file.
-    /// Batch boundaries do not affect the result.
-    ///
-    /// # Errors
-    /// Fails if the schema differs from the file's, or the format cannot hold a value. The encoder is then
-    /// unusable.
-    fn write_row_group(&mut self, rows: &[RecordBatch]) -> Result<Bytes, EncodeError>;
-
-    /// Ends the file.
-    ///
-    /// # Errors
-    /// Same as [`Self::write_row_group`].
-    fn close(self: Box<Self>) -> Result<EncodedTail, EncodeError>;
-}
+#[expect(deprecated, reason = "the paths of earlier releases")]
+pub use crate::released::{EncodedTail, FileEncoder};
 
 /// Returns true if `wanted` holds for this type or one inside it.
 pub fn contains_type(data_type: &DataType, wanted: &dyn Fn(&DataType) -> bool) -> bool {
@@ -55,15 +41,6 @@ pub fn contains_type(data_type: &DataType, wanted: &dyn Fn(&DataType) -> bool) -
                 .any(|field| contains_type(field.data_type(), wanted)),
             _ => false,
         }
-}
-
-/// The end of a file.
-#[derive(Debug, Clone)]
-pub struct EncodedTail {
-    /// The last bytes, which follow all row groups.
-    pub bytes: Bytes,
-    /// Rows of the whole file.
-    pub rows: u64,
 }
 
 /// An encoder error: an I/O error of its source or output, or a bug.

@@ -29,9 +29,7 @@ use parquet::schema::types::{ColumnPath, TypePtr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::dictionary::Sample;
-use super::{
-    EncodeError, EncodedTail, FileEncoder, Leaf, LeafSource, RowGroupCut, contains_type, hive3,
-};
+use super::{EncodeError, Leaf, LeafSource, RowGroupCut, contains_type, hive3};
 use crate::quantity::in_bytes;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
@@ -268,7 +266,8 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     /// wait in a store from `pages` until the leaf ends.
     ///
     /// # Errors
-    /// Same as [`FileEncoder::write_row_group`], and the errors of `rows`, `pages` and `output`.
+    /// The schema differs from the file's, Parquet cannot hold a value, or `rows`, `pages` or `output` fails. The encoder
+    /// is then unusable.
     pub fn write_leaves(
         &mut self,
         rows: &mut dyn LeafSource,
@@ -315,7 +314,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     /// Ends the file. Returns its last bytes in a default `W`, and the number of its rows.
     ///
     /// # Errors
-    /// Same as [`FileEncoder::close`].
+    /// The footer cannot be written.
     pub fn finish(mut self) -> Result<(W, u64), EncodeError> {
         let mut no_rows: &[RecordBatch] = &[];
         let mut file = self.take_file(&mut no_rows, &[])?;
@@ -406,16 +405,14 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     }
 }
 
-impl FileEncoder for ParquetEncoder {
-    fn write_row_group(&mut self, mut rows: &[RecordBatch]) -> Result<Bytes, EncodeError> {
+impl ParquetEncoder {
+    /// Like [`Self::write_leaves`], with everything in memory.
+    ///
+    /// # Errors
+    /// Those of [`Self::write_leaves`].
+    pub fn write_batches(&mut self, mut rows: &[RecordBatch]) -> Result<Vec<u8>, EncodeError> {
         let pages: Arc<dyn PageStoreFactory> = Arc::new(InMemoryPageStoreFactory);
-        Ok(self.write_leaves(&mut rows, &pages, Vec::new())?.into())
-    }
-
-    fn close(self: Box<Self>) -> Result<EncodedTail, EncodeError> {
-        let (bytes, rows) = self.finish()?;
-        let bytes = bytes.into();
-        Ok(EncodedTail { bytes, rows })
+        self.write_leaves(&mut rows, &pages, Vec::new())
     }
 }
 

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use super::directories::{TimeSegments, segment, step_ms};
 use super::*;
 use crate::columns::Column;
-use crate::decode::json::JsonDecoder;
+use crate::decode::Decoder;
 
 /// 2026-11-30T13:05:09.250Z.
 const NOW: i64 = 1_796_043_909_250;
@@ -28,9 +28,9 @@ fn by(column: &str, unit: TimeUnit) -> EventTimeSource {
 
 /// Directories (or reasons) of rows given as JSON, with their record timestamps.
 fn place(schema: &TableSchema, grouping: &Grouping, rows: &[(&str, i64)]) -> Vec<String> {
-    let mut decoder = JsonDecoder::for_columns(schema);
+    let mut decoder = Decoder::for_json(schema);
     for (row, _) in rows {
-        decoder.decode(row.as_bytes()).unwrap();
+        decoder.decode_json(row.as_bytes()).unwrap();
     }
     let columns: Vec<ArrayRef> = decoder.finish().unwrap();
     let timestamps: Vec<i64> = rows.iter().map(|(_, timestamp)| *timestamp).collect();

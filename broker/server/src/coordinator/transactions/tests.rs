@@ -162,7 +162,7 @@ async fn a_batch_that_its_marker_has_overtaken_is_refused() {
     for (ended, expected) in [(7, Err(ErrorCode::InvalidTxnState)), (8, Ok(()))] {
         let pass = partition.pass(producer).await.unwrap();
         write_marker(
-            &broker,
+            &broker.transactions,
             "orders",
             0,
             &Marker {

@@ -39,7 +39,7 @@ pub(crate) use self::{
     transactions::{Pass, Producer},
     watch::{Interest, Watch},
 };
-use crate::pool::Pool;
+use crate::{pool::Pool, seldom::Seldom};
 
 mod following;
 mod leading;
@@ -170,8 +170,8 @@ pub(crate) struct Partition {
     long_work: tokio::sync::Mutex<()>,
     /// A replicated copy's source epochs, once this leader has read them. Held for the length of a mirror's request.
     pub(crate) source_epochs: tokio::sync::Mutex<Option<SourceEpochs>>,
-    /// The time of the last warning about old timestamps.
-    warned: Mutex<Option<Duration>>,
+    /// Limits the warnings about old timestamps.
+    warned: Seldom,
     waiting: watch::Waiting,
     transactions: transactions::Notes,
     flush_seconds: Histogram,
@@ -251,7 +251,7 @@ impl Partition {
             flush_turn: Arc::default(),
             long_work: tokio::sync::Mutex::default(),
             source_epochs: tokio::sync::Mutex::default(),
-            warned: Mutex::new(None),
+            warned: Seldom::new(),
             waiting: watch::Waiting::default(),
             transactions: transactions::Notes::default(),
             flush_seconds,
@@ -578,13 +578,9 @@ impl Partition {
     }
 
     /// Returns true if a timestamp warning is due, and restarts the interval if so.
-    pub(crate) fn may_warn(&self, monotonic: Duration) -> bool {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        let early = warned.is_some_and(|last| monotonic.saturating_sub(last) < WARNING_INTERVAL);
-        if !early {
-            *warned = Some(monotonic);
-        }
-        !early
+    pub(crate) fn may_warn(&self) -> bool {
+        let now = std::time::Instant::now();
+        self.warned.due(now, WARNING_INTERVAL).is_some()
     }
 
     /// Returns the age of the oldest unflushed record.

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Description, Survey};
 use crate::columns::{Column, ColumnType, Sampler, TableSchema};
-use crate::decode::ValueFormat;
-use crate::decode::json::JsonDecoder;
+use crate::decode::{Decoder, ValueFormat};
 use crate::error::Error;
 use crate::transform::BadRecordPolicy;
 
@@ -21,8 +20,8 @@ impl Survey<'_> {
                 && !sampler.add(value)
                 && obstacle.is_none()
             {
-                obstacle = JsonDecoder::for_columns(&TableSchema::default())
-                    .decode(value)
+                obstacle = Decoder::for_json(&TableSchema::default())
+                    .decode_json(value)
                     .err();
             }
         })

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use super::*;
 use crate::columns::Column;
 use crate::columns::avro::AvroColumns;
-use crate::decode::json::JsonDecoder;
 use crate::decode::{Decoder, ValueFormat};
 
 fn parse(schema: &Value) -> Arc<Schema> {
@@ -45,9 +44,9 @@ fn one_column(column_type: &str) -> TableSchema {
 
 /// The same values through the JSON decoder, which has its own tests.
 fn from_lines(table: &TableSchema, lines: &[String]) -> Vec<ArrayRef> {
-    let mut decoder = JsonDecoder::for_columns(table);
+    let mut decoder = Decoder::for_json(table);
     for line in lines {
-        decoder.decode(line.as_bytes()).unwrap();
+        decoder.decode_json(line.as_bytes()).unwrap();
     }
     decoder.finish().unwrap()
 }
@@ -127,8 +126,8 @@ fn json_fills_the_types_that_came_with_avro_strictly() {
         ("map<int32>", r#"{"a": 1, "\u0061": 2}"#),
         ("map<int32 not null>", r#"{"a": null}"#),
     ] {
-        let mut decoder = JsonDecoder::for_columns(&one_column(column_type));
-        let decoded = decoder.decode(format!(r#"{{"value": {value}}}"#).as_bytes());
+        let mut decoder = Decoder::for_json(&one_column(column_type));
+        let decoded = decoder.decode_json(format!(r#"{{"value": {value}}}"#).as_bytes());
         assert!(decoded.is_err(), "{value} as {column_type}");
         assert!(decoder.finish().unwrap()[0].is_empty());
     }
@@ -179,7 +178,7 @@ proptest! {
                 datum[at % sound.len()] = byte;
             }
             let printed = to_json::datum(&writer, &datum).ok();
-            let is_row = |line: &String| JsonDecoder::for_columns(&table).decode(line.as_bytes()).is_ok();
+            let is_row = |line: &String| Decoder::for_json(&table).decode_json(line.as_bytes()).is_ok();
             let line = printed.filter(is_row);
             prop_assert_eq!(decoder.decode(&datum, Headers::default()).is_ok(), line.is_some(), "{:?}", datum);
             lines.extend(line);

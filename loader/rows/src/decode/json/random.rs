@@ -10,7 +10,8 @@ use serde_json::value::RawValue;
 
 use super::tests::{Cell, cell, every_type, text};
 use super::*;
-use crate::columns::ColumnType;
+use crate::columns::{ColumnType, TableSchema};
+use crate::decode::Decoder;
 
 #[derive(Debug, Clone)]
 enum Doc {
@@ -316,7 +317,7 @@ fn leftover(key: &str, doc: &Doc, raw: &str) -> Option<String> {
 /// Decodes the records, checks each against the oracle and the batch against the accepted ones.
 fn check(records: &[Vec<(String, Doc)>], mut style: u64) {
     let schema = every_type();
-    let mut decoder = JsonDecoder::for_columns(&schema);
+    let mut decoder = Decoder::for_json(&schema);
     let mut accepted = Vec::new();
     for record in records {
         let raw: Vec<_> = record
@@ -343,7 +344,7 @@ fn check(records: &[Vec<(String, Doc)>], mut style: u64) {
                 expected(&column.column_type, column.nullable, doc, raw)
             })
             .collect();
-        let decoded = decoder.decode(value.as_bytes());
+        let decoded = decoder.decode_json(value.as_bytes());
         assert_eq!(
             decoded.is_ok(),
             row.is_some(),
@@ -403,7 +404,7 @@ proptest! {
         }
         let expected = serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(&value);
         let no_columns = TableSchema::default();
-        let found = JsonDecoder::for_columns(&no_columns).decode(&value);
+        let found = Decoder::for_json(&no_columns).decode_json(&value);
         match expected {
             Err(error) if error.to_string().starts_with("number out of range") => {}
             // The grammar allows a lone surrogate, and only a declared column refuses it.
@@ -422,15 +423,15 @@ proptest! {
     ) {
         let schema = every_type();
         let mut style = style;
-        let (mut mixed, mut alone) = (JsonDecoder::for_columns(&schema), JsonDecoder::for_columns(&schema));
+        let (mut mixed, mut alone) = (Decoder::for_json(&schema), Decoder::for_json(&schema));
         for record in records {
             let value = render(&Doc::Object(record), &mut style).into_bytes();
             let mut broken = value.clone();
             let at = cut.index(broken.len());
             broken[at] = byte;
             for value in [&value[..], &broken, &broken[..at]] {
-                if mixed.decode(value).is_ok() {
-                    alone.decode(value).unwrap();
+                if mixed.decode_json(value).is_ok() {
+                    alone.decode_json(value).unwrap();
                 }
             }
         }

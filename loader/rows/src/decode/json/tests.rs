@@ -9,7 +9,8 @@ use arrow_array::{Array, ArrayRef};
 use arrow_schema::{DataType, TimeUnit};
 
 use super::*;
-use crate::columns::Column;
+use crate::columns::{Column, TableSchema};
+use crate::decode::Decoder;
 
 /// `!` after a name makes the column required.
 pub(super) fn schema(columns: &[(&str, &str)]) -> TableSchema {
@@ -28,9 +29,9 @@ pub(super) fn schema(columns: &[(&str, &str)]) -> TableSchema {
 }
 
 fn reason(schema: &TableSchema, value: &[u8]) -> String {
-    let mut decoder = JsonDecoder::for_columns(schema);
+    let mut decoder = Decoder::for_json(schema);
     let reject = decoder
-        .decode(value)
+        .decode_json(value)
         .expect_err(&String::from_utf8_lossy(value));
     assert_eq!(decoder.rows(), 0);
     reject.reason
@@ -38,9 +39,9 @@ fn reason(schema: &TableSchema, value: &[u8]) -> String {
 
 fn one(column_type: &str, json: &str) -> Cell {
     let schema = schema(&[("v", column_type)]);
-    let mut decoder = JsonDecoder::for_columns(&schema);
+    let mut decoder = Decoder::for_json(&schema);
     decoder
-        .decode(format!("{{\"v\":{json}}}").as_bytes())
+        .decode_json(format!("{{\"v\":{json}}}").as_bytes())
         .unwrap();
     cell(&decoder.finish().unwrap()[0], 0)
 }
@@ -365,14 +366,14 @@ fn values_that_would_lose_something_are_refused() {
 fn keys_are_found_in_any_order_and_spelling() {
     let mut schema = schema(&[("a", "int64"), ("b", "int64"), ("c", "int64")]);
     schema.columns[2].field = Some("q\"\\".to_owned());
-    let mut decoder = JsonDecoder::for_columns(&schema);
+    let mut decoder = Decoder::for_json(&schema);
     for value in [
         r#"{"a":1,"b":2,"q\"\\":3}"#,
         r#"{"q\"\\":3,"b":2,"a":1}"#,
         r#"{"q\"\\":3,"b":2,"a":1}"#,
         r#" { "b" : 2 , "\u0061" : 1 , "\u0071\"\\" : 3 } "#,
     ] {
-        assert_eq!(decoder.decode(value.as_bytes()).unwrap(), 0, "{value}");
+        assert_eq!(decoder.decode_json(value.as_bytes()).unwrap(), 0, "{value}");
     }
     for (column, expected) in decoder.finish().unwrap().iter().zip([1, 2, 3]) {
         for row in 0..4 {
@@ -385,12 +386,12 @@ fn keys_are_found_in_any_order_and_spelling() {
 fn unknown_fields_are_counted_and_kept_verbatim() {
     let mut schema = schema(&[("a", "int64"), ("s", "struct<x: int64>")]);
     let value = br#"{"z":[1, {"y":null}],"a":1,"s":{"x":1,"w":2},"\u00e9":"\u00e9"}"#;
-    let mut decoder = JsonDecoder::for_columns(&schema);
-    assert_eq!(decoder.decode(value).unwrap(), 3);
+    let mut decoder = Decoder::for_json(&schema);
+    assert_eq!(decoder.decode_json(value).unwrap(), 3);
     schema.rest_column = Some("rest".to_owned());
-    let mut decoder = JsonDecoder::for_columns(&schema);
-    assert_eq!(decoder.decode(value).unwrap(), 3);
-    assert_eq!(decoder.decode(br#"{"a":2}"#).unwrap(), 0);
+    let mut decoder = Decoder::for_json(&schema);
+    assert_eq!(decoder.decode_json(value).unwrap(), 3);
+    assert_eq!(decoder.decode_json(br#"{"a":2}"#).unwrap(), 0);
     let rest = &decoder.finish().unwrap()[2];
     assert_eq!(
         cell(rest, 0),
@@ -416,8 +417,8 @@ fn nesting_is_limited_where_it_is_read_and_where_it_is_skipped() {
     };
     for columns in [&[][..], &[("v", "json")]] {
         let schema = schema(columns);
-        JsonDecoder::for_columns(&schema)
-            .decode(&nested(MAX_DEPTH - 1))
+        Decoder::for_json(&schema)
+            .decode_json(&nested(MAX_DEPTH - 1))
             .unwrap();
         assert!(reason(&schema, &nested(MAX_DEPTH)).starts_with("nested more than 128 deep"));
         assert!(reason(&schema, &nested(1_000_000)).starts_with("nested more than 128 deep"));
@@ -429,8 +430,8 @@ fn small_records_cannot_grow_without_bound() {
     let fields: Vec<String> = (0..100).map(|n| format!("f{n}: int64")).collect();
     let wide = schema(&[("v", &format!("list<struct<{}>>", fields.join(",")))]);
     let value = format!("{{\"v\":[{}{{}}]}}", "{},".repeat(300_000));
-    let mut decoder = JsonDecoder::for_columns(&wide);
-    let reject = decoder.decode(value.as_bytes()).unwrap_err();
+    let mut decoder = Decoder::for_json(&wide);
+    let reject = decoder.decode_json(value.as_bytes()).unwrap_err();
     assert!(
         reject.reason.contains("would grow beyond"),
         "{}",
@@ -448,14 +449,14 @@ fn a_rejected_record_leaves_no_trace_whatever_was_written_of_it() {
     let bad: Vec<&str> = (0..good.len())
         .map(|end| good.get(..end).unwrap())
         .collect();
-    let mut decoder = JsonDecoder::for_columns(&schema);
+    let mut decoder = Decoder::for_json(&schema);
     for prefix in &bad {
-        decoder.decode(good.as_bytes()).unwrap();
-        decoder.decode(prefix.as_bytes()).unwrap_err();
+        decoder.decode_json(good.as_bytes()).unwrap();
+        decoder.decode_json(prefix.as_bytes()).unwrap_err();
     }
     let with_bad = decoder.finish().unwrap();
     for _ in &bad {
-        decoder.decode(good.as_bytes()).unwrap();
+        decoder.decode_json(good.as_bytes()).unwrap();
     }
     let without = decoder.finish().unwrap();
     for (one, two) in with_bad.iter().zip(&without) {
@@ -465,13 +466,13 @@ fn a_rejected_record_leaves_no_trace_whatever_was_written_of_it() {
 
 #[test]
 fn a_row_of_nulls_stands_between_others() {
-    let mut decoder = JsonDecoder::for_columns(&schema(&[
+    let mut decoder = Decoder::for_json(&schema(&[
         ("a", "int64"),
         ("s", "struct<x: int64 not null>"),
     ]));
-    decoder.decode(br#"{"a":1,"s":{"x":1}}"#).unwrap();
+    decoder.decode_json(br#"{"a":1,"s":{"x":1}}"#).unwrap();
     decoder.push_nulls();
-    decoder.decode(br#"{"a":3}"#).unwrap();
+    decoder.decode_json(br#"{"a":3}"#).unwrap();
     let columns = decoder.finish().unwrap();
     assert_eq!(cell(&columns[0], 1), Cell::Null);
     assert_eq!(cell(&columns[1], 1), Cell::Null);

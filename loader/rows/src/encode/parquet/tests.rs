@@ -46,7 +46,7 @@ fn options() -> ParquetSettings {
 
 /// Encodes `batch`, submitted in pieces of the given sizes (repeated).
 fn file(batch: &RecordBatch, options: &ParquetSettings, sizes: &[usize]) -> Vec<u8> {
-    let mut encoder = Box::new(ParquetEncoder::in_memory(batch.schema(), options).unwrap());
+    let mut encoder = ParquetEncoder::in_memory(batch.schema(), options).unwrap();
     let mut cut = options.row_group_cut();
     let mut waiting = Vec::new();
     let mut bytes = Vec::new();
@@ -60,18 +60,18 @@ fn file(batch: &RecordBatch, options: &ParquetSettings, sizes: &[usize]) -> Vec<
         start += size;
         for piece in cut.split(&handed, 0..size) {
             if piece.starts_group {
-                bytes.extend_from_slice(&encoder.write_row_group(&waiting).unwrap());
+                bytes.extend_from_slice(&encoder.write_batches(&waiting).unwrap());
                 waiting.clear();
             }
             waiting.push(handed.slice(piece.rows.start, piece.rows.len()));
         }
     }
     if !waiting.is_empty() {
-        bytes.extend_from_slice(&encoder.write_row_group(&waiting).unwrap());
+        bytes.extend_from_slice(&encoder.write_batches(&waiting).unwrap());
     }
-    let tail = encoder.close().unwrap();
-    assert_eq!(tail.rows, u64::try_from(batch.num_rows()).unwrap());
-    bytes.extend_from_slice(&tail.bytes);
+    let tail = encoder.finish().unwrap();
+    assert_eq!(tail.1, u64::try_from(batch.num_rows()).unwrap());
+    bytes.extend_from_slice(&tail.0);
     bytes
 }
 

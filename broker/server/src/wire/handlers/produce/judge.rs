@@ -248,7 +248,7 @@ async fn check_times(
         })?;
     }
     let stamp_ms = batch.header().max_timestamp;
-    if window.is_expired(stamp_ms) && partition.may_warn(now.monotonic) {
+    if window.is_expired(stamp_ms) && partition.may_warn() {
         let unit = timestamps::likely_unit(stamp_ms);
         warn!(
             partition = %partition.id(), stamp_ms, unit,
