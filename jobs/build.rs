@@ -2,20 +2,31 @@
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
+use std::{env, fs, io};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut files = vec![PathBuf::from("tests/cases.md")];
     for dir in ["docs", "jobs/package/systemd"] {
         println!("cargo::rerun-if-changed={dir}");
-        for entry in fs::read_dir(dir)? {
-            files.push(entry?.path());
-        }
+        collect_files(Path::new(dir), &mut files)?;
     }
     let mut pages: Vec<String> = files.iter().filter_map(|path| page(path)).collect();
     pages.sort();
     let list = Path::new(&env::var("OUT_DIR")?).join("pages.rs");
     Ok(fs::write(list, format!("&[{}]", pages.join(",\n")))?)
+}
+
+/// Adds the files in a directory and its subdirectories.
+fn collect_files(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            collect_files(&path, files)?;
+        } else {
+            files.push(path);
+        }
+    }
+    Ok(())
 }
 
 /// Returns the expression for a page's name and text, or `None` for other files, such as an editor's backup.

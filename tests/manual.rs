@@ -5,6 +5,7 @@
     reason = "a test fails by panicking, in its helpers too"
 )]
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -22,6 +23,16 @@ fn pages_are_short_and_listed_in_the_readme() {
             readme.contains(&format!("]({name})")),
             "the README does not list {name}"
         );
+    }
+}
+
+/// `logferry docs` finds a page by its name alone.
+#[test]
+fn page_names_are_unique_across_folders() {
+    let mut names = BTreeSet::new();
+    for page in pages() {
+        let is_new = names.insert(page.file_name().unwrap().to_owned());
+        assert!(is_new, "another page has the name of {}", page.display());
     }
 }
 
@@ -43,11 +54,19 @@ fn links_lead_to_existing_files_and_headings() {
 
 /// Lists the pages relative to the project's root, where cargo runs this test.
 fn pages() -> impl Iterator<Item = PathBuf> {
-    let files = fs::read_dir("docs")
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
+    let files = files_below(Path::new("docs")).into_iter();
     let pages = files.filter(|file| file.extension().is_some_and(|end| end == "md"));
     pages.chain([PathBuf::from("tests/cases.md")])
+}
+
+fn files_below(path: &Path) -> Vec<PathBuf> {
+    if !path.is_dir() {
+        return vec![path.to_owned()];
+    }
+    let entries = fs::read_dir(path).unwrap();
+    entries
+        .flat_map(|entry| files_below(&entry.unwrap().path()))
+        .collect()
 }
 
 fn resolves(page: &Path, link: &str) -> bool {

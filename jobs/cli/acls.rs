@@ -17,7 +17,7 @@ use crate::failure::{Failure, Outcome};
 
 /// List, add or remove ACLs.
 #[derive(Debug, Args)]
-#[command(after_help = "`logferry docs access-control` lists the rights that each command needs.")]
+#[command(after_help = "`logferry docs security` lists the rights that each command needs.")]
 pub(super) struct Acls {
     #[command(flatten)]
     brokers: Brokers,

@@ -11,7 +11,28 @@ use crate::failure::{Failure, Outcome};
 const PAGES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
 /// The former names of pages, which scripts may still use, and their current names.
-const RENAMED: [(&str, &str); 1] = [("changelog", "compatibility")];
+const RENAMED: &[(&str, &str)] = &[
+    ("access-control", "security"),
+    ("audit-producers", "audit"),
+    ("broker-security", "security"),
+    ("building", "contributing"),
+    ("changelog", "compatibility"),
+    ("faults", "hdfs"),
+    ("grouping", "columns"),
+    ("groups", "consumer-groups"),
+    ("hive", "reading"),
+    ("kerberos", "hdfs"),
+    ("kubernetes", "distributed"),
+    ("memory", "loading"),
+    ("mirror-failover", "datacentres"),
+    ("mirror-kafka", "mirror"),
+    ("monitoring", "load-monitoring"),
+    ("operating", "tools"),
+    ("topics", "loading"),
+    ("undo", "maintenance"),
+    ("yarn", "distributed"),
+    ("zookeeper-consumers", "consumer-groups"),
+];
 
 /// Print a page of the manual, or list the pages.
 #[derive(Debug, Args)]
@@ -46,7 +67,7 @@ fn find(link: &str) -> Result<&'static str, Failure> {
     let path = link.split('#').next().unwrap_or_default();
     let file = path.rsplit('/').next().unwrap_or_default();
     let name = file.trim_end_matches(".md");
-    let name = look_up(&RENAMED, name).unwrap_or(name);
+    let name = look_up(RENAMED, name).unwrap_or(name);
     look_up(PAGES, name).ok_or_else(|| {
         let names: Vec<&str> = PAGES.iter().map(|(name, _)| *name).collect();
         Failure::usage(format!("the manual has no page `{link}`"))

@@ -64,7 +64,7 @@ impl Verify {
         let found = counted(report.problems.len(), "problem");
         let error = anyhow::anyhow!("{found} found in {location}");
         Err(Failure::new(Exit::Data, error).try_this(
-            "restore the damaged files from a backup or snapshot; `logferry docs loading` explains each problem",
+            "restore the damaged files from a backup or snapshot; `logferry docs maintenance` explains each problem",
         ))
     }
 }

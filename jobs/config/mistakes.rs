@@ -108,7 +108,7 @@ fn help_for(subject: &str) -> (&'static str, &'static str) {
         ),
         "client" => (
             "LOGFERRY__CLIENT__SASL__USERNAME",
-            "`logferry docs tools` describes every key",
+            "`logferry docs configuration` describes every key",
         ),
         _ => (
             "LOGFERRY__JOB__OUTPUT__DATASET",

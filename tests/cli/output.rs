@@ -99,9 +99,26 @@ fn errors_point_at_pages_that_the_binary_holds() {
 }
 
 #[test]
+fn every_released_page_name_still_prints_a_page() {
+    let names = "access-control append-api architecture audit-producers audit avro broker-data \
+        broker-metrics broker-security broker building clients cluster columns \
+        commit-protocol compatibility contributing datacentres errors faults grouping \
+        groups hdfs hive install job-file kerberos kubernetes loading memory \
+        mirror-failover mirror-kafka mirror-monitoring mirror monitoring operating reading \
+        registry replication takeover tools topics transactions undo yarn \
+        zookeeper-consumers";
+    for name in names.split_whitespace() {
+        let printed = logferry().args(["docs", name]).output().unwrap();
+        ends(&printed, 0, &[]);
+        assert!(printed.stdout.starts_with(b"# "), "{name}");
+    }
+}
+
+#[test]
 fn pages_that_moved_keep_their_names() {
     for (name, page) in [
         ("changelog", "docs/compatibility.md"),
+        ("undo", "docs/load/maintenance.md"),
         ("cases", "tests/cases.md"),
         (
             "logferry-broker.service",

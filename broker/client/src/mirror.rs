@@ -1,4 +1,4 @@
-//! Writing copies into a logferry cluster, over its append API (`docs/append-api.md`).
+//! Writing copies into a logferry cluster, over its append API (`docs/internals/append-api.md`).
 //!
 //! ```text
 //!  mirror_begin ─► mirror epoch, end offset of each partition

@@ -11,17 +11,17 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
             ErrorCode::TransactionalIdAuthorizationFailed,
         ],
         "grant this client's user the required permission: use `logferry acls` to list and change ACLs; \
-         `logferry docs access-control` lists each command's rights, which may be more than the broker names",
+         `logferry docs security` lists each command's rights, which may be more than the broker names",
     ),
     (
         &[ErrorCode::ClusterAuthorizationFailed],
         "have an administrator grant this client's user the permission on the cluster with `logferry acls`; a producer \
          gets this error if it may write to no topic, or before Kafka 2.8 without IdempotentWrite on the cluster; \
-         `logferry docs access-control` lists each command's rights",
+         `logferry docs security` lists each command's rights",
     ),
     (
         &[ErrorCode::SecurityDisabled],
-        "turn ACLs on: `[broker.acls]` in logferry (`logferry docs access-control`), authorizer.class.name in Apache Kafka",
+        "turn ACLs on: `[broker.acls]` in logferry (`logferry docs security`), authorizer.class.name in Apache Kafka",
     ),
     (
         &[ErrorCode::InvalidConfig],

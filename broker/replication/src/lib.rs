@@ -1,5 +1,5 @@
 //! The rules of replication, without I/O, clocks or threads. The broker, the model checker and the simulator all
-//! run this code. `docs/replication.md` numbers the rules.
+//! run this code. `docs/internals/replication.md` numbers the rules.
 //!
 //! ```text
 //!  controller ─ Event::Brokers, Elect, Reassign ─┐

@@ -544,7 +544,7 @@ mod tests {
 
     /// The keys in a page's table under this heading, each with its cell for Kafka's name.
     fn documented(page: &str, heading: &str) -> Vec<(String, String)> {
-        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
+        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/broker");
         let text = std::fs::read_to_string(format!("{docs}/{page}")).unwrap();
         let lines = text.lines().skip_while(|line| !line.starts_with(heading));
         let rows = lines.skip(2).take_while(|line| line.starts_with('|'));
@@ -574,7 +574,7 @@ mod tests {
         let tls: TlsConfig =
             serde_json::from_str(r#"{"certificate_file": "a", "key_file": "b"}"#).unwrap();
         let sasl: SaslConfig = serde_json::from_str("{}").unwrap();
-        let security = "broker-security.md";
+        let security = "security.md";
         for (page, heading, mut keys) in [
             (
                 "broker.md",
@@ -589,7 +589,7 @@ mod tests {
                 keys_of(&config.transactions),
             ),
             (
-                "access-control.md",
+                security,
                 "| key of `[broker.acls]` |",
                 keys_of(&config.acls),
             ),

@@ -121,7 +121,7 @@ async fn check_records(
                 "{topic}-{partition} has records up to offset {} that the source does not have",
                 end - 1
             );
-            let remedy = "to keep these records, copy them to the source first: `logferry docs mirror-failover`, Failing back; to give \
+            let remedy = "to keep these records, copy them to the source first: `logferry docs datacentres`, Failing back; to give \
                  them up (`logferry mirror verify` lists them), delete the topic here and mirror it again";
             return Err(Failure::usage(what).try_this(remedy));
         }

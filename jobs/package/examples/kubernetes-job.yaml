@@ -1,5 +1,5 @@
 # The tasks of one plan as a Kubernetes Indexed Job. Set the image and the names of the ConfigMap and the Secret.
-# The script in `logferry docs kubernetes` fills in the two fields between at signs.
+# The script in `logferry docs distributed` fills in the two fields between at signs.
 apiVersion: batch/v1
 kind: Job
 metadata:

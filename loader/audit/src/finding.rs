@@ -280,7 +280,7 @@ impl Finding {
             Cause::Uncounted => format!("no count covers {records}"),
             Cause::Unmarked => {
                 format!(
-                    "{records} came without a server or a sequence; see `logferry docs audit-producers`"
+                    "{records} came without a server or a sequence; see `logferry docs audit`"
                 )
             }
             Cause::Silent => format!("a server fell silent after {detail} without a closing count"),

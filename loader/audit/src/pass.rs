@@ -185,7 +185,7 @@ fn upstream_warnings(context: &Context) -> impl Iterator<Item = String> {
             _ if config.lost => {
                 "is marked as lost, so records that were never copied may be missing unnoticed"
             }
-            None => "cannot be read; if it is gone, see `lost` in `logferry docs mirror-failover`",
+            None => "cannot be read; if it is gone, see `lost` in `logferry docs datacentres`",
             Some(cluster)
                 if cluster
                     .topics

@@ -15,7 +15,7 @@
 //! - [`markers`]: advisory files for schedulers and `status`;
 //! - [`dataset`]: creates a dataset.
 //!
-//! This module implements docs/commit-protocol.md. It must never overwrite, create missing parents inside
+//! This module implements docs/internals/commit-protocol.md. It must never overwrite, create missing parents inside
 //! staging, open a file inside `out-N`, or assume the outcome of a call whose response was lost.
 
 #![expect(

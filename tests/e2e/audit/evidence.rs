@@ -28,7 +28,7 @@ fn a_topic_that_the_user_may_not_see_is_an_error() {
     restrict(&broker, COUNTS_TOPIC, &[]);
     for job in [&fresh, &known] {
         let denied = of_past_hour(job).expect(2);
-        denied.says(&["cannot read topic logferry.audit", "docs access-control"]);
+        denied.says(&["cannot read topic logferry.audit", "docs security"]);
         assert_eq!(denied.json["topics"][0]["verdict"], "not_yet");
         let mut wait = job.command("wait");
         wait.args(["--complete", &directory(*PAST_MS)]);

@@ -1,6 +1,6 @@
 //! `MirrorAppend` (key 20001, logferry extension): appends record batches at their existing offsets.
 //!
-//! `docs/append-api.md` describes it.
+//! `docs/internals/append-api.md` describes it.
 
 use super::Payload;
 use super::prelude::*;

@@ -1,6 +1,6 @@
 //! `MirrorBegin` (key 20000, logferry extension): creates or resumes a copy of a topic.
 //!
-//! `docs/append-api.md` describes it.
+//! `docs/internals/append-api.md` describes it.
 
 use super::prelude::*;
 

@@ -1,6 +1,6 @@
 //! `MirrorMoveStart` (key 20002, logferry extension): moves the log start offset of a copy.
 //!
-//! `docs/append-api.md` describes it.
+//! `docs/internals/append-api.md` describes it.
 
 use super::prelude::*;
 

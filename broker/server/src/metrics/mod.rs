@@ -1,6 +1,6 @@
 //! The broker's metrics.
 //!
-//! Every metric is a [`Definition`]: name with its unit, kind, labels, help. `docs/broker-metrics.md` has the
+//! Every metric is a [`Definition`]: name with its unit, kind, labels, help. `docs/broker/broker-metrics.md` has the
 //! same as rows for operators, and tests compare both with what is exported. Values of labels are bounded:
 //! `api` is one of the served APIs, `error` one of Kafka's names of errors, `direction`, `reason` and `state`
 //! are listed below; `topic` and `partition` appear only with `metrics_per_partition`.
@@ -653,7 +653,10 @@ mod tests {
 
     /// Returns the cells of each table row in the documentation that begins with `start`.
     fn rows(start: &str) -> Vec<Vec<String>> {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/broker-metrics.md");
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/broker/broker-metrics.md"
+        );
         let text = std::fs::read_to_string(path).unwrap();
         let lines = text.lines().filter(|line| line.starts_with(start));
         let cells = |line: &str| line.split('|').map(|cell| cell.trim().to_owned()).collect();

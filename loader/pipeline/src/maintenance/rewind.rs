@@ -3,7 +3,7 @@
 //! ```text
 //! history (manifests back to the target) ─► sources still hold it all? ─► publish a run without data ─► remove
 //! ```
-//! docs/commit-protocol.md explains how each step survives kills and concurrent runs.
+//! docs/internals/commit-protocol.md explains how each step survives kills and concurrent runs.
 
 pub(crate) mod history;
 mod source;

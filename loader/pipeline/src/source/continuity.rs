@@ -1,5 +1,5 @@
 //! Decides whether a log still continues a dataset's position, and where to resume if not. Loads and the audit share
-//! these rules, which "Gaps at the source" in `docs/commit-protocol.md` states.
+//! these rules, which "Gaps at the source" in `docs/internals/commit-protocol.md` states.
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};

@@ -1,4 +1,4 @@
-//! Tests logferry's extension APIs against the bytes in `docs/append-api.md`, their only reference.
+//! Tests logferry's extension APIs against the bytes in `docs/internals/append-api.md`, their only reference.
 
 use bytes::{Bytes, BytesMut};
 use uuid::Uuid;

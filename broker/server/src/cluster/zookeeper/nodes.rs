@@ -1,5 +1,5 @@
 //! The paths and the JSON of the nodes. They are Apache Kafka's where Kafka has such a node; the additional fields
-//! lie under `logferry`. Readers ignore unknown fields. `docs/replication.md` lists the nodes.
+//! lie under `logferry`. Readers ignore unknown fields. `docs/internals/replication.md` lists the nodes.
 
 use std::collections::BTreeMap;
 
