@@ -3,10 +3,8 @@
 use std::fs::{self, File};
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 use broker_client::audit::{COUNTS_TOPIC, SEQUENCE_HEADER, SERVER_HEADER};
 use broker_client::protocol::ids::TopicName;
 use broker_client::{
@@ -15,6 +13,7 @@ use broker_client::{
 use serde_json::json;
 use test_support::Scratch;
 
+use crate::cost::{Cost, cost};
 use crate::peers::{Peer, logferry};
 use crate::rounds::Summary;
 use crate::say;
@@ -25,13 +24,6 @@ const WINDOW_MS: i64 = 600_000;
 const WINDOWS: i64 = 288;
 const RECORDS_PER_WINDOW: i64 = 2;
 const SERVER: &str = "web-frontend-17/5f3a9c1e";
-
-/// The cost of a command.
-struct Cost {
-    wall: Duration,
-    cpu: Duration,
-    peak_mb: u64,
-}
 
 /// Compares the CPU time of `logferry produce` with and without `--audit`, in alternating pairs.
 pub(crate) fn producer(rounds: usize) -> Result<()> {
@@ -144,7 +136,7 @@ pub(crate) fn report(rounds: usize) -> Result<()> {
             "--to",
             &time(from_ms + WINDOWS * WINDOW_MS)?,
         ]);
-        let Cost { wall, cpu, peak_mb } = cost(&mut audit)?;
+        let Cost { wall, cpu, peak_mb } = cost(&audit)?;
         let what = if round == 0 {
             "first audit"
         } else {
@@ -189,27 +181,4 @@ async fn fill(
         }
     }
     Ok(producer.close().await?)
-}
-
-/// Runs a command that must succeed. Python has `wait4`, which reports on one child.
-fn cost(command: &mut Command) -> Result<Cost> {
-    const MEASURE: &str = "import os, subprocess, sys
-_, status, used = os.wait4(subprocess.Popen(sys.argv[1:], stdout=subprocess.DEVNULL).pid, 0)
-print(used.ru_utime + used.ru_stime, used.ru_maxrss)
-sys.exit(status != 0)";
-    let mut python = Command::new("python3");
-    python
-        .args(["-c", MEASURE])
-        .arg(command.get_program())
-        .args(command.get_args());
-    let began = Instant::now();
-    let output = python.stderr(Stdio::inherit()).output()?;
-    ensure!(output.status.success(), "{command:?} failed");
-    let printed = String::from_utf8(output.stdout)?;
-    let (cpu, kib) = printed.trim().split_once(' ').context("no figures")?;
-    Ok(Cost {
-        wall: began.elapsed(),
-        cpu: Duration::try_from_secs_f64(cpu.parse()?)?,
-        peak_mb: kib.parse::<u64>()? * 1024 / 1_000_000,
-    })
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
-//!                               | audited | audit | cluster] [--rounds N]
+//!                               | audited | audit | cluster | loads | mirror] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -16,8 +16,11 @@
 
 mod audit;
 mod cluster;
+mod cost;
 mod floor;
 mod load;
+mod loads;
+mod mirror;
 mod peers;
 mod rounds;
 mod transactions;
@@ -69,6 +72,18 @@ enum Part {
     Audit,
     /// Three brokers beside three of Apache Kafka, with replicas: CPU, latency, failover. Runs only by name.
     Cluster(cluster::Options),
+    /// JSON and Avro to Parquet, beside Spark, a Python script and two file readers. Runs only by name.
+    Loads {
+        /// Records in each topic.
+        #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
+        records: u64,
+    },
+    /// `logferry mirror` beside Apache Kafka's own mirror. Runs only by name.
+    Mirror {
+        /// Records in each round, rounded down to a multiple of 3,600. Each takes 660 bytes of disk.
+        #[arg(long, default_value_t = 3_600_000, value_parser = clap::value_parser!(u64).range(mirror::REQUEST_RECORDS..))]
+        records: u64,
+    },
     /// The baseline server. The other parts start it automatically.
     #[command(hide = true)]
     Floor { address: String, folder: PathBuf },
@@ -123,6 +138,8 @@ fn main() -> Result<()> {
         Part::Audited => audit::producer(rounds),
         Part::Audit => audit::report(rounds),
         Part::Cluster(options) => cluster::run(&options, rounds),
+        Part::Loads { records } => loads::run(records, rounds),
+        Part::Mirror { records } => mirror::run(records, rounds),
         Part::Floor { address, folder } => floor::serve(&address, &folder),
     }
 }

@@ -138,7 +138,7 @@ impl Spent {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "only for display")]
-fn rate(records: u64, time: Duration) -> f64 {
+pub(crate) fn rate(records: u64, time: Duration) -> f64 {
     // The kernel counts CPU time in steps of 10 ms.
     records as f64 / time.as_secs_f64().max(0.01)
 }

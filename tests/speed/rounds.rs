@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use crate::cost::Cost;
 use crate::peers::Peer;
 use crate::say;
 
@@ -26,6 +27,19 @@ impl Rounds {
         figures.remove(0);
         let names = peers.iter().map(|peer| peer.name).collect();
         Ok(Self { names, figures })
+    }
+
+    /// Takes one figure from each cost. `costs` has one row per round and one column per peer.
+    pub(crate) fn of(
+        names: &[&'static str],
+        costs: &[Vec<Cost>],
+        figure: impl Fn(&Cost) -> f64,
+    ) -> Self {
+        let rows = costs.iter().map(|row| row.iter().map(&figure).collect());
+        Self {
+            names: names.to_vec(),
+            figures: rows.collect(),
+        }
     }
 
     /// Prints each peer's median, and our broker's ratio to it, computed per round.

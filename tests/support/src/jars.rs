@@ -38,6 +38,26 @@ pub const KAFKA: Jars = Jars {
     ],
 };
 
+/// Apache Kafka's `MirrorMaker` 2.
+pub const MIRROR_MAKER: Jars = Jars {
+    name: "mirror-maker",
+    version: KAFKA.version,
+    artifacts: &[
+        "org.apache.kafka:connect-mirror:$",
+        "org.slf4j:slf4j-simple:1.7.36",
+    ],
+};
+
+/// Spark's readers for Kafka and Avro. Spark and Hadoop come from the Python package `pyspark`.
+pub const SPARK_CONNECTORS: Jars = Jars {
+    name: "spark-connectors",
+    version: "4.2.0",
+    artifacts: &[
+        "org.apache.spark:spark-sql-kafka-0-10_2.13:$ org.apache.hadoop",
+        "org.apache.spark:spark-avro_2.13:$",
+    ],
+};
+
 /// Apache Kafka's Java client, newer than the broker.
 pub const KAFKA_CLIENTS: Jars = Jars {
     name: "kafka-clients",
