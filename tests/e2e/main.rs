@@ -6,6 +6,7 @@
 //! | `kills` | `kill -9` at every step of the commit protocol and at random times (I1, I2, I3) |
 //! | `contention` | loads at once, one stopped at each step, two clusters into one dataset (I4) |
 //! | `packages` | the packages are installed, used and removed; the commands of the README work |
+//! | `walkthrough` | the manual's secured hourly load and mirror, pasted into a shell |
 //! | `prune` | old data deleted concurrently with loads, readers and other prunes, and killed at every step |
 //! | `rewind` | rewinds: killed and paused at every step, refused where the source lacks records; offsets skipped |
 //! | `columns` | inferred columns, the rest column, and reports of dropped data |
@@ -124,5 +125,6 @@ mod store_faults;
 mod stored_formats;
 mod takeover;
 mod times;
+mod walkthrough;
 mod yarn;
 mod zookeeper_consumers;
