@@ -6,8 +6,8 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) mod compaction;
-pub(crate) mod duties;
 pub(crate) mod housekeeping;
+pub(crate) mod membership;
 
 /// Waits; false if the broker stops.
 async fn pause_unless(stop: &CancellationToken, pause: Duration) -> bool {

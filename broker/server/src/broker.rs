@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 
 use crate::{
     access::Access,
-    background::{duties, housekeeping},
+    background::{housekeeping, membership},
     clock::{Clock, SystemClock},
     cluster::{
         file_store::EmbeddedMetadata,
@@ -27,14 +27,14 @@ use crate::{
         zookeeper::Endpoint,
     },
     config::{BrokerConfig, security::SecurityProtocol},
-    coordinator::transactions::{self},
+    coordinator::transactions,
     descriptors,
     error::Error,
     http_access::HttpAccess,
     metrics::Metrics,
     mirrored::{MirrorTarget, finish_promotions},
-    pool::Pool,
-    replica::space::Space,
+    pool::BlockingPool,
+    replica::space::DiskSpace,
     security::{Security, reload::Reloader},
     shared::Shared,
     steady_clock::SteadyClock,
@@ -42,7 +42,7 @@ use crate::{
 };
 
 /// Reports lost records. Gaps left by compaction, locally or at a mirror's source, are not losses.
-fn judge_holes(report: &mut RecoveryReport, topics: &Topics) {
+fn report_holes(report: &mut RecoveryReport, topics: &Topics) {
     let topic = topics.get(report.partition.topic.as_str());
     // A member learns its topics' settings only later.
     if topics.is_in_cluster()
@@ -135,15 +135,15 @@ impl Broker {
         let config = Arc::new(config);
         let topics = Arc::new(open_topics(&config, opened, &*clock, &metrics)?);
         for report in &mut recovery {
-            judge_holes(report, &topics);
+            report_holes(report, &topics);
         }
         let work = TaskTracker::new();
         let node = Node {
-            space: Space::new(config.min_free_bytes.as_u64()),
+            space: DiskSpace::new(config.min_free_bytes.as_u64()),
             access: Access::open(&config, &security)?,
             producer_ids: Mutex::new(0..0),
             steady_clock: SteadyClock::new(&*clock, last_written_ms),
-            pool: Pool::new(work.clone()),
+            pool: BlockingPool::new(work.clone()),
             security,
             metrics,
             config,
@@ -331,7 +331,7 @@ async fn live(
     stop: &CancellationToken,
 ) -> Result<(), Error> {
     if let Some(member) = &shared.member {
-        let duties = |dialer| duties::run(shared, member, dialer);
+        let duties = |dialer| membership::run(shared, member, dialer);
         return session::run(member, &shared.node, endpoints, stop, duties).await;
     }
     let Some(partitions) = housekeeping::disk_failed(shared, stop).await else {

@@ -10,7 +10,7 @@ const FEWEST_CONNECTIONS: u64 = 4;
 
 /// The descriptor budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct DescriptorBudget {
     /// Connections that may be open.
     pub(crate) connections: usize,
     /// Files that the logs keep open.
@@ -46,7 +46,7 @@ pub(crate) fn plan(
     config: &BrokerConfig,
     files: usize,
     limit: u64,
-) -> Result<(Plan, Option<String>), Error> {
+) -> Result<(DescriptorBudget, Option<String>), Error> {
     let wanted = config.max_connections as u64;
     let needed = OTHERS + FEWEST_CONNECTIONS + FEWEST_FILES;
     if limit < needed {
@@ -67,7 +67,7 @@ pub(crate) fn plan(
     });
     let (of_logs, spare) = (files - files / 3, room - files - connections);
     let size = |files: u64| usize::try_from(files).unwrap_or(usize::MAX);
-    let plan = Plan {
+    let plan = DescriptorBudget {
         connections: size(connections),
         files: size(of_logs),
         answers: size(files / 3 + spare),
@@ -82,7 +82,7 @@ const FEWEST_FILES: u64 = 16;
 mod tests {
     use super::*;
 
-    fn planned(max_connections: usize, limit: u64) -> (Plan, Option<String>) {
+    fn planned(max_connections: usize, limit: u64) -> (DescriptorBudget, Option<String>) {
         let config = BrokerConfig {
             max_connections,
             ..BrokerConfig::default()
@@ -124,7 +124,7 @@ mod tests {
                 needed: 148
             }
         ));
-        let all = |(plan, _): (Plan, Option<String>)| {
+        let all = |(plan, _): (DescriptorBudget, Option<String>)| {
             assert!(plan.answers > 0);
             plan.connections + plan.files + plan.answers + 128
         };

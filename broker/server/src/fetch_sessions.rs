@@ -54,7 +54,7 @@ pub(crate) enum TopicRef {
 
 /// One requested partition.
 #[derive(Debug, Clone)]
-pub(crate) struct Asked {
+pub(crate) struct RequestedPartition {
     /// Its topic.
     pub(crate) topic: TopicRef,
     /// The name that a topic id stood for when it was last looked up.
@@ -63,35 +63,35 @@ pub(crate) struct Asked {
     pub(crate) request: FetchPartition,
 }
 
-impl Asked {
-    fn key(&self) -> Key {
+impl RequestedPartition {
+    fn key(&self) -> PartitionKey {
         (self.topic.clone(), self.request.partition)
     }
 }
 
 /// A partition and its part of the response.
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct AnsweredPartition {
     /// The partition, from the request or the session.
-    pub(crate) asked: Asked,
+    pub(crate) asked: RequestedPartition,
     /// The fetch result.
     pub(crate) data: PartitionData,
 }
 
 /// The response to the client.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct SessionResponse {
     /// The top-level error.
     pub(crate) error: ErrorCode,
     /// 0 for none.
     pub(crate) session_id: i32,
     /// The partitions, in response order.
-    pub(crate) partitions: Vec<Answered>,
+    pub(crate) partitions: Vec<AnsweredPartition>,
 }
 
 /// A request's role in its session, kept from [`FetchSessions::begin`] to [`FetchSessions::finish`].
 #[derive(Debug)]
-pub(crate) enum Turn {
+pub(crate) enum SessionContext {
     /// The request has no session.
     Sessionless,
     /// A session is created with the response.
@@ -108,23 +108,23 @@ pub(crate) enum Turn {
         /// The epoch that the next request has.
         next_epoch: i32,
         /// The session.
-        session: Arc<Mutex<Session>>,
+        session: Arc<Mutex<FetchSession>>,
     },
 }
 
-type Key = (TopicRef, i32);
+type PartitionKey = (TopicRef, i32);
 
 /// One partition of a session.
 #[derive(Debug)]
-struct Cached {
-    asked: Asked,
+struct CachedPartition {
+    asked: RequestedPartition,
     /// The value last sent to the client, or −1.
     high_watermark: i64,
     log_start_offset: i64,
 }
 
-impl Cached {
-    fn new(asked: Asked) -> Self {
+impl CachedPartition {
+    fn new(asked: RequestedPartition) -> Self {
         Self {
             asked,
             high_watermark: -1,
@@ -153,18 +153,18 @@ fn has_records(data: &PartitionData) -> bool {
 
 /// The partitions that one client fetches.
 #[derive(Debug)]
-pub(crate) struct Session {
+pub(crate) struct FetchSession {
     by_id: bool,
     owner: ReplicaState,
     /// The epoch expected of the next request.
     epoch: i32,
-    places: HashMap<Key, u64>,
+    places: HashMap<PartitionKey, u64>,
     /// The partitions, in serving order.
-    partitions: BTreeMap<u64, Cached>,
+    partitions: BTreeMap<u64, CachedPartition>,
     next_place: u64,
 }
 
-impl Session {
+impl FetchSession {
     fn new(by_id: bool, owner: ReplicaState) -> Self {
         Self {
             by_id,
@@ -176,24 +176,24 @@ impl Session {
         }
     }
 
-    fn get_mut(&mut self, key: &Key) -> Option<&mut Cached> {
+    fn get_mut(&mut self, key: &PartitionKey) -> Option<&mut CachedPartition> {
         self.partitions.get_mut(self.places.get(key)?)
     }
 
-    fn push(&mut self, cached: Cached) {
+    fn push(&mut self, cached: CachedPartition) {
         self.remove(&cached.asked.key());
         self.places.insert(cached.asked.key(), self.next_place);
         self.partitions.insert(self.next_place, cached);
         self.next_place += 1;
     }
 
-    fn remove(&mut self, key: &Key) -> Option<Cached> {
+    fn remove(&mut self, key: &PartitionKey) -> Option<CachedPartition> {
         let place = self.places.remove(key)?;
         self.partitions.remove(&place)
     }
 
     /// Returns true if at most `room` partitions are new and their names can be cached.
-    fn has_room_for(&self, asked: &[Asked], room: usize) -> bool {
+    fn has_room_for(&self, asked: &[RequestedPartition], room: usize) -> bool {
         let mut new = asked
             .iter()
             .filter(|asked| !self.places.contains_key(&asked.key()));
@@ -201,7 +201,7 @@ impl Session {
     }
 
     /// Adds a partition, or updates only its fetch parameters.
-    fn ask(&mut self, asked: &Asked) {
+    fn ask(&mut self, asked: &RequestedPartition) {
         let is_follower = self.owner.replica_id >= 0;
         match self.get_mut(&asked.key()) {
             Some(cached) => {
@@ -210,12 +210,12 @@ impl Session {
                     cached.high_watermark = -1;
                 }
             }
-            None => self.push(Cached::new(asked.clone())),
+            None => self.push(CachedPartition::new(asked.clone())),
         }
     }
 
     /// Returns true if the response must include this partition. Moves it to the end if it has records.
-    fn must_answer(&mut self, answered: &Answered) -> bool {
+    fn must_answer(&mut self, answered: &AnsweredPartition) -> bool {
         let key = answered.asked.key();
         let Some(cached) = self.get_mut(&key) else {
             return true;
@@ -230,7 +230,7 @@ impl Session {
         must
     }
 
-    fn asked(&self) -> Vec<Asked> {
+    fn asked(&self) -> Vec<RequestedPartition> {
         let partitions = self.partitions.values();
         partitions.map(|cached| cached.asked.clone()).collect()
     }
@@ -246,21 +246,21 @@ fn next_epoch(epoch: i32) -> i32 {
 
 /// Session data that the cache can read without the session's lock.
 #[derive(Debug)]
-struct Entry {
-    session: Arc<Mutex<Session>>,
+struct SessionEntry {
+    session: Arc<Mutex<FetchSession>>,
     partitions: usize,
     made: Instant,
     used: Instant,
 }
 
 #[derive(Debug, Default)]
-struct Cache {
-    entries: HashMap<i32, Entry>,
+struct SessionCache {
+    entries: HashMap<i32, SessionEntry>,
     /// The total over all entries.
     partitions: usize,
 }
 
-impl Cache {
+impl SessionCache {
     fn remove(&mut self, id: i32) {
         if let Some(entry) = self.entries.remove(&id) {
             self.partitions -= entry.partitions;
@@ -291,7 +291,7 @@ impl Cache {
 pub(crate) struct FetchSessions {
     max_sessions: usize,
     max_partitions: usize,
-    cache: Mutex<Cache>,
+    cache: Mutex<SessionCache>,
 }
 
 impl FetchSessions {
@@ -304,7 +304,7 @@ impl FetchSessions {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Cache> {
+    fn lock(&self) -> MutexGuard<'_, SessionCache> {
         // Nothing panics half-way through a change.
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -319,7 +319,7 @@ impl FetchSessions {
         request: &mut FetchRequest,
         by_id: bool,
         now: Instant,
-    ) -> Result<(Turn, Vec<Asked>), ErrorCode> {
+    ) -> Result<(SessionContext, Vec<RequestedPartition>), ErrorCode> {
         let asked = asked(std::mem::take(&mut request.topics), by_id);
         let (id, epoch) = (request.session_id, request.session_epoch);
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
@@ -327,11 +327,11 @@ impl FetchSessions {
                 self.lock().remove(id);
             }
             let turn = match epoch {
-                INITIAL_EPOCH => Turn::Opening {
+                INITIAL_EPOCH => SessionContext::Opening {
                     by_id,
                     owner: request.replica_state.clone(),
                 },
-                _ => Turn::Sessionless,
+                _ => SessionContext::Sessionless,
             };
             return Ok((turn, asked));
         }
@@ -372,9 +372,9 @@ impl FetchSessions {
         drop(session);
         self.resized(id, &shared, asked_of_session.len());
         if asked_of_session.is_empty() {
-            return Ok((Turn::Sessionless, asked));
+            return Ok((SessionContext::Sessionless, asked));
         }
-        let turn = Turn::Continuing {
+        let turn = SessionContext::Continuing {
             id,
             next_epoch,
             session: shared,
@@ -383,7 +383,7 @@ impl FetchSessions {
     }
 
     /// Records a session's partition count, and closes the session if it is empty.
-    fn resized(&self, id: i32, session: &Arc<Mutex<Session>>, partitions: usize) {
+    fn resized(&self, id: i32, session: &Arc<Mutex<FetchSession>>, partitions: usize) {
         let mut cache = self.lock();
         let Some(entry) = cache.entries.get_mut(&id) else {
             return;
@@ -399,23 +399,28 @@ impl FetchSessions {
     }
 
     /// Caches the results and omits unchanged partitions from the response.
-    pub(crate) fn finish(&self, turn: Turn, answered: Vec<Answered>, now: Instant) -> Answer {
+    pub(crate) fn finish(
+        &self,
+        turn: SessionContext,
+        answered: Vec<AnsweredPartition>,
+        now: Instant,
+    ) -> SessionResponse {
         let (id, next_epoch, session) = match turn {
-            Turn::Continuing {
+            SessionContext::Continuing {
                 id,
                 next_epoch,
                 session,
             } => (id, next_epoch, session),
-            Turn::Sessionless => return whole(0, answered),
-            Turn::Opening { by_id, owner } => {
-                let id = self.open(Session::new(by_id, owner), &answered, now);
+            SessionContext::Sessionless => return whole(0, answered),
+            SessionContext::Opening { by_id, owner } => {
+                let id = self.open(FetchSession::new(by_id, owner), &answered, now);
                 return whole(id, answered);
             }
         };
         let mut session = session.lock().unwrap_or_else(PoisonError::into_inner);
         if session.epoch != next_epoch {
             // A later request of the session overtook this one.
-            return Answer {
+            return SessionResponse {
                 error: ErrorCode::InvalidFetchSessionEpoch,
                 session_id: id,
                 partitions: Vec::new(),
@@ -427,15 +432,15 @@ impl FetchSessions {
     }
 
     /// Fills a new session from a response. Returns its id, or 0 if the cache is full.
-    fn open(&self, mut session: Session, answered: &[Answered], now: Instant) -> i32 {
+    fn open(&self, mut session: FetchSession, answered: &[AnsweredPartition], now: Instant) -> i32 {
         let storable = answered
             .iter()
             .all(|answered| is_storable(&answered.asked.topic));
         if answered.is_empty() || !storable || self.max_sessions == 0 {
             return 0;
         }
-        for Answered { asked, data } in answered {
-            let mut cached = Cached::new(asked.clone());
+        for AnsweredPartition { asked, data } in answered {
+            let mut cached = CachedPartition::new(asked.clone());
             cached.note(data);
             session.push(cached);
         }
@@ -450,7 +455,7 @@ impl FetchSessions {
         }
         let id = unused_id(&cache);
         cache.partitions += partitions;
-        let entry = Entry {
+        let entry = SessionEntry {
             session: Arc::new(Mutex::new(session)),
             partitions,
             made: now,
@@ -461,8 +466,8 @@ impl FetchSessions {
     }
 }
 
-fn whole(session_id: i32, partitions: Vec<Answered>) -> Answer {
-    Answer {
+fn whole(session_id: i32, partitions: Vec<AnsweredPartition>) -> SessionResponse {
+    SessionResponse {
         error: ErrorCode::None,
         session_id,
         partitions,
@@ -470,7 +475,7 @@ fn whole(session_id: i32, partitions: Vec<Answered>) -> Answer {
 }
 
 /// Returns an unused, unguessable, positive session id.
-fn unused_id(cache: &Cache) -> i32 {
+fn unused_id(cache: &SessionCache) -> i32 {
     loop {
         let [a, b, c, d, ..] = Uuid::new_v4().into_bytes();
         let id = i32::from_be_bytes([a & 0x7f, b, c, d]);
@@ -489,16 +494,21 @@ fn topic_ref(name: ByteString, id: Uuid, by_id: bool) -> TopicRef {
 }
 
 /// Returns the partitions of a request. Names are copied, because a slice would keep the whole request alive.
-fn asked(topics: Vec<FetchTopic>, by_id: bool) -> Vec<Asked> {
+fn asked(topics: Vec<FetchTopic>, by_id: bool) -> Vec<RequestedPartition> {
     let mut asked = Vec::new();
     for topic in topics {
         let name = ByteString::from(topic.topic.to_string());
         let named = topic_ref(name, topic.topic_id, by_id);
-        asked.extend(topic.partitions.into_iter().map(|request| Asked {
-            topic: named.clone(),
-            known_as: None,
-            request,
-        }));
+        asked.extend(
+            topic
+                .partitions
+                .into_iter()
+                .map(|request| RequestedPartition {
+                    topic: named.clone(),
+                    known_as: None,
+                    request,
+                }),
+        );
     }
     asked
 }

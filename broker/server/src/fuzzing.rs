@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Broker,
     security::Principal,
-    wire::handlers::{self, Answers, Context, Reply},
+    wire::handlers::{self, Context, Reply, Responses},
 };
 
 /// Plays the bytes as requests against one group.
@@ -51,7 +51,7 @@ pub async fn answer(broker: &Broker, frames: Vec<Bytes>) -> Bytes {
         {
             together.push(next);
         }
-        let Answers { reply, refused, .. } = handlers::dispatch_all(&context, together).await;
+        let Responses { reply, refused, .. } = handlers::dispatch_all(&context, together).await;
         if let Some(reply) = reply {
             append_whole(reply, &mut out);
         }

@@ -7,10 +7,10 @@ use tokio::sync::Semaphore;
 use tokio_rustls::{TlsAcceptor, rustls::pki_types::CertificateDer};
 
 use crate::{
-    access::acl::{Kind, Operation, Subject},
+    access::acl::{AclSubject, Kind, Operation},
     config::security::SecurityProtocol,
-    security::{Principal, Refusal, Session, printable, subject, users::Users},
-    seldom::warn_seldom,
+    rate_limited::warn_rate_limited,
+    security::{AuthFailure, Principal, SaslSession, printable, subject, users::Users},
     shared::Shared,
 };
 
@@ -71,10 +71,10 @@ impl HttpAccess {
             Some(verify_password(shared.security.users()?, &user, &password))
         };
         let refusal = match tokio::task::spawn_blocking(check).await.ok()?? {
-            Session::Done(principal) => return Some(principal.name().to_owned()),
-            Session::Failed(refusal) => refusal,
-            Session::Start | Session::Chosen(_) | Session::Challenged { .. } => {
-                Refusal::new("the name is unusable")
+            SaslSession::Done(principal) => return Some(principal.name().to_owned()),
+            SaslSession::Failed(refusal) => refusal,
+            SaslSession::Start | SaslSession::Chosen(_) | SaslSession::Challenged { .. } => {
+                AuthFailure::new("the name is unusable")
             }
         };
         self.shared
@@ -90,7 +90,7 @@ impl HttpAccess {
     /// Names the user and the right that it lacks.
     pub fn require_write(&self, user: &str, peer: SocketAddr, topic: &str) -> Result<(), String> {
         let (config, rules) = (&self.shared.config.acls, self.shared.access.rules());
-        let subject = Subject {
+        let subject = AclSubject {
             user,
             address: peer.ip(),
         };
@@ -104,7 +104,7 @@ impl HttpAccess {
             return Ok(());
         }
         let user = printable(user);
-        warn_seldom!(user, %peer, service = self.service, resource = topic, "request denied by the ACLs");
+        warn_rate_limited!(user, %peer, service = self.service, resource = topic, "request denied by the ACLs");
         Err(format!(
             "User:{user} lacks the right Write on Topic {topic}"
         ))
@@ -112,7 +112,7 @@ impl HttpAccess {
 }
 
 /// Plays the client's side of a SASL exchange, so that a password works with every kind of stored credential.
-fn verify_password(users: &Users, user: &str, password: &Secret) -> Session {
+fn verify_password(users: &Users, user: &str, password: &Secret) -> SaslSession {
     let offered = &users.config().mechanisms;
     let usable = offered
         .iter()
@@ -121,7 +121,7 @@ fn verify_password(users: &Users, user: &str, password: &Secret) -> Session {
         .or_else(|| offered.first())
         .copied()
         .unwrap_or(Mechanism::Plain);
-    let mut session = Session::Start;
+    let mut session = SaslSession::Start;
     session.handshake(mechanism.name(), users);
     match mechanism.scram().map(|hash| Client::begin(hash, user)) {
         None => drop(session.authenticate(&plain::encode(user, password), users)),

@@ -20,7 +20,7 @@ use crate::{
         member::MemberFile,
         topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE},
         topics::first_epoch,
-        zookeeper::{NewTopic, Origin, Session, Stored, Watches},
+        zookeeper::{NewTopic, StoredState, TopicOrigin, Watches, ZkSession},
     },
     config::BrokerConfig,
     coordinator::{state_topic_settings, transactions},
@@ -48,18 +48,18 @@ pub struct Joined {
 
 /// The logs of one topic.
 #[derive(Debug)]
-struct Held {
+struct TopicLogs {
     topic_id: Uuid,
     overrides: Overrides,
-    origin: Origin,
+    origin: TopicOrigin,
     /// The last leader epoch of each partition that is here.
     epochs: BTreeMap<i32, i32>,
 }
 
 /// The content of a data directory.
 #[derive(Debug)]
-struct Holdings {
-    topics: BTreeMap<TopicName, Held>,
+struct DirectoryContent {
+    topics: BTreeMap<TopicName, TopicLogs>,
     next_producer_id: i64,
 }
 
@@ -98,8 +98,8 @@ pub async fn add_to_cluster(config: &BrokerConfig, rebuild: bool) -> Result<Join
         }
         (true, true) | (false, false) => {}
     }
-    let session = Session::open(&settings.ensemble().await?).await?;
-    let enter = async |holdings: &Holdings| {
+    let session = ZkSession::open(&settings.ensemble().await?).await?;
+    let enter = async |holdings: &DirectoryContent| {
         enter(&session, config.node_id, &cluster_id, holdings).await?;
         if let Some(document) = read_document(path)? {
             session.enter_access(&document).await?;
@@ -133,7 +133,7 @@ pub async fn add_to_cluster(config: &BrokerConfig, rebuild: bool) -> Result<Join
     })
 }
 
-async fn of_single_broker(broker: &Broker) -> Result<Holdings, Error> {
+async fn of_single_broker(broker: &Broker) -> Result<DirectoryContent, Error> {
     let shared = broker.shared();
     // Loading moves the groups of older directories into the partitions where a cluster looks for them.
     shared.groups.load().await;
@@ -160,30 +160,30 @@ async fn of_single_broker(broker: &Broker) -> Result<Holdings, Error> {
         }
         topics.insert(
             name,
-            Held {
+            TopicLogs {
                 topic_id,
                 overrides: topic.overrides.clone(),
-                origin: Origin {
+                origin: TopicOrigin {
                     // The cluster counts mirror epochs by itself, so the mirror must begin again.
                     mirror: topic.mirror.clone().map(|mirror| MirrorOf {
                         mirror_epoch: MirrorOf::NOT_BEGUN,
                         ..mirror
                     }),
-                    ..Origin::default()
+                    ..TopicOrigin::default()
                 },
                 epochs,
             },
         );
     }
     let next_producer_id = shared.topics.reserve_producer_ids(0)?.start;
-    Ok(Holdings {
+    Ok(DirectoryContent {
         topics,
         next_producer_id,
     })
 }
 
 /// Describes a member's logs. Their settings were in ZooKeeper, so the topics keep all records until they are set again.
-fn of_member(logs: &[PartitionLog]) -> Holdings {
+fn of_member(logs: &[PartitionLog]) -> DirectoryContent {
     let mut topics = BTreeMap::new();
     for log in logs {
         let (TopicPartition { topic, partition }, Some(TopicId(topic_id))) =
@@ -191,7 +191,7 @@ fn of_member(logs: &[PartitionLog]) -> Holdings {
         else {
             continue;
         };
-        let held = topics.entry(topic.clone()).or_insert_with(|| Held {
+        let held = topics.entry(topic.clone()).or_insert_with(|| TopicLogs {
             topic_id,
             overrides: match topic.as_str() {
                 CONSUMER_OFFSETS | TRANSACTION_STATE => state_topic_settings(),
@@ -201,7 +201,7 @@ fn of_member(logs: &[PartitionLog]) -> Holdings {
                 ])
                 .unwrap_or_default(),
             },
-            origin: Origin::default(),
+            origin: TopicOrigin::default(),
             epochs: BTreeMap::new(),
         });
         held.epochs
@@ -212,14 +212,14 @@ fn of_member(logs: &[PartitionLog]) -> Holdings {
         .map(|producer| producer.producer_id)
         .max()
         .unwrap_or(0);
-    Holdings {
+    DirectoryContent {
         topics,
         next_producer_id: highest.saturating_add(PRODUCER_ID_MARGIN),
     }
 }
 
 /// Flushes the logs and turns the directory into a member's.
-fn become_member(broker: &Broker, holdings: &Holdings) -> Result<(), Error> {
+fn become_member(broker: &Broker, holdings: &DirectoryContent) -> Result<(), Error> {
     let topics = Arc::clone(&broker.shared().topics);
     let (dir, path) = (topics.dir(), topics.dir().path());
     dir.shutdown(topics.close(), -1)
@@ -239,10 +239,10 @@ fn become_member(broker: &Broker, holdings: &Holdings) -> Result<(), Error> {
 }
 
 async fn enter(
-    session: &Session,
+    session: &ZkSession,
     id: BrokerId,
     cluster_id: &str,
-    holdings: &Holdings,
+    holdings: &DirectoryContent,
 ) -> Result<(), ClusterError> {
     let cannot = |reason: String| Err(ClusterError::CannotJoin { reason });
     session.found(Some(cluster_id)).await?;
@@ -302,7 +302,7 @@ async fn enter(
 }
 
 /// Returns a partition's state with one more replica, whose log ends in `epoch`.
-fn entered(old: Option<&Stored>, topic_id: Uuid, broker: BrokerId, epoch: i32) -> Stored {
+fn entered(old: Option<&StoredState>, topic_id: Uuid, broker: BrokerId, epoch: i32) -> StoredState {
     let mut state = old.map(|old| old.state.clone()).unwrap_or_default();
     if !state.replicas.contains(&broker) {
         state.replicas.push(broker);
@@ -317,7 +317,7 @@ fn entered(old: Option<&Stored>, topic_id: Uuid, broker: BrokerId, epoch: i32) -
         .leader_epoch
         .max(epoch.saturating_add(1))
         .max(first_epoch(SystemClock.now_ms()));
-    Stored {
+    StoredState {
         topic_id,
         version: old.map_or(0, |old| old.version),
         controller_epoch: 0,

@@ -8,7 +8,7 @@
 //! ```
 //! The log end is the mirror's position, so data and progress cannot disagree. Only one mirror can write a
 //! topic: each new mirror durably raises the mirror epoch, and every append carries its mirror's epoch.
-//! Within one process, a second mirror is refused instead ([`Claims`]). An unrelated topic with the same name
+//! Within one process, a second mirror is refused instead ([`TopicClaims`]). An unrelated topic with the same name
 //! is never written. Standalone mirrors use the same interface through `remote`.
 //!
 //! A cluster takes only standalone mirrors: `cluster` begins, promotes and demotes its copies, and `leader` writes them.
@@ -25,7 +25,7 @@ use broker_protocol::{
 
 use uuid::Uuid;
 
-use self::{claims::Source, error::failed};
+use self::{claims::MirrorIdentity, error::failed};
 use crate::{
     cluster::{
         file_store::MirrorOf,
@@ -34,10 +34,10 @@ use crate::{
         topics::{Topic, Topics},
     },
     config::BrokerConfig,
-    coordinator::Coordinator,
+    coordinator::GroupCoordinator,
     error::change::ChangeError,
-    pool::Failed,
-    replica::partition::{Partition, Right, Unavailable, Writer},
+    pool::JobFailed,
+    replica::partition::{MirrorGrant, Partition, PartitionError, Writer},
 };
 
 mod claims;
@@ -45,27 +45,27 @@ mod cluster;
 mod error;
 mod groups;
 mod leader;
+mod permissions;
 mod promotion;
 mod remote;
-mod rights;
 
-pub(crate) use self::claims::Claims;
+pub(crate) use self::claims::TopicClaims;
 pub use self::claims::{MirrorReport, MirrorStatus};
 pub use self::error::{MirrorError, MirrorErrorKind};
 pub use self::groups::GroupPosition;
+pub(crate) use self::permissions::{Caller, CopyOwners, MirrorAction};
 pub(crate) use self::promotion::{demote, finish_promotions, promote};
-pub(crate) use self::remote::{Begun, Written};
-pub(crate) use self::rights::{Action, Applicant, Rights};
+pub(crate) use self::remote::{BegunCopy, WriteTarget};
 
 /// The state that all mirrors into this broker share. It dereferences to its [`Node`].
 #[derive(Debug)]
 pub(crate) struct Mirrors {
     pub(crate) node: Arc<Node>,
-    pub(crate) groups: Arc<Coordinator>,
+    pub(crate) groups: Arc<GroupCoordinator>,
     /// The topics that each mirror owns.
-    pub(crate) claims: Claims,
+    pub(crate) claims: TopicClaims,
     /// The clients that may act as mirrors.
-    pub(crate) rights: Rights,
+    pub(crate) rights: CopyOwners,
 }
 
 impl std::ops::Deref for Mirrors {
@@ -94,7 +94,7 @@ pub struct FollowedTopic {
 #[derive(Debug, Clone)]
 pub struct MirroredPartition {
     partition: Arc<Partition>,
-    right: Right,
+    right: MirrorGrant,
 }
 
 impl MirroredPartition {
@@ -102,7 +102,7 @@ impl MirroredPartition {
     fn alone(partition: &Arc<Partition>, mirror_epoch: i32) -> Self {
         Self {
             partition: Arc::clone(partition),
-            right: Right {
+            right: MirrorGrant {
                 mirror_epoch,
                 leader_epoch: None,
             },
@@ -145,14 +145,14 @@ impl From<MirroredAt> for Standing {
 #[derive(Debug, Clone)]
 pub struct MirrorTarget {
     mirrors: Arc<Mirrors>,
-    source: Arc<Source>,
+    source: Arc<MirrorIdentity>,
 }
 
 impl MirrorTarget {
     pub(crate) fn new(mirrors: &Arc<Mirrors>, name: String) -> Self {
         Self {
             mirrors: Arc::clone(mirrors),
-            source: Arc::new(Source {
+            source: Arc::new(MirrorIdentity {
                 name,
                 is_elsewhere: false,
             }),
@@ -203,7 +203,7 @@ impl MirrorTarget {
                 Some(mirror_epoch) => Some((topic.topic_id.0, mirror_epoch)),
                 None => begun,
             };
-            let following = Following {
+            let following = FollowRequest {
                 mirrors: &mirrors,
                 source: &source,
                 wanted: &topic,
@@ -339,7 +339,7 @@ impl MirrorTarget {
         );
         self.change(to, move |partition, right| {
             match partition.begin_at(offset, right) {
-                Err(Unavailable::NotEmpty) if may_skip => partition.skip_to(offset, right, now),
+                Err(PartitionError::NotEmpty) if may_skip => partition.skip_to(offset, right, now),
                 begun => begun,
             }
         })
@@ -364,7 +364,7 @@ impl MirrorTarget {
     async fn change(
         &self,
         to: &MirroredPartition,
-        change: impl FnOnce(&Partition, Right) -> Result<(), Unavailable> + Send + 'static,
+        change: impl FnOnce(&Partition, MirrorGrant) -> Result<(), PartitionError> + Send + 'static,
     ) -> Result<(), MirrorError> {
         let to = to.clone();
         let changed =
@@ -386,7 +386,7 @@ async fn run<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, MirrorError> + Send + 'static,
 ) -> Result<T, MirrorError> {
     let done = mirrors.pool.run(work).await;
-    done.unwrap_or_else(|Failed| Err(MirrorError::Internal))
+    done.unwrap_or_else(|JobFailed| Err(MirrorError::Internal))
 }
 
 fn append(
@@ -409,15 +409,15 @@ fn append(
 }
 
 /// A mirror's request to start or resume copying a topic.
-struct Following<'a> {
+struct FollowRequest<'a> {
     mirrors: &'a Mirrors,
-    source: &'a Arc<Source>,
+    source: &'a Arc<MirrorIdentity>,
     wanted: &'a MirroredTopic,
     /// Topic id and mirror epoch that this mirror holds. The epoch alone would not reveal a recreated copy.
     holds: Option<(Uuid, i32)>,
 }
 
-impl Following<'_> {
+impl FollowRequest<'_> {
     fn run(&self) -> Result<FollowedTopic, MirrorError> {
         let (wanted, topics) = (self.wanted, &self.mirrors.topics);
         check_source(topics, wanted)?;

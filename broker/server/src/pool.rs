@@ -13,16 +13,16 @@ use tokio_util::task::TaskTracker;
 
 /// Bounded access to the runtime's blocking threads.
 #[derive(Debug, Clone)]
-pub(crate) struct Pool {
+pub(crate) struct BlockingPool {
     permits: Arc<Semaphore>,
     tasks: TaskTracker,
 }
 
 /// The work panicked, or the runtime is going away; nothing is known of its outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Failed;
+pub(crate) struct JobFailed;
 
-impl Pool {
+impl BlockingPool {
     /// Creates a pool with two slots per core. `tasks` waits for its work at shutdown.
     pub(crate) fn new(tasks: TaskTracker) -> Self {
         let cores = thread::available_parallelism().map_or(2, usize::from);
@@ -41,7 +41,7 @@ impl Pool {
     ///
     /// Dropping the future before `work` begins cancels it; afterwards `work` runs to its end unobserved and
     /// keeps its place in the pool until then.
-    pub(crate) async fn run<T, F>(&self, work: F) -> Result<T, Failed>
+    pub(crate) async fn run<T, F>(&self, work: F) -> Result<T, JobFailed>
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
@@ -49,39 +49,39 @@ impl Pool {
         let permit = Arc::clone(&self.permits)
             .acquire_owned()
             .await
-            .map_err(|_| Failed)?;
+            .map_err(|_| JobFailed)?;
         let task = self.tasks.spawn_blocking(move || {
             let result = work();
             drop(permit);
             result
         });
-        task.await.map_err(|_| Failed)
+        task.await.map_err(|_| JobFailed)
     }
 }
 
 /// A user at an address.
-type Client = (String, IpAddr);
+type ClientKey = (String, IpAddr);
 
 /// A pool in which clients take turns. Each has at most as many jobs running or queued as the pool has places, so a
 /// job waits for one round of each other client, however many connections that client has.
 #[derive(Debug)]
 pub(crate) struct FairPool {
-    pool: Pool,
+    pool: BlockingPool,
     places: usize,
-    shares: Mutex<HashMap<Client, Weak<Semaphore>>>,
+    shares: Mutex<HashMap<ClientKey, Weak<Semaphore>>>,
 }
 
 impl FairPool {
     pub(crate) fn new(places: usize, tasks: TaskTracker) -> Self {
         Self {
-            pool: Pool::with_places(places, tasks),
+            pool: BlockingPool::with_places(places, tasks),
             places,
             shares: Mutex::default(),
         }
     }
 
-    /// Like [`Pool::run`], in a client's turn.
-    pub(crate) async fn run<T, F>(&self, client: Client, work: F) -> Result<T, Failed>
+    /// Like [`BlockingPool::run`], in a client's turn.
+    pub(crate) async fn run<T, F>(&self, client: ClientKey, work: F) -> Result<T, JobFailed>
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
@@ -90,11 +90,11 @@ impl FairPool {
             .share_of(client)
             .acquire_owned()
             .await
-            .map_err(|_| Failed)?;
+            .map_err(|_| JobFailed)?;
         self.pool.run(work).await
     }
 
-    fn share_of(&self, client: Client) -> Arc<Semaphore> {
+    fn share_of(&self, client: ClientKey) -> Arc<Semaphore> {
         let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(share) = shares.get(&client).and_then(Weak::upgrade) {
             return share;
@@ -136,9 +136,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_in_the_work_is_an_error_and_frees_its_place() {
-        let pool = Pool::new(TaskTracker::new());
+        let pool = BlockingPool::new(TaskTracker::new());
         let places = pool.permits.available_permits();
-        assert_eq!(pool.run(|| panic!("as a test")).await, Err::<(), _>(Failed));
+        assert_eq!(
+            pool.run(|| panic!("as a test")).await,
+            Err::<(), _>(JobFailed)
+        );
         assert_eq!(pool.run(|| 7).await, Ok(7));
         assert_eq!(pool.permits.available_permits(), places);
     }

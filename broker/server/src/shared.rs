@@ -6,11 +6,11 @@ use tokio::sync::Semaphore;
 
 use crate::{
     cluster::node::Node,
-    coordinator::{Coordinator, transactions::Transactions},
+    coordinator::{GroupCoordinator, transactions::Transactions},
     descriptors,
     error::Error,
     fetch_sessions::FetchSessions,
-    mirrored::{Claims, Mirrors, Rights},
+    mirrored::{CopyOwners, Mirrors, TopicClaims},
     pool::{FairPool, budget},
     request_memory::RequestMemory,
 };
@@ -23,7 +23,7 @@ const COMPUTING: usize = 2;
 pub(crate) struct Shared {
     pub(crate) node: Arc<Node>,
     /// Consumer groups.
-    pub(crate) groups: Arc<Coordinator>,
+    pub(crate) groups: Arc<GroupCoordinator>,
     /// Transactional ids.
     pub(crate) transactions: Arc<Transactions>,
     /// The pool for decompressing produced batches, each up to 128 MiB. Only writes use it, so no query delays them.
@@ -46,9 +46,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn open(node: Arc<Node>, plan: &descriptors::Plan) -> Result<Self, Error> {
+    pub(crate) fn open(
+        node: Arc<Node>,
+        plan: &descriptors::DescriptorBudget,
+    ) -> Result<Self, Error> {
         let config = &node.config;
-        let groups = Arc::new(Coordinator::new(
+        let groups = Arc::new(GroupCoordinator::new(
             Arc::clone(config),
             Arc::clone(&node.clock),
             Arc::clone(&node.topics),
@@ -69,8 +72,8 @@ impl Shared {
             mirrors: Arc::new(Mirrors {
                 node: Arc::clone(&node),
                 groups,
-                claims: Claims::default(),
-                rights: Rights::open(&config.data_dir)?,
+                claims: TopicClaims::default(),
+                rights: CopyOwners::open(&config.data_dir)?,
             }),
             max_connections: plan.connections,
             node,

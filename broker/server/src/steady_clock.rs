@@ -31,10 +31,10 @@ const NOTABLE_MS: i64 = 60_000;
 
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct SteadyClock(Mutex<State>);
+pub(crate) struct SteadyClock(Mutex<ClockState>);
 
 #[derive(Debug, Clone, Copy)]
-struct State {
+struct ClockState {
     /// The trusted difference between wall clock and monotonic clock, in milliseconds.
     offset_ms: i64,
     /// The monotonic time of the last reading.
@@ -47,7 +47,7 @@ impl SteadyClock {
     /// Starts from the wall clock, or from when the data directory was written last if that is long ago.
     pub(crate) fn new(clock: &dyn Clock, last_written_ms: Option<i64>) -> Self {
         let (now_ms, seen) = (clock.now_ms(), clock.monotonic());
-        let state = State {
+        let state = ClockState {
             offset_ms: now_ms.saturating_sub(millis(seen)),
             seen,
             doubted: None,
@@ -61,7 +61,7 @@ impl SteadyClock {
             "the data directory was last written long ago; unless the broker was down that long, the clock is \
              wrong. Retention and compaction ignore the gap for one day"
         );
-        Self(Mutex::new(State {
+        Self(Mutex::new(ClockState {
             offset_ms: state.offset_ms.saturating_sub(gap_ms),
             doubted: Some((state.offset_ms, seen)),
             ..state
@@ -75,7 +75,7 @@ impl SteadyClock {
     }
 }
 
-impl State {
+impl ClockState {
     fn look(&mut self, wall_ms: i64, monotonic: Duration) -> i64 {
         let offset_ms = wall_ms.saturating_sub(millis(monotonic));
         // A clock that is being slewed runs a little faster or slower.
@@ -123,8 +123,8 @@ mod tests {
     const YEAR_MS: i64 = 365 * 24 * 3_600_000;
     const START_MS: i64 = 1_700_000_000_000;
 
-    fn state() -> State {
-        State {
+    fn state() -> ClockState {
+        ClockState {
             offset_ms: START_MS,
             seen: Duration::ZERO,
             doubted: None,

@@ -74,7 +74,7 @@ impl Operation {
 
 /// One ACL. It is stored as an array of its fields, because the document's size is limited.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(from = "Row", into = "Row")]
+#[serde(from = "AclRow", into = "AclRow")]
 pub(crate) struct Acl {
     pub(crate) kind: Kind,
     pub(crate) pattern: Pattern,
@@ -85,10 +85,10 @@ pub(crate) struct Acl {
     pub(crate) permission: Permission,
 }
 
-type Row = (Kind, Pattern, String, String, String, Operation, Permission);
+type AclRow = (Kind, Pattern, String, String, String, Operation, Permission);
 
-impl From<Row> for Acl {
-    fn from((kind, pattern, name, principal, host, operation, permission): Row) -> Self {
+impl From<AclRow> for Acl {
+    fn from((kind, pattern, name, principal, host, operation, permission): AclRow) -> Self {
         Self {
             kind,
             pattern,
@@ -101,7 +101,7 @@ impl From<Row> for Acl {
     }
 }
 
-impl From<Acl> for Row {
+impl From<Acl> for AclRow {
     fn from(acl: Acl) -> Self {
         (
             acl.kind,
@@ -117,7 +117,7 @@ impl From<Acl> for Row {
 
 /// The client that asks.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Subject<'a> {
+pub(crate) struct AclSubject<'a> {
     /// Its user's name, without `User:`.
     pub(crate) user: &'a str,
     pub(crate) address: IpAddr,
@@ -133,7 +133,7 @@ impl Acl {
     }
 
     /// Returns the ACL's effect on a client's operation, if it has one.
-    fn effect(&self, subject: Subject<'_>, wanted: Operation) -> Option<Permission> {
+    fn effect(&self, subject: AclSubject<'_>, wanted: Operation) -> Option<Permission> {
         let is_user = self
             .principal
             .strip_prefix(USER)
@@ -153,18 +153,18 @@ impl Acl {
 
 /// The ACLs by resource.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Index(HashMap<Kind, Names>);
+pub(crate) struct AclIndex(HashMap<Kind, AclsByName>);
 
 /// The ACLs for one type of resource.
 #[derive(Debug, Clone, Default)]
-struct Names {
+struct AclsByName {
     literal: HashMap<String, Vec<Acl>>,
     prefixed: HashMap<String, Vec<Acl>>,
     /// The lengths of the prefixes.
     lengths: BTreeSet<usize>,
 }
 
-impl Names {
+impl AclsByName {
     fn of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Acl> {
         let literal = [name, WILDCARD]
             .into_iter()
@@ -180,7 +180,7 @@ impl Names {
     }
 }
 
-impl Index {
+impl AclIndex {
     pub(super) fn of(acls: &BTreeSet<Acl>) -> Self {
         let mut index = Self::default();
         for acl in acls {
@@ -207,7 +207,7 @@ impl Index {
     /// Returns true if the client may perform an operation, or `None` if the resource has no ACL for anyone.
     pub(crate) fn allows(
         &self,
-        subject: Subject<'_>,
+        subject: AclSubject<'_>,
         operation: Operation,
         kind: Kind,
         name: &str,
@@ -221,7 +221,7 @@ impl Index {
     /// Returns true if some ACL allows an operation on resources of a type, and no ACL denies it on all of them.
     pub(crate) fn allows_some(
         &self,
-        subject: Subject<'_>,
+        subject: AclSubject<'_>,
         operation: Operation,
         kind: Kind,
     ) -> bool {

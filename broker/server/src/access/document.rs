@@ -15,7 +15,7 @@ pub(super) const MAX_BYTES: usize = 1_000_000;
 /// All rules. Unknown fields are refused, because a build that ignored a rule could allow too much.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Document {
+pub(crate) struct AccessDocument {
     #[serde(deserialize_with = "known_format")]
     format: u32,
     pub(crate) acls: BTreeSet<Acl>,
@@ -26,11 +26,11 @@ pub(crate) struct Document {
 /// A change that a single broker appends to the document's file.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Change {
+pub(super) enum AccessChange {
     AddAcls(BTreeSet<Acl>),
 }
 
-impl Default for Document {
+impl Default for AccessDocument {
     fn default() -> Self {
         Self {
             format: FORMAT,
@@ -41,12 +41,12 @@ impl Default for Document {
     }
 }
 
-impl Document {
+impl AccessDocument {
     /// Reads a file with its appended changes.
     pub(super) fn decode(content: &[u8]) -> Result<Self, String> {
         let (json, changes) = crate::change_log::split(content)?;
         let mut document: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
-        for Change::AddAcls(acls) in changes {
+        for AccessChange::AddAcls(acls) in changes {
             document.acls.extend(acls);
         }
         Ok(document)

@@ -18,11 +18,11 @@ use std::{
 use broker_protocol::ErrorCode;
 use tracing::warn;
 
-pub(crate) use self::document::Document;
+pub(crate) use self::document::AccessDocument;
 use self::{
-    acl::{Acl, Index},
-    document::{Change, MAX_BYTES},
-    quota::Debts,
+    acl::{Acl, AclIndex},
+    document::{AccessChange, MAX_BYTES},
+    quota::ThrottleDeadlines,
 };
 use crate::{
     change_log::ChangeLog,
@@ -40,9 +40,9 @@ const FILE_NAME: &str = "access.json";
 
 /// One version of the document, ready for use.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Rules {
-    pub(crate) document: Arc<Document>,
-    pub(crate) acls: Index,
+pub(crate) struct AccessRules {
+    pub(crate) document: Arc<AccessDocument>,
+    pub(crate) acls: AclIndex,
 }
 
 /// The rules in force, and the clients' debts under the quotas.
@@ -51,18 +51,18 @@ pub(crate) struct Access {
     path: PathBuf,
     /// Locked for the length of a change.
     log: Mutex<ChangeLog>,
-    rules: RwLock<Arc<Rules>>,
-    debts: Debts,
+    rules: RwLock<Arc<AccessRules>>,
+    debts: ThrottleDeadlines,
 }
 
 /// Reads the document of a data directory, if it has one.
 ///
 /// # Errors
 /// The file cannot be read or understood.
-pub(crate) fn read_document(data_dir: &Path) -> Result<Option<Document>, Error> {
+pub(crate) fn read_document(data_dir: &Path) -> Result<Option<AccessDocument>, Error> {
     let path = data_dir.join(FILE_NAME);
     match fs::read(&path) {
-        Ok(content) => Document::decode(&content)
+        Ok(content) => AccessDocument::decode(&content)
             .map(Some)
             .map_err(|reason| Error::Damaged { path, reason }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -84,7 +84,7 @@ impl Access {
             path: config.data_dir.join(FILE_NAME),
             log: Mutex::default(),
             rules: RwLock::default(),
-            debts: Debts::default(),
+            debts: ThrottleDeadlines::default(),
         };
         if config.cluster.is_none()
             && let Some(document) = read_document(&config.data_dir)?
@@ -94,17 +94,17 @@ impl Access {
         Ok(access)
     }
 
-    pub(crate) fn rules(&self) -> Arc<Rules> {
+    pub(crate) fn rules(&self) -> Arc<AccessRules> {
         Arc::clone(&self.rules.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn apply(&self, document: Arc<Document>, security: &Security) {
+    fn apply(&self, document: Arc<AccessDocument>, security: &Security) {
         if let Some(users) = security.users() {
             users.adopt(&document.users);
         }
         let has_new_quotas = document.quotas != self.rules().document.quotas;
-        let rules = Arc::new(Rules {
-            acls: Index::of(&document.acls),
+        let rules = Arc::new(AccessRules {
+            acls: AclIndex::of(&document.acls),
             document,
         });
         *self.rules.write().unwrap_or_else(PoisonError::into_inner) = rules;
@@ -122,7 +122,7 @@ impl Access {
         &self,
         log: &mut ChangeLog,
         security: &Security,
-        edit: impl FnOnce(&mut Document) -> T,
+        edit: impl FnOnce(&mut AccessDocument) -> T,
     ) -> Result<T, ChangeError> {
         let (result, edited) = self.rules().document.edited(edit)?;
         let Some(document) = edited else {
@@ -160,7 +160,7 @@ impl Access {
         if acls.is_empty() {
             return Ok(0);
         }
-        if !log.append(&self.path, &Change::AddAcls(acls.clone())) {
+        if !log.append(&self.path, &AccessChange::AddAcls(acls.clone())) {
             return self.rewrite(&mut log, security, |document| document.add_acls(&acls));
         }
         let mut rules = self.rules.write().unwrap_or_else(PoisonError::into_inner);
@@ -172,7 +172,7 @@ impl Access {
     }
 
     /// Applies the cluster's document and keeps a copy. Blocks on the disk.
-    pub(crate) fn follow(&self, document: Option<&Arc<Document>>, security: &Security) {
+    pub(crate) fn follow(&self, document: Option<&Arc<AccessDocument>>, security: &Security) {
         let known = Arc::clone(&self.rules().document);
         let document = document.cloned().unwrap_or_default();
         if Arc::ptr_eq(&document, &known) || document == known {

@@ -16,18 +16,18 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Access, Rules};
+use super::{Access, AccessRules};
 
 /// The debt that causes no pause.
 const BURST: Duration = Duration::from_secs(1);
 /// The longest pause, which stays below the usual timeout of a request. The rest of a debt goes to the next one.
-const MAX_PAUSE: Duration = Duration::from_secs(20);
+const MAX_THROTTLE: Duration = Duration::from_secs(20);
 /// The number of debts that are kept apart. Further clients share one.
 const MAX_DEBTS: usize = 65_536;
 
 /// The quantity that a quota limits, with Kafka's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) enum Measure {
+pub(crate) enum QuotaKind {
     #[serde(rename = "producer_byte_rate")]
     BytesIn,
     #[serde(rename = "consumer_byte_rate")]
@@ -37,7 +37,7 @@ pub(crate) enum Measure {
     RequestTime,
 }
 
-impl Measure {
+impl QuotaKind {
     pub(crate) const ALL: [Self; 3] = [Self::BytesIn, Self::BytesOut, Self::RequestTime];
 
     pub(crate) const fn key(self) -> &'static str {
@@ -52,7 +52,7 @@ impl Measure {
 /// The users or the client ids that a quota is for. An earlier variant takes precedence.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Scope {
+pub(crate) enum QuotaScope {
     Named(String),
     /// Each one separately.
     Each,
@@ -61,22 +61,22 @@ pub(crate) enum Scope {
 }
 
 /// The subject of a quota: its users, then its client ids.
-pub(crate) type Entity = (Scope, Scope);
+pub(crate) type QuotaEntity = (QuotaScope, QuotaScope);
 
 /// The limits of each entity.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(from = "Rows", into = "Rows")]
-pub(crate) struct Quotas(pub(crate) BTreeMap<Entity, BTreeMap<Measure, f64>>);
+#[serde(from = "QuotaRows", into = "QuotaRows")]
+pub(crate) struct Quotas(pub(crate) BTreeMap<QuotaEntity, BTreeMap<QuotaKind, f64>>);
 
-type Rows = Vec<(Entity, BTreeMap<Measure, f64>)>;
+type QuotaRows = Vec<(QuotaEntity, BTreeMap<QuotaKind, f64>)>;
 
-impl From<Rows> for Quotas {
-    fn from(rows: Rows) -> Self {
+impl From<QuotaRows> for Quotas {
+    fn from(rows: QuotaRows) -> Self {
         Self(rows.into_iter().collect())
     }
 }
 
-impl From<Quotas> for Rows {
+impl From<Quotas> for QuotaRows {
     fn from(quotas: Quotas) -> Self {
         quotas.0.into_iter().collect()
     }
@@ -84,14 +84,14 @@ impl From<Quotas> for Rows {
 
 /// The monotonic time at which each debt has passed, by a hash of its measure and its clients.
 #[derive(Debug, Default)]
-pub(super) struct Debts {
+pub(super) struct ThrottleDeadlines {
     until: Mutex<HashMap<u64, Duration>>,
     /// The second in which a full table was last swept.
     swept: AtomicU64,
     hasher: RandomState,
 }
 
-impl Debts {
+impl ThrottleDeadlines {
     pub(super) fn forgive(&self) {
         self.until
             .lock()
@@ -114,34 +114,40 @@ impl Debts {
         }
         let until = debts.entry(key).or_default();
         *until = now.max(*until).saturating_add(cost);
-        (*until - now).saturating_sub(BURST).min(MAX_PAUSE)
+        (*until - now).saturating_sub(BURST).min(MAX_THROTTLE)
     }
 }
 
 /// The quotas that apply to one client.
 #[derive(Debug)]
-pub(crate) struct Meter<'a> {
-    debts: &'a Debts,
+pub(crate) struct QuotaMeter<'a> {
+    debts: &'a ThrottleDeadlines,
     /// The measure, the rate, and the key of the debt.
-    limits: Vec<(Measure, f64, u64)>,
+    limits: Vec<(QuotaKind, f64, u64)>,
 }
 
 impl Access {
     /// Returns the quotas of a client, or `None` if it has none.
-    pub(crate) fn meter(&self, user: &str, client_id: &str) -> Option<Meter<'_>> {
-        let rules: Arc<Rules> =
+    pub(crate) fn meter(&self, user: &str, client_id: &str) -> Option<QuotaMeter<'_>> {
+        let rules: Arc<AccessRules> =
             Some(self.rules()).filter(|rules| !rules.document.quotas.0.is_empty())?;
-        let scopes = |name: &str| [Scope::Named(name.to_owned()), Scope::Each, Scope::All];
+        let scopes = |name: &str| {
+            [
+                QuotaScope::Named(name.to_owned()),
+                QuotaScope::Each,
+                QuotaScope::All,
+            ]
+        };
         let entities = scopes(user)
             .into_iter()
             .flat_map(|user| scopes(client_id).map(|client| (user.clone(), client)));
-        let mut limits: Vec<(Measure, f64, u64)> = Vec::new();
+        let mut limits: Vec<(QuotaKind, f64, u64)> = Vec::new();
         for ((users, clients), rates) in
             entities.filter_map(|entity| rules.document.quotas.0.get_key_value(&entity))
         {
             let debtor = (
-                (*users != Scope::All).then_some(user),
-                (*clients != Scope::All).then_some(client_id),
+                (*users != QuotaScope::All).then_some(user),
+                (*clients != QuotaScope::All).then_some(client_id),
             );
             for (measure, rate) in rates {
                 if limits.iter().all(|(known, ..)| known != measure) {
@@ -153,15 +159,15 @@ impl Access {
                 }
             }
         }
-        (!limits.is_empty()).then_some(Meter {
+        (!limits.is_empty()).then_some(QuotaMeter {
             debts: &self.debts,
             limits,
         })
     }
 }
 
-impl Meter<'_> {
-    fn limit(&self, wanted: Measure) -> Option<(f64, u64)> {
+impl QuotaMeter<'_> {
+    fn limit(&self, wanted: QuotaKind) -> Option<(f64, u64)> {
         self.limits
             .iter()
             .find(|(measure, ..)| *measure == wanted)
@@ -171,12 +177,12 @@ impl Meter<'_> {
     /// Returns the bytes that one response may hold without a long pause.
     #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
     pub(crate) fn max_bytes_out(&self) -> i32 {
-        self.limit(Measure::BytesOut)
+        self.limit(QuotaKind::BytesOut)
             .map_or(i32::MAX, |(rate, _)| (rate * BURST.as_secs_f64()) as i32)
     }
 
     /// Counts bytes, and returns the pause that they call for. `now` is monotonic time.
-    pub(crate) fn count_bytes(&self, measure: Measure, bytes: usize, now: Duration) -> Duration {
+    pub(crate) fn count_bytes(&self, measure: QuotaKind, bytes: usize, now: Duration) -> Duration {
         self.count(
             measure,
             u32::try_from(bytes).unwrap_or(u32::MAX).into(),
@@ -186,10 +192,10 @@ impl Meter<'_> {
 
     /// Like [`Self::count_bytes`], for the time of a request.
     pub(crate) fn count_time(&self, busy: Duration, now: Duration) -> Duration {
-        self.count(Measure::RequestTime, busy.as_secs_f64() * 100.0, now)
+        self.count(QuotaKind::RequestTime, busy.as_secs_f64() * 100.0, now)
     }
 
-    fn count(&self, measure: Measure, amount: f64, now: Duration) -> Duration {
+    fn count(&self, measure: QuotaKind, amount: f64, now: Duration) -> Duration {
         self.limit(measure).map_or(Duration::ZERO, |(rate, key)| {
             self.debts.add(
                 key,
@@ -206,7 +212,7 @@ mod tests {
 
     #[test]
     fn clients_have_their_own_debts_again_after_a_flood() {
-        let (debts, seconds) = (Debts::default(), Duration::from_secs);
+        let (debts, seconds) = (ThrottleDeadlines::default(), Duration::from_secs);
         for key in 1..=MAX_DEBTS as u64 + 1 {
             debts.add(key, seconds(1), seconds(1));
         }

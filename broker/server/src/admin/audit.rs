@@ -26,11 +26,11 @@ pub struct AuditPage {
     generated_at_ms: i64,
     problems: Vec<String>,
     audits: Vec<Box<RawValue>>,
-    cluster: Option<Cluster>,
+    cluster: Option<ClusterSection>,
 }
 
 #[derive(Debug, Default, Serialize)]
-struct Cluster {
+struct ClusterSection {
     topics: Vec<TopicRow>,
     groups: Vec<GroupLag>,
     mirrors: Vec<MirrorRow>,
@@ -129,7 +129,7 @@ impl AuditPage {
     pub(super) fn of_broker(shared: &Shared) -> Self {
         let mut page = Self::new(shared.clock.now_ms());
         page.add_saved(&shared.config.admin_audits);
-        page.cluster = Some(Cluster {
+        page.cluster = Some(ClusterSection {
             topics: topics(shared),
             groups: lag::of_groups(shared),
             mirrors: Vec::new(),

@@ -15,7 +15,7 @@ use super::{AuditPage, Pages, observe::observe};
 use crate::{mirrored::MirrorReport, shared::Shared};
 
 /// Timeout for reading disk statistics; after it, the previous values are reported.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The broker's health, tracked from before it opens until after it closes.
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ impl Pages for Health {
         if broker
             .member
             .as_ref()
-            .is_some_and(|member| !member.is_in_touch())
+            .is_some_and(|member| !member.has_live_session())
         {
             reasons.push("the broker has no session with ZooKeeper".to_owned());
         } else if !broker.groups.is_loaded() {
@@ -127,5 +127,5 @@ async fn alone<T: Send + 'static>(
         };
         broker.pool.run(run).await
     };
-    timeout(PATIENCE, running).await.ok()?.ok()
+    timeout(DISK_TIMEOUT, running).await.ok()?.ok()
 }

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The time after which another broker's partitions count as unknown.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timestamps that stand for a log's start and its high watermark.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -49,7 +49,7 @@ pub(super) struct GroupLag {
     pub(super) unknown_partitions: i64,
 }
 
-/// Returns the lag of each group in each topic where it has a commit, the worst first. Blocks for up to [`PATIENCE`], so
+/// Returns the lag of each group in each topic where it has a commit, the worst first. Blocks for up to [`PEER_TIMEOUT`], so
 /// it must run on the pool.
 pub(super) fn of_groups(shared: &Shared) -> Vec<GroupLag> {
     let mut commits = Vec::new();
@@ -187,7 +187,7 @@ async fn list_offsets(
         topics: topics.collect(),
         ..Default::default()
     };
-    let response = timeout(PATIENCE, member.call(leader, request, PATIENCE)).await;
+    let response = timeout(PEER_TIMEOUT, member.call(leader, request, PEER_TIMEOUT)).await;
     let mut offsets = HashMap::new();
     for topic in response.ok().flatten().unwrap_or_default().topics {
         let found = topic.partitions.iter().filter(|one| one.error_code == 0);

@@ -13,7 +13,7 @@ mod hosts;
 mod lag;
 mod mirrors;
 mod observe;
-mod places;
+mod slots;
 
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -38,7 +38,7 @@ pub use self::audit::{AUDIT_FORMAT, AUDIT_VERSION, AuditPage, MAX_AUDIT_BYTES};
 pub(crate) use self::health::Health;
 pub use self::hosts::AdminHosts;
 pub use self::mirrors::mirror_metrics;
-use self::places::{Place, Places};
+use self::slots::{AdminPermit, AdminSlots};
 use crate::{
     clock::{Clock as _, SystemClock},
     error::Error,
@@ -153,7 +153,10 @@ async fn accept(
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
-    let places = Arc::new(Places::new(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_ADDRESS));
+    let slots = Arc::new(AdminSlots::new(
+        MAX_CONNECTIONS,
+        MAX_CONNECTIONS_PER_ADDRESS,
+    ));
     loop {
         let accepted = tokio::select! {
             () = stop.cancelled() => return,
@@ -167,7 +170,7 @@ async fn accept(
                 continue;
             }
         };
-        let Some(place) = places.enter(peer.ip()) else {
+        let Some(place) = slots.enter(peer.ip()) else {
             continue;
         };
         let serving = serve(stream, Arc::clone(&hosts), Arc::clone(&pages), place);
@@ -176,7 +179,12 @@ async fn accept(
     }
 }
 
-async fn serve(stream: TcpStream, hosts: Arc<AdminHosts>, pages: Arc<impl Pages>, place: Place) {
+async fn serve(
+    stream: TcpStream,
+    hosts: Arc<AdminHosts>,
+    pages: Arc<impl Pages>,
+    place: AdminPermit,
+) {
     let evicted = place.evicted.clone();
     let service = service_fn(|request| {
         place.has_request();

@@ -16,7 +16,7 @@ const MAX_LAG_SERIES: usize = 2000;
 
 /// Sums over all partitions.
 #[derive(Debug, Default)]
-struct Sum {
+struct PartitionTotals {
     online: usize,
     offline: usize,
     segments: usize,
@@ -24,7 +24,7 @@ struct Sum {
     unflushed_bytes: u64,
 }
 
-/// Updates [`crate::metrics::State`]. Blocks on the disk and briefly on appends.
+/// Updates [`crate::metrics::SampledMetrics`]. Blocks on the disk and briefly on appends.
 pub(super) fn observe(shared: &Shared) {
     let state = &shared.metrics.state;
     let each = shared.config.metrics_per_partition;
@@ -40,7 +40,7 @@ pub(super) fn observe(shared: &Shared) {
         observe_cluster(&state.cluster, member);
     }
     let topics = shared.topics.all();
-    let mut sum = Sum::default();
+    let mut sum = PartitionTotals::default();
     for topic in &topics {
         for (index, partition) in topic.indexed() {
             match partition.filter(|partition| sum.add(partition)) {
@@ -76,7 +76,7 @@ pub(super) fn observe(shared: &Shared) {
     }
 }
 
-impl Sum {
+impl PartitionTotals {
     /// Adds an online partition to the sums. Returns false if it is offline.
     fn add(&mut self, partition: &Partition) -> bool {
         let looked = partition.with_log(|log| Ok((log.segments(), log.unflushed_bytes())));
@@ -159,8 +159,8 @@ fn observe_cluster(gauges: &ClusterState, member: &Member) {
         .controller
         .is_some_and(|(node, _)| node.brokerid == member.id());
     gauges.set([
-        usize::from(member.is_in_touch()),
-        usize::from(is_controller && member.is_in_touch()),
+        usize::from(member.has_live_session()),
+        usize::from(is_controller && member.has_live_session()),
         view.brokers.len(),
         view.states().filter(|state| state.leader.is_none()).count(),
         led(|_, _| true),

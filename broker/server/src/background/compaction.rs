@@ -19,10 +19,10 @@ use super::{
     pause_unless,
 };
 use crate::{
-    pool::Failed,
+    pool::JobFailed,
     quantity::millis,
-    replica::partition::{Partition, Unavailable},
-    seldom::warn_seldom,
+    rate_limited::warn_rate_limited,
+    replica::partition::{Partition, PartitionError},
     shared::Shared,
 };
 
@@ -33,7 +33,7 @@ const RETRY: Duration = Duration::from_secs(600);
 const TICK: Duration = Duration::from_secs(1);
 
 /// The result of one compaction.
-enum Outcome {
+enum CompactionOutcome {
     Done,
     /// The log changed concurrently, or the broker is stopping.
     GivenUp,
@@ -55,15 +55,15 @@ pub(crate) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
             let (this, token) = (Arc::clone(&shared), stop.clone());
             let compact = move || compact_dirtiest(&this, &left_alone, &token);
             match shared.pool.run(compact).await {
-                Ok(Some((_, Outcome::Done))) => {}
-                Ok(Some((id, Outcome::Failed))) => {
+                Ok(Some((_, CompactionOutcome::Done))) => {}
+                Ok(Some((id, CompactionOutcome::Failed))) => {
                     failed.insert(id, now);
                 }
-                Ok(Some((id, Outcome::GivenUp))) => {
+                Ok(Some((id, CompactionOutcome::GivenUp))) => {
                     given_up.insert(id);
                 }
                 Ok(None) => break,
-                Err(Failed) => {
+                Err(JobFailed) => {
                     warn!("internal error during compaction");
                     break;
                 }
@@ -120,23 +120,23 @@ fn compact_dirtiest(
     shared: &Shared,
     left_alone: &HashSet<TopicPartition>,
     stop: &CancellationToken,
-) -> Option<(TopicPartition, Outcome)> {
+) -> Option<(TopicPartition, CompactionOutcome)> {
     let now_ms = shared.steady_now_ms();
     let due = partitions(shared, stop)
         .filter(|partition| !left_alone.contains(partition.id()))
         .filter_map(|partition| Some((dirtiness(&partition, now_ms)?, partition)));
     let (_, partition) = due.max_by_key(|(dirty, _)| dirty.millionths)?;
     let outcome = match compact(shared, &partition, now_ms, stop) {
-        Ok(true) => Outcome::Done,
-        Ok(false) => Outcome::GivenUp,
+        Ok(true) => CompactionOutcome::Done,
+        Ok(false) => CompactionOutcome::GivenUp,
         // Its topic was deleted, or the broker stops.
-        Err(_) if partition.is_closed() => Outcome::GivenUp,
+        Err(_) if partition.is_closed() => CompactionOutcome::GivenUp,
         Err(error) => {
             warn!(
                 partition = %partition.id(), error = error.message(), retry = ?RETRY,
                 "cannot compact the partition"
             );
-            Outcome::Failed
+            CompactionOutcome::Failed
         }
     };
     Some((partition.id().clone(), outcome))
@@ -168,7 +168,7 @@ fn compact(
     partition: &Partition,
     now_ms: i64,
     stop: &CancellationToken,
-) -> Result<bool, Unavailable> {
+) -> Result<bool, PartitionError> {
     let limits = CompactionLimits {
         map_bytes: usize::try_from(shared.config.compaction_memory.as_u64()).unwrap_or(usize::MAX),
     };
@@ -199,12 +199,12 @@ fn compact(
 }
 
 /// Returns true if the largest temporary segment fits without using the reserved free space.
-fn has_room(shared: &Shared, needed: u64) -> Result<bool, Unavailable> {
+fn has_room(shared: &Shared, needed: u64) -> Result<bool, PartitionError> {
     let floor = shared.config.min_free_bytes.as_u64();
     let free = shared.topics.dir().free_bytes()?;
     let has_room = free >= floor.saturating_add(needed);
     if !has_room {
-        warn_seldom!(
+        warn_rate_limited!(
             free,
             floor,
             needed,

@@ -23,9 +23,9 @@ use super::compaction;
 use crate::{
     background::pause_unless,
     coordinator::transactions,
-    pool::Failed,
+    pool::JobFailed,
     replica::partition::Partition,
-    security::reload::{Reloader, Why},
+    security::reload::{ReloadTrigger, Reloader},
     shared::Shared,
 };
 
@@ -97,7 +97,7 @@ async fn run(
     work: fn(&Shared, &CancellationToken),
 ) {
     let (this, token) = (Arc::clone(shared), stop.clone());
-    if shared.pool.run(move || work(&this, &token)).await == Err(Failed) {
+    if shared.pool.run(move || work(&this, &token)).await == Err(JobFailed) {
         warn!("internal error during housekeeping");
     }
 }
@@ -225,12 +225,12 @@ pub(crate) async fn reload_security(
     loop {
         let why = tokio::select! {
             () = stop.cancelled() => return,
-            () = reloader.requests.notified() => Why::Asked,
-            _ = ticks.tick(), if has_files => Why::Interval,
+            () = reloader.requests.notified() => ReloadTrigger::Asked,
+            _ = ticks.tick(), if has_files => ReloadTrigger::Interval,
         };
         let this = Arc::clone(&shared);
         let look = move || this.security.refresh(why, this.clock.now_ms());
-        if shared.pool.run(look).await == Err(Failed) {
+        if shared.pool.run(look).await == Err(JobFailed) {
             warn!("internal error while reloading certificates and users");
         }
     }

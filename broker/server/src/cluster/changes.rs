@@ -11,14 +11,14 @@ pub(crate) use self::in_cluster::{
     MIN_ISR, check_replicas, create as create_in_cluster, create_as,
 };
 use super::topic_config::Overrides;
-use crate::{cluster::node::Node, error::change::ChangeError, pool::Failed};
+use crate::{cluster::node::Node, error::change::ChangeError, pool::JobFailed};
 
 pub(crate) mod access;
 mod in_cluster;
 
 /// The partitions and replicas of a new topic.
 #[derive(Debug, Clone)]
-pub(crate) enum Shape {
+pub(crate) enum ReplicaAssignment {
     /// The broker chooses the replicas; `factor` is `None` for the default.
     Spread {
         partitions: usize,
@@ -30,9 +30,9 @@ pub(crate) enum Shape {
 
 /// A topic to create.
 #[derive(Debug, Clone)]
-pub(crate) struct Wish {
+pub(crate) struct TopicSpec {
     pub(crate) name: TopicName,
-    pub(crate) shape: Shape,
+    pub(crate) shape: ReplicaAssignment,
     pub(crate) overrides: Overrides,
     /// Checks the wish without creating anything.
     pub(crate) validate_only: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Wish {
 
 /// A topic that was created or validated.
 #[derive(Debug)]
-pub(crate) struct Created {
+pub(crate) struct CreatedTopic {
     /// Nil after a validation.
     pub(crate) topic_id: Uuid,
     pub(crate) partitions: usize,
@@ -49,16 +49,16 @@ pub(crate) struct Created {
 }
 
 /// Creates a topic.
-pub(crate) async fn create(node: &Arc<Node>, wish: Wish) -> Result<Created, ChangeError> {
+pub(crate) async fn create(node: &Arc<Node>, spec: TopicSpec) -> Result<CreatedTopic, ChangeError> {
     if let Some(member) = &node.member {
-        return in_cluster::create(member, &node.config, wish).await;
+        return in_cluster::create(member, &node.config, spec).await;
     }
-    let partitions = match &wish.shape {
-        Shape::Spread {
+    let partitions = match &spec.shape {
+        ReplicaAssignment::Spread {
             partitions,
             factor: None | Some(1),
         } => *partitions,
-        Shape::Spread {
+        ReplicaAssignment::Spread {
             factor: Some(factor),
             ..
         } => {
@@ -69,25 +69,25 @@ pub(crate) async fn create(node: &Arc<Node>, wish: Wish) -> Result<Created, Chan
                 message,
             ));
         }
-        Shape::Assigned(replicas) => {
+        ReplicaAssignment::Assigned(replicas) => {
             check_alone(node, replicas)?;
             replicas.len()
         }
     };
     on_disk(node, move |node| {
-        let topic_id = if wish.validate_only {
-            node.topics.check_create(&wish.name, partitions)?;
+        let topic_id = if spec.validate_only {
+            node.topics.check_create(&spec.name, partitions)?;
             Uuid::nil()
         } else {
             node.topics
-                .create(&wish.name, partitions, wish.overrides.clone())?
+                .create(&spec.name, partitions, spec.overrides.clone())?
                 .topic_id
         };
-        Ok(Created {
+        Ok(CreatedTopic {
             topic_id,
             partitions,
             factor: 1,
-            overrides: wish.overrides,
+            overrides: spec.overrides,
         })
     })
     .await
@@ -154,7 +154,7 @@ pub(crate) async fn on_disk<T: Send + 'static>(
 ) -> Result<T, ChangeError> {
     let this = Arc::clone(node);
     let changed = node.pool.run(move || change(&this)).await;
-    changed.unwrap_or_else(|Failed| {
+    changed.unwrap_or_else(|JobFailed| {
         let message = "the change failed with an internal broker error";
         Err(ChangeError::refusal(ErrorCode::KafkaStorageError, message))
     })

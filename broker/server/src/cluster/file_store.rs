@@ -68,7 +68,7 @@ impl MirrorOf {
 /// A topic that is deleted in the metadata while its directories may still be there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Deleting {
+pub(crate) struct PendingDeletion {
     /// The deleted topic's name.
     pub(crate) topic: String,
     /// The deleted topic's id. A recreated topic has a different one.
@@ -84,7 +84,7 @@ pub(crate) trait MetadataStore: Debug + Send + Sync {
     /// All topics.
     fn topics(&self) -> BTreeMap<TopicName, TopicRecord>;
     /// Topics whose directories are still to be removed.
-    fn deleting(&self) -> Vec<Deleting>;
+    fn deleting(&self) -> Vec<PendingDeletion>;
     /// Adds a topic. Fails if it exists.
     fn create_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error>;
     /// Replaces a topic's record. Fails if it does not exist.
@@ -106,7 +106,7 @@ pub(crate) trait MetadataStore: Debug + Send + Sync {
 pub(crate) struct EmbeddedMetadata {
     path: PathBuf,
     cluster_id: String,
-    body: Mutex<Body>,
+    body: Mutex<TopicsFile>,
     /// Locked after `body`.
     log: Mutex<ChangeLog>,
     /// Fsyncs a directory. Tests replace it to inject failures.
@@ -115,11 +115,11 @@ pub(crate) struct EmbeddedMetadata {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Body {
+struct TopicsFile {
     next_producer_id: i64,
     #[serde(deserialize_with = "named")]
     topics: BTreeMap<String, TopicRecord>,
-    deleting: Vec<Deleting>,
+    deleting: Vec<PendingDeletion>,
     #[serde(default, skip_serializing_if = "is_zero")]
     newest_mirror_epoch: i32,
 }
@@ -129,10 +129,10 @@ const fn is_zero(number: &i32) -> bool {
     *number == 0
 }
 
-/// A change of the [`Body`], in its stored form.
+/// A change of the [`TopicsFile`], in its stored form.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Change {
+enum TopicsChange {
     /// Inserts or replaces topics.
     Put(#[serde(deserialize_with = "named")] BTreeMap<String, TopicRecord>),
     Delete(Vec<String>),
@@ -140,35 +140,37 @@ enum Change {
     NextProducerId(i64),
 }
 
-impl Change {
+impl TopicsChange {
     fn put(name: &TopicName, record: &TopicRecord) -> Self {
         Self::Put([(name.to_string(), record.clone())].into())
     }
 }
 
-impl Body {
-    fn apply(&mut self, change: Change) {
+impl TopicsFile {
+    fn apply(&mut self, change: TopicsChange) {
         match change {
-            Change::Put(topics) => {
+            TopicsChange::Put(topics) => {
                 for (topic, record) in topics {
                     self.note_mirror_epoch(&record);
                     self.topics.insert(topic, record);
                 }
             }
-            Change::Delete(topics) => {
+            TopicsChange::Delete(topics) => {
                 for topic in topics {
                     if let Some(record) = self.topics.remove(&topic) {
                         // Older files do not record the newest mirror epoch.
                         self.note_mirror_epoch(&record);
-                        self.deleting.push(Deleting {
+                        self.deleting.push(PendingDeletion {
                             topic,
                             topic_id: record.topic_id,
                         });
                     }
                 }
             }
-            Change::FinishDelete(ids) => self.deleting.retain(|gone| !ids.contains(&gone.topic_id)),
-            Change::NextProducerId(id) => self.next_producer_id = id,
+            TopicsChange::FinishDelete(ids) => {
+                self.deleting.retain(|gone| !ids.contains(&gone.topic_id));
+            }
+            TopicsChange::NextProducerId(id) => self.next_producer_id = id,
         }
     }
 
@@ -230,7 +232,7 @@ impl EmbeddedMetadata {
                 path: path.clone(),
                 reason,
             })?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Body::default(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => TopicsFile::default(),
             Err(source) => {
                 return Err(Error::File {
                     operation: "read",
@@ -248,7 +250,7 @@ impl EmbeddedMetadata {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Body> {
+    fn lock(&self) -> MutexGuard<'_, TopicsFile> {
         // Applying a change cannot fail, so a panic elsewhere leaves nothing half done.
         self.body.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -258,7 +260,7 @@ impl EmbeddedMetadata {
     }
 
     /// Makes a change durable, and then applies it.
-    fn change(&self, body: &mut Body, change: Change) -> Result<(), Error> {
+    fn change(&self, body: &mut TopicsFile, change: TopicsChange) -> Result<(), Error> {
         if self.log().append(&self.path, &change) {
             body.apply(change);
             return Ok(());
@@ -266,7 +268,11 @@ impl EmbeddedMetadata {
         self.rewrite(body, |body| body.apply(change))
     }
 
-    fn rewrite(&self, body: &mut Body, edit: impl FnOnce(&mut Body)) -> Result<(), Error> {
+    fn rewrite(
+        &self,
+        body: &mut TopicsFile,
+        edit: impl FnOnce(&mut TopicsFile),
+    ) -> Result<(), Error> {
         let mut changed = body.clone();
         edit(&mut changed);
         let content = render(&changed);
@@ -283,7 +289,7 @@ impl EmbeddedMetadata {
     }
 
     /// Restores the file after a change that did not become durable, so that a restart does not apply it.
-    fn take_back(&self, body: &Body) {
+    fn take_back(&self, body: &TopicsFile) {
         if let Err(failed) =
             replace_file_with(&self.path, render(body).as_bytes(), self.sync_folder)
             && !failed.new_content
@@ -318,7 +324,7 @@ impl MetadataStore for EmbeddedMetadata {
         body.topics.iter().filter_map(named).collect()
     }
 
-    fn deleting(&self) -> Vec<Deleting> {
+    fn deleting(&self) -> Vec<PendingDeletion> {
         self.lock().deleting.clone()
     }
 
@@ -329,24 +335,27 @@ impl MetadataStore for EmbeddedMetadata {
                 topic: name.to_string(),
             });
         }
-        self.change(&mut body, Change::put(name, record))
+        self.change(&mut body, TopicsChange::put(name, record))
     }
 
     fn update_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error> {
         let mut body = self.lock();
         body.require(name)?;
-        self.change(&mut body, Change::put(name, record))
+        self.change(&mut body, TopicsChange::put(name, record))
     }
 
     fn delete_topics(&self, names: &[TopicName]) -> Result<(), Error> {
         let mut body = self.lock();
         names.iter().try_for_each(|name| body.require(name))?;
         let names = names.iter().map(ToString::to_string).collect();
-        self.change(&mut body, Change::Delete(names))
+        self.change(&mut body, TopicsChange::Delete(names))
     }
 
     fn finish_delete(&self, topic_ids: &HashSet<Uuid>) -> Result<(), Error> {
-        self.change(&mut self.lock(), Change::FinishDelete(topic_ids.clone()))
+        self.change(
+            &mut self.lock(),
+            TopicsChange::FinishDelete(topic_ids.clone()),
+        )
     }
 
     fn raise_leader_epochs(&self, at_least: i32) -> Result<(), Error> {
@@ -369,18 +378,18 @@ impl MetadataStore for EmbeddedMetadata {
         let mut body = self.lock();
         let start = body.next_producer_id;
         let end = start.saturating_add(i64::from(count));
-        self.change(&mut body, Change::NextProducerId(end))?;
+        self.change(&mut body, TopicsChange::NextProducerId(end))?;
         Ok(start..end)
     }
 }
 
-fn render(body: &Body) -> String {
+fn render(body: &TopicsFile) -> String {
     seal(FORMAT, body)
 }
 
-fn parse(content: &[u8]) -> Result<Body, String> {
+fn parse(content: &[u8]) -> Result<TopicsFile, String> {
     let (document, changes) = change_log::split(content)?;
-    let mut body: Body = unseal(FORMAT, document)?;
+    let mut body: TopicsFile = unseal(FORMAT, document)?;
     for change in changes {
         body.apply(change);
     }
@@ -518,7 +527,7 @@ mod tests {
             ..kept
         };
         assert_eq!(again.topics(), [(topic("kept"), expected)].into());
-        let deleting = Deleting {
+        let deleting = PendingDeletion {
             topic: "gone".to_owned(),
             topic_id: gone.topic_id,
         };

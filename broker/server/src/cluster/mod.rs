@@ -6,7 +6,7 @@
 //!                           ▲                   │
 //!                           └─── controller ◄───┘
 //! ```
-//! - `topics`, `topic_config`, `layout`: the topics that handlers look up, their settings, their leaders.
+//! - `topics`, `topic_config`, `metadata`: the topics that handlers look up, their settings, their leaders.
 //! - `changes`: creating, growing, configuring and deleting topics, in either store.
 //! - `file_store`: a single broker's store. `zookeeper`: a cluster's store.
 //! - `member`: this broker's life in a cluster. `controller`: the one broker that elects leaders.
@@ -15,8 +15,8 @@
 pub(crate) mod changes;
 pub(crate) mod controller;
 pub(crate) mod file_store;
-pub(crate) mod layout;
 pub(crate) mod member;
+pub(crate) mod metadata;
 pub(crate) mod node;
 pub(crate) mod replication;
 pub(crate) mod topic_config;

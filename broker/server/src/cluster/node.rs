@@ -16,13 +16,13 @@ use crate::{
     config::BrokerConfig,
     error::{Error, cluster::ClusterError},
     metrics::Metrics,
-    pool::{Failed, Pool},
+    pool::{BlockingPool, JobFailed},
+    rate_limited::warn_rate_limited,
     replica::{
-        partition::Now,
-        space::{Full, Space},
+        partition::AppendTime,
+        space::{DiskFull, DiskSpace},
     },
     security::Security,
-    seldom::warn_seldom,
     steady_clock::SteadyClock,
 };
 
@@ -43,9 +43,9 @@ pub(crate) struct Node {
     /// The membership in a cluster; `None` for a single broker.
     pub(crate) member: Option<Arc<Member>>,
     /// The pool for blocking work.
-    pub(crate) pool: Pool,
+    pub(crate) pool: BlockingPool,
     /// The free space guard.
-    pub(crate) space: Space,
+    pub(crate) space: DiskSpace,
     /// Certificates, keys and users.
     pub(crate) security: Security,
     /// ACLs, quotas, and the users that Kafka's API keeps.
@@ -58,8 +58,8 @@ pub(crate) struct Node {
 
 impl Node {
     /// The time of an append.
-    pub(crate) fn now(&self) -> Now {
-        Now {
+    pub(crate) fn now(&self) -> AppendTime {
+        AppendTime {
             wall_ms: self.clock.now_ms(),
             monotonic: self.clock.monotonic(),
         }
@@ -74,7 +74,7 @@ impl Node {
     ///
     /// # Errors
     /// Less than `min_free_bytes` would be left.
-    pub(crate) fn take_space(&self, bytes: usize, now: Duration) -> Result<(), Full> {
+    pub(crate) fn take_space(&self, bytes: usize, now: Duration) -> Result<(), DiskFull> {
         let free = || self.topics.dir().free_bytes().ok();
         self.space.take(bytes, now, free)
     }
@@ -96,7 +96,7 @@ impl Node {
     /// A block of ids could not be reserved in the metadata.
     pub(crate) async fn fresh_producer_id(self: &Arc<Self>) -> Result<i64, ErrorCode> {
         self.next_producer_id().await.map_err(|error| {
-            warn_seldom!(
+            warn_rate_limited!(
                 error = &error as &dyn std::error::Error,
                 "cannot allocate a producer id"
             );
@@ -135,7 +135,7 @@ impl Node {
         let reserved = self
             .pool
             .run(move || this.topics.reserve_producer_ids(PRODUCER_ID_BLOCK));
-        reserved.await.unwrap_or_else(|Failed| {
+        reserved.await.unwrap_or_else(|JobFailed| {
             Err(Error::Internal {
                 operation: "reserving producer ids",
             })

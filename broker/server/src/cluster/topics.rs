@@ -1,6 +1,6 @@
 //! The broker's topics: lookups, and changes that are durable before they are visible.
 //!
-//! Lookups take a read lock for the length of a map access. In a cluster, `hosting` derives the topics from ZooKeeper.
+//! Lookups take a read lock for the length of a map access. In a cluster, `reconciler` derives the topics from ZooKeeper.
 //! A single broker's changes run one at a time on a blocking thread, each in an order that a crash at any point leaves
 //! repairable at the next start:
 //!
@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use crate::{
     cluster::{
-        file_store::{Deleting, MetadataStore, MirrorOf, TopicRecord},
+        file_store::{MetadataStore, MirrorOf, PendingDeletion, TopicRecord},
         topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE, TopicConfig},
     },
     config::BrokerConfig,
@@ -30,7 +30,7 @@ use crate::{
 
 pub(crate) use self::topic::Topic;
 
-mod hosting;
+mod reconciler;
 mod topic;
 
 /// Returns the minimum leader epoch at startup: the seconds since 2026. This keeps a restored backup from
@@ -47,13 +47,13 @@ pub(crate) fn is_internal(name: &str) -> bool {
 }
 
 #[derive(Debug, Default)]
-struct Index {
+struct TopicIndex {
     by_name: BTreeMap<TopicName, Arc<Topic>>,
     by_id: HashMap<Uuid, TopicName>,
     partitions: usize,
 }
 
-impl Index {
+impl TopicIndex {
     fn insert(&mut self, topic: Arc<Topic>) {
         self.remove(&topic.name);
         self.partitions += topic.partitions.len();
@@ -82,8 +82,8 @@ pub(crate) struct Topics {
     /// Unset until a new member has read it from ZooKeeper.
     cluster_id: OnceLock<String>,
     /// Locked after `changing`.
-    loose: Mutex<hosting::Loose>,
-    index: RwLock<Index>,
+    unassigned: Mutex<reconciler::UnassignedLogs>,
+    index: RwLock<TopicIndex>,
     /// Held for the length of a change; taken before `index`, never inside it.
     changing: Mutex<()>,
     flush_seconds: Histogram,
@@ -166,7 +166,7 @@ impl Topics {
                 .as_ref()
                 .map_or_else(OnceLock::new, |store| store.cluster_id().into()),
             store,
-            loose: Mutex::default(),
+            unassigned: Mutex::default(),
             index: RwLock::default(),
             changing: Mutex::new(()),
             flush_seconds,
@@ -272,7 +272,7 @@ impl Topics {
         self.store()?.reserve_producer_ids(count)
     }
 
-    fn read<T>(&self, look: impl FnOnce(&Index) -> T) -> T {
+    fn read<T>(&self, look: impl FnOnce(&TopicIndex) -> T) -> T {
         // The index is only changed by single insertions and removals, which do not panic half-way.
         look(&self.index.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -398,7 +398,7 @@ impl Topics {
             node_id: self.config.node_id,
         };
         if let Err(error) = self.store()?.create_topic(name, &topic.record()) {
-            self.unmake([&topic], 0);
+            self.remove_created([&topic], 0);
             return Err(error.into());
         }
         let topic = self.publish(topic);
@@ -421,7 +421,7 @@ impl Topics {
             ..Topic::clone(&old)
         };
         if let Err(error) = self.store()?.update_topic(&topic.name, &topic.record()) {
-            self.unmake([&topic], old.partitions.len());
+            self.remove_created([&topic], old.partitions.len());
             return Err(error.into());
         }
         self.publish(topic);
@@ -557,7 +557,7 @@ impl Topics {
                 .remove(name);
             info!(topic = %name, "topic deleted");
         }
-        if self.unmake(topics.iter().map(|topic| &**topic), 0) {
+        if self.remove_created(topics.iter().map(|topic| &**topic), 0) {
             // The topics are gone either way, and the caller must still forget their committed offsets.
             let ids = topics.iter().map(|topic| topic.topic_id).collect();
             if let Err(error) = self.store()?.finish_delete(&ids) {
@@ -590,7 +590,11 @@ impl Topics {
 
     /// Closes and removes the topics' partitions from index `first`. Returns true if all directories are
     /// gone, including any that could not be opened.
-    fn unmake<'a>(&self, topics: impl IntoIterator<Item = &'a Topic>, first: usize) -> bool {
+    fn remove_created<'a>(
+        &self,
+        topics: impl IntoIterator<Item = &'a Topic>,
+        first: usize,
+    ) -> bool {
         let (mut logs, mut removed) = (Vec::new(), Ok(()));
         let slots = topics.into_iter().flat_map(|topic| {
             let slots = topic.partitions.iter().enumerate().skip(first);
@@ -623,10 +627,10 @@ impl Topics {
         let partitions = topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().flatten());
-        let loose = std::mem::take(&mut self.loose().logs);
+        let unassigned = std::mem::take(&mut self.unassigned().logs);
         partitions
             .filter_map(|partition| partition.close())
-            .chain(loose.into_values())
+            .chain(unassigned.into_values())
             .collect()
     }
 }
@@ -635,7 +639,7 @@ impl Topics {
 fn finish_deletions(
     opened: &Opened,
     store: &dyn MetadataStore,
-    deleting: &[Deleting],
+    deleting: &[PendingDeletion],
 ) -> Result<(), Error> {
     let (topics, mut finished) = (store.topics(), HashSet::new());
     for gone in deleting {

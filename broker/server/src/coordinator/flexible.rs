@@ -6,7 +6,7 @@ use broker_protocol::{
 };
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::records::Unreadable;
+use super::records::RecordError;
 
 fn put_length(out: &mut BytesMut, length: usize) {
     // Each value is part of a request or of a topic, and so far shorter.
@@ -44,27 +44,27 @@ pub(super) fn put_tags(out: &mut BytesMut, fields: &[(u32, &[u8])]) {
     }
 }
 
-pub(super) fn nullable(buf: &mut Bytes) -> Result<Option<ByteString>, Unreadable> {
+pub(super) fn nullable(buf: &mut Bytes) -> Result<Option<ByteString>, RecordError> {
     Ok(get_string(buf, LengthForm::Compact)?)
 }
 
-pub(super) fn text(buf: &mut Bytes, what: &'static str) -> Result<ByteString, Unreadable> {
-    nullable(buf)?.ok_or(Unreadable::Null(what))
+pub(super) fn text(buf: &mut Bytes, what: &'static str) -> Result<ByteString, RecordError> {
+    nullable(buf)?.ok_or(RecordError::Null(what))
 }
 
 /// Reads an array; null counts as empty.
 pub(super) fn array<T, C: FromIterator<T>>(
     buf: &mut Bytes,
     form: LengthForm,
-    mut read: impl FnMut(&mut Bytes) -> Result<T, Unreadable>,
-) -> Result<C, Unreadable> {
+    mut read: impl FnMut(&mut Bytes) -> Result<T, RecordError>,
+) -> Result<C, RecordError> {
     (0..get_length(buf, form)?.unwrap_or(0))
         .map(|_| read(buf))
         .collect()
 }
 
 /// Reads the end of a struct.
-pub(super) fn tags(buf: &mut Bytes) -> Result<Vec<(u32, Bytes)>, Unreadable> {
+pub(super) fn tags(buf: &mut Bytes) -> Result<Vec<(u32, Bytes)>, RecordError> {
     let field = |buf: &mut Bytes| {
         let (tag, size) = (get_uvarint(buf)?, get_uvarint(buf)?);
         Ok((tag, take(buf, size as usize)?))

@@ -11,10 +11,10 @@ use bytes::Bytes;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    member::{Member, Profile},
-    records::{Committed, Entry, Key, decode},
-    requests::{Caller, Join, Sync},
-    state::{At, Group, Journal, State},
+    member::{GroupMember, MemberProfile},
+    records::{CommittedOffset, JournalEntry, RecordKey, decode},
+    requests::{JoinParams, RequestingMember, SyncParams},
+    state::{Group, GroupContext, GroupState, Journal},
 };
 use crate::config::groups::Config;
 
@@ -23,24 +23,24 @@ const KNOWN: usize = 8;
 /// Steps of a rebalance that may be due at the same time.
 const STEPS: usize = 4;
 /// The number of timer expiries within which every waiting member must get a response.
-const PATIENCE: usize = 64;
+const MAX_EXPIRIES: usize = 64;
 
 /// An in-memory journal of decoded records.
 #[derive(Default)]
 struct Notebook {
-    last: RefCell<Option<Entry>>,
+    last: RefCell<Option<JournalEntry>>,
     refuses: bool,
 }
 
 impl Journal for Notebook {
-    fn write(&self, records: &[(Key, Option<Bytes>)]) -> Result<(), ErrorCode> {
+    fn write(&self, records: &[(RecordKey, Option<Bytes>)]) -> Result<(), ErrorCode> {
         if self.refuses {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         for (key, value) in records {
             let entry = decode(Some(&key.encode()), value.as_deref());
             let entry = entry.expect("an encoded record decodes");
-            if let Entry::Group { .. } = entry {
+            if let JournalEntry::Group { .. } = entry {
                 *self.last.borrow_mut() = Some(entry);
             }
         }
@@ -108,14 +108,14 @@ fn decode_record(input: &[u8]) {
     let Ok(entry) = decode(Some(key), Some(value)) else {
         return;
     };
-    if let Entry::Group {
+    if let JournalEntry::Group {
         group: id,
         stored: Some(stored),
     } = entry
     {
         let encoded = stored.encode();
         let again = decode(
-            Some(&Key::Group { group: id.clone() }.encode()),
+            Some(&RecordKey::Group { group: id.clone() }.encode()),
             Some(&encoded),
         );
         assert!(again.is_ok(), "{again:?}");
@@ -142,8 +142,8 @@ impl Bench {
         }
     }
 
-    fn with<T>(&mut self, change: impl FnOnce(&mut Group, &At<'_>) -> T) -> T {
-        let at = At {
+    fn with<T>(&mut self, change: impl FnOnce(&mut Group, &GroupContext<'_>) -> T) -> T {
+        let at = GroupContext {
             topics: &super::consumers::FixedTopics(&[]),
             now: self.now,
             wall_ms: self.wall_ms,
@@ -187,10 +187,10 @@ impl Bench {
 
     fn join(&mut self, script: &mut Script<'_>) {
         let protocols = 1 + script.next() % 2;
-        let join = Join {
+        let join = JoinParams {
             member_id: self.member(script),
             protocol_type: script.text(),
-            profile: Profile {
+            profile: MemberProfile {
                 instance_id: instance(script),
                 client_id: "c".into(),
                 client_host: "/h".into(),
@@ -211,7 +211,7 @@ impl Bench {
 
     fn sync(&mut self, script: &mut Script<'_>) {
         let parts = script.next() % 4;
-        let sync = Sync {
+        let sync = SyncParams {
             caller: self.caller(script),
             protocol_type: (script.next() & 3 == 3).then(|| script.text()),
             protocol: None,
@@ -226,7 +226,7 @@ impl Bench {
 
     fn commit(&mut self, script: &mut Script<'_>) {
         let caller = self.caller(script);
-        let committed = Committed {
+        let committed = CommittedOffset {
             offset: i64::from(script.next()),
             leader_epoch: -1,
             metadata: script.text(),
@@ -251,7 +251,7 @@ impl Bench {
             3 => drop(self.with(Group::delete).ok()),
             _ => drop(self.group.check_delete_offsets()),
         }
-        if self.group.state() == State::Dead {
+        if self.group.state() == GroupState::Dead {
             self.group = Group::new("g".into(), self.wall_ms);
             self.known.clear();
         }
@@ -263,7 +263,7 @@ impl Bench {
         self.syncs.clear();
         let last = self.notebook.last.borrow().clone();
         self.group = match last {
-            Some(Entry::Group {
+            Some(JournalEntry::Group {
                 stored: Some(stored),
                 ..
             }) => Group::restored("g".into(), stored, self.now),
@@ -298,7 +298,7 @@ impl Bench {
 
     /// Checks that time alone completes every pending request.
     fn settle(&mut self) {
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_EXPIRIES {
             self.pass_to_deadline();
             check(&self.group);
             self.hear();
@@ -348,13 +348,13 @@ impl Bench {
         }
     }
 
-    fn caller(&self, script: &mut Script<'_>) -> Caller {
+    fn caller(&self, script: &mut Script<'_>) -> RequestingMember {
         let generation = match script.next() % 8 {
             0 => -1,
             1 => i32::from(script.next()),
             _ => self.group.generation,
         };
-        Caller {
+        RequestingMember {
             member_id: self.member(script),
             instance_id: instance(script),
             generation,
@@ -369,14 +369,14 @@ fn instance(script: &mut Script<'_>) -> Option<ByteString> {
 
 /// Checks the group's invariants.
 fn check(group: &Group) {
-    let waits = |member: &Member| member.joining.is_some();
+    let waits = |member: &GroupMember| member.joining.is_some();
     match group.state {
-        State::Empty | State::Dead => assert!(group.members.is_empty(), "{group:?}"),
-        State::Stable | State::CompletingRebalance { .. } => {
+        GroupState::Empty | GroupState::Dead => assert!(group.members.is_empty(), "{group:?}"),
+        GroupState::Stable | GroupState::CompletingRebalance { .. } => {
             assert!(!group.members.is_empty(), "{group:?}");
             assert!(!group.members.values().any(waits), "{group:?}");
         }
-        State::PreparingRebalance { .. } => {}
+        GroupState::PreparingRebalance { .. } => {}
     }
     for (instance, id) in &group.instances {
         let member = group.members.get(id);

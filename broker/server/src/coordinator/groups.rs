@@ -24,23 +24,23 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::warn;
 
 use super::{
-    consumers::{Heartbeat, Refusal, Requester},
-    journal::{OffsetsTopic, Undecided},
-    member::{Answer, own},
-    records::{Committed, Entry},
+    consumers::{Heartbeat, HeartbeatError, Requester},
+    journal::{OffsetsTopic, UndecidedEntries},
+    member::{ResponseSender, own},
+    records::{CommittedOffset, JournalEntry},
     relocation::read_and_relocate,
-    requests::{Caller, Join, Sync},
+    requests::{JoinParams, RequestingMember, SyncParams},
     restore::restore,
-    state::{At, Described, Group, State, refused_join, refused_sync},
-    state_topic::Owed,
+    state::{Group, GroupContext, GroupDescription, GroupState, refused_join, refused_sync},
+    state_topic::PendingAck,
 };
 use crate::{
     clock::Clock,
     cluster::{member::Member, topics::Topics},
     config::groups::Config,
-    pool::Pool,
-    replica::partition::Pass,
-    seldom::warn_seldom,
+    pool::BlockingPool,
+    rate_limited::warn_rate_limited,
+    replica::partition::VerificationGuard,
 };
 
 mod moving;
@@ -50,10 +50,10 @@ mod transactional;
 
 /// The coordinator of all groups.
 #[derive(Debug)]
-pub(crate) struct Coordinator {
+pub(crate) struct GroupCoordinator {
     config: Arc<crate::BrokerConfig>,
     clock: Arc<dyn Clock>,
-    pool: Pool,
+    pool: BlockingPool,
     tasks: TaskTracker,
     topic: Arc<OffsetsTopic>,
     loaded: AtomicBool,
@@ -62,7 +62,7 @@ pub(crate) struct Coordinator {
     /// Topics deleted while the groups were loading. The lock is held while loading finishes.
     gone: Mutex<BTreeSet<String>>,
     stop: CancellationToken,
-    groups: RwLock<HashMap<ByteString, Arc<Cell>>>,
+    groups: RwLock<HashMap<ByteString, Arc<GroupCell>>>,
     /// The remaining budget of `groups.max_members_bytes`.
     members_bytes: Arc<Semaphore>,
     /// The groups with offsets in an open transaction, by partition of `__consumer_offsets` and producer id. Locked
@@ -72,46 +72,46 @@ pub(crate) struct Coordinator {
 
 /// A group and its lock.
 #[derive(Debug)]
-struct Cell {
-    inner: Mutex<Inner>,
+struct GroupCell {
+    inner: Mutex<GroupSlot>,
     /// Notified when the next deadline may have moved earlier.
     sooner: Notify,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct GroupSlot {
     group: Group,
     /// True while the group's timer is running.
     timed: bool,
     /// The flush that the group's last record requires.
-    owed: Option<Owed>,
+    pending_ack: Option<PendingAck>,
 }
 
-impl Cell {
+impl GroupCell {
     fn new(group: Group) -> Arc<Self> {
         Arc::new(Self {
-            inner: Mutex::new(Inner {
+            inner: Mutex::new(GroupSlot {
                 group,
                 timed: false,
-                owed: None,
+                pending_ack: None,
             }),
             sooner: Notify::new(),
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, GroupSlot> {
         // A transition that panicked may have left members without a response; their timers resolve that.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     pub(crate) fn new(
         config: Arc<crate::BrokerConfig>,
         clock: Arc<dyn Clock>,
         topics: Arc<Topics>,
         member: Option<Arc<Member>>,
-        pool: Pool,
+        pool: BlockingPool,
         tasks: TaskTracker,
     ) -> Self {
         let partitions = config.groups.offsets_partitions;
@@ -150,15 +150,15 @@ impl Coordinator {
     /// Adds the groups that the entries describe, and returns them without their timers.
     fn restore(
         &self,
-        entries: impl Iterator<Item = Entry>,
-        undecided: Undecided,
-    ) -> Vec<Arc<Cell>> {
+        entries: impl Iterator<Item = JournalEntry>,
+        undecided: UndecidedEntries,
+    ) -> Vec<Arc<GroupCell>> {
         for (producer_id, entry) in &undecided {
             self.note_staged(*producer_id, &entry.key().group().into());
         }
         let groups = restore(entries, undecided, self.config(), self.clock.now_ms());
         let cells = groups.map(|group| {
-            let (id, cell) = (group.id.clone(), Cell::new(group));
+            let (id, cell) = (group.id.clone(), GroupCell::new(group));
             self.write_groups().insert(id, Arc::clone(&cell));
             cell
         });
@@ -185,7 +185,7 @@ impl Coordinator {
 
     /// Returns the topics that do not exist, but have offsets in a loaded group.
     fn unknown_topics(&self) -> BTreeSet<ByteString> {
-        let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();
+        let cells: Vec<Arc<GroupCell>> = self.read_groups().values().cloned().collect();
         let mut unknown = BTreeSet::new();
         for cell in cells {
             let inner = cell.lock();
@@ -200,11 +200,11 @@ impl Coordinator {
         self.stop.cancel();
     }
 
-    fn read_groups(&self) -> std::sync::RwLockReadGuard<'_, HashMap<ByteString, Arc<Cell>>> {
+    fn read_groups(&self) -> std::sync::RwLockReadGuard<'_, HashMap<ByteString, Arc<GroupCell>>> {
         self.groups.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write_groups(&self) -> std::sync::RwLockWriteGuard<'_, HashMap<ByteString, Arc<Cell>>> {
+    fn write_groups(&self) -> std::sync::RwLockWriteGuard<'_, HashMap<ByteString, Arc<GroupCell>>> {
         self.groups.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -232,8 +232,8 @@ impl Coordinator {
     }
 
     /// Returns the partition of `__consumer_offsets` whose leader coordinates a group.
-    pub(crate) fn home_of(&self, group: &str) -> i32 {
-        self.topic.state.home_of(group)
+    pub(crate) fn partition_for(&self, group: &str) -> i32 {
+        self.topic.state.partition_for(group)
     }
 
     /// Returns true once the persisted groups are loaded.
@@ -243,16 +243,16 @@ impl Coordinator {
 
     /// Returns the total numbers of groups and members.
     pub(crate) fn count(&self) -> (usize, usize) {
-        let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();
+        let cells: Vec<Arc<GroupCell>> = self.read_groups().values().cloned().collect();
         let members = cells.iter().map(|cell| cell.lock().group.count_members());
         (cells.len(), members.sum())
     }
 
-    fn find(&self, id: &str) -> Option<Arc<Cell>> {
+    fn find(&self, id: &str) -> Option<Arc<GroupCell>> {
         self.read_groups().get(id).cloned()
     }
 
-    fn find_or_make(&self, id: &ByteString) -> Result<Arc<Cell>, ErrorCode> {
+    fn find_or_make(&self, id: &ByteString) -> Result<Arc<GroupCell>, ErrorCode> {
         if let Some(cell) = self.find(id) {
             return Ok(cell);
         }
@@ -262,30 +262,34 @@ impl Coordinator {
         }
         let limit = self.config().max_groups;
         if groups.len() >= limit {
-            warn_seldom!(group = %id, limit, "group refused: groups.max_groups reached");
+            warn_rate_limited!(group = %id, limit, "group refused: groups.max_groups reached");
             return Err(ErrorCode::PolicyViolation);
         }
         let id = own(id);
-        let cell = Cell::new(Group::new(id.clone(), self.clock.now_ms()));
+        let cell = GroupCell::new(Group::new(id.clone(), self.clock.now_ms()));
         groups.insert(id, Arc::clone(&cell));
         Ok(cell)
     }
 
     /// Runs a transition under the group's lock.
-    fn change<T>(&self, cell: &Cell, transition: impl FnOnce(&mut Group, &At<'_>) -> T) -> T {
+    fn change<T>(
+        &self,
+        cell: &GroupCell,
+        transition: impl FnOnce(&mut Group, &GroupContext<'_>) -> T,
+    ) -> T {
         self.change_with(cell, None, transition)
     }
 
     /// Like [`Self::change`]. With a pass, the transition writes within that transaction.
     fn change_with<T>(
         &self,
-        cell: &Cell,
-        pass: Option<&Pass>,
-        transition: impl FnOnce(&mut Group, &At<'_>) -> T,
+        cell: &GroupCell,
+        pass: Option<&VerificationGuard>,
+        transition: impl FnOnce(&mut Group, &GroupContext<'_>) -> T,
     ) -> T {
         let mut inner = cell.lock();
         let journal = self.topic.of_group(inner.group.id.clone(), pass);
-        let at = At {
+        let at = GroupContext {
             now: Instant::now(),
             wall_ms: self.clock.now_ms(),
             config: self.config(),
@@ -293,24 +297,28 @@ impl Coordinator {
             topics: &*self.topic,
         };
         let changed = transition(&mut inner.group, &at);
-        if let Some(owed) = journal.into_owed() {
-            inner.owed = Some(owed);
+        if let Some(pending_ack) = journal.into_owed() {
+            inner.pending_ack = Some(pending_ack);
         }
         changed
     }
 
     /// Waits for the flush that a group's records require (by `flush.messages` or flushed visibility), and for their
     /// replication. Cancel safe: a started flush runs to completion.
-    async fn settle(&self, cell: &Cell) -> Result<(), ErrorCode> {
-        let owed = cell.lock().owed.clone();
-        let Some(owed) = owed else { return Ok(()) };
-        owed.settle(&self.pool, &*self.clock).await?;
-        cell.lock().owed.take_if(|later| later.is(&owed));
+    async fn settle(&self, cell: &GroupCell) -> Result<(), ErrorCode> {
+        let pending_ack = cell.lock().pending_ack.clone();
+        let Some(pending_ack) = pending_ack else {
+            return Ok(());
+        };
+        pending_ack.settle(&self.pool, &*self.clock).await?;
+        cell.lock()
+            .pending_ack
+            .take_if(|later| later.is(&pending_ack));
         Ok(())
     }
 
     /// Starts the group's timer if needed, and makes it recheck the deadlines.
-    fn arm(self: &Arc<Self>, cell: &Arc<Cell>) {
+    fn arm(self: &Arc<Self>, cell: &Arc<GroupCell>) {
         let mut inner = cell.lock();
         if inner.group.next_deadline().is_none() {
             return;
@@ -325,7 +333,7 @@ impl Coordinator {
         self.tasks.spawn(async move { this.keep_time(&cell).await });
     }
 
-    async fn keep_time(&self, cell: &Cell) {
+    async fn keep_time(&self, cell: &GroupCell) {
         loop {
             let Some(deadline) = next_deadline_or_untimed(cell) else {
                 return;
@@ -355,7 +363,7 @@ impl Coordinator {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         let held = Arc::clone(&self.members_bytes).try_acquire_many_owned(permits);
         held.map(Arc::new).map_err(|_| {
-            warn_seldom!("member refused: groups.max_members_bytes reached");
+            warn_rate_limited!("member refused: groups.max_members_bytes reached");
             ErrorCode::GroupMaxSizeReached
         })
     }
@@ -365,7 +373,7 @@ impl Coordinator {
     pub(crate) async fn join(
         self: &Arc<Self>,
         group: &ByteString,
-        join: Join,
+        join: JoinParams,
     ) -> JoinGroupResponse {
         let member_id = join.member_id.clone();
         let refuse = |code| refused_join(code, member_id.clone());
@@ -382,30 +390,30 @@ impl Coordinator {
             Ok(cell) => cell,
             Err(code) => return refuse(code),
         };
-        let ask = |group: &mut Group, answer, at: &At<'_>| group.join(join, answer, at);
+        let ask = |group: &mut Group, answer, at: &GroupContext<'_>| group.join(join, answer, at);
         self.answer(&cell, ask).await.unwrap_or_else(refuse)
     }
 
     /// Waits for a member's assignment. If cancelled, the member stays until its session times out.
-    pub(crate) async fn sync(self: &Arc<Self>, group: &str, sync: Sync) -> SyncGroupResponse {
+    pub(crate) async fn sync(self: &Arc<Self>, group: &str, sync: SyncParams) -> SyncGroupResponse {
         let cell = match self.cell(group) {
             Ok(cell) => cell,
             Err(code) => return refused_sync(code),
         };
-        let ask = |group: &mut Group, answer, at: &At<'_>| group.sync(sync, answer, at);
+        let ask = |group: &mut Group, answer, at: &GroupContext<'_>| group.sync(sync, answer, at);
         self.answer(&cell, ask).await.unwrap_or_else(refused_sync)
     }
 
     /// Submits a request whose response the group may defer.
     async fn answer<T>(
         self: &Arc<Self>,
-        cell: &Arc<Cell>,
-        ask: impl FnOnce(&mut Group, Answer<T>, &At<'_>),
+        cell: &Arc<GroupCell>,
+        ask: impl FnOnce(&mut Group, ResponseSender<T>, &GroupContext<'_>),
     ) -> Result<T, ErrorCode> {
         let (answer, answered) = oneshot::channel();
         self.change(cell, |group, at| ask(group, answer, at));
         self.arm(cell);
-        let mut leaving = Leaving {
+        let mut leaving = RequestGuard {
             coordinator: self,
             cell,
             answered: false,
@@ -421,7 +429,7 @@ impl Coordinator {
     }
 
     /// Returns the group, creating it and the offsets topic if needed.
-    async fn cell_to_change(&self, group: &ByteString) -> Result<Arc<Cell>, ErrorCode> {
+    async fn cell_to_change(&self, group: &ByteString) -> Result<Arc<GroupCell>, ErrorCode> {
         self.check_served(group)?;
         self.make_topic().await?;
         self.topic.state.settled(group).await;
@@ -432,8 +440,8 @@ impl Coordinator {
     async fn cell_to_commit(
         &self,
         group: &ByteString,
-        caller: &Caller,
-    ) -> Result<Arc<Cell>, ErrorCode> {
+        caller: &RequestingMember,
+    ) -> Result<Arc<GroupCell>, ErrorCode> {
         self.check_served(group)?;
         if caller.generation >= 0 && self.find(group).is_none() {
             return Err(ErrorCode::IllegalGeneration);
@@ -442,7 +450,7 @@ impl Coordinator {
     }
 
     /// Returns an existing group.
-    fn cell(&self, group: &str) -> Result<Arc<Cell>, ErrorCode> {
+    fn cell(&self, group: &str) -> Result<Arc<GroupCell>, ErrorCode> {
         self.check_served(group)?;
         self.find(group).ok_or(ErrorCode::UnknownMemberId)
     }
@@ -454,7 +462,7 @@ impl Coordinator {
     pub(crate) fn heartbeat(
         self: &Arc<Self>,
         group: &str,
-        caller: &Caller,
+        caller: &RequestingMember,
     ) -> Result<(), ErrorCode> {
         let cell = self.cell(group)?;
         let outcome = self.change(&cell, |group, at| group.heartbeat(caller, at));
@@ -469,8 +477,8 @@ impl Coordinator {
         self: &Arc<Self>,
         group: &ByteString,
         heartbeat: Heartbeat,
-        requester: &(dyn Requester + std::marker::Sync),
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        requester: &(dyn Requester + Sync),
+    ) -> Result<ConsumerGroupHeartbeatResponse, HeartbeatError> {
         let cell = if heartbeat.epoch == 0 {
             self.cell_to_change(group).await?
         } else {
@@ -527,8 +535,8 @@ impl Coordinator {
     pub(crate) async fn commit(
         &self,
         group: &ByteString,
-        caller: &Caller,
-        offsets: Vec<(ByteString, i32, Committed)>,
+        caller: &RequestingMember,
+        offsets: Vec<(ByteString, i32, CommittedOffset)>,
     ) -> Result<(), ErrorCode> {
         let cell = self.cell_to_commit(group, caller).await?;
         self.change(&cell, |group, at| {
@@ -556,13 +564,13 @@ impl Coordinator {
     ///
     /// # Errors
     /// The group is unavailable.
-    pub(crate) fn describe(&self, group: &str) -> Result<Option<Described>, ErrorCode> {
+    pub(crate) fn describe(&self, group: &str) -> Result<Option<GroupDescription>, ErrorCode> {
         let described = self
             .look(group, |group| {
                 group.consumers.is_none().then(|| group.describe())
             })?
             .flatten();
-        Ok(described.filter(|described| described.state != State::Dead.name()))
+        Ok(described.filter(|described| described.state != GroupState::Dead.name()))
     }
 
     /// Describes a group whose coordinator assigns; `None` if there is none.
@@ -586,7 +594,7 @@ impl Coordinator {
         if !self.topic.state.unloaded().is_empty() {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
-        let cells: Vec<Arc<Cell>> = self.read_groups().values().cloned().collect();
+        let cells: Vec<Arc<GroupCell>> = self.read_groups().values().cloned().collect();
         let listed = cells.iter().filter_map(|cell| cell.lock().group.listed());
         Ok(listed.collect())
     }
@@ -681,7 +689,7 @@ impl Coordinator {
             return;
         }
         self.for_each("cannot remove expired offsets", |group, at| {
-            let steady = At {
+            let steady = GroupContext {
                 wall_ms: steady_ms,
                 ..*at
             };
@@ -693,7 +701,7 @@ impl Coordinator {
     fn for_each(
         &self,
         failure: &'static str,
-        change: impl Fn(&mut Group, &At<'_>) -> Result<(), ErrorCode>,
+        change: impl Fn(&mut Group, &GroupContext<'_>) -> Result<(), ErrorCode>,
     ) {
         let groups = self.read_groups();
         let cells: Vec<_> = groups
@@ -709,8 +717,8 @@ impl Coordinator {
         }
     }
 
-    fn drop_dead(&self, id: &str, cell: &Arc<Cell>) {
-        if cell.lock().group.state() == State::Dead {
+    fn drop_dead(&self, id: &str, cell: &Arc<GroupCell>) {
+        if cell.lock().group.state() == GroupState::Dead {
             let mut groups = self.write_groups();
             if groups.get(id).is_some_and(|now| Arc::ptr_eq(now, cell)) {
                 groups.remove(id);
@@ -720,7 +728,7 @@ impl Coordinator {
 }
 
 /// The group's next deadline; without one its timer ends.
-fn next_deadline_or_untimed(cell: &Cell) -> Option<Instant> {
+fn next_deadline_or_untimed(cell: &GroupCell) -> Option<Instant> {
     let mut inner = cell.lock();
     let deadline = inner.group.next_deadline();
     inner.timed = deadline.is_some();
@@ -728,13 +736,13 @@ fn next_deadline_or_untimed(cell: &Cell) -> Option<Instant> {
 }
 
 /// A guard for a pending request. Dropping it before the response means that the client disconnected.
-struct Leaving<'a> {
-    coordinator: &'a Arc<Coordinator>,
-    cell: &'a Arc<Cell>,
+struct RequestGuard<'a> {
+    coordinator: &'a Arc<GroupCoordinator>,
+    cell: &'a Arc<GroupCell>,
     answered: bool,
 }
 
-impl Drop for Leaving<'_> {
+impl Drop for RequestGuard<'_> {
     fn drop(&mut self) {
         if !self.answered {
             self.coordinator.change(self.cell, Group::abandon);

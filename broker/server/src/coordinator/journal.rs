@@ -12,13 +12,13 @@ use tracing::{error, warn};
 use uuid::Uuid;
 
 use super::{
-    consumers::{Catalog, TopicSize},
-    pending::Pending,
-    records::{Entry, Key, decode},
+    consumers::{TopicCatalog, TopicSize},
+    pending::PendingCommits,
+    records::{JournalEntry, RecordKey, decode},
     state::Journal,
     state_topic::{
-        AppendOptions, Definition, LoadError, MAX_DECOMPRESSED, Owed, StateTopic, Unwritten,
-        index_of, java_hash, modulo, read_batches, state_topic_settings,
+        AppendError, AppendOptions, LoadError, MAX_DECOMPRESSED, PendingAck, StateTopic,
+        StateTopicSpec, index_of, java_hash, modulo, read_batches, state_topic_settings,
     },
 };
 use crate::{
@@ -28,7 +28,7 @@ use crate::{
         topic_config::CONSUMER_OFFSETS as TOPIC,
         topics::{Topic, Topics},
     },
-    replica::partition::{Partition, Pass},
+    replica::partition::{Partition, VerificationGuard},
 };
 
 /// The groups' state topic.
@@ -47,7 +47,7 @@ impl OffsetsTopic {
         partitions: usize,
         member: Option<Arc<Member>>,
     ) -> Self {
-        let definition = Definition {
+        let definition = StateTopicSpec {
             name: TOPIC,
             partitions: member
                 .as_ref()
@@ -70,13 +70,13 @@ impl OffsetsTopic {
     pub(super) fn of_group<'a>(
         &'a self,
         group: ByteString,
-        pass: Option<&'a Pass>,
+        pass: Option<&'a VerificationGuard>,
     ) -> GroupJournal<'a> {
         GroupJournal {
             pass,
             topic: self,
             group,
-            owed: RefCell::default(),
+            pending_ack: RefCell::default(),
         }
     }
 
@@ -87,7 +87,7 @@ impl OffsetsTopic {
 
     /// Reads all partitions like [`read_entries`]. Groups in a partition that cannot be read completely are not
     /// served: see [`Self::check`].
-    pub(super) fn read_all(&self, mut take: impl FnMut(i32, Entry)) -> Undecided {
+    pub(super) fn read_all(&self, mut take: impl FnMut(i32, JournalEntry)) -> UndecidedEntries {
         let mut undecided = Vec::new();
         let Some(topic) = self.state.existing() else {
             return undecided;
@@ -118,9 +118,9 @@ impl OffsetsTopic {
     pub(super) fn append(
         &self,
         index: i32,
-        records: &[(Key, Option<Bytes>)],
-        pass: Option<&Pass>,
-    ) -> Result<Option<Owed>, ErrorCode> {
+        records: &[(RecordKey, Option<Bytes>)],
+        pass: Option<&VerificationGuard>,
+    ) -> Result<Option<PendingAck>, ErrorCode> {
         let records = records
             .iter()
             .map(|(key, value)| (key.encode(), value.as_deref()));
@@ -134,8 +134,8 @@ impl OffsetsTopic {
                 },
             )
             .map_err(|error| match error {
-                Unwritten::TooLarge => ErrorCode::InvalidCommitOffsetSize,
-                Unwritten::Refused(code) => code,
+                AppendError::TooLarge => ErrorCode::InvalidCommitOffsetSize,
+                AppendError::Refused(code) => code,
             })
     }
 
@@ -195,7 +195,7 @@ impl OffsetsTopic {
     }
 }
 
-impl Catalog for OffsetsTopic {
+impl TopicCatalog for OffsetsTopic {
     fn size_of(&self, name: &str) -> Option<TopicSize> {
         self.topics.get(name).map(|topic| TopicSize {
             id: topic.public_id(),
@@ -211,14 +211,14 @@ impl Catalog for OffsetsTopic {
 }
 
 /// The entries of open transactions, with their producer ids.
-pub(super) type Undecided = Vec<(i64, Entry)>;
+pub(super) type UndecidedEntries = Vec<(i64, JournalEntry)>;
 
 /// Reads one partition's entries in the order in which they took effect, and returns the others. Blocks on the disk.
 pub(super) fn read_entries(
     partition: &Partition,
-    mut take: impl FnMut(Entry),
-) -> Result<Undecided, LoadError> {
-    let mut pending = Pending::default();
+    mut take: impl FnMut(JournalEntry),
+) -> Result<UndecidedEntries, LoadError> {
+    let mut pending = PendingCommits::default();
     read_batches(partition, |batch| {
         let header = batch.header();
         if header.is_control() {
@@ -256,26 +256,27 @@ pub(super) fn read_entries(
 /// One group's journal. It always uses the same partition, so the records stay in order.
 #[derive(Debug)]
 pub(super) struct GroupJournal<'a> {
-    pass: Option<&'a Pass>,
+    pass: Option<&'a VerificationGuard>,
     topic: &'a OffsetsTopic,
     group: ByteString,
-    owed: RefCell<Option<Owed>>,
+    pending_ack: RefCell<Option<PendingAck>>,
 }
 
 impl GroupJournal<'_> {
     /// Returns the flush that the writes require, if any.
-    pub(super) fn into_owed(self) -> Option<Owed> {
-        self.owed.into_inner()
+    pub(super) fn into_owed(self) -> Option<PendingAck> {
+        self.pending_ack.into_inner()
     }
 }
 
 impl Journal for GroupJournal<'_> {
-    fn write(&self, records: &[(Key, Option<Bytes>)]) -> Result<(), ErrorCode> {
-        if let Some(owed) =
-            self.topic
-                .append(self.topic.state.home_of(&self.group), records, self.pass)?
-        {
-            self.owed.replace(Some(owed));
+    fn write(&self, records: &[(RecordKey, Option<Bytes>)]) -> Result<(), ErrorCode> {
+        if let Some(pending_ack) = self.topic.append(
+            self.topic.state.partition_for(&self.group),
+            records,
+            self.pass,
+        )? {
+            self.pending_ack.replace(Some(pending_ack));
         }
         Ok(())
     }

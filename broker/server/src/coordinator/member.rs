@@ -18,10 +18,10 @@ use tokio::{
 use uuid::Uuid;
 
 /// The channel for a deferred response. Dropping it makes the client look up the coordinator again.
-pub(crate) type Answer<T> = oneshot::Sender<T>;
+pub(crate) type ResponseSender<T> = oneshot::Sender<T>;
 
 /// Sends a response. A client that has disconnected is noticed at the next deadline.
-pub(crate) fn reply<T>(answer: Answer<T>, response: T) {
+pub(crate) fn reply<T>(answer: ResponseSender<T>, response: T) {
     drop(answer.send(response));
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn own(text: &ByteString) -> ByteString {
 
 /// A member's identity and capabilities, from its last join.
 #[derive(Debug, Clone)]
-pub(crate) struct Profile {
+pub(crate) struct MemberProfile {
     /// The static instance id (KIP-345).
     pub(crate) instance_id: Option<ByteString>,
     /// The client id.
@@ -49,7 +49,7 @@ pub(crate) struct Profile {
     pub(crate) held: Option<Arc<OwnedSemaphorePermit>>,
 }
 
-impl Profile {
+impl MemberProfile {
     /// The metadata for a protocol, empty if the member does not know it.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         let mut protocols = self.protocols.iter();
@@ -74,21 +74,21 @@ impl Profile {
 
 /// A member of a group.
 #[derive(Debug)]
-pub(crate) struct Member {
+pub(crate) struct GroupMember {
     /// The profile from the last join.
-    pub(crate) profile: Profile,
+    pub(crate) profile: MemberProfile,
     /// Its part of the assignment; empty until there is one.
     pub(crate) assignment: Bytes,
     /// The time of the member's last activity.
     pub(crate) seen: Instant,
     /// A pending join, waiting for the generation to complete.
-    pub(crate) joining: Option<Answer<JoinGroupResponse>>,
+    pub(crate) joining: Option<ResponseSender<JoinGroupResponse>>,
     /// A pending sync, waiting for the leader's assignment.
-    pub(crate) syncing: Option<Answer<SyncGroupResponse>>,
+    pub(crate) syncing: Option<ResponseSender<SyncGroupResponse>>,
 }
 
-impl Member {
-    pub(crate) fn new(profile: Profile, seen: Instant) -> Self {
+impl GroupMember {
+    pub(crate) fn new(profile: MemberProfile, seen: Instant) -> Self {
         Self {
             profile,
             assignment: Bytes::new(),
@@ -106,14 +106,14 @@ impl Member {
 }
 
 /// Generates a member id from the client id or instance id and a unique suffix.
-pub(crate) fn new_member_id(profile: &Profile) -> ByteString {
+pub(crate) fn new_member_id(profile: &MemberProfile) -> ByteString {
     let name = profile.instance_id.as_ref().unwrap_or(&profile.client_id);
     format!("{name}-{}", Uuid::new_v4()).into()
 }
 
 /// Picks the protocol that all members support and most prefer, breaking ties alphabetically. Returns `None`
 /// if they have none in common.
-pub(crate) fn vote(members: &[&Profile]) -> Option<ByteString> {
+pub(crate) fn vote(members: &[&MemberProfile]) -> Option<ByteString> {
     let mut known: HashMap<&ByteString, usize> = HashMap::new();
     for member in members {
         let names: BTreeSet<&ByteString> = member.protocols.iter().map(|(name, _)| name).collect();
@@ -137,9 +137,9 @@ pub(crate) fn vote(members: &[&Profile]) -> Option<ByteString> {
 mod tests {
     use super::*;
 
-    fn profile(protocols: &[&str]) -> Profile {
+    fn profile(protocols: &[&str]) -> MemberProfile {
         let protocol = |name: &&str| (ByteString::from(*name), Bytes::from((*name).to_owned()));
-        Profile {
+        MemberProfile {
             instance_id: None,
             client_id: "tool".into(),
             client_host: "127.0.0.1".into(),

@@ -45,10 +45,10 @@ mod subscription;
 mod tests;
 pub(crate) mod transactions;
 
-pub(crate) use consumers::{ASSIGNORS, Heartbeat, Matched, Refusal, Requester};
-pub(crate) use groups::Coordinator;
-pub(crate) use member::{Profile, own};
-pub(crate) use records::Committed;
-pub(crate) use requests::{Caller, Join, Sync};
+pub(crate) use consumers::{ASSIGNORS, Heartbeat, HeartbeatError, PatternMatch, Requester};
+pub(crate) use groups::GroupCoordinator;
+pub(crate) use member::{MemberProfile, own};
+pub(crate) use records::CommittedOffset;
+pub(crate) use requests::{JoinParams, RequestingMember, SyncParams};
 pub(crate) use state::{Group, refused_join, refused_sync};
 pub(crate) use state_topic::state_topic_settings;

@@ -5,35 +5,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_protocol::{ByteString, ErrorCode};
 
 use super::{
-    pending::Pending,
-    records::{Committed, Key, Unreadable},
-    state::{At, Group, State},
+    pending::PendingCommits,
+    records::{CommittedOffset, RecordError, RecordKey},
+    state::{Group, GroupContext, GroupState},
     subscription::{CONSUMER, Subscription},
 };
 
 /// Offsets by topic and partition.
 #[derive(Debug, Default)]
-pub(crate) struct Offsets {
-    topics: BTreeMap<ByteString, BTreeMap<i32, Committed>>,
+pub(crate) struct GroupOffsets {
+    topics: BTreeMap<ByteString, BTreeMap<i32, CommittedOffset>>,
     /// The offsets of open transactions.
-    pub(crate) pending: Pending<(ByteString, i32), Committed>,
+    pub(crate) pending: PendingCommits<(ByteString, i32), CommittedOffset>,
 }
 
-impl Offsets {
+impl GroupOffsets {
     pub(crate) fn is_empty(&self) -> bool {
         self.topics.is_empty() && self.pending.is_empty()
     }
 
-    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&Committed> {
+    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         self.topics.get(topic)?.get(&partition)
     }
 
     /// By topic, then partition.
-    pub(crate) fn topics(&self) -> impl Iterator<Item = (&ByteString, &BTreeMap<i32, Committed>)> {
+    pub(crate) fn topics(
+        &self,
+    ) -> impl Iterator<Item = (&ByteString, &BTreeMap<i32, CommittedOffset>)> {
         self.topics.iter()
     }
 
-    pub(crate) fn insert(&mut self, topic: ByteString, partition: i32, committed: Committed) {
+    pub(crate) fn insert(&mut self, topic: ByteString, partition: i32, committed: CommittedOffset) {
         let partitions = self.topics.entry(topic).or_default();
         partitions.insert(partition, committed);
     }
@@ -67,7 +69,7 @@ impl Offsets {
 
     fn all_where(
         &self,
-        wanted: impl Fn(&ByteString, &Committed) -> bool,
+        wanted: impl Fn(&ByteString, &CommittedOffset) -> bool,
     ) -> Vec<(ByteString, i32)> {
         let mut found = Vec::new();
         for (topic, partitions) in &self.topics {
@@ -85,8 +87,8 @@ impl Group {
     /// The journal write failed.
     pub(crate) fn commit(
         &mut self,
-        offsets: Vec<(ByteString, i32, Committed)>,
-        at: &At<'_>,
+        offsets: Vec<(ByteString, i32, CommittedOffset)>,
+        at: &GroupContext<'_>,
     ) -> Result<(), ErrorCode> {
         self.write_offsets(&offsets, at)?;
         for (topic, partition, committed) in offsets {
@@ -100,8 +102,8 @@ impl Group {
     pub(super) fn stage(
         &mut self,
         producer_id: i64,
-        offsets: Vec<(ByteString, i32, Committed)>,
-        at: &At<'_>,
+        offsets: Vec<(ByteString, i32, CommittedOffset)>,
+        at: &GroupContext<'_>,
     ) -> Result<(), ErrorCode> {
         self.write_offsets(&offsets, at)?;
         for (topic, partition, committed) in offsets {
@@ -114,8 +116,8 @@ impl Group {
 
     fn write_offsets(
         &self,
-        offsets: &[(ByteString, i32, Committed)],
-        at: &At<'_>,
+        offsets: &[(ByteString, i32, CommittedOffset)],
+        at: &GroupContext<'_>,
     ) -> Result<(), ErrorCode> {
         if offsets.is_empty() {
             return Ok(());
@@ -126,8 +128,8 @@ impl Group {
         at.journal.write(&records.collect::<Vec<_>>())
     }
 
-    fn offset_key(&self, topic: &ByteString, partition: i32) -> Key {
-        Key::Offset {
+    fn offset_key(&self, topic: &ByteString, partition: i32) -> RecordKey {
+        RecordKey::Offset {
             group: self.id.clone(),
             topic: topic.clone(),
             partition,
@@ -143,11 +145,11 @@ impl Group {
             return Ok(consumers.subscribed());
         }
         match self.state() {
-            State::Dead => Err(ErrorCode::GroupIdNotFound),
-            State::Empty => Ok(BTreeSet::new()),
-            State::PreparingRebalance { .. }
-            | State::CompletingRebalance { .. }
-            | State::Stable => {
+            GroupState::Dead => Err(ErrorCode::GroupIdNotFound),
+            GroupState::Empty => Ok(BTreeSet::new()),
+            GroupState::PreparingRebalance { .. }
+            | GroupState::CompletingRebalance { .. }
+            | GroupState::Stable => {
                 if self.protocol_type.as_deref() == Some(CONSUMER) {
                     self.subscriptions().map_err(|_| ErrorCode::NonEmptyGroup)
                 } else {
@@ -158,7 +160,7 @@ impl Group {
     }
 
     /// The topics that members of a consumer group have subscribed to.
-    fn subscriptions(&self) -> Result<BTreeSet<ByteString>, Unreadable> {
+    fn subscriptions(&self) -> Result<BTreeSet<ByteString>, RecordError> {
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
             for (_, metadata) in &member.profile.protocols {
@@ -175,7 +177,7 @@ impl Group {
     pub(crate) fn delete_offsets(
         &mut self,
         offsets: &[(ByteString, i32)],
-        at: &At<'_>,
+        at: &GroupContext<'_>,
     ) -> Result<(), ErrorCode> {
         let known = offsets.iter().filter(|key| {
             self.offsets.get(&key.0, key.1).is_some() || self.offsets.pending.contains(key)
@@ -198,7 +200,11 @@ impl Group {
     ///
     /// # Errors
     /// The journal write failed.
-    pub(crate) fn forget_topic(&mut self, gone: &str, at: &At<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn forget_topic(
+        &mut self,
+        gone: &str,
+        at: &GroupContext<'_>,
+    ) -> Result<(), ErrorCode> {
         let offsets = self.offsets.all_of(|topic| **topic == *gone);
         self.delete_offsets(&offsets, at)
     }
@@ -209,7 +215,7 @@ impl Group {
     ///
     /// # Errors
     /// The journal write failed.
-    pub(crate) fn expire_offsets(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn expire_offsets(&mut self, at: &GroupContext<'_>) -> Result<(), ErrorCode> {
         let (read, since) = match self.state() {
             // The topics of a pattern are unknown until the next assignment.
             _ if self
@@ -219,28 +225,30 @@ impl Group {
             {
                 return Ok(());
             }
-            State::Empty
+            GroupState::Empty
                 if let Some(consumers) =
                     self.consumers.as_ref().filter(|group| !group.is_empty()) =>
             {
                 (consumers.subscribed(), i64::MIN)
             }
-            State::Empty if self.protocol_type.is_some() => (BTreeSet::new(), self.empty_since_ms),
-            State::Empty => (BTreeSet::new(), i64::MIN),
-            State::Stable if self.protocol_type.as_deref() == Some(CONSUMER) => {
+            GroupState::Empty if self.protocol_type.is_some() => {
+                (BTreeSet::new(), self.empty_since_ms)
+            }
+            GroupState::Empty => (BTreeSet::new(), i64::MIN),
+            GroupState::Stable if self.protocol_type.as_deref() == Some(CONSUMER) => {
                 // An undecodable subscription could name any topic.
                 let Ok(read) = self.subscriptions() else {
                     return Ok(());
                 };
                 (read, i64::MIN)
             }
-            State::Stable
-            | State::PreparingRebalance { .. }
-            | State::CompletingRebalance { .. }
-            | State::Dead => return Ok(()),
+            GroupState::Stable
+            | GroupState::PreparingRebalance { .. }
+            | GroupState::CompletingRebalance { .. }
+            | GroupState::Dead => return Ok(()),
         };
         let retention = i64::try_from(at.config.offsets_retention.as_millis()).unwrap_or(i64::MAX);
-        let old = |topic: &ByteString, committed: &Committed| {
+        let old = |topic: &ByteString, committed: &CommittedOffset| {
             let age = at.wall_ms.saturating_sub(committed.committed_ms.max(since));
             age >= retention && !read.contains(topic)
         };
@@ -253,14 +261,14 @@ impl Group {
     ///
     /// # Errors
     /// The group has members or is already deleted, or the journal write failed.
-    pub(crate) fn delete(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn delete(&mut self, at: &GroupContext<'_>) -> Result<(), ErrorCode> {
         match self.state() {
-            State::Dead => return Err(ErrorCode::GroupIdNotFound),
-            State::Empty if self.count_members() == 0 => {}
-            State::Empty
-            | State::PreparingRebalance { .. }
-            | State::CompletingRebalance { .. }
-            | State::Stable => return Err(ErrorCode::NonEmptyGroup),
+            GroupState::Dead => return Err(ErrorCode::GroupIdNotFound),
+            GroupState::Empty if self.count_members() == 0 => {}
+            GroupState::Empty
+            | GroupState::PreparingRebalance { .. }
+            | GroupState::CompletingRebalance { .. }
+            | GroupState::Stable => return Err(ErrorCode::NonEmptyGroup),
         }
         self.drop_consumers(at)?;
         let all = self.offsets.all_of(|_| true);
@@ -270,13 +278,13 @@ impl Group {
             .collect();
         if self.stored {
             let group = self.id.clone();
-            records.push((Key::Group { group }, None));
+            records.push((RecordKey::Group { group }, None));
         }
         if !records.is_empty() {
             at.journal.write(&records)?;
         }
-        self.offsets = Offsets::default();
-        self.state = State::Dead;
+        self.offsets = GroupOffsets::default();
+        self.state = GroupState::Dead;
         Ok(())
     }
 
@@ -284,10 +292,10 @@ impl Group {
     ///
     /// # Errors
     /// The journal write failed.
-    pub(crate) fn bury_if_vacant(&mut self, at: &At<'_>) -> Result<bool, ErrorCode> {
+    pub(crate) fn bury_if_vacant(&mut self, at: &GroupContext<'_>) -> Result<bool, ErrorCode> {
         if self.is_vacant() {
             self.delete(at)?;
         }
-        Ok(self.state() == State::Dead)
+        Ok(self.state() == GroupState::Dead)
     }
 }

@@ -7,15 +7,15 @@ use std::{collections::HashMap, hash::Hash};
 
 /// The undecided values of each key with their producer ids, oldest first.
 #[derive(Debug)]
-pub(crate) struct Pending<K, V>(HashMap<K, Vec<(i64, V)>>);
+pub(crate) struct PendingCommits<K, V>(HashMap<K, Vec<(i64, V)>>);
 
-impl<K, V> Default for Pending<K, V> {
+impl<K, V> Default for PendingCommits<K, V> {
     fn default() -> Self {
         Self(HashMap::new())
     }
 }
 
-impl<K: Eq + Hash + Clone, V> Pending<K, V> {
+impl<K: Eq + Hash + Clone, V> PendingCommits<K, V> {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn the_later_write_wins_whichever_commits_last() {
-        let mut pending = Pending::default();
+        let mut pending = PendingCommits::default();
         for (producer_id, value) in [(1, "first"), (2, "second"), (3, "third")] {
             pending.stage(producer_id, "key", value);
         }

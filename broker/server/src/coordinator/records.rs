@@ -16,7 +16,7 @@ use broker_protocol::{
 };
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::consumers::Part;
+use super::consumers::GroupPart;
 
 const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;
@@ -25,7 +25,7 @@ const GROUP_VALUE: i16 = 3;
 
 /// A failure to decode a record.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unreadable {
+pub(crate) enum RecordError {
     /// The bytes are truncated or contain invalid lengths.
     #[error(transparent)]
     Malformed(#[from] DecodeError),
@@ -42,7 +42,7 @@ pub(crate) enum Unreadable {
 
 /// A committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Committed {
+pub(crate) struct CommittedOffset {
     /// Offset the group reads next.
     pub(crate) offset: i64,
     /// Leader epoch of the last record read, −1 when unknown.
@@ -88,7 +88,7 @@ pub(crate) struct StoredMember {
 
 /// A record's key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Key {
+pub(crate) enum RecordKey {
     /// A group's offset of a partition.
     Offset {
         group: ByteString,
@@ -98,17 +98,17 @@ pub(crate) enum Key {
     /// A group.
     Group { group: ByteString },
     /// A part of a group whose coordinator assigns.
-    Consumers { group: ByteString, part: Part },
+    Consumers { group: ByteString, part: GroupPart },
 }
 
 /// A record's key and value. A value of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Entry {
+pub(crate) enum JournalEntry {
     Offset {
         group: ByteString,
         topic: ByteString,
         partition: i32,
-        committed: Option<Committed>,
+        committed: Option<CommittedOffset>,
     },
     Group {
         group: ByteString,
@@ -116,28 +116,28 @@ pub(crate) enum Entry {
     },
     Consumers {
         group: ByteString,
-        part: Part,
+        part: GroupPart,
         value: Option<Bytes>,
     },
 }
 
-impl Entry {
-    pub(crate) fn key(&self) -> Key {
+impl JournalEntry {
+    pub(crate) fn key(&self) -> RecordKey {
         match self {
             Self::Offset {
                 group,
                 topic,
                 partition,
                 ..
-            } => Key::Offset {
+            } => RecordKey::Offset {
                 group: group.clone(),
                 topic: topic.clone(),
                 partition: *partition,
             },
-            Self::Group { group, .. } => Key::Group {
+            Self::Group { group, .. } => RecordKey::Group {
                 group: group.clone(),
             },
-            Self::Consumers { group, part, .. } => Key::Consumers {
+            Self::Consumers { group, part, .. } => RecordKey::Consumers {
                 group: group.clone(),
                 part: part.clone(),
             },
@@ -147,7 +147,7 @@ impl Entry {
     /// The value's bytes; `None` for a tombstone.
     pub(crate) fn value(&self) -> Option<Bytes> {
         match self {
-            Self::Offset { committed, .. } => committed.as_ref().map(Committed::encode),
+            Self::Offset { committed, .. } => committed.as_ref().map(CommittedOffset::encode),
             Self::Group { stored, .. } => stored.as_ref().map(StoredGroup::encode),
             Self::Consumers { value, .. } => value.clone(),
         }
@@ -163,7 +163,7 @@ impl Entry {
     }
 }
 
-impl Key {
+impl RecordKey {
     pub(crate) fn group(&self) -> &str {
         match self {
             Self::Offset { group, .. } | Self::Group { group } | Self::Consumers { group, .. } => {
@@ -196,7 +196,7 @@ impl Key {
     }
 }
 
-impl Committed {
+impl CommittedOffset {
     /// The value's bytes.
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
@@ -239,30 +239,33 @@ impl StoredGroup {
 ///
 /// # Errors
 /// The record is not in a supported format.
-pub(crate) fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<Entry, Unreadable> {
-    let mut key = Bytes::copy_from_slice(key.ok_or(Unreadable::NoKey)?);
+pub(crate) fn decode(
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+) -> Result<JournalEntry, RecordError> {
+    let mut key = Bytes::copy_from_slice(key.ok_or(RecordError::NoKey)?);
     let mut value = value.map(Bytes::copy_from_slice);
     match get_i16(&mut key)? {
-        0 | OFFSET_KEY => Ok(Entry::Offset {
+        0 | OFFSET_KEY => Ok(JournalEntry::Offset {
             group: string(&mut key, "group")?,
             topic: string(&mut key, "topic")?,
             partition: get_i32(&mut key)?,
             committed: value.as_mut().map(committed).transpose()?,
         }),
-        GROUP_KEY => Ok(Entry::Group {
+        GROUP_KEY => Ok(JournalEntry::Group {
             group: string(&mut key, "group")?,
             stored: value.as_mut().map(stored_group).transpose()?,
         }),
         version => {
-            let (group, part) = Part::read_key(version, &mut key)?;
-            Ok(Entry::Consumers { group, part, value })
+            let (group, part) = GroupPart::read_key(version, &mut key)?;
+            Ok(JournalEntry::Consumers { group, part, value })
         }
     }
 }
 
-fn committed(value: &mut Bytes) -> Result<Committed, Unreadable> {
+fn committed(value: &mut Bytes) -> Result<CommittedOffset, RecordError> {
     let version = version(value, "offset", OFFSET_VALUE)?;
-    Ok(Committed {
+    Ok(CommittedOffset {
         offset: get_i64(value)?,
         leader_epoch: if version >= 3 { get_i32(value)? } else { -1 },
         metadata: string(value, "metadata")?,
@@ -270,7 +273,7 @@ fn committed(value: &mut Bytes) -> Result<Committed, Unreadable> {
     })
 }
 
-fn stored_group(value: &mut Bytes) -> Result<StoredGroup, Unreadable> {
+fn stored_group(value: &mut Bytes) -> Result<StoredGroup, RecordError> {
     let version = version(value, "group", GROUP_VALUE)?;
     let mut group = StoredGroup {
         protocol_type: string(value, "protocol type")?,
@@ -286,7 +289,7 @@ fn stored_group(value: &mut Bytes) -> Result<StoredGroup, Unreadable> {
     Ok(group)
 }
 
-fn stored_member(value: &mut Bytes, version: i16) -> Result<StoredMember, Unreadable> {
+fn stored_member(value: &mut Bytes, version: i16) -> Result<StoredMember, RecordError> {
     let member_id = string(value, "member id")?;
     let instance_id = if version >= 3 { nullable(value)? } else { None };
     let client_id = string(value, "client id")?;
@@ -310,19 +313,19 @@ pub(super) fn version(
     value: &mut Bytes,
     what: &'static str,
     highest: i16,
-) -> Result<i16, Unreadable> {
+) -> Result<i16, RecordError> {
     match get_i16(value)? {
         version if (0..=highest).contains(&version) => Ok(version),
-        version => Err(Unreadable::Version { what, version }),
+        version => Err(RecordError::Version { what, version }),
     }
 }
 
-fn nullable(buf: &mut Bytes) -> Result<Option<ByteString>, Unreadable> {
+fn nullable(buf: &mut Bytes) -> Result<Option<ByteString>, RecordError> {
     Ok(get_string(buf, LengthForm::Int16)?)
 }
 
-pub(super) fn string(buf: &mut Bytes, what: &'static str) -> Result<ByteString, Unreadable> {
-    nullable(buf)?.ok_or(Unreadable::Null(what))
+pub(super) fn string(buf: &mut Bytes, what: &'static str) -> Result<ByteString, RecordError> {
+    nullable(buf)?.ok_or(RecordError::Null(what))
 }
 
 /// Writes a string, truncated to fit a two-byte length.
@@ -350,8 +353,8 @@ pub(super) fn put_bytes(out: &mut BytesMut, bytes: &Bytes) {
 mod tests {
     use super::*;
 
-    fn offset_key() -> Key {
-        Key::Offset {
+    fn offset_key() -> RecordKey {
+        RecordKey::Offset {
             group: "g".into(),
             topic: "orders".into(),
             partition: 3,
@@ -380,7 +383,7 @@ mod tests {
 
     #[test]
     fn offsets_are_written_as_kafka_does() {
-        let committed = Committed {
+        let committed = CommittedOffset {
             offset: 258,
             leader_epoch: 5,
             metadata: "note".into(),
@@ -398,13 +401,13 @@ mod tests {
 
     #[test]
     fn groups_come_back_as_they_were_written() {
-        let key = Key::Group { group: "g".into() };
+        let key = RecordKey::Group { group: "g".into() };
         assert_eq!(key.encode(), &b"\0\x02\0\x01g"[..]);
         let entry = decode(Some(&key.encode()), Some(&group().encode())).unwrap();
         let stored = Some(group());
         assert_eq!(
             entry,
-            Entry::Group {
+            JournalEntry::Group {
                 group: "g".into(),
                 stored
             }
@@ -413,7 +416,7 @@ mod tests {
         let stored = None;
         assert_eq!(
             gone,
-            Entry::Group {
+            JournalEntry::Group {
                 group: "g".into(),
                 stored
             }
@@ -424,7 +427,7 @@ mod tests {
     fn older_versions_of_kafka_are_read() {
         let old = b"\0\x01\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03";
         let entry = decode(Some(&offset_key().encode()), Some(old)).unwrap();
-        let Entry::Offset {
+        let JournalEntry::Offset {
             committed: Some(committed),
             ..
         } = entry
@@ -442,8 +445,8 @@ mod tests {
         let member = b"\0\x01m\0\x01c\0\x01h\0\0\0\x05\0\0\0\0\0\0\0\0";
         let mut v0 = Vec::from(&b"\0\0\0\x01t\0\0\0\x04\xff\xff\xff\xff\0\0\0\x01"[..]);
         v0.extend_from_slice(member);
-        let key = Key::Group { group: "g".into() }.encode();
-        let Entry::Group {
+        let key = RecordKey::Group { group: "g".into() }.encode();
+        let JournalEntry::Group {
             stored: Some(group),
             ..
         } = decode(Some(&key), Some(&v0)).unwrap()
@@ -463,7 +466,7 @@ mod tests {
 
     #[test]
     fn every_prefix_and_a_later_version_are_refused() {
-        let key = Key::Group { group: "g".into() }.encode();
+        let key = RecordKey::Group { group: "g".into() }.encode();
         let value = group().encode();
         for end in 0..value.len() {
             assert!(decode(Some(&key), value.get(..end)).is_err(), "{end}");
@@ -476,6 +479,6 @@ mod tests {
             let error = decode(Some(key), Some(value)).unwrap_err();
             assert!(error.to_string().contains(part), "{error}");
         }
-        assert!(matches!(decode(None, None), Err(Unreadable::NoKey)));
+        assert!(matches!(decode(None, None), Err(RecordError::NoKey)));
     }
 }

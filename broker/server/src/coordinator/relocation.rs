@@ -10,17 +10,19 @@ use broker_protocol::ErrorCode;
 use tracing::{info, warn};
 
 use super::{
-    journal::{OffsetsTopic, Undecided},
-    records::{Entry, Key},
+    journal::{OffsetsTopic, UndecidedEntries},
+    records::{JournalEntry, RecordKey},
 };
 
 /// Reads every partition, moves misplaced records, and returns the live and the undecided entries. Blocks on the disk.
-pub(super) fn read_and_relocate(topic: &OffsetsTopic) -> (impl Iterator<Item = Entry>, Undecided) {
+pub(super) fn read_and_relocate(
+    topic: &OffsetsTopic,
+) -> (impl Iterator<Item = JournalEntry>, UndecidedEntries) {
     let (mut placed, mut misplaced) = (HashMap::new(), HashMap::new());
     let undecided = topic.read_all(|index, entry| {
         let key = entry.key();
         match (
-            topic.state.home_of(key.group()) == index,
+            topic.state.partition_for(key.group()) == index,
             entry.written_ms().is_some(),
         ) {
             (true, true) => placed.insert(key, entry),
@@ -35,7 +37,7 @@ pub(super) fn read_and_relocate(topic: &OffsetsTopic) -> (impl Iterator<Item = E
         if topic.check(key.group()).is_err() {
             continue;
         }
-        if placed.get(&key).and_then(Entry::written_ms) < entry.written_ms() {
+        if placed.get(&key).and_then(JournalEntry::written_ms) < entry.written_ms() {
             placed.insert(key.clone(), entry);
         }
         moves.push((index, key));
@@ -58,13 +60,13 @@ pub(super) fn read_and_relocate(topic: &OffsetsTopic) -> (impl Iterator<Item = E
 
 fn relocate(
     topic: &OffsetsTopic,
-    moves: &[(i32, Key)],
-    placed: &HashMap<Key, Entry>,
+    moves: &[(i32, RecordKey)],
+    placed: &HashMap<RecordKey, JournalEntry>,
 ) -> Result<(), ErrorCode> {
     for (_, key) in moves {
-        let value = placed.get(key).and_then(Entry::value);
+        let value = placed.get(key).and_then(JournalEntry::value);
         topic.append(
-            topic.state.home_of(key.group()),
+            topic.state.partition_for(key.group()),
             &[(key.clone(), value)],
             None,
         )?;

@@ -7,21 +7,21 @@ use broker_protocol::{
 use bytes::Bytes;
 
 use super::{
-    member::{Answer, Profile, new_member_id, reply},
-    records::Committed,
-    state::{At, Group, State, answer_sync, dismiss, refused_join, refused_sync},
+    member::{MemberProfile, ResponseSender, new_member_id, reply},
+    records::CommittedOffset,
+    state::{Group, GroupContext, GroupState, answer_sync, dismiss, refused_join, refused_sync},
 };
-use crate::seldom::warn_seldom;
+use crate::rate_limited::warn_rate_limited;
 
 /// A request to join.
 #[derive(Debug, Clone)]
-pub(crate) struct Join {
+pub(crate) struct JoinParams {
     /// Empty for a new member.
     pub(crate) member_id: ByteString,
     /// The protocol type that the member expects.
     pub(crate) protocol_type: ByteString,
     /// The member's profile.
-    pub(crate) profile: Profile,
+    pub(crate) profile: MemberProfile,
     /// True if a new dynamic member must rejoin with its assigned id (version 4, KIP-394).
     pub(crate) needs_id: bool,
     /// True if the client supports skipping the assignment (version 9, KIP-814).
@@ -30,7 +30,7 @@ pub(crate) struct Join {
 
 /// The requesting member and its generation.
 #[derive(Debug, Clone)]
-pub(crate) struct Caller {
+pub(crate) struct RequestingMember {
     pub(crate) member_id: ByteString,
     pub(crate) instance_id: Option<ByteString>,
     pub(crate) generation: i32,
@@ -38,8 +38,8 @@ pub(crate) struct Caller {
 
 /// A request for an assignment.
 #[derive(Debug, Clone)]
-pub(crate) struct Sync {
-    pub(crate) caller: Caller,
+pub(crate) struct SyncParams {
+    pub(crate) caller: RequestingMember,
     pub(crate) protocol_type: Option<ByteString>,
     pub(crate) protocol: Option<ByteString>,
     /// The assignments of all members, sent by the leader.
@@ -47,7 +47,7 @@ pub(crate) struct Sync {
 }
 
 /// The outcome of a join.
-enum Admission {
+enum JoinOutcome {
     Answered(JoinGroupResponse),
     /// The response waits for the generation to complete.
     Waits(ByteString),
@@ -55,20 +55,25 @@ enum Admission {
 
 impl Group {
     /// Handles a join. Responds immediately or when the generation is complete.
-    pub(crate) fn join(&mut self, join: Join, answer: Answer<JoinGroupResponse>, at: &At<'_>) {
+    pub(crate) fn join(
+        &mut self,
+        join: JoinParams,
+        answer: ResponseSender<JoinGroupResponse>,
+        at: &GroupContext<'_>,
+    ) {
         let member_id = join.member_id.clone();
         let admission = match self.join_consumers(&join, at) {
             Ok(None) => self.admit(join, at),
-            Ok(Some(response)) => Ok(Admission::Answered(response)),
+            Ok(Some(response)) => Ok(JoinOutcome::Answered(response)),
             Err(code) => Err(code),
         };
         let admission =
-            admission.unwrap_or_else(|code| Admission::Answered(refused_join(code, member_id)));
+            admission.unwrap_or_else(|code| JoinOutcome::Answered(refused_join(code, member_id)));
         match admission {
-            Admission::Answered(response) => {
+            JoinOutcome::Answered(response) => {
                 reply(answer, response);
             }
-            Admission::Waits(member_id) => {
+            JoinOutcome::Waits(member_id) => {
                 if let Some(member) = self.members.get_mut(&member_id) {
                     member.seen = at.now;
                     member.joining = Some(answer);
@@ -78,15 +83,15 @@ impl Group {
         self.complete_join_if_all_are_here(at);
     }
 
-    fn admit(&mut self, join: Join, at: &At<'_>) -> Result<Admission, ErrorCode> {
-        if self.state == State::Dead {
+    fn admit(&mut self, join: JoinParams, at: &GroupContext<'_>) -> Result<JoinOutcome, ErrorCode> {
+        if self.state == GroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         if join.protocol_type.is_empty() || join.profile.protocols.is_empty() || !self.fits(&join) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         if !self.has_room(&join.member_id, &join.profile, at) {
-            warn_seldom!(
+            warn_rate_limited!(
                 group = %self.id, client = %join.profile.client_id,
                 "member refused: the group would not fit in a record of __consumer_offsets; raise that topic's \
                  max.message.bytes"
@@ -101,7 +106,7 @@ impl Group {
     }
 
     /// Returns true if the members would still have a protocol in common.
-    fn fits(&self, join: &Join) -> bool {
+    fn fits(&self, join: &JoinParams) -> bool {
         if self.members.is_empty() {
             return true;
         }
@@ -114,7 +119,11 @@ impl Group {
                 .any(|(name, _)| known_to_all(name))
     }
 
-    fn admit_new(&mut self, join: Join, at: &At<'_>) -> Result<Admission, ErrorCode> {
+    fn admit_new(
+        &mut self,
+        join: JoinParams,
+        at: &GroupContext<'_>,
+    ) -> Result<JoinOutcome, ErrorCode> {
         let holder = join.profile.instance_id.as_ref();
         if let Some(holder) = holder.and_then(|name| self.instances.get(name)).cloned() {
             return self.replace(&holder, join, at);
@@ -126,22 +135,26 @@ impl Group {
         if join.needs_id && join.profile.instance_id.is_none() {
             self.promised
                 .insert(member_id.clone(), at.now + join.profile.session_timeout);
-            return Ok(Admission::Answered(refused_join(
+            return Ok(JoinOutcome::Answered(refused_join(
                 ErrorCode::MemberIdRequired,
                 member_id,
             )));
         }
         self.add(member_id.clone(), join.profile, join.protocol_type, at);
         self.rebalance(at);
-        Ok(Admission::Waits(member_id))
+        Ok(JoinOutcome::Waits(member_id))
     }
 
-    fn admit_known(&mut self, join: Join, at: &At<'_>) -> Result<Admission, ErrorCode> {
+    fn admit_known(
+        &mut self,
+        join: JoinParams,
+        at: &GroupContext<'_>,
+    ) -> Result<JoinOutcome, ErrorCode> {
         let member_id = join.member_id.clone();
         if join.profile.instance_id.is_none() && self.promised.remove(&member_id).is_some() {
             self.add(member_id.clone(), join.profile, join.protocol_type, at);
             self.rebalance(at);
-            return Ok(Admission::Waits(member_id));
+            return Ok(JoinOutcome::Waits(member_id));
         }
         self.check_member(&member_id, join.profile.instance_id.as_ref())?;
         let Some(member) = self.members.get_mut(&member_id) else {
@@ -151,19 +164,19 @@ impl Group {
         let leads = self.leader.as_ref() == Some(&member_id);
         let answer_again = match self.state {
             // The response was lost.
-            State::CompletingRebalance { .. } => unchanged,
+            GroupState::CompletingRebalance { .. } => unchanged,
             // A leader that joins again wants a new assignment.
-            State::Stable => unchanged && !leads,
-            State::PreparingRebalance { .. } => false,
-            State::Empty | State::Dead => return Err(ErrorCode::UnknownMemberId),
+            GroupState::Stable => unchanged && !leads,
+            GroupState::PreparingRebalance { .. } => false,
+            GroupState::Empty | GroupState::Dead => return Err(ErrorCode::UnknownMemberId),
         };
         member.seen = at.now;
         if answer_again {
-            return Ok(Admission::Answered(self.joined(&member_id, false)));
+            return Ok(JoinOutcome::Answered(self.joined(&member_id, false)));
         }
         // A static member keeps its instance id even if the request has only the member id.
         let instance_id = member.profile.instance_id.take();
-        member.profile = Profile {
+        member.profile = MemberProfile {
             instance_id,
             ..join.profile
         };
@@ -173,16 +186,16 @@ impl Group {
             reply(earlier, refused_join(code, member_id.clone()));
         }
         self.rebalance(at);
-        Ok(Admission::Waits(member_id))
+        Ok(JoinOutcome::Waits(member_id))
     }
 
     /// Replaces and fences the previous member with the same instance id.
     fn replace(
         &mut self,
         holder: &ByteString,
-        join: Join,
-        at: &At<'_>,
-    ) -> Result<Admission, ErrorCode> {
+        join: JoinParams,
+        at: &GroupContext<'_>,
+    ) -> Result<JoinOutcome, ErrorCode> {
         let Some(mut member) = self.members.remove(holder) else {
             return Err(ErrorCode::UnknownMemberId);
         };
@@ -193,7 +206,7 @@ impl Group {
         let led = self.leader.as_ref() == Some(holder);
         self.take_place(holder, &member_id, led);
         self.members.insert(member_id.clone(), member);
-        if self.state == State::Stable && self.choose() == self.protocol {
+        if self.state == GroupState::Stable && self.choose() == self.protocol {
             if let Err(code) = self.store(at) {
                 self.put_back(holder, &member_id, led, former);
                 return Err(code);
@@ -204,10 +217,10 @@ impl Group {
                 response.leader = holder.clone();
                 response.members = Vec::new();
             }
-            return Ok(Admission::Answered(response));
+            return Ok(JoinOutcome::Answered(response));
         }
         self.rebalance(at);
-        Ok(Admission::Waits(member_id))
+        Ok(JoinOutcome::Waits(member_id))
     }
 
     fn take_place(&mut self, old: &ByteString, new: &ByteString, leads: bool) {
@@ -224,7 +237,7 @@ impl Group {
         holder: &ByteString,
         member_id: &ByteString,
         led: bool,
-        former: Profile,
+        former: MemberProfile,
     ) {
         if let Some(mut member) = self.members.remove(member_id) {
             member.profile = former;
@@ -253,8 +266,8 @@ impl Group {
         }
     }
 
-    fn check_caller(&self, caller: &Caller) -> Result<(), ErrorCode> {
-        if self.state == State::Dead {
+    fn check_caller(&self, caller: &RequestingMember) -> Result<(), ErrorCode> {
+        if self.state == GroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         self.check_member(&caller.member_id, caller.instance_id.as_ref())?;
@@ -265,14 +278,19 @@ impl Group {
         }
     }
 
-    fn see(&mut self, member_id: &ByteString, at: &At<'_>) {
+    fn see(&mut self, member_id: &ByteString, at: &GroupContext<'_>) {
         if let Some(member) = self.members.get_mut(member_id) {
             member.seen = at.now;
         }
     }
 
     /// Submits the leader's assignment, or waits for it.
-    pub(crate) fn sync(&mut self, sync: Sync, answer: Answer<SyncGroupResponse>, at: &At<'_>) {
+    pub(crate) fn sync(
+        &mut self,
+        sync: SyncParams,
+        answer: ResponseSender<SyncGroupResponse>,
+        at: &GroupContext<'_>,
+    ) {
         if let Some(consumers) = &mut self.consumers {
             return reply(
                 answer,
@@ -294,18 +312,18 @@ impl Group {
             }
         }
         match self.state {
-            State::Stable => self.answer_syncs(at),
-            State::CompletingRebalance { .. } if self.leader.as_ref() == Some(&member_id) => {
+            GroupState::Stable => self.answer_syncs(at),
+            GroupState::CompletingRebalance { .. } if self.leader.as_ref() == Some(&member_id) => {
                 self.assign(sync.assignments, at);
             }
-            State::CompletingRebalance { .. }
-            | State::PreparingRebalance { .. }
-            | State::Empty
-            | State::Dead => {}
+            GroupState::CompletingRebalance { .. }
+            | GroupState::PreparingRebalance { .. }
+            | GroupState::Empty
+            | GroupState::Dead => {}
         }
     }
 
-    fn check_sync(&self, sync: &Sync) -> Result<(), ErrorCode> {
+    fn check_sync(&self, sync: &SyncParams) -> Result<(), ErrorCode> {
         self.check_caller(&sync.caller)?;
         let agrees = |mine: &Option<ByteString>, theirs: &Option<ByteString>| {
             theirs.is_none() || mine.is_none() || mine == theirs
@@ -316,15 +334,15 @@ impl Group {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         match self.state {
-            State::CompletingRebalance { .. } | State::Stable => Ok(()),
-            State::PreparingRebalance { .. } => Err(ErrorCode::RebalanceInProgress),
-            State::Empty | State::Dead => Err(ErrorCode::UnknownMemberId),
+            GroupState::CompletingRebalance { .. } | GroupState::Stable => Ok(()),
+            GroupState::PreparingRebalance { .. } => Err(ErrorCode::RebalanceInProgress),
+            GroupState::Empty | GroupState::Dead => Err(ErrorCode::UnknownMemberId),
         }
     }
 
     /// Persists and distributes the leader's assignment. Omitted members get an empty one; otherwise they
     /// would keep partitions that were reassigned.
-    fn assign(&mut self, assignments: Vec<(ByteString, Bytes)>, at: &At<'_>) {
+    fn assign(&mut self, assignments: Vec<(ByteString, Bytes)>, at: &GroupContext<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
         }
@@ -336,7 +354,7 @@ impl Group {
         }
         match self.store(at) {
             Ok(()) => {
-                self.state = State::Stable;
+                self.state = GroupState::Stable;
                 self.answer_syncs(at);
             }
             Err(code) => {
@@ -349,7 +367,7 @@ impl Group {
         }
     }
 
-    fn answer_syncs(&mut self, at: &At<'_>) {
+    fn answer_syncs(&mut self, at: &GroupContext<'_>) {
         for member in self.members.values_mut() {
             if member.syncing.is_some() {
                 member.seen = at.now;
@@ -368,7 +386,11 @@ impl Group {
     ///
     /// # Errors
     /// A code that makes the member rejoin, with or without its id.
-    pub(crate) fn heartbeat(&mut self, caller: &Caller, at: &At<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn heartbeat(
+        &mut self,
+        caller: &RequestingMember,
+        at: &GroupContext<'_>,
+    ) -> Result<(), ErrorCode> {
         if let Some(outcome) =
             self.with_consumers(at, |consumers| consumers.heartbeat_classic(caller, at))
         {
@@ -377,20 +399,24 @@ impl Group {
         self.check_caller(caller)?;
         self.see(&caller.member_id, at);
         match self.state {
-            State::PreparingRebalance { .. } => Err(ErrorCode::RebalanceInProgress),
-            State::Empty | State::Dead => Err(ErrorCode::UnknownMemberId),
-            State::CompletingRebalance { .. } | State::Stable => Ok(()),
+            GroupState::PreparingRebalance { .. } => Err(ErrorCode::RebalanceInProgress),
+            GroupState::Empty | GroupState::Dead => Err(ErrorCode::UnknownMemberId),
+            GroupState::CompletingRebalance { .. } | GroupState::Stable => Ok(()),
         }
     }
 
     /// Removes members and returns a code for each.
-    pub(crate) fn leave(&mut self, members: &[MemberIdentity], at: &At<'_>) -> Vec<ErrorCode> {
+    pub(crate) fn leave(
+        &mut self,
+        members: &[MemberIdentity],
+        at: &GroupContext<'_>,
+    ) -> Vec<ErrorCode> {
         if let Some(left) = self.with_consumers(at, |consumers| Ok(consumers.remove_all(members))) {
             return left.unwrap_or_else(|code| vec![code; members.len()]);
         }
         let left = members.iter().map(|member| self.leave_one(member));
         let left: Vec<Result<(), ErrorCode>> = left.collect();
-        if left.iter().any(Result::is_ok) && !matches!(self.state, State::Empty) {
+        if left.iter().any(Result::is_ok) && !matches!(self.state, GroupState::Empty) {
             self.rebalance(at);
         }
         self.complete_join_if_all_are_here(at);
@@ -415,7 +441,7 @@ impl Group {
 
     /// Drops the pending join or sync of a disconnected client. The member may return within its session
     /// timeout.
-    pub(crate) fn abandon(&mut self, at: &At<'_>) {
+    pub(crate) fn abandon(&mut self, at: &GroupContext<'_>) {
         for member in self.members.values_mut() {
             let joining = member.joining.take_if(|answer| answer.is_closed());
             let syncing = member.syncing.take_if(|answer| answer.is_closed());
@@ -432,10 +458,10 @@ impl Group {
     /// See [`Self::check_commit`].
     pub(super) fn check_offsets(
         &mut self,
-        caller: &Caller,
-        offsets: &[(ByteString, i32, Committed)],
+        caller: &RequestingMember,
+        offsets: &[(ByteString, i32, CommittedOffset)],
         in_transaction: bool,
-        at: &At<'_>,
+        at: &GroupContext<'_>,
     ) -> Result<(), ErrorCode> {
         let is_anonymous =
             caller.generation < 0 && caller.member_id.is_empty() && caller.instance_id.is_none();
@@ -444,7 +470,7 @@ impl Group {
             .as_ref()
             .filter(|consumers| !consumers.is_empty())
         {
-            _ if self.state == State::Dead => Err(ErrorCode::CoordinatorNotAvailable),
+            _ if self.state == GroupState::Dead => Err(ErrorCode::CoordinatorNotAvailable),
             _ if in_transaction && is_anonymous => Ok(()),
             Some(consumers) => match consumers.check_commit(caller, offsets, at) {
                 Err(ErrorCode::StaleMemberEpoch) if in_transaction => {
@@ -461,16 +487,20 @@ impl Group {
     ///
     /// # Errors
     /// Not a member, not of this generation, or the generation is not complete.
-    pub(crate) fn check_commit(&mut self, caller: &Caller, at: &At<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn check_commit(
+        &mut self,
+        caller: &RequestingMember,
+        at: &GroupContext<'_>,
+    ) -> Result<(), ErrorCode> {
         let from_outside = caller.generation < 0;
-        if from_outside && self.members.is_empty() && self.state != State::Dead {
+        if from_outside && self.members.is_empty() && self.state != GroupState::Dead {
             return Ok(());
         }
         if from_outside && caller.member_id.is_empty() && caller.instance_id.is_none() {
             return Err(ErrorCode::UnknownMemberId);
         }
         self.check_caller(caller)?;
-        if matches!(self.state, State::CompletingRebalance { .. }) {
+        if matches!(self.state, GroupState::CompletingRebalance { .. }) {
             return Err(ErrorCode::RebalanceInProgress);
         }
         self.see(&caller.member_id, at);

@@ -7,44 +7,46 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{
-    consumers::Part,
-    journal::Undecided,
-    offsets::Offsets,
-    records::{Entry, StoredGroup},
+    consumers::GroupPart,
+    journal::UndecidedEntries,
+    offsets::GroupOffsets,
+    records::{JournalEntry, StoredGroup},
     state::Group,
 };
 use crate::config::groups::Config;
 
 /// One group's entries.
 #[derive(Default)]
-struct Found {
+struct GroupEntries {
     classic: Option<StoredGroup>,
-    parts: BTreeMap<Part, Bytes>,
-    offsets: Offsets,
+    parts: BTreeMap<GroupPart, Bytes>,
+    offsets: GroupOffsets,
 }
 
 /// Returns the groups that have members or offsets. Their members must send a heartbeat within their session timeout.
 pub(super) fn restore(
-    entries: impl Iterator<Item = Entry>,
-    undecided: Undecided,
+    entries: impl Iterator<Item = JournalEntry>,
+    undecided: UndecidedEntries,
     config: &Config,
     wall_ms: i64,
 ) -> impl Iterator<Item = Group> {
-    let mut found: HashMap<ByteString, Found> = HashMap::new();
+    let mut found: HashMap<ByteString, GroupEntries> = HashMap::new();
     let decided = entries.map(|entry| (None, entry));
     for (producer_id, entry) in
         decided.chain(undecided.into_iter().map(|(id, entry)| (Some(id), entry)))
     {
         match entry {
-            Entry::Group { group, stored } => found.entry(group).or_default().classic = stored,
-            Entry::Consumers { group, part, value } => {
+            JournalEntry::Group { group, stored } => {
+                found.entry(group).or_default().classic = stored;
+            }
+            JournalEntry::Consumers { group, part, value } => {
                 found
                     .entry(group)
                     .or_default()
                     .parts
                     .extend(value.map(|value| (part, value)));
             }
-            Entry::Offset {
+            JournalEntry::Offset {
                 group,
                 topic,
                 partition,
@@ -65,7 +67,7 @@ pub(super) fn restore(
     let groups = found.into_iter().map(
         move |(
             id,
-            Found {
+            GroupEntries {
                 classic,
                 parts,
                 offsets,

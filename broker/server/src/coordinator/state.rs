@@ -29,10 +29,10 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{
-    consumers::{Catalog, Consumers, Part},
-    member::{Member, Profile, reply, vote},
-    offsets::Offsets,
-    records::{Key, StoredGroup, StoredMember},
+    consumers::{Consumers, GroupPart, TopicCatalog},
+    member::{GroupMember, MemberProfile, reply, vote},
+    offsets::GroupOffsets,
+    records::{RecordKey, StoredGroup, StoredMember},
 };
 use crate::config::groups::Config;
 
@@ -42,7 +42,7 @@ pub(crate) trait Journal {
     ///
     /// # Errors
     /// The code for the client.
-    fn write(&self, records: &[(Key, Option<Bytes>)]) -> Result<(), ErrorCode>;
+    fn write(&self, records: &[(RecordKey, Option<Bytes>)]) -> Result<(), ErrorCode>;
 
     /// Returns the size limit of one record's key and value.
     fn max_record_bytes(&self) -> usize;
@@ -50,7 +50,7 @@ pub(crate) trait Journal {
 
 /// The context of a transition: clocks, limits and journal.
 #[derive(Clone, Copy)]
-pub(crate) struct At<'a> {
+pub(crate) struct GroupContext<'a> {
     /// Monotonic time, for deadlines.
     pub(crate) now: Instant,
     /// Milliseconds since 1970, for persisted records.
@@ -60,12 +60,12 @@ pub(crate) struct At<'a> {
     /// The group's journal.
     pub(crate) journal: &'a dyn Journal,
     /// The broker's topics.
-    pub(crate) topics: &'a dyn Catalog,
+    pub(crate) topics: &'a dyn TopicCatalog,
 }
 
 /// The state of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum GroupState {
     /// No members; perhaps offsets.
     Empty,
     /// Members are joining.
@@ -88,7 +88,7 @@ pub(crate) enum State {
     Dead,
 }
 
-impl State {
+impl GroupState {
     /// Kafka's name.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -103,7 +103,7 @@ impl State {
 
 /// A group's entry in `DescribeGroups`.
 #[derive(Debug)]
-pub(crate) struct Described {
+pub(crate) struct GroupDescription {
     pub(crate) state: &'static str,
     pub(crate) protocol_type: ByteString,
     pub(crate) protocol: ByteString,
@@ -114,14 +114,14 @@ pub(crate) struct Described {
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(crate) id: ByteString,
-    pub(super) state: State,
+    pub(super) state: GroupState,
     pub(super) generation: i32,
     /// Set by the first member, and kept while the group is empty.
     pub(super) protocol_type: Option<ByteString>,
     /// The protocol chosen for this generation.
     pub(super) protocol: Option<ByteString>,
     pub(super) leader: Option<ByteString>,
-    pub(super) members: BTreeMap<ByteString, Member>,
+    pub(super) members: BTreeMap<ByteString, GroupMember>,
     /// Member ids by instance id.
     pub(super) instances: HashMap<ByteString, ByteString>,
     /// Assigned member ids that have not been used to join yet, with their deadlines.
@@ -133,16 +133,16 @@ pub(crate) struct Group {
     /// The members while the coordinator assigns (KIP-848). The classic state is then `Empty`.
     pub(super) consumers: Option<Box<Consumers>>,
     /// The parts of `consumers` whose records are out of date.
-    pub(super) unstored: BTreeSet<Part>,
+    pub(super) unstored: BTreeSet<GroupPart>,
     /// The committed offsets.
-    pub(crate) offsets: Offsets,
+    pub(crate) offsets: GroupOffsets,
 }
 
 impl Group {
     pub(crate) fn new(id: ByteString, wall_ms: i64) -> Self {
         Self {
             id,
-            state: State::Empty,
+            state: GroupState::Empty,
             generation: 0,
             protocol_type: None,
             protocol: None,
@@ -154,7 +154,7 @@ impl Group {
             stored: false,
             consumers: None,
             unstored: BTreeSet::new(),
-            offsets: Offsets::default(),
+            offsets: GroupOffsets::default(),
         }
     }
 
@@ -171,19 +171,19 @@ impl Group {
             group.insert(member_id, member);
         }
         if !group.members.is_empty() {
-            group.state = State::Stable;
+            group.state = GroupState::Stable;
             group.leader = stored.leader;
         }
         group
     }
 
-    pub(crate) fn state(&self) -> State {
+    pub(crate) fn state(&self) -> GroupState {
         self.state
     }
 
     /// Returns true if the group has no members, pending members or offsets.
     pub(super) fn is_vacant(&self) -> bool {
-        self.state == State::Empty
+        self.state == GroupState::Empty
             && self.count_members() == 0
             && self.promised.is_empty()
             && self.offsets.is_empty()
@@ -199,11 +199,11 @@ impl Group {
     /// Returns the earliest deadline.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let state = match self.state {
-            State::PreparingRebalance { deadline, .. }
-            | State::CompletingRebalance { deadline } => Some(deadline),
-            State::Empty | State::Stable | State::Dead => None,
+            GroupState::PreparingRebalance { deadline, .. }
+            | GroupState::CompletingRebalance { deadline } => Some(deadline),
+            GroupState::Empty | GroupState::Stable | GroupState::Dead => None,
         };
-        let members = self.members.values().filter_map(Member::expires);
+        let members = self.members.values().filter_map(GroupMember::expires);
         let promised = self.promised.values().copied();
         let consumers = self
             .consumers
@@ -213,33 +213,33 @@ impl Group {
     }
 
     /// Handles expired deadlines: unused member ids, sessions and the rebalance.
-    pub(crate) fn tick(&mut self, at: &At<'_>) {
+    pub(crate) fn tick(&mut self, at: &GroupContext<'_>) {
         self.promised.retain(|_, until| *until > at.now);
         self.expire_consumers(at);
-        let due = |member: &Member| member.expires().is_some_and(|expires| expires <= at.now);
+        let due = |member: &GroupMember| member.expires().is_some_and(|expires| expires <= at.now);
         if self.remove_where(due) {
             self.rebalance(at);
         }
         match self.state {
-            State::CompletingRebalance { deadline } if deadline <= at.now => {
+            GroupState::CompletingRebalance { deadline } if deadline <= at.now => {
                 if self.remove_where(|member| member.syncing.is_none()) {
                     self.rebalance(at);
                 }
             }
-            State::PreparingRebalance { deadline, .. } if deadline <= at.now => {
+            GroupState::PreparingRebalance { deadline, .. } if deadline <= at.now => {
                 self.time_to_join_is_up(at);
             }
-            State::Empty
-            | State::Stable
-            | State::Dead
-            | State::PreparingRebalance { .. }
-            | State::CompletingRebalance { .. } => {}
+            GroupState::Empty
+            | GroupState::Stable
+            | GroupState::Dead
+            | GroupState::PreparingRebalance { .. }
+            | GroupState::CompletingRebalance { .. } => {}
         }
         self.complete_join_if_all_are_here(at);
     }
 
     /// Removes the matching members. Returns true if there were any.
-    fn remove_where(&mut self, gone: impl Fn(&Member) -> bool) -> bool {
+    fn remove_where(&mut self, gone: impl Fn(&GroupMember) -> bool) -> bool {
         let members = self.members.iter().filter(|(_, member)| gone(member));
         let ids: Vec<ByteString> = members.map(|(id, _)| id.clone()).collect();
         for id in &ids {
@@ -252,19 +252,19 @@ impl Group {
     pub(super) fn add(
         &mut self,
         member_id: ByteString,
-        profile: Profile,
+        profile: MemberProfile,
         protocol_type: ByteString,
-        at: &At<'_>,
+        at: &GroupContext<'_>,
     ) {
         self.protocol_type = Some(protocol_type);
         self.leader.get_or_insert_with(|| member_id.clone());
-        self.insert(member_id, Member::new(profile, at.now));
-        if let State::PreparingRebalance { grown, .. } = &mut self.state {
+        self.insert(member_id, GroupMember::new(profile, at.now));
+        if let GroupState::PreparingRebalance { grown, .. } = &mut self.state {
             *grown = true;
         }
     }
 
-    pub(super) fn insert(&mut self, member_id: ByteString, member: Member) {
+    pub(super) fn insert(&mut self, member_id: ByteString, member: GroupMember) {
         if let Some(instance_id) = &member.profile.instance_id {
             self.instances
                 .insert(instance_id.clone(), member_id.clone());
@@ -291,8 +291,8 @@ impl Group {
         self.remove_where(|_| true);
         self.consumers = None;
         self.promised.clear();
-        self.offsets = Offsets::default();
-        self.state = State::Dead;
+        self.offsets = GroupOffsets::default();
+        self.state = GroupState::Dead;
     }
 
     /// Ends the group here because another broker coordinates it. Waiting members look for that broker.
@@ -304,20 +304,20 @@ impl Group {
     }
 
     /// Begins a rebalance, unless one is being prepared.
-    pub(super) fn rebalance(&mut self, at: &At<'_>) {
+    pub(super) fn rebalance(&mut self, at: &GroupContext<'_>) {
         let delay = at.config.initial_rebalance_delay;
         match self.state {
-            State::PreparingRebalance { .. } | State::Dead => return,
-            State::Empty if !delay.is_zero() => {
+            GroupState::PreparingRebalance { .. } | GroupState::Dead => return,
+            GroupState::Empty if !delay.is_zero() => {
                 let timeout = self.rebalance_timeout();
-                self.state = State::PreparingRebalance {
+                self.state = GroupState::PreparingRebalance {
                     deadline: at.now + delay.min(timeout),
                     put_off_until: Some(at.now + timeout),
                     grown: false,
                 };
                 return;
             }
-            State::CompletingRebalance { .. } => {
+            GroupState::CompletingRebalance { .. } => {
                 for member in self.members.values_mut() {
                     member.assignment = Bytes::new();
                     if member.syncing.is_some() {
@@ -326,13 +326,13 @@ impl Group {
                     }
                 }
             }
-            State::Empty | State::Stable => {}
+            GroupState::Empty | GroupState::Stable => {}
         }
         self.prepare(at);
     }
 
-    fn prepare(&mut self, at: &At<'_>) {
-        self.state = State::PreparingRebalance {
+    fn prepare(&mut self, at: &GroupContext<'_>) {
+        self.state = GroupState::PreparingRebalance {
             deadline: at.now + self.rebalance_timeout(),
             put_off_until: None,
             grown: false,
@@ -341,10 +341,10 @@ impl Group {
 
     /// Waits for a static member to rejoin or expire, when only absent static members remain. Nothing else
     /// can change the state, so a rebalance timeout of 0 would make the timer spin.
-    fn wait_for_static_members(&mut self, at: &At<'_>) {
+    fn wait_for_static_members(&mut self, at: &GroupContext<'_>) {
         self.prepare(at);
-        let sessions = self.members.values().filter_map(Member::expires).min();
-        if let State::PreparingRebalance { deadline, .. } = &mut self.state {
+        let sessions = self.members.values().filter_map(GroupMember::expires).min();
+        if let GroupState::PreparingRebalance { deadline, .. } = &mut self.state {
             *deadline = sessions.map_or(*deadline, |first| first.max(*deadline));
         }
     }
@@ -360,8 +360,8 @@ impl Group {
 
     /// Completes the join phase if all members have joined. An empty group's first rebalance still waits out
     /// its delay.
-    pub(super) fn complete_join_if_all_are_here(&mut self, at: &At<'_>) {
-        let State::PreparingRebalance {
+    pub(super) fn complete_join_if_all_are_here(&mut self, at: &GroupContext<'_>) {
+        let GroupState::PreparingRebalance {
             put_off_until: None,
             ..
         } = self.state
@@ -374,15 +374,15 @@ impl Group {
         }
     }
 
-    fn time_to_join_is_up(&mut self, at: &At<'_>) {
-        if let State::PreparingRebalance {
+    fn time_to_join_is_up(&mut self, at: &GroupContext<'_>) {
+        if let GroupState::PreparingRebalance {
             deadline,
             put_off_until: Some(until),
             grown: true,
         } = self.state
             && deadline < until
         {
-            self.state = State::PreparingRebalance {
+            self.state = GroupState::PreparingRebalance {
                 deadline: until.min(at.now + at.config.initial_rebalance_delay),
                 put_off_until: Some(until),
                 grown: false,
@@ -393,8 +393,8 @@ impl Group {
     }
 
     /// Starts a generation. Members that have not joined are removed, unless they are static.
-    fn complete_join(&mut self, at: &At<'_>) {
-        let missing = |member: &Member| member.joining.is_none();
+    fn complete_join(&mut self, at: &GroupContext<'_>) {
+        let missing = |member: &GroupMember| member.joining.is_none();
         self.remove_where(|member| missing(member) && member.profile.instance_id.is_none());
         if !self.members.is_empty() && self.members.values().all(missing) {
             self.wait_for_static_members(at);
@@ -410,7 +410,7 @@ impl Group {
             self.leader = self.members.keys().find(here).cloned();
         }
         self.protocol = self.choose();
-        self.state = State::CompletingRebalance {
+        self.state = GroupState::CompletingRebalance {
             deadline: at.now + self.rebalance_timeout(),
         };
         let ids: Vec<ByteString> = self.members.keys().cloned().collect();
@@ -425,8 +425,8 @@ impl Group {
         }
     }
 
-    fn become_empty(&mut self, at: &At<'_>) {
-        self.state = State::Empty;
+    fn become_empty(&mut self, at: &GroupContext<'_>) {
+        self.state = GroupState::Empty;
         self.protocol = None;
         self.leader = None;
         self.empty_since_ms = at.wall_ms;
@@ -469,8 +469,8 @@ impl Group {
     }
 
     /// Builds the `DescribeGroups` entry. Only a complete generation includes metadata and assignments.
-    pub(crate) fn describe(&self) -> Described {
-        let stable = self.state == State::Stable;
+    pub(crate) fn describe(&self) -> GroupDescription {
+        let stable = self.state == GroupState::Stable;
         let protocol = self.protocol.clone().filter(|_| stable).unwrap_or_default();
         let part = |bytes: Bytes| if stable { bytes } else { Bytes::new() };
         let members = self
@@ -484,7 +484,7 @@ impl Group {
                 member_metadata: part(member.profile.metadata(&protocol)),
                 member_assignment: part(member.assignment.clone()),
             });
-        Described {
+        GroupDescription {
             state: self.state.name(),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             members: members.collect(),
@@ -498,7 +498,7 @@ impl Group {
             || (self.state.name(), "classic"),
             |consumers| (consumers.state(), "consumer"),
         );
-        (self.state != State::Dead).then(|| ListedGroup {
+        (self.state != GroupState::Dead).then(|| ListedGroup {
             group_id: self.id.clone(),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             group_state: ByteString::from_static(state),
@@ -510,7 +510,7 @@ impl Group {
     ///
     /// # Errors
     /// The journal write failed. An oversized record gives `UNKNOWN_SERVER_ERROR`, as in Kafka.
-    pub(super) fn store(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
+    pub(super) fn store(&mut self, at: &GroupContext<'_>) -> Result<(), ErrorCode> {
         let millis = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self.members.iter().map(|(id, member)| StoredMember {
@@ -531,7 +531,7 @@ impl Group {
             since_ms: at.wall_ms,
             members: members.collect(),
         };
-        let key = Key::Group {
+        let key = RecordKey::Group {
             group: self.id.clone(),
         };
         let written = at.journal.write(&[(key, Some(stored.encode()))]);
@@ -548,8 +548,13 @@ impl Group {
 
     /// Returns true if the generation, with this member but without assignments, could fit in a record under
     /// some protocol.
-    pub(super) fn has_room(&self, member_id: &str, profile: &Profile, at: &At<'_>) -> bool {
-        let replaced = |id: &str, member: &Member| {
+    pub(super) fn has_room(
+        &self,
+        member_id: &str,
+        profile: &MemberProfile,
+        at: &GroupContext<'_>,
+    ) -> bool {
+        let replaced = |id: &str, member: &GroupMember| {
             let instance_id = &member.profile.instance_id;
             id == member_id || (instance_id.is_some() && *instance_id == profile.instance_id)
         };
@@ -565,9 +570,9 @@ fn restored_member(
     stored: StoredMember,
     protocol: ByteString,
     now: Instant,
-) -> (ByteString, Member) {
+) -> (ByteString, GroupMember) {
     let duration = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
-    let profile = Profile {
+    let profile = MemberProfile {
         instance_id: stored.instance_id,
         client_id: stored.client_id,
         client_host: stored.client_host,
@@ -576,22 +581,22 @@ fn restored_member(
         protocols: vec![(protocol, stored.metadata)],
         held: None,
     };
-    let member = Member {
+    let member = GroupMember {
         assignment: stored.assignment,
-        ..Member::new(profile, now)
+        ..GroupMember::new(profile, now)
     };
     (stored.member_id, member)
 }
 
 /// Fails a member's pending requests.
-pub(super) fn dismiss(member: &mut Member, member_id: &ByteString, code: ErrorCode) {
+pub(super) fn dismiss(member: &mut GroupMember, member_id: &ByteString, code: ErrorCode) {
     if let Some(answer) = member.joining.take() {
         reply(answer, refused_join(code, member_id.clone()));
     }
     answer_sync(member, refused_sync(code));
 }
 
-pub(super) fn answer_sync(member: &mut Member, response: SyncGroupResponse) {
+pub(super) fn answer_sync(member: &mut GroupMember, response: SyncGroupResponse) {
     if let Some(answer) = member.syncing.take() {
         reply(answer, response);
     }

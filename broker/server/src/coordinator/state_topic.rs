@@ -20,15 +20,17 @@ use tracing::{debug, warn};
 use crate::{
     clock::Clock,
     cluster::{
-        changes::{Shape, Wish, create_in_cluster},
+        changes::{ReplicaAssignment, TopicSpec, create_in_cluster},
         member::Member,
         topic_config::Overrides,
         topics::{Topic, Topics},
     },
     error::change::ChangeError,
-    pool::Pool,
-    replica::partition::{Now, Partition, Pass, Placed, Precondition, Unavailable},
-    seldom::warn_seldom,
+    pool::BlockingPool,
+    rate_limited::warn_rate_limited,
+    replica::partition::{
+        AppendInfo, AppendTime, Partition, PartitionError, Precondition, VerificationGuard,
+    },
 };
 
 /// Bytes read at a time at the start.
@@ -57,7 +59,7 @@ pub(crate) fn state_topic_settings() -> Overrides {
 
 /// The name of a state topic, and its shape when it is created.
 #[derive(Debug)]
-pub(super) struct Definition {
+pub(super) struct StateTopicSpec {
     pub(super) name: &'static str,
     pub(super) partitions: usize,
     pub(super) settings: Overrides,
@@ -67,14 +69,14 @@ pub(super) struct Definition {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct AppendOptions<'a> {
     /// The pass of the transaction that the records belong to.
-    pub(super) pass: Option<&'a Pass>,
+    pub(super) pass: Option<&'a VerificationGuard>,
     /// True if a flush is owed whatever the topic's settings.
     pub(super) flushed: bool,
 }
 
 /// The reason that records were not appended.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Unwritten {
+pub(super) enum AppendError {
     TooLarge,
     /// The client looks for the coordinator again, and retries.
     Refused(ErrorCode),
@@ -85,7 +87,7 @@ pub(super) type LoadError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The flush and the replication, up to an offset of a partition, that must complete before a write is acknowledged.
 #[derive(Debug, Clone)]
-pub(super) struct Owed {
+pub(super) struct PendingAck {
     partition: Arc<Partition>,
     end_offset: i64,
     leader_epoch: i32,
@@ -93,9 +95,13 @@ pub(super) struct Owed {
     flush: bool,
 }
 
-impl Owed {
+impl PendingAck {
     /// Returns the wait that an append with acks=all requires, if any.
-    pub(super) fn of(partition: &Arc<Partition>, placed: &Placed, flushed: bool) -> Option<Self> {
+    pub(super) fn of(
+        partition: &Arc<Partition>,
+        placed: &AppendInfo,
+        flushed: bool,
+    ) -> Option<Self> {
         let flush = flushed || placed.owes_flush(true);
         (flush || partition.is_replicated()).then(|| Self {
             partition: Arc::clone(partition),
@@ -111,7 +117,11 @@ impl Owed {
     }
 
     /// Waits for the flush and the replicas. Cancel safe: a started flush runs to completion.
-    pub(super) async fn wait(&self, pool: &Pool, clock: &dyn Clock) -> Result<(), Unavailable> {
+    pub(super) async fn wait(
+        &self,
+        pool: &BlockingPool,
+        clock: &dyn Clock,
+    ) -> Result<(), PartitionError> {
         let Self {
             partition,
             end_offset,
@@ -132,12 +142,16 @@ impl Owed {
     }
 
     /// Like [`Self::wait`], with the code that a coordinator's client gets.
-    pub(super) async fn settle(&self, pool: &Pool, clock: &dyn Clock) -> Result<(), ErrorCode> {
+    pub(super) async fn settle(
+        &self,
+        pool: &BlockingPool,
+        clock: &dyn Clock,
+    ) -> Result<(), ErrorCode> {
         self.wait(pool, clock).await.map_err(|error| {
-            if matches!(error, Unavailable::NotLeader) {
+            if matches!(error, PartitionError::NotLeader) {
                 return ErrorCode::NotCoordinator;
             }
-            warn_seldom!(
+            warn_rate_limited!(
                 partition = %self.partition.id(), error = error.message(),
                 "cannot store a coordinator's state"
             );
@@ -149,7 +163,7 @@ impl Owed {
 /// One state topic.
 #[derive(Debug)]
 pub(super) struct StateTopic {
-    definition: Definition,
+    definition: StateTopicSpec,
     topics: Arc<Topics>,
     pub(super) clock: Arc<dyn Clock>,
     /// Serializes creation of the topic.
@@ -162,7 +176,7 @@ pub(super) struct StateTopic {
 
 impl StateTopic {
     pub(super) fn new(
-        definition: Definition,
+        definition: StateTopicSpec,
         topics: Arc<Topics>,
         clock: Arc<dyn Clock>,
         member: Option<Arc<Member>>,
@@ -193,7 +207,7 @@ impl StateTopic {
     /// The topic cannot be created; clients retry.
     pub(super) async fn make(
         self: &Arc<Self>,
-        pool: &Pool,
+        pool: &BlockingPool,
         config: &crate::BrokerConfig,
     ) -> Result<(), ErrorCode> {
         if self.existing().is_some() {
@@ -212,7 +226,7 @@ impl StateTopic {
         if self.existing().is_some() {
             return Ok(());
         }
-        let Definition {
+        let StateTopicSpec {
             name,
             partitions,
             settings,
@@ -235,24 +249,24 @@ impl StateTopic {
         member: &Member,
         config: &crate::BrokerConfig,
     ) -> Result<(), ErrorCode> {
-        let Definition {
+        let StateTopicSpec {
             name,
             partitions,
             settings,
         } = &self.definition;
-        let wish = Wish {
+        let spec = TopicSpec {
             name: self.name()?,
-            shape: Shape::Spread {
+            shape: ReplicaAssignment::Spread {
                 partitions: *partitions,
                 factor: None,
             },
             overrides: settings.clone(),
             validate_only: false,
         };
-        match create_in_cluster(member, config, wish).await {
+        match create_in_cluster(member, config, spec).await {
             Ok(_) | Err(ChangeError::Exists { .. }) => Ok(()),
             Err(error) => {
-                warn_seldom!(%error, "cannot create {name}; its coordinator serves nothing until it exists");
+                warn_rate_limited!(%error, "cannot create {name}; its coordinator serves nothing until it exists");
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
         }
@@ -273,7 +287,7 @@ impl StateTopic {
 
     /// Returns the epoch of a key's coordinator: the leader epoch in which it has loaded the key, or −1.
     pub(super) fn epoch_of(&self, key: &str) -> i32 {
-        let index = self.home_of(key);
+        let index = self.partition_for(key);
         let epoch = match &self.member {
             Some(_) => self.held_in(index),
             None => self
@@ -305,7 +319,7 @@ impl StateTopic {
                     loaded.push(state);
                 }
                 Err(error) => {
-                    warn_seldom!(
+                    warn_rate_limited!(
                         partition = %partition.id(), %error,
                         "cannot read a coordinator's state; it is not served"
                     );
@@ -352,7 +366,7 @@ impl StateTopic {
     /// Checks that this broker coordinates a key in a cluster.
     pub(super) fn check_held(&self, member: &Member, key: &str) -> Result<(), ErrorCode> {
         // Without a session, another broker may have taken the key over.
-        let topic = self.existing().filter(|_| member.is_in_touch());
+        let topic = self.existing().filter(|_| member.has_live_session());
         let topic = topic.ok_or(ErrorCode::NotCoordinator)?;
         let index = index_of(key, &topic);
         let partition = topic.led(index).map_err(|_| ErrorCode::NotCoordinator)?;
@@ -372,7 +386,7 @@ impl StateTopic {
     }
 
     /// Returns the partition in which a key is written.
-    pub(super) fn home_of(&self, key: &str) -> i32 {
+    pub(super) fn partition_for(&self, key: &str) -> i32 {
         self.existing().map_or(0, |topic| index_of(key, &topic))
     }
 
@@ -390,27 +404,27 @@ impl StateTopic {
         index: i32,
         records: impl Iterator<Item = (impl AsRef<[u8]>, Option<&'v [u8]>)>,
         options: AppendOptions<'_>,
-    ) -> Result<Option<Owed>, Unwritten> {
-        let now = Now {
+    ) -> Result<Option<PendingAck>, AppendError> {
+        let now = AppendTime {
             wall_ms: self.clock.now_ms(),
             monotonic: self.clock.monotonic(),
         };
         let mut builder = BatchBuilder::new(Compression::None);
-        if let Some(Pass { producer, .. }) = options.pass {
+        if let Some(VerificationGuard { producer, .. }) = options.pass {
             builder = builder
                 .with_producer(producer.id, producer.epoch, -1)
                 .transactional(true);
         }
         for (key, value) in records {
             let pushed = builder.push(now.wall_ms, Some(key.as_ref()), value, &[]);
-            pushed.map_err(|_| Unwritten::TooLarge)?;
+            pushed.map_err(|_| AppendError::TooLarge)?;
         }
         let batch = builder.build().and_then(RecordBatch::parse);
-        let batch = batch.map_err(|_| Unwritten::TooLarge)?;
+        let batch = batch.map_err(|_| AppendError::TooLarge)?;
         let leader_epoch = self.held_in(index);
         let partition = self
             .writable(index, leader_epoch)
-            .map_err(Unwritten::Refused)?;
+            .map_err(AppendError::Refused)?;
         let precondition = Precondition {
             leader_epoch,
             passes: options.pass.as_slice(),
@@ -420,7 +434,7 @@ impl StateTopic {
             None => partition.append_one(batch, precondition, now),
         };
         let placed = placed.map_err(|error| unwritten(&partition, &error))?;
-        Ok(Owed::of(&partition, &placed, options.flushed))
+        Ok(PendingAck::of(&partition, &placed, options.flushed))
     }
 
     fn writable(&self, index: i32, held: Option<i32>) -> Result<Arc<Partition>, ErrorCode> {
@@ -434,23 +448,23 @@ impl StateTopic {
     }
 }
 
-fn unwritten(partition: &Partition, error: &Unavailable) -> Unwritten {
+fn unwritten(partition: &Partition, error: &PartitionError) -> AppendError {
     let code = error.error_code();
     if [ErrorCode::InvalidProducerEpoch, ErrorCode::InvalidTxnState].contains(&code) {
-        return Unwritten::Refused(code);
+        return AppendError::Refused(code);
     }
-    warn_seldom!(partition = %partition.id(), error = error.message(), "cannot write a coordinator's state");
+    warn_rate_limited!(partition = %partition.id(), error = error.message(), "cannot write a coordinator's state");
     if [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge].contains(&code) {
-        Unwritten::TooLarge
+        AppendError::TooLarge
     } else {
-        Unwritten::Refused(ErrorCode::CoordinatorNotAvailable)
+        AppendError::Refused(ErrorCode::CoordinatorNotAvailable)
     }
 }
 
 /// Runs `take_over` on the pool after each change of roles, and after the pause that it returns. Never ends.
 pub(super) async fn follow_leaderships(
     member: &Member,
-    pool: &Pool,
+    pool: &BlockingPool,
     take_over: impl Fn() -> Option<Duration> + Clone + Send + Sync + 'static,
 ) {
     let mut applied = member.applied();

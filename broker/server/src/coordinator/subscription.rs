@@ -15,7 +15,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
     flexible::array,
-    records::{Unreadable, put_string, string},
+    records::{RecordError, put_string, string},
 };
 
 /// The protocol type of groups that use these formats.
@@ -33,7 +33,7 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
-    pub(super) fn decode(mut metadata: Bytes) -> Result<Self, Unreadable> {
+    pub(super) fn decode(mut metadata: Bytes) -> Result<Self, RecordError> {
         let (version, topics) = (get_i16(&mut metadata)?, topics(&mut metadata)?);
         if version < 1 {
             return Ok(Self {
@@ -49,7 +49,7 @@ impl Subscription {
     }
 
     /// Reads the topics, and ignores the rest.
-    pub(super) fn topics_in(mut metadata: Bytes) -> Result<BTreeSet<ByteString>, Unreadable> {
+    pub(super) fn topics_in(mut metadata: Bytes) -> Result<BTreeSet<ByteString>, RecordError> {
         get_i16(&mut metadata)?;
         topics(&mut metadata)
     }
@@ -65,7 +65,7 @@ impl Subscription {
 }
 
 /// Reads an assignment. Returns `None` if it has user data, which only the members' own assignor understands.
-pub(super) fn decode_assignment(mut assignment: Bytes) -> Result<Option<ByName>, Unreadable> {
+pub(super) fn decode_assignment(mut assignment: Bytes) -> Result<Option<ByName>, RecordError> {
     if assignment.is_empty() {
         return Ok(Some(ByName::new()));
     }
@@ -87,11 +87,11 @@ pub(super) fn encode_assignment(assigned: &ByName) -> Bytes {
     end(out)
 }
 
-fn topics(buf: &mut Bytes) -> Result<BTreeSet<ByteString>, Unreadable> {
+fn topics(buf: &mut Bytes) -> Result<BTreeSet<ByteString>, RecordError> {
     array(buf, LengthForm::Int32, |buf| string(buf, "topic"))
 }
 
-fn partitions(buf: &mut Bytes) -> Result<ByName, Unreadable> {
+fn partitions(buf: &mut Bytes) -> Result<ByName, RecordError> {
     array(buf, LengthForm::Int32, |buf| {
         Ok((
             string(buf, "topic")?,

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    member::Profile,
-    records::{Committed, Entry, Key, decode},
-    requests::{Caller, Join, Sync},
-    state::{At, Group, Journal, State},
+    member::MemberProfile,
+    records::{CommittedOffset, JournalEntry, RecordKey, decode},
+    requests::{JoinParams, RequestingMember, SyncParams},
+    state::{Group, GroupContext, GroupState, Journal},
 };
 use crate::config::groups::Config;
 
@@ -22,7 +22,7 @@ type Synced = oneshot::Receiver<SyncGroupResponse>;
 
 /// A journal that records writes, or fails them.
 struct Notebook {
-    written: RefCell<Vec<Entry>>,
+    written: RefCell<Vec<JournalEntry>>,
     refuses: RefCell<Option<ErrorCode>>,
     limit: RefCell<usize>,
 }
@@ -38,7 +38,7 @@ impl Default for Notebook {
 }
 
 impl Journal for Notebook {
-    fn write(&self, records: &[(Key, Option<Bytes>)]) -> Result<(), ErrorCode> {
+    fn write(&self, records: &[(RecordKey, Option<Bytes>)]) -> Result<(), ErrorCode> {
         if let Some(code) = *self.refuses.borrow() {
             return Err(code);
         }
@@ -80,8 +80,8 @@ impl Bench {
         }
     }
 
-    fn with<T>(&mut self, change: impl FnOnce(&mut Group, &At<'_>) -> T) -> T {
-        let at = At {
+    fn with<T>(&mut self, change: impl FnOnce(&mut Group, &GroupContext<'_>) -> T) -> T {
+        let at = GroupContext {
             topics: &super::consumers::FixedTopics(&[]),
             now: self.now,
             wall_ms: self.wall_ms,
@@ -96,7 +96,7 @@ impl Bench {
         self.with(Group::tick);
     }
 
-    fn join(&mut self, join: Join) -> Joined {
+    fn join(&mut self, join: JoinParams) -> Joined {
         let (answer, answered) = oneshot::channel();
         self.with(|group, at| group.join(join, answer, at));
         answered
@@ -107,7 +107,7 @@ impl Bench {
             let part = Bytes::copy_from_slice(part.as_bytes());
             (ByteString::from(*member), part)
         });
-        let sync = Sync {
+        let sync = SyncParams {
             caller: caller(member, generation),
             protocol_type: None,
             protocol: None,
@@ -137,7 +137,7 @@ impl Bench {
         let leader = join_response(&mut joined).member_id.to_string();
         let mut synced = bench.sync(&leader, 1, &[(&leader, "all")]);
         assert_eq!(assignment(&mut synced), "all");
-        assert_eq!(bench.group.state(), State::Stable);
+        assert_eq!(bench.group.state(), GroupState::Stable);
         (bench, leader)
     }
 
@@ -146,8 +146,8 @@ impl Bench {
     }
 }
 
-fn profile() -> Profile {
-    Profile {
+fn profile() -> MemberProfile {
+    MemberProfile {
         instance_id: None,
         client_id: "c".into(),
         client_host: "/127.0.0.1".into(),
@@ -167,8 +167,8 @@ fn subscription(topic: &str) -> Bytes {
     bytes.into()
 }
 
-fn new_member() -> Join {
-    Join {
+fn new_member() -> JoinParams {
+    JoinParams {
         member_id: ByteString::new(),
         protocol_type: "consumer".into(),
         profile: profile(),
@@ -177,21 +177,21 @@ fn new_member() -> Join {
     }
 }
 
-fn again(member: &str) -> Join {
-    Join {
+fn again(member: &str) -> JoinParams {
+    JoinParams {
         member_id: member.into(),
         ..new_member()
     }
 }
 
-fn instance(name: &str) -> Join {
+fn instance(name: &str) -> JoinParams {
     let mut join = new_member();
     join.profile.instance_id = Some(name.into());
     join
 }
 
-fn caller(member: &str, generation: i32) -> Caller {
-    Caller {
+fn caller(member: &str, generation: i32) -> RequestingMember {
+    RequestingMember {
         member_id: member.into(),
         instance_id: None,
         generation,
@@ -264,7 +264,7 @@ fn a_member_omitted_by_the_leader_loses_its_assignment() {
 #[test]
 fn a_member_that_is_given_an_id_joins_with_it_or_is_forgotten() {
     let mut bench = Bench::new();
-    let mut refused = bench.join(Join {
+    let mut refused = bench.join(JoinParams {
         needs_id: true,
         ..new_member()
     });
@@ -274,7 +274,7 @@ fn a_member_that_is_given_an_id_joins_with_it_or_is_forgotten() {
     let mut joined = bench.join(again(&refused.member_id));
     assert_eq!(join_response(&mut joined).member_id, refused.member_id);
 
-    let mut late = bench.join(Join {
+    let mut late = bench.join(JoinParams {
         needs_id: true,
         ..new_member()
     });
@@ -290,7 +290,7 @@ fn a_member_that_is_given_an_id_joins_with_it_or_is_forgotten() {
 #[test]
 fn a_rebalance_waits_for_a_member_that_has_only_its_id() {
     let (mut bench, leader) = Bench::stable();
-    let mut promised = bench.join(Join {
+    let mut promised = bench.join(JoinParams {
         needs_id: true,
         ..new_member()
     });
@@ -396,7 +396,7 @@ fn a_member_that_leaves_frees_the_rebalance_and_an_empty_group_is_written_down()
     assert_eq!(bench.leave(&second.member_id), ErrorCode::None);
     assert_eq!(bench.state(), "Empty");
     let written = bench.notebook.written.borrow();
-    let Some(Entry::Group {
+    let Some(JournalEntry::Group {
         stored: Some(stored),
         ..
     }) = written.last()
@@ -497,7 +497,7 @@ fn a_static_member_comes_back_without_a_rebalance_and_its_former_self_is_fenced(
     assert_eq!((&back.leader, back.members.len()), (&back.member_id, 1));
     let mut synced = bench.sync(&back.member_id, 1, &[]);
     assert_eq!(assignment(&mut synced), "all");
-    let fenced = Caller {
+    let fenced = RequestingMember {
         instance_id: Some("one".into()),
         ..caller(&old, 1)
     };
@@ -534,7 +534,7 @@ fn a_static_member_that_joins_again_by_its_id_alone_keeps_its_name() {
 fn static_members_without_time_to_join_are_waited_for_until_their_session_ends() {
     let mut bench = Bench::new();
     // A pending member holds up the rebalance while the static member leaves mid-join.
-    drop(bench.join(Join {
+    drop(bench.join(JoinParams {
         needs_id: true,
         ..new_member()
     }));
@@ -594,7 +594,7 @@ fn a_client_that_leaves_while_it_waits_has_its_session_to_return() {
 fn a_restored_group_continues_where_it_was() {
     let (mut bench, leader) = Bench::stable();
     let stored = match bench.notebook.written.borrow().last().cloned() {
-        Some(Entry::Group {
+        Some(JournalEntry::Group {
             stored: Some(stored),
             ..
         }) => stored,
@@ -609,7 +609,7 @@ fn a_restored_group_continues_where_it_was() {
 }
 
 fn commit(bench: &mut Bench, topic: &str, offset: i64) {
-    let committed = Committed {
+    let committed = CommittedOffset {
         offset,
         leader_epoch: 2,
         metadata: "note".into(),
@@ -622,7 +622,8 @@ fn commit(bench: &mut Bench, topic: &str, offset: i64) {
 #[test]
 fn permission_to_commit_depends_on_the_state() {
     let (mut bench, leader) = Bench::stable();
-    let mut check = |caller: &Caller| bench.with(|group, at| group.check_commit(caller, at));
+    let mut check =
+        |caller: &RequestingMember| bench.with(|group, at| group.check_commit(caller, at));
     assert_eq!(check(&caller(&leader, 1)), Ok(()));
     assert_eq!(
         check(&caller(&leader, 0)),
@@ -630,12 +631,14 @@ fn permission_to_commit_depends_on_the_state() {
     );
     assert_eq!(check(&caller("", -1)), Err(ErrorCode::UnknownMemberId));
     let mut second = bench.join(new_member());
-    let mut check = |caller: &Caller| bench.with(|group, at| group.check_commit(caller, at));
+    let mut check =
+        |caller: &RequestingMember| bench.with(|group, at| group.check_commit(caller, at));
     assert_eq!(check(&caller(&leader, 1)), Ok(()), "before it joins again");
     let mut first = bench.join(again(&leader));
     join_response(&mut first);
     join_response(&mut second);
-    let mut check = |caller: &Caller| bench.with(|group, at| group.check_commit(caller, at));
+    let mut check =
+        |caller: &RequestingMember| bench.with(|group, at| group.check_commit(caller, at));
     assert_eq!(
         check(&caller(&leader, 2)),
         Err(ErrorCode::RebalanceInProgress)
@@ -663,7 +666,7 @@ fn offsets_of_a_living_group_never_expire_and_of_an_empty_one_after_the_retentio
     assert!(bench.with(Group::bury_if_vacant).unwrap());
     let gone = bench.notebook.written.borrow().last().cloned();
     assert!(
-        matches!(gone, Some(Entry::Group { stored: None, .. })),
+        matches!(gone, Some(JournalEntry::Group { stored: None, .. })),
         "{gone:?}"
     );
 }

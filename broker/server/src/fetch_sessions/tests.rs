@@ -48,7 +48,7 @@ fn failed() -> PartitionData {
     }
 }
 
-fn named(asked: &Asked) -> String {
+fn named(asked: &RequestedPartition) -> String {
     match &asked.topic {
         TopicRef::Name(name) => format!("{name}-{}", asked.request.partition),
         TopicRef::Id(id) => format!("{id}-{}", asked.request.partition),
@@ -64,7 +64,7 @@ fn exchange(
 ) -> Result<(i32, Vec<String>, Vec<String>), ErrorCode> {
     let (turn, asked) = sessions.begin(&mut request, false, now)?;
     let looked_at: Vec<String> = asked.iter().map(named).collect();
-    let answered = asked.into_iter().map(|asked| Answered {
+    let answered = asked.into_iter().map(|asked| AnsweredPartition {
         data: gives(&named(&asked)),
         asked,
     });
@@ -166,7 +166,7 @@ fn partitions_are_changed_added_and_forgotten() {
         .map(|asked| (named(asked), asked.request.fetch_offset))
         .collect();
     assert_eq!(asked, [("a-0".to_owned(), 9), ("c-0".to_owned(), 3)]);
-    assert!(matches!(turn, Turn::Continuing { .. }));
+    assert!(matches!(turn, SessionContext::Continuing { .. }));
     assert_eq!(sessions.lock().partitions, 2);
 }
 
@@ -223,7 +223,7 @@ fn an_overtaken_request_gets_an_error_and_changes_nothing() {
         .begin(&mut request(id, 1, &[]), false, now)
         .unwrap();
     exchange(&sessions, request(id, 2, &[]), now, |_| at_rest()).unwrap();
-    let answered = asked.into_iter().map(|asked| Answered {
+    let answered = asked.into_iter().map(|asked| AnsweredPartition {
         asked,
         data: with_records(),
     });

@@ -2,59 +2,59 @@
 
 use prometheus::{IntCounter, IntGauge, IntGaugeVec, Registry};
 
-use super::{Definition, Kind, counter, define, gauge, gauges};
+use super::{MetricKind, MetricSpec, counter, define, gauge, gauges};
 
-const IDS: Definition = define(
+const IDS: MetricSpec = define(
     "broker_transactional_ids",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Transactional ids that this broker coordinates",
 );
-const OPEN: Definition = define(
+const OPEN: MetricSpec = define(
     "broker_open_transactions",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Transactions that have begun and still lack a marker",
 );
-const HANGING: Definition = define(
+const HANGING: MetricSpec = define(
     "broker_hanging_transaction_partitions",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Led partitions with a transaction that has been open for five minutes beyond transactions.max_timeout",
 );
-const THROTTLED: Definition = define(
+const THROTTLED: MetricSpec = define(
     "broker_throttled_requests_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &[],
     "Requests after which a quota made the client pause",
 );
-const LAG: Definition = define(
+const LAG: MetricSpec = define(
     "broker_group_lag_records",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["group", "topic"],
     "Offsets after the group's commits; absent while one of those partitions is unknown",
 );
-const UNCOMMITTED: Definition = define(
+const UNCOMMITTED: MetricSpec = define(
     "broker_group_uncommitted_partitions",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["group", "topic"],
     "Partitions in which the group has no commit",
 );
-const UNCOMMITTED_RECORDS: Definition = define(
+const UNCOMMITTED_RECORDS: MetricSpec = define(
     "broker_group_uncommitted_records",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["group", "topic"],
     "Offsets in the partitions without a commit, which the lag leaves out",
 );
-const UNKNOWN: Definition = define(
+const UNKNOWN: MetricSpec = define(
     "broker_group_unknown_partitions",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["group", "topic"],
     "Partitions whose leader did not tell its offsets",
 );
 
 #[cfg(test)]
-pub(super) const METRICS: [Definition; 8] = [
+pub(super) const METRICS: [MetricSpec; 8] = [
     IDS,
     OPEN,
     HANGING,

@@ -2,14 +2,14 @@
 
 use prometheus::{IntGaugeVec, Registry};
 
-use super::{Definition, Kind, define, gauges};
+use super::{MetricKind, MetricSpec, define, gauges};
 
-const fn gauge(name: &'static str, help: &'static str) -> Definition {
-    define(name, Kind::Gauge, &[], help)
+const fn gauge(name: &'static str, help: &'static str) -> MetricSpec {
+    define(name, MetricKind::Gauge, &[], help)
 }
 
 /// The definitions, in the order of the values in [`ClusterState::set`].
-pub(super) const METRICS: [Definition; 8] = [
+pub(super) const METRICS: [MetricSpec; 8] = [
     gauge(
         "broker_cluster_zookeeper_session",
         "1 while this broker has a session with ZooKeeper",

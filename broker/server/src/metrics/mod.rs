@@ -1,6 +1,6 @@
 //! The broker's metrics.
 //!
-//! Every metric is a [`Definition`]: name with its unit, kind, labels, help. `docs/broker/broker-metrics.md` has the
+//! Every metric is a [`MetricSpec`]: name with its unit, kind, labels, help. `docs/broker/broker-metrics.md` has the
 //! same as rows for operators, and tests compare both with what is exported. Values of labels are bounded:
 //! `api` is one of the served APIs, `error` one of Kafka's names of errors, `direction`, `reason` and `state`
 //! are listed below; `topic` and `partition` appear only with `metrics_per_partition`.
@@ -22,7 +22,7 @@ pub(crate) mod cluster;
 
 /// A Prometheus metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum MetricKind {
     /// Only grows.
     Counter,
     /// Goes up and down.
@@ -33,11 +33,11 @@ pub(crate) enum Kind {
 
 /// One metric.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Definition {
+pub(crate) struct MetricSpec {
     /// Ends in its unit, and in `_total` if it only grows.
     pub(crate) name: &'static str,
     /// The metric type.
-    pub(crate) kind: Kind,
+    pub(crate) kind: MetricKind,
     /// Names of its labels.
     pub(crate) labels: &'static [&'static str],
     /// The help text.
@@ -46,11 +46,11 @@ pub(crate) struct Definition {
 
 const fn define(
     name: &'static str,
-    kind: Kind,
+    kind: MetricKind,
     labels: &'static [&'static str],
     help: &'static str,
-) -> Definition {
-    Definition {
+) -> MetricSpec {
+    MetricSpec {
         name,
         kind,
         labels,
@@ -65,241 +65,241 @@ const TURNED_AWAY: [&str; 2] = ["max_connections", "max_connections_per_address"
 /// The states of a partition.
 const STATES: [&str; 2] = ["online", "offline"];
 
-const REQUESTS: Definition = define(
+const REQUESTS: MetricSpec = define(
     "broker_requests_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &["api"],
     "Requests completed",
 );
-const ERRORS: Definition = define(
+const ERRORS: MetricSpec = define(
     "broker_request_errors_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &["api", "error"],
     "Error codes in responses; one response may have several",
 );
-const REQUEST_SECONDS: Definition = define(
+const REQUEST_SECONDS: MetricSpec = define(
     "broker_request_duration_seconds",
-    Kind::Histogram,
+    MetricKind::Histogram,
     &["api"],
     "Time from the last byte of a request to its response, including the wait for records",
 );
-const REFUSED: Definition = define(
+const REFUSED: MetricSpec = define(
     "broker_requests_refused_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &[],
     "Requests that closed the connection instead of getting a response",
 );
-const NETWORK_BYTES: Definition = define(
+const NETWORK_BYTES: MetricSpec = define(
     "broker_network_bytes_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &["direction"],
     "Bytes of requests and responses, excluding TLS overhead",
 );
-const PRODUCE_BYTES: Definition = define(
+const PRODUCE_BYTES: MetricSpec = define(
     "broker_produce_bytes_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &[],
     "Bytes of record batches appended, as received",
 );
-const PRODUCE_RECORDS: Definition = define(
+const PRODUCE_RECORDS: MetricSpec = define(
     "broker_produce_records_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &[],
     "Records appended, counted from batch headers",
 );
-const FETCH_BYTES: Definition = define(
+const FETCH_BYTES: MetricSpec = define(
     "broker_fetch_bytes_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &[],
     "Bytes of record batches in Fetch responses",
 );
-const CONNECTIONS: Definition = define(
+const CONNECTIONS: MetricSpec = define(
     "broker_connections",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Open client connections",
 );
-const ACCEPTED: Definition = define(
+const ACCEPTED: MetricSpec = define(
     "broker_connections_accepted_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &[],
     "Connections accepted",
 );
-const REJECTED: Definition = define(
+const REJECTED: MetricSpec = define(
     "broker_connections_rejected_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &["reason"],
     "Connections rejected, by the limit that was reached",
 );
-const UNAUTHENTICATED: Definition = define(
+const UNAUTHENTICATED: MetricSpec = define(
     "broker_authentication_failures_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &[],
     "Connections closed because the TLS handshake or the authentication failed",
 );
-const CERTIFICATE_END: Definition = define(
+const CERTIFICATE_END: MetricSpec = define(
     "broker_tls_certificate_end_timestamp_seconds",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Earliest expiry of a certificate in certificate_file, in seconds since the Unix epoch; absent without TLS",
 );
-const FLUSH_SECONDS: Definition = define(
+const FLUSH_SECONDS: MetricSpec = define(
     "broker_log_flush_duration_seconds",
-    Kind::Histogram,
+    MetricKind::Histogram,
     &[],
     "Time to flush a log to disk",
 );
-const LOG_BYTES: Definition = define(
+const LOG_BYTES: MetricSpec = define(
     "broker_log_size_bytes",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Bytes of all segments, without indexes",
 );
-const LOG_SEGMENTS: Definition = define(
+const LOG_SEGMENTS: MetricSpec = define(
     "broker_log_segments",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Segments of all logs",
 );
-const UNFLUSHED_BYTES: Definition = define(
+const UNFLUSHED_BYTES: MetricSpec = define(
     "broker_log_unflushed_bytes",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Bytes of segments that are not fully flushed: an upper bound on the loss in a machine crash",
 );
-const FREE_BYTES: Definition = define(
+const FREE_BYTES: MetricSpec = define(
     "broker_disk_free_bytes",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Free bytes on the disk that holds the logs",
 );
-const TOPICS: Definition = define("broker_topics", Kind::Gauge, &[], "Topics");
-const PARTITIONS: Definition = define(
+const TOPICS: MetricSpec = define("broker_topics", MetricKind::Gauge, &[], "Topics");
+const PARTITIONS: MetricSpec = define(
     "broker_partitions",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["state"],
     "Partitions, by state: online, or offline after a failure",
 );
-const GROUPS: Definition = define("broker_groups", Kind::Gauge, &[], "Consumer groups");
-const MEMBERS: Definition = define(
+const GROUPS: MetricSpec = define("broker_groups", MetricKind::Gauge, &[], "Consumer groups");
+const MEMBERS: MetricSpec = define(
     "broker_group_members",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Members of all consumer groups",
 );
-const RECOVERY_SECONDS: Definition = define(
+const RECOVERY_SECONDS: MetricSpec = define(
     "broker_recovery_duration_seconds",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Time taken to open the logs at startup",
 );
-const OPEN_FILES: Definition = define(
+const OPEN_FILES: MetricSpec = define(
     "process_open_fds",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Open file descriptors",
 );
-const MAX_FILES: Definition = define(
+const MAX_FILES: MetricSpec = define(
     "process_max_fds",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Limit of open file descriptors",
 );
-const PARTITION_START: Definition = define(
+const PARTITION_START: MetricSpec = define(
     "broker_partition_log_start_offset",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["topic", "partition"],
     "First offset; with metrics_per_partition",
 );
-const PARTITION_END: Definition = define(
+const PARTITION_END: MetricSpec = define(
     "broker_partition_log_end_offset",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["topic", "partition"],
     "Next offset to be written; with metrics_per_partition",
 );
-const PARTITION_BYTES: Definition = define(
+const PARTITION_BYTES: MetricSpec = define(
     "broker_partition_size_bytes",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["topic", "partition"],
     "Bytes of all segments; with metrics_per_partition",
 );
 
-const MIRROR_PARTITIONS: Definition = define(
+const MIRROR_PARTITIONS: MetricSpec = define(
     "broker_mirror_partitions",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["state"],
     "Mirrored partitions, by state",
 );
-const MIRROR_LAG_RECORDS: Definition = define(
+const MIRROR_LAG_RECORDS: MetricSpec = define(
     "broker_mirror_lag_records",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Mirror lag in offsets, summed over all partitions",
 );
-const MIRROR_FAILING_SOURCES: Definition = define(
+const MIRROR_FAILING_SOURCES: MetricSpec = define(
     "broker_mirror_failing_sources",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Mirrors whose source does not respond or denies access",
 );
-const MIRROR_LAG_BYTES: Definition = define(
+const MIRROR_LAG_BYTES: MetricSpec = define(
     "broker_mirror_lag_bytes",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Mirror lag in bytes, estimated from the size of the records copied so far",
 );
-const MIRROR_LAG_SECONDS: Definition = define(
+const MIRROR_LAG_SECONDS: MetricSpec = define(
     "broker_mirror_lag_seconds",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Largest time lag of any partition: the age of the last batch copied, or 0 if caught up",
 );
-const MIRROR_GROUP_SYNC_AGE: Definition = define(
+const MIRROR_GROUP_SYNC_AGE: MetricSpec = define(
     "broker_mirror_group_sync_age_seconds",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &[],
     "Time since all consumer groups were last in sync; 0 without sync_groups",
 );
-const MIRROR_BYTES: Definition = define(
+const MIRROR_BYTES: MetricSpec = define(
     "broker_mirror_copied_bytes_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &[],
     "Bytes of record batches that mirrors have appended",
 );
-const MIRROR_PARTITION_STATE: Definition = define(
+const MIRROR_PARTITION_STATE: MetricSpec = define(
     "broker_mirror_partition_state",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["topic", "partition", "state"],
     "1 for the current state of the mirrored partition; with metrics_per_partition",
 );
-const MIRROR_PARTITION_LAG_RECORDS: Definition = define(
+const MIRROR_PARTITION_LAG_RECORDS: MetricSpec = define(
     "broker_mirror_partition_lag_records",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["topic", "partition"],
     "Lag of the copy in offsets; with metrics_per_partition",
 );
-const MIRROR_PARTITION_LAG_SECONDS: Definition = define(
+const MIRROR_PARTITION_LAG_SECONDS: MetricSpec = define(
     "broker_mirror_partition_lag_seconds",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["topic", "partition"],
     "Lag of the copy in seconds; with metrics_per_partition",
 );
-const MIRROR_PARTITION_SILENT_SECONDS: Definition = define(
+const MIRROR_PARTITION_SILENT_SECONDS: MetricSpec = define(
     "broker_mirror_partition_silent_seconds",
-    Kind::Gauge,
+    MetricKind::Gauge,
     &["topic", "partition"],
     "Time since the source last responded for the partition; with metrics_per_partition",
 );
-const MIRROR_PARTITION_BYTES: Definition = define(
+const MIRROR_PARTITION_BYTES: MetricSpec = define(
     "broker_mirror_partition_copied_bytes_total",
-    Kind::Counter,
+    MetricKind::Counter,
     &["topic", "partition"],
     "Bytes of record batches copied; with metrics_per_partition",
 );
 
 /// All metrics but those in `clients` and `cluster`. A test compares this list with the registered ones.
 #[cfg(test)]
-const METRICS: &[Definition] = &[
+const METRICS: &[MetricSpec] = &[
     REQUESTS,
     ERRORS,
     REQUEST_SECONDS,
@@ -392,12 +392,12 @@ pub(crate) struct Metrics {
     /// Bytes that mirrors appended.
     pub(crate) mirror_bytes: IntCounter,
     /// The sampled metrics.
-    pub(crate) state: State,
+    pub(crate) state: SampledMetrics,
 }
 
 /// Metrics that are sampled on each scrape.
 #[derive(Debug)]
-pub(crate) struct State {
+pub(crate) struct SampledMetrics {
     /// Bytes of logs.
     pub(crate) log_bytes: IntGauge,
     /// Segments.
@@ -492,7 +492,7 @@ impl Metrics {
             unauthenticated: counter(&registry, &UNAUTHENTICATED),
             flush_seconds: histograms(&registry, &FLUSH_SECONDS).with_label_values::<&str>(&[]),
             mirror_bytes: mirror_bytes(&registry),
-            state: State::new(&registry),
+            state: SampledMetrics::new(&registry),
             registry,
         }
     }
@@ -537,7 +537,7 @@ pub(crate) fn mirror_bytes(registry: &Registry) -> IntCounter {
     counter(registry, &MIRROR_BYTES)
 }
 
-impl State {
+impl SampledMetrics {
     fn new(registry: &Registry) -> Self {
         let partitions = gauges(registry, &PARTITIONS);
         let [online, offline] = STATES;
@@ -598,42 +598,47 @@ fn registered<M: Collector + Clone + 'static>(
     metric
 }
 
-fn opts(definition: &Definition) -> Opts {
+fn opts(definition: &MetricSpec) -> Opts {
     Opts::new(definition.name, definition.help)
 }
 
-fn counter(registry: &Registry, definition: &Definition) -> IntCounter {
+fn counter(registry: &Registry, definition: &MetricSpec) -> IntCounter {
     counters(registry, definition).with_label_values::<&str>(&[])
 }
 
-fn counters(registry: &Registry, definition: &Definition) -> IntCounterVec {
-    debug_assert_eq!(definition.kind, Kind::Counter, "{}", definition.name);
+fn counters(registry: &Registry, definition: &MetricSpec) -> IntCounterVec {
+    debug_assert_eq!(definition.kind, MetricKind::Counter, "{}", definition.name);
     let made = IntCounterVec::new(opts(definition), definition.labels);
     registered(registry, made)
 }
 
-fn gauge(registry: &Registry, definition: &Definition) -> IntGauge {
+fn gauge(registry: &Registry, definition: &MetricSpec) -> IntGauge {
     gauges(registry, definition).with_label_values::<&str>(&[])
 }
 
-fn gauges(registry: &Registry, definition: &Definition) -> IntGaugeVec {
-    debug_assert_eq!(definition.kind, Kind::Gauge, "{}", definition.name);
+fn gauges(registry: &Registry, definition: &MetricSpec) -> IntGaugeVec {
+    debug_assert_eq!(definition.kind, MetricKind::Gauge, "{}", definition.name);
     let made = IntGaugeVec::new(opts(definition), definition.labels);
     registered(registry, made)
 }
 
-fn float_gauge(registry: &Registry, definition: &Definition) -> Gauge {
+fn float_gauge(registry: &Registry, definition: &MetricSpec) -> Gauge {
     float_gauges(registry, definition).with_label_values::<&str>(&[])
 }
 
-fn float_gauges(registry: &Registry, definition: &Definition) -> GaugeVec {
-    debug_assert_eq!(definition.kind, Kind::Gauge, "{}", definition.name);
+fn float_gauges(registry: &Registry, definition: &MetricSpec) -> GaugeVec {
+    debug_assert_eq!(definition.kind, MetricKind::Gauge, "{}", definition.name);
     let made = GaugeVec::new(opts(definition), definition.labels);
     registered(registry, made)
 }
 
-fn histograms(registry: &Registry, definition: &Definition) -> HistogramVec {
-    debug_assert_eq!(definition.kind, Kind::Histogram, "{}", definition.name);
+fn histograms(registry: &Registry, definition: &MetricSpec) -> HistogramVec {
+    debug_assert_eq!(
+        definition.kind,
+        MetricKind::Histogram,
+        "{}",
+        definition.name
+    );
     let opts = HistogramOpts::new(definition.name, definition.help).buckets(SECONDS.to_vec());
     registered(registry, HistogramVec::new(opts, definition.labels))
 }
@@ -644,7 +649,7 @@ mod tests {
 
     use super::*;
 
-    fn all() -> impl Iterator<Item = &'static Definition> {
+    fn all() -> impl Iterator<Item = &'static MetricSpec> {
         METRICS
             .iter()
             .chain(&clients::METRICS)
@@ -742,10 +747,10 @@ mod tests {
     fn names_end_in_their_unit_and_say_whether_they_only_grow() {
         for metric in all() {
             let total = metric.name.ends_with("_total");
-            assert_eq!(total, metric.kind == Kind::Counter, "{}", metric.name);
+            assert_eq!(total, metric.kind == MetricKind::Counter, "{}", metric.name);
             let seconds = metric.name.ends_with("_seconds");
             assert!(
-                seconds || metric.kind != Kind::Histogram,
+                seconds || metric.kind != MetricKind::Histogram,
                 "{} has no unit",
                 metric.name
             );

@@ -13,7 +13,7 @@ use super::MirrorError;
 
 /// An in-process mirror, or one request from a remote mirror.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct MirrorIdentity {
     /// The display name.
     pub(super) name: String,
     /// True for a remote mirror. Remote mirrors exclude each other by epoch rather than by claim.
@@ -63,16 +63,16 @@ pub struct MirrorStatus {
 }
 
 /// Returns a mirror's status, given the wall-clock time in milliseconds.
-pub(super) type Watcher = Box<dyn Fn(i64) -> MirrorReport + Send + Sync>;
+pub(super) type StatusCallback = Box<dyn Fn(i64) -> MirrorReport + Send + Sync>;
 
 /// The topics and status callbacks of in-process mirrors. A mirror releases its topics when it ends.
 #[derive(Default)]
-pub(crate) struct Claims {
-    topics: Mutex<BTreeMap<TopicName, Claim>>,
-    watched: Mutex<Vec<(Weak<Source>, Watcher)>>,
+pub(crate) struct TopicClaims {
+    topics: Mutex<BTreeMap<TopicName, TopicClaim>>,
+    watched: Mutex<Vec<(Weak<MirrorIdentity>, StatusCallback)>>,
 }
 
-impl std::fmt::Debug for Claims {
+impl std::fmt::Debug for TopicClaims {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Claims")
             .field("topics", &self.topics)
@@ -81,22 +81,22 @@ impl std::fmt::Debug for Claims {
 }
 
 #[derive(Debug)]
-struct Claim {
-    source: Weak<Source>,
+struct TopicClaim {
+    source: Weak<MirrorIdentity>,
     /// Topic id and mirror epoch, once it has begun.
     begun: Option<(Uuid, i32)>,
 }
 
-impl Claim {
-    fn is_of(&self, source: &Arc<Source>) -> bool {
+impl TopicClaim {
+    fn is_of(&self, source: &Arc<MirrorIdentity>) -> bool {
         self.source.ptr_eq(&Arc::downgrade(source))
     }
 }
 
 fn check_holder(
-    claim: Option<&Claim>,
+    claim: Option<&TopicClaim>,
     topic: &TopicName,
-    source: &Arc<Source>,
+    source: &Arc<MirrorIdentity>,
 ) -> Result<(), MirrorError> {
     let holder = claim.and_then(|claim| claim.source.upgrade());
     let holder = holder.filter(|holder| !Arc::ptr_eq(holder, source));
@@ -110,8 +110,8 @@ fn check_holder(
     }
 }
 
-impl Claims {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicName, Claim>> {
+impl TopicClaims {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicName, TopicClaim>> {
         self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -119,11 +119,11 @@ impl Claims {
     pub(super) fn claim(
         &self,
         topic: &TopicName,
-        source: &Arc<Source>,
+        source: &Arc<MirrorIdentity>,
     ) -> Result<Option<(Uuid, i32)>, MirrorError> {
         let mut claims = self.lock();
         check_holder(claims.get(topic), topic, source)?;
-        let fresh = Claim {
+        let fresh = TopicClaim {
             source: Arc::downgrade(source),
             begun: None,
         };
@@ -136,11 +136,20 @@ impl Claims {
     }
 
     /// Checks that a mirror may claim a topic.
-    pub(super) fn check(&self, topic: &TopicName, source: &Arc<Source>) -> Result<(), MirrorError> {
+    pub(super) fn check(
+        &self,
+        topic: &TopicName,
+        source: &Arc<MirrorIdentity>,
+    ) -> Result<(), MirrorError> {
         check_holder(self.lock().get(topic), topic, source)
     }
 
-    pub(super) fn begun(&self, topic: &TopicName, source: &Arc<Source>, begun: (Uuid, i32)) {
+    pub(super) fn begun(
+        &self,
+        topic: &TopicName,
+        source: &Arc<MirrorIdentity>,
+        begun: (Uuid, i32),
+    ) {
         let mut claims = self.lock();
         let claim = claims.get_mut(topic);
         if let Some(claim) = claim.filter(|claim| claim.is_of(source)) {
@@ -148,7 +157,7 @@ impl Claims {
         }
     }
 
-    pub(super) fn leave(&self, topic: &TopicName, source: &Arc<Source>) {
+    pub(super) fn leave(&self, topic: &TopicName, source: &Arc<MirrorIdentity>) {
         let mut claims = self.lock();
         if claims.get(topic).is_some_and(|claim| claim.is_of(source)) {
             claims.remove(topic);
@@ -156,11 +165,11 @@ impl Claims {
     }
 
     /// Registers a status callback for the lifetime of the mirror.
-    pub(super) fn watch(&self, source: &Arc<Source>, watcher: Watcher) {
+    pub(super) fn watch(&self, source: &Arc<MirrorIdentity>, watcher: StatusCallback) {
         self.watched().push((Arc::downgrade(source), watcher));
     }
 
-    fn watched(&self) -> MutexGuard<'_, Vec<(Weak<Source>, Watcher)>> {
+    fn watched(&self) -> MutexGuard<'_, Vec<(Weak<MirrorIdentity>, StatusCallback)>> {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -10,17 +10,17 @@ use broker_protocol::{ErrorCode, TopicName, copies::Standing};
 use uuid::Uuid;
 
 use super::{
-    Begun, MirrorError, MirroredTopic, Mirrors, NO_MIRROR, check_copy, check_holds, check_paused,
-    check_source, overrides, promotion::set_source, with_own,
+    BegunCopy, MirrorError, MirroredTopic, Mirrors, NO_MIRROR, check_copy, check_holds,
+    check_paused, check_source, overrides, promotion::set_source, with_own,
 };
 use crate::{
     cluster::{
-        changes::{self, MIN_ISR, Shape, Wish},
+        changes::{self, MIN_ISR, ReplicaAssignment, TopicSpec},
         file_store::MirrorOf,
-        member::{Attempts, Member},
+        member::{CasRetries, Member},
         topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides},
         topics::{Topic, first_epoch},
-        zookeeper::{Origin, TopicView, View},
+        zookeeper::{ClusterView, TopicOrigin, TopicView},
     },
     error::change::ChangeError,
 };
@@ -29,7 +29,7 @@ use crate::{
 const OWN_SETTINGS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
 
 /// A standalone mirror's request to begin or continue a copy.
-pub(super) struct Beginning<'a> {
+pub(super) struct BeginRequest<'a> {
     pub(super) mirrors: &'a Arc<Mirrors>,
     pub(super) member: &'a Member,
     pub(super) wanted: &'a MirroredTopic,
@@ -39,10 +39,10 @@ pub(super) struct Beginning<'a> {
     pub(super) validate_only: bool,
 }
 
-impl Beginning<'_> {
+impl BeginRequest<'_> {
     /// Creates, grows and configures the copy, and fences the earlier mirrors unless this one is the newest. A request
     /// that changes nothing needs no ZooKeeper.
-    pub(super) async fn run(&self) -> Result<Begun, MirrorError> {
+    pub(super) async fn run(&self) -> Result<BegunCopy, MirrorError> {
         let Self {
             mirrors, wanted, ..
         } = *self;
@@ -51,7 +51,7 @@ impl Beginning<'_> {
             &mirrors.config,
             wanted.settings.as_deref().unwrap_or_default(),
         );
-        let mut begun = Begun {
+        let mut begun = BegunCopy {
             mirror_epoch: NO_MIRROR,
             is_new: false,
             left_out,
@@ -109,10 +109,10 @@ impl Beginning<'_> {
         } = *self;
         let source_id = wanted.topic_id.0;
         mirrors.topics.check_id(source_id)?;
-        let mut attempts = Attempts::new(member);
+        let mut attempts = CasRetries::new(member);
         let (session, _) = attempts.next().await?;
         let is_spent = attempts.answer(session.was_deleted(source_id)).await? == Some(Some(true));
-        let origin = Origin {
+        let origin = TopicOrigin {
             mirror: Some(MirrorOf {
                 cluster_id: wanted.cluster_id.clone(),
                 mirror_epoch: MirrorOf::NOT_BEGUN,
@@ -123,11 +123,11 @@ impl Beginning<'_> {
             } else {
                 None
             },
-            ..Origin::default()
+            ..TopicOrigin::default()
         };
-        let wish = Wish {
+        let spec = TopicSpec {
             name: wanted.name.clone(),
-            shape: Shape::Spread {
+            shape: ReplicaAssignment::Spread {
                 partitions: wanted.partitions,
                 factor: None,
             },
@@ -135,7 +135,7 @@ impl Beginning<'_> {
             validate_only,
         };
         let topic_id = if is_spent { Uuid::new_v4() } else { source_id };
-        changes::create_as(member, &mirrors.config, wish, topic_id, &origin)
+        changes::create_as(member, &mirrors.config, spec, topic_id, &origin)
             .await
             .map(drop)
     }
@@ -168,7 +168,7 @@ impl Beginning<'_> {
 
     /// Fences every mirror before this one, and returns its epoch.
     async fn raise(&self, here: &Topic) -> Result<i32, MirrorError> {
-        let mut attempts = Attempts::new(self.member);
+        let mut attempts = CasRetries::new(self.member);
         let (session, _) = attempts.next().await?;
         let issued = attempts.answer(session.next_mirror_epoch()).await?;
         let unissued = || {
@@ -203,7 +203,7 @@ impl Beginning<'_> {
 /// which a single broker takes its epochs.
 async fn fresh_epoch(mirrors: &Mirrors, member: &Member, highest: i32) -> Result<i32, ChangeError> {
     let highest = highest.max(first_epoch(mirrors.clock.now_ms()));
-    let mut attempts = Attempts::new(member);
+    let mut attempts = CasRetries::new(member);
     loop {
         let (session, _) = attempts.next().await?;
         if let Some(epoch) = attempts.answer(session.issue_leader_epoch(highest)).await? {
@@ -228,7 +228,7 @@ pub(super) async fn promote(
     let highest = states.map(|stored| stored.state.leader_epoch).max();
     let first = fresh_epoch(mirrors, member, highest.unwrap_or(0)).await?;
     change_origin(member, name, |old| {
-        let mut origin = Origin {
+        let mut origin = TopicOrigin {
             owner: None,
             ..old.origin.clone()
         };
@@ -245,13 +245,13 @@ pub(super) async fn promote(
         Ok(overrides)
     };
     changes::configure(&mirrors.node, name.clone(), false, without_controls).await?;
-    let is_raised = |view: &View| {
+    let is_raised = |view: &ClusterView| {
         view.topic(name.as_str()).is_none_or(|topic| {
             let mut states = topic.states.iter().flatten();
             states.all(|stored| Some(stored.state.leader_epoch) >= topic.origin.promoted_in)
         })
     };
-    Attempts::new(member).shown(is_raised).await;
+    CasRetries::new(member).shown(is_raised).await;
     Ok(())
 }
 
@@ -273,9 +273,9 @@ pub(super) async fn demote(
 async fn change_origin(
     member: &Member,
     name: &TopicName,
-    edit: impl Fn(&TopicView) -> Result<Origin, MirrorError>,
+    edit: impl Fn(&TopicView) -> Result<TopicOrigin, MirrorError>,
 ) -> Result<(), MirrorError> {
-    let (name, mut attempts) = (name.as_str(), Attempts::new(member));
+    let (name, mut attempts) = (name.as_str(), CasRetries::new(member));
     loop {
         let (session, view) = attempts.next().await?;
         let old = view.topic(name).ok_or(ChangeError::Unknown)?;

@@ -6,7 +6,7 @@ use broker_protocol::{ErrorCode, TopicId, TopicName};
 use crate::{
     cluster::topic_config::MIRROR_PAUSED,
     error::change::ChangeError,
-    replica::partition::{Partition, Unavailable},
+    replica::partition::{Partition, PartitionError},
 };
 
 /// The reason that a mirror cannot write.
@@ -254,28 +254,28 @@ impl MirrorError {
 }
 
 /// Converts a partition's error.
-pub(super) fn failed(partition: &Partition, error: &Unavailable) -> MirrorError {
+pub(super) fn failed(partition: &Partition, error: &PartitionError) -> MirrorError {
     let named = partition.id().to_string();
     match error {
-        Unavailable::Fenced => return MirrorError::Fenced { what: named },
-        Unavailable::NotLeader => return MirrorError::NotLeader { partition: named },
+        PartitionError::Fenced => return MirrorError::Fenced { what: named },
+        PartitionError::NotLeader => return MirrorError::NotLeader { partition: named },
         // A reassignment also closes a replica.
-        Unavailable::Closed if partition.is_replicated() => {
+        PartitionError::Closed if partition.is_replicated() => {
             return MirrorError::NotLeader { partition: named };
         }
-        Unavailable::Closed => return MirrorError::Gone { partition: named },
-        Unavailable::NotTheEnd { .. } => {
+        PartitionError::Closed => return MirrorError::Gone { partition: named },
+        PartitionError::NotTheEnd { .. } => {
             return MirrorError::NotTheEnd {
                 partition: named,
                 message: error.message(),
             };
         }
-        Unavailable::Poisoned
-        | Unavailable::TransactionEnded
-        | Unavailable::NotEmpty
-        | Unavailable::TooFewReplicas
-        | Unavailable::Unconfirmed
-        | Unavailable::Log(_) => {}
+        PartitionError::Poisoned
+        | PartitionError::TransactionEnded
+        | PartitionError::NotEmpty
+        | PartitionError::TooFewReplicas
+        | PartitionError::Unconfirmed
+        | PartitionError::Log(_) => {}
     }
     if partition.is_offline() {
         return MirrorError::Offline { partition: named };

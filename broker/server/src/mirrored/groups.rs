@@ -3,7 +3,7 @@
 use broker_protocol::{ByteString, ErrorCode, TopicName};
 
 use super::{MirrorError, MirrorTarget};
-use crate::coordinator::{Caller, Committed};
+use crate::coordinator::{CommittedOffset, RequestingMember};
 
 /// A group's position in a mirrored partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl MirrorTarget {
         let ahead = begun.into_iter().zip(here);
         let ahead = ahead.filter(|(position, here)| position.offset >= *here);
         let ahead = ahead.map(|(position, _)| {
-            let committed = Committed {
+            let committed = CommittedOffset {
                 offset: position.offset,
                 leader_epoch: -1,
                 metadata: position.metadata.into(),
@@ -69,7 +69,7 @@ impl MirrorTarget {
         if ahead.is_empty() {
             return Ok(true);
         }
-        let outside = Caller {
+        let outside = RequestingMember {
             member_id: ByteString::new(),
             instance_id: None,
             generation: -1,

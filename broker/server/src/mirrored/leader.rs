@@ -16,11 +16,11 @@ use uuid::Uuid;
 use super::{MirrorError, MirrorTarget, MirroredPartition, failed};
 use crate::{
     cluster::{
-        member::{Attempts, Member},
-        zookeeper::{TopicView, View},
+        member::{CasRetries, Member},
+        zookeeper::{ClusterView, TopicView},
     },
     error::change::ChangeError,
-    replica::partition::{SourceEpochs, Unavailable},
+    replica::partition::{PartitionError, SourceEpochs},
 };
 
 /// Gives this broker a moment to learn of a copy, or of a mirror epoch, that the mirror has from another broker.
@@ -30,7 +30,7 @@ pub(super) async fn await_news(
     mirror_epoch: i32,
     deadline: Instant,
 ) {
-    let knows = |view: &View| {
+    let knows = |view: &ClusterView| {
         view.live_topics().any(|(_, topic)| {
             let newest = topic
                 .origin
@@ -45,7 +45,7 @@ pub(super) async fn await_news(
 }
 
 /// One request to the leader of one partition.
-pub(super) struct Leader<'a> {
+pub(super) struct LeaderRequest<'a> {
     pub(super) target: &'a MirrorTarget,
     pub(super) member: &'a Member,
     pub(super) to: &'a MirroredPartition,
@@ -54,7 +54,7 @@ pub(super) struct Leader<'a> {
     pub(super) deadline: Instant,
 }
 
-impl Leader<'_> {
+impl LeaderRequest<'_> {
     /// Appends batches if the log ends at `believed`, and returns the new log end, which is not committed yet.
     pub(super) async fn append(
         &self,
@@ -64,7 +64,7 @@ impl Leader<'_> {
         let mut known = self.to.partition.source_epochs.lock().await;
         let log_end_offset = self.to.partition.reader().offsets().log_end;
         if believed != log_end_offset {
-            return Err(self.failed(&Unavailable::NotTheEnd {
+            return Err(self.failed(&PartitionError::NotTheEnd {
                 believed,
                 log_end_offset,
             }));
@@ -132,12 +132,12 @@ impl Leader<'_> {
     ) -> Result<(), MirrorError> {
         let (partition, reader) = (&self.to.partition, self.to.partition.reader());
         if !partition.has_quorum() {
-            return Err(self.failed(&Unavailable::TooFewReplicas));
+            return Err(self.failed(&PartitionError::TooFewReplicas));
         }
         let offsets = reader.offsets();
         let last = offsets.high_watermark - 1;
         let committed = reader.leader_epoch_at(last).map(|epoch| (epoch, last));
-        let mut attempts = Attempts::until(self.member, self.deadline);
+        let mut attempts = CasRetries::until(self.member, self.deadline);
         loop {
             let old = self.read(known).await?;
             let version = old.version;
@@ -153,7 +153,7 @@ impl Leader<'_> {
             let topic = self.topic(&view)?;
             let stored = topic.stored(partition.id().partition);
             let stored = stored.filter(|stored| stored.state.leader_epoch == self.leader_epoch);
-            let stored = stored.ok_or_else(|| self.failed(&Unavailable::NotLeader))?;
+            let stored = stored.ok_or_else(|| self.failed(&PartitionError::NotLeader))?;
             // Without an answer, the node's content is unknown.
             *known = None;
             let write = session.store_source_epochs(partition.id(), (topic, stored), &new, version);
@@ -175,7 +175,7 @@ impl Leader<'_> {
         {
             return Ok(known.insert(epochs));
         }
-        let (session, view) = Attempts::until(self.member, self.deadline).next().await?;
+        let (session, view) = CasRetries::until(self.member, self.deadline).next().await?;
         let (topic, id) = (self.topic(&view)?, self.to.partition.id());
         let read = timeout_at(
             self.deadline,
@@ -199,16 +199,16 @@ impl Leader<'_> {
     }
 
     /// Returns the topic, if the view shows it as this mirror's copy.
-    fn topic<'v>(&self, view: &'v View) -> Result<&'v Arc<TopicView>, MirrorError> {
+    fn topic<'v>(&self, view: &'v ClusterView) -> Result<&'v Arc<TopicView>, MirrorError> {
         let topic = view.topic(self.to.partition.id().topic.as_str());
-        let topic = topic.ok_or_else(|| self.failed(&Unavailable::Closed))?;
+        let topic = topic.ok_or_else(|| self.failed(&PartitionError::Closed))?;
         match &topic.origin.mirror {
             Some(mirror) if mirror.mirror_epoch == self.to.right.mirror_epoch => Ok(topic),
-            Some(_) | None => Err(self.failed(&Unavailable::Fenced)),
+            Some(_) | None => Err(self.failed(&PartitionError::Fenced)),
         }
     }
 
-    fn failed(&self, error: &Unavailable) -> MirrorError {
+    fn failed(&self, error: &PartitionError) -> MirrorError {
         failed(&self.to.partition, error)
     }
 }

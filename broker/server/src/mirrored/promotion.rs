@@ -19,7 +19,7 @@ use crate::{
         topics::{Topic, Topics},
     },
     durable::{replace_file, sync_folder},
-    replica::partition::{Now, Writer},
+    replica::partition::{AppendTime, Writer},
 };
 
 /// Promotes a copy: fences its mirror, aborts open transactions and admits producers.
@@ -146,7 +146,7 @@ fn remove_note(topics: &Topics, topic: &Topic) {
 
 /// Releases the logs of the promotions that a crash interrupted.
 pub(crate) fn finish_promotions(topics: &Topics, clock: &dyn Clock) {
-    let now = Now {
+    let now = AppendTime {
         wall_ms: clock.now_ms(),
         monotonic: clock.monotonic(),
     };

@@ -15,34 +15,34 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    Applicant, FollowedTopic, MirrorError, MirrorTarget, MirroredPartition, MirroredTopic, Mirrors,
-    NO_MIRROR, Source, check_copy, check_holds, check_paused, check_source,
-    cluster::Beginning,
-    leader::{Leader, await_news},
+    Caller, FollowedTopic, MirrorError, MirrorIdentity, MirrorTarget, MirroredPartition,
+    MirroredTopic, Mirrors, NO_MIRROR, check_copy, check_holds, check_paused, check_source,
+    cluster::BeginRequest,
+    leader::{LeaderRequest, await_news},
     offline, overrides, stand,
 };
 use crate::{
     cluster::topics::Topic,
-    replica::partition::{Right, Writer},
+    replica::partition::{MirrorGrant, Writer},
 };
 
 /// The time that a request may wait for ZooKeeper and the followers. A mirror waits twice as long for the response.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first part of that time, in which a request waits for changes that another broker has stored.
 const NEWS: Duration = Duration::from_secs(1);
 /// Maximum number of batches parsed per write, however small they are.
-const BATCHES_AT_ONCE: usize = 1024;
+const MAX_BATCHES_PER_WRITE: usize = 1024;
 
 /// A topic that a standalone mirror has begun or validated.
 #[derive(Debug)]
-pub(crate) struct Begun {
+pub(crate) struct BegunCopy {
     pub(crate) mirror_epoch: i32,
     pub(crate) is_new: bool,
     pub(crate) left_out: Vec<String>,
     pub(crate) partitions: Vec<Result<Standing, MirrorError>>,
 }
 
-impl From<FollowedTopic> for Begun {
+impl From<FollowedTopic> for BegunCopy {
     fn from(followed: FollowedTopic) -> Self {
         let partitions = followed.partitions;
         Self {
@@ -59,7 +59,7 @@ impl From<FollowedTopic> for Begun {
 
 /// A partition that one request of a standalone mirror writes.
 #[derive(Debug)]
-pub(crate) struct Written<'a> {
+pub(crate) struct WriteTarget<'a> {
     target: &'a MirrorTarget,
     to: MirroredPartition,
     deadline: Instant,
@@ -70,7 +70,7 @@ impl MirrorTarget {
     pub(crate) fn elsewhere(mirrors: &Arc<Mirrors>) -> Self {
         Self {
             mirrors: Arc::clone(mirrors),
-            source: Arc::new(Source {
+            source: Arc::new(MirrorIdentity {
                 name: "a standalone mirror".to_owned(),
                 is_elsewhere: true,
             }),
@@ -87,13 +87,13 @@ impl MirrorTarget {
         &self,
         topic: MirroredTopic,
         mirror_epoch: i32,
-        applicant: &Applicant<'_>,
+        caller: &Caller<'_>,
         validate_only: bool,
-    ) -> Result<Begun, MirrorError> {
+    ) -> Result<BegunCopy, MirrorError> {
         let (mirrors, holds) = (&self.mirrors, (mirror_epoch >= 0).then_some(mirror_epoch));
         if let Some(member) = &mirrors.member {
-            let (wanted, user) = (&topic, applicant.principal.name());
-            return Beginning {
+            let (wanted, user) = (&topic, caller.principal.name());
+            return BeginRequest {
                 mirrors,
                 member,
                 wanted,
@@ -105,11 +105,11 @@ impl MirrorTarget {
             .await;
         }
         if validate_only {
-            return self.check(&topic).map(Begun::from);
+            return self.check(&topic).map(BegunCopy::from);
         }
         let topic_id = topic.topic_id.0;
         let followed = self.follow_as(topic, holds).await?;
-        applicant.take_ownership(mirrors, topic_id).await;
+        caller.take_ownership(mirrors, topic_id).await;
         Ok(followed.into())
     }
 
@@ -151,7 +151,7 @@ impl MirrorTarget {
 
     /// Returns the time at which a request that arrives now stops waiting.
     pub(crate) fn deadline() -> Instant {
-        Instant::now() + PATIENCE
+        Instant::now() + REQUEST_TIMEOUT
     }
 
     /// Looks up the copy that a mirror writes under `mirror_epoch`.
@@ -172,7 +172,13 @@ impl MirrorTarget {
             .as_ref()
             .filter(|_| newest < Some(mirror_epoch))
         {
-            await_news(member, topic_id, mirror_epoch, deadline - PATIENCE + NEWS).await;
+            await_news(
+                member,
+                topic_id,
+                mirror_epoch,
+                deadline - REQUEST_TIMEOUT + NEWS,
+            )
+            .await;
         }
         find().ok_or(MirrorError::UnknownTopic {
             topic_id: TopicId(topic_id),
@@ -189,7 +195,7 @@ impl MirrorTarget {
         index: i32,
         mirror_epoch: i32,
         deadline: Instant,
-    ) -> Result<Written<'_>, MirrorError> {
+    ) -> Result<WriteTarget<'_>, MirrorError> {
         let partition = match topic.led(index) {
             Ok(partition) => partition,
             Err(ErrorCode::KafkaStorageError) => return Err(offline(topic, index)),
@@ -217,12 +223,12 @@ impl MirrorTarget {
         let leader_epoch = partition.is_replicated().then(|| partition.leader_epoch());
         let to = MirroredPartition {
             partition: Arc::clone(partition),
-            right: Right {
+            right: MirrorGrant {
                 mirror_epoch,
                 leader_epoch,
             },
         };
-        Ok(Written {
+        Ok(WriteTarget {
             target: self,
             to,
             deadline,
@@ -230,9 +236,9 @@ impl MirrorTarget {
     }
 }
 
-impl Written<'_> {
-    fn leader(&self) -> Option<Leader<'_>> {
-        Some(Leader {
+impl WriteTarget<'_> {
+    fn leader(&self) -> Option<LeaderRequest<'_>> {
+        Some(LeaderRequest {
             target: self.target,
             member: self.target.mirrors.member.as_ref()?,
             to: &self.to,
@@ -283,7 +289,7 @@ impl Written<'_> {
         let mut log_end = believed;
         let mut batches = record::batches(records);
         loop {
-            let run = batches.by_ref().take(BATCHES_AT_ONCE);
+            let run = batches.by_ref().take(MAX_BATCHES_PER_WRITE);
             let run: Result<Vec<_>, _> = run.collect();
             let run = run.map_err(|error| no_batches(error.to_string()))?;
             if run.is_empty() && batches.remaining() > 0 {

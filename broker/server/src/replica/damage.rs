@@ -5,13 +5,13 @@ use std::{collections::HashMap, path::Path};
 use broker_log::{Opened, PartitionLog, RecoveryReport, TopicPartition};
 
 /// Returns the first offset that may be missing or corrupt, for each log that has one.
-pub(crate) fn sound_ends(opened: &Opened) -> HashMap<TopicPartition, i64> {
+pub(crate) fn first_corrupt_offsets(opened: &Opened) -> HashMap<TopicPartition, i64> {
     let logs = opened.partitions.iter();
-    logs.filter_map(|(log, report)| Some((log.id().clone(), sound_end(log, report)?)))
+    logs.filter_map(|(log, report)| Some((log.id().clone(), first_corrupt_offset(log, report)?)))
         .collect()
 }
 
-fn sound_end(log: &PartitionLog, report: &RecoveryReport) -> Option<i64> {
+fn first_corrupt_offset(log: &PartitionLog, report: &RecoveryReport) -> Option<i64> {
     // The topic's settings are not known yet, but compaction leaves holes only where it has been.
     let uncleaned = report
         .holes

@@ -24,7 +24,7 @@ const HYSTERESIS_BYTES: u64 = 6 << 20;
     "only {free} bytes are free on the log disk, and min_free_bytes reserves {floor}; delete topics or records, \
      or free up space"
 )]
-pub(crate) struct Full {
+pub(crate) struct DiskFull {
     /// Free when last measured.
     free: u64,
     /// To be kept free.
@@ -33,7 +33,7 @@ pub(crate) struct Full {
 
 /// A byte allowance, renewed by measuring the free space.
 #[derive(Debug)]
-pub(crate) struct Space {
+pub(crate) struct DiskSpace {
     floor: u64,
     left: AtomicI64,
     /// The monotonic time of the last measurement.
@@ -43,7 +43,7 @@ pub(crate) struct Space {
     largest_refused: AtomicI64,
 }
 
-impl Space {
+impl DiskSpace {
     /// Keeps `floor` bytes free; 0 disables the check.
     pub(crate) fn new(floor: u64) -> Self {
         Self {
@@ -62,7 +62,7 @@ impl Space {
         bytes: usize,
         now: Duration,
         measure: impl FnOnce() -> Option<u64>,
-    ) -> Result<(), Full> {
+    ) -> Result<(), DiskFull> {
         if self.floor == 0 {
             return Ok(());
         }
@@ -84,7 +84,7 @@ impl Space {
         let floor = self.floor;
         let taken = if above < bytes || free < floor {
             self.largest_refused.fetch_max(bytes, Ordering::AcqRel);
-            Err(Full { free, floor })
+            Err(DiskFull { free, floor })
         } else {
             Ok(())
         };
@@ -100,7 +100,7 @@ impl Space {
     }
 
     /// Logs when appends start and stop being refused.
-    fn log_change(&self, taken: Result<(), Full>) {
+    fn log_change(&self, taken: Result<(), DiskFull>) {
         let refused = self.refuses.swap(taken.is_err(), Ordering::AcqRel);
         match taken {
             Err(full) if !refused => warn!(%full, "disk space is low: refusing records"),
@@ -118,20 +118,20 @@ mod tests {
 
     #[test]
     fn appends_are_refused_below_the_floor_and_taken_again_above_it() {
-        let space = Space::new(100);
+        let space = DiskSpace::new(100);
         assert_eq!(space.take(10, NOW, || Some(120)), Ok(()));
         // Within the allowance, the disk is not measured again.
         assert_eq!(space.take(10, NOW, || unreachable!("asked again")), Ok(()));
         assert_eq!(
             space.take(1, NOW, || Some(100)),
-            Err(Full {
+            Err(DiskFull {
                 free: 100,
                 floor: 100
             })
         );
         assert_eq!(
             space.take(1, NOW, || Some(99)),
-            Err(Full {
+            Err(DiskFull {
                 free: 99,
                 floor: 100
             })
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_disk_below_the_floor_is_reported_before_the_first_append() {
-        let space = Space::new(100);
+        let space = DiskSpace::new(100);
         assert!(space.take(0, NOW, || Some(99)).is_err());
         assert!(space.refuses.load(Ordering::Acquire));
         assert_eq!(space.take(1, NOW, || Some(101)), Ok(()));
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn no_floor_and_an_unknown_disk_allow_everything() {
-        assert_eq!(Space::new(0).take(usize::MAX, NOW, || Some(0)), Ok(()));
-        assert_eq!(Space::new(1).take(usize::MAX, NOW, || None), Ok(()));
+        assert_eq!(DiskSpace::new(0).take(usize::MAX, NOW, || Some(0)), Ok(()));
+        assert_eq!(DiskSpace::new(1).take(usize::MAX, NOW, || None), Ok(()));
     }
 }

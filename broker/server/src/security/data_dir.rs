@@ -16,21 +16,21 @@ use crate::{durable::sync_folder, error::Error};
 const SEED_FILE: &str = "scram.seed";
 
 /// The secret from which salts are derived. Salts that changed for some names only would show which users exist.
-pub(super) type Seed = Zeroizing<[u8; 32]>;
+pub(super) type SaltSeed = Zeroizing<[u8; 32]>;
 
-fn stored_seed(data_dir: &Path) -> Option<Seed> {
+fn stored_seed(data_dir: &Path) -> Option<SaltSeed> {
     let bytes = Zeroizing::new(fs::read(data_dir.join(SEED_FILE)).ok()?);
     bytes.as_slice().try_into().ok().map(Zeroizing::new)
 }
 
 /// Returns the stored seed, or a new one. Losing the seed does not invalidate passwords.
-pub(super) fn seed(data_dir: &Path) -> Result<Seed, Error> {
+pub(super) fn seed(data_dir: &Path) -> Result<SaltSeed, Error> {
     let seed = stored_seed(data_dir).or_else(|| random().ok().map(Zeroizing::new));
     seed.ok_or_else(|| unusable(&data_dir.join(SEED_FILE), FileFault::NoRandom))
 }
 
 /// Stores a new seed in the locked directory. Returns a warning if that fails: a full disk must not prevent a start.
-pub(super) fn keep_seed(data_dir: &Path, seed: &Seed) -> Option<String> {
+pub(super) fn keep_seed(data_dir: &Path, seed: &SaltSeed) -> Option<String> {
     if stored_seed(data_dir).is_some() {
         return None;
     }

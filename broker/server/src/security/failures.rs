@@ -19,13 +19,13 @@ const MAX_CHARS: usize = 128;
 
 /// An authentication failure and the identity that the client claimed. Logged, never sent to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct AuthFailure {
     reason: String,
     user: Option<String>,
     mechanism: Option<String>,
 }
 
-impl Refusal {
+impl AuthFailure {
     /// Creates a refusal. `reason` must not contain client-supplied text.
     pub(crate) fn new(reason: impl Into<String>) -> Self {
         Self {
@@ -48,13 +48,13 @@ impl Refusal {
     }
 }
 
-impl From<&str> for Refusal {
+impl From<&str> for AuthFailure {
     fn from(reason: &str) -> Self {
         Self::new(reason)
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for AuthFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.reason)
     }
@@ -80,22 +80,22 @@ pub(crate) fn printable(said: &str) -> String {
 
 /// Logs authentication failures at most once every ten seconds.
 #[derive(Debug, Default)]
-pub(super) struct Failures(Mutex<State>);
+pub(super) struct AuthFailureLog(Mutex<FailureLogState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct FailureLogState {
     warned: Option<Instant>,
-    unsaid: Unsaid,
+    suppressed: SuppressedFailures,
 }
 
 /// Counts of suppressed failures, by reason.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Unsaid {
+struct SuppressedFailures {
     by_reason: BTreeMap<String, u64>,
     beyond: u64,
 }
 
-impl Unsaid {
+impl SuppressedFailures {
     fn add(&mut self, reason: &str) {
         if let Some(count) = self.by_reason.get_mut(reason) {
             *count += 1;
@@ -111,7 +111,7 @@ impl Unsaid {
     }
 }
 
-impl fmt::Display for Unsaid {
+impl fmt::Display for SuppressedFailures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts: Vec<String> = self
             .by_reason
@@ -125,20 +125,20 @@ impl fmt::Display for Unsaid {
     }
 }
 
-impl Failures {
+impl AuthFailureLog {
     /// Logs a failure with the counts suppressed since the last line, or only counts it.
-    pub(super) fn note(&self, peer: SocketAddr, listener: &str, refusal: &Refusal) {
-        let Some(unsaid) = self.due(&refusal.reason) else {
+    pub(super) fn note(&self, peer: SocketAddr, listener: &str, refusal: &AuthFailure) {
+        let Some(suppressed) = self.due(&refusal.reason) else {
             return;
         };
-        let Refusal {
+        let AuthFailure {
             reason,
             user,
             mechanism,
         } = refusal;
         let (user, mechanism) = (user.as_deref(), mechanism.as_deref());
-        let others = unsaid.count();
-        let others_by_reason = (others > 0).then(|| unsaid.to_string());
+        let others = suppressed.count();
+        let others_by_reason = (others > 0).then(|| suppressed.to_string());
         warn!(
             %peer, listener, user, mechanism, reason, others, others_by_reason,
             "client authentication failed"
@@ -146,17 +146,17 @@ impl Failures {
     }
 
     /// Returns the suppressed counts if another line is due.
-    fn due(&self, reason: &str) -> Option<Unsaid> {
+    fn due(&self, reason: &str) -> Option<SuppressedFailures> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let due = state
             .warned
             .is_none_or(|last| last.elapsed() >= WARN_INTERVAL);
         if !due {
-            state.unsaid.add(reason);
+            state.suppressed.add(reason);
             return None;
         }
         state.warned = Some(Instant::now());
-        Some(std::mem::take(&mut state.unsaid))
+        Some(std::mem::take(&mut state.suppressed))
     }
 }
 
@@ -177,14 +177,14 @@ mod tests {
 
     #[test]
     fn unlogged_failures_are_counted_by_reason_up_to_a_limit() {
-        let failures = Failures::default();
-        assert_eq!(failures.due("first"), Some(Unsaid::default()));
+        let failures = AuthFailureLog::default();
+        assert_eq!(failures.due("first"), Some(SuppressedFailures::default()));
         for reason in ["wrong", "late", "wrong"] {
             assert_eq!(failures.due(reason), None);
         }
-        let unsaid = std::mem::take(&mut failures.0.lock().unwrap().unsaid);
-        assert_eq!(unsaid.to_string(), "1 × late; 2 × wrong");
-        let mut many = unsaid;
+        let suppressed = std::mem::take(&mut failures.0.lock().unwrap().suppressed);
+        assert_eq!(suppressed.to_string(), "1 × late; 2 × wrong");
+        let mut many = suppressed;
         for n in 0..100 {
             many.add(&format!("reason {n}"));
         }

@@ -29,17 +29,17 @@ use std::{
 };
 
 use self::{
-    failures::Failures,
-    reload::{Outcome, Why},
+    failures::AuthFailureLog,
+    reload::{ReloadOutcome, ReloadTrigger},
     tls::Tls,
     users::Users,
-    validity::Concern,
-    warnings::Oddity,
+    validity::CertificateStatus,
+    warnings::SecurityWarning,
 };
 use crate::{config::BrokerConfig, error::Error};
 
-pub(crate) use failures::{Refusal, printable};
-pub(crate) use session::Session;
+pub(crate) use failures::{AuthFailure, printable};
+pub(crate) use session::SaslSession;
 pub(crate) use tls::subject;
 
 /// The reason that a certificate, key or users file is unusable. Never includes the file's content.
@@ -127,9 +127,9 @@ impl fmt::Debug for Principal {
 pub(crate) struct Security {
     tls: Option<Tls>,
     users: Option<Users>,
-    failures: Failures,
+    failures: AuthFailureLog,
     /// The certificate's status at the last check.
-    concern: Mutex<Concern>,
+    concern: Mutex<CertificateStatus>,
 }
 
 impl Security {
@@ -142,8 +142,8 @@ impl Security {
         Ok(Self {
             tls: config.tls.as_ref().map(Tls::open).transpose()?,
             users: config.sasl.as_ref().map(users).transpose()?,
-            failures: Failures::default(),
-            concern: Mutex::new(Concern::Good),
+            failures: AuthFailureLog::default(),
+            concern: Mutex::new(CertificateStatus::Good),
         })
     }
 
@@ -167,8 +167,8 @@ impl Security {
 
     /// Logs the security warnings at startup.
     pub(crate) fn warn_at_start(&self, config: &BrokerConfig, now_ms: i64) {
-        for oddity in warnings::of_config(config) {
-            oddity.warn();
+        for warning in warnings::of_config(config) {
+            warning.warn();
         }
         self.warn_of_files();
         self.look_at_certificate(now_ms, true);
@@ -181,7 +181,7 @@ impl Security {
         for path in users.into_iter().chain(key) {
             if warnings::is_open_to_others(path) {
                 let path = path.to_owned();
-                Oddity::OpenFile { path }.warn();
+                SecurityWarning::OpenFile { path }.warn();
             }
         }
         if let Some(users) = self
@@ -190,7 +190,7 @@ impl Security {
             .filter(|users| users.has_no_usable_user())
         {
             let path = users.file().map(Path::to_owned);
-            Oddity::NoUsableUser { path }.warn();
+            SecurityWarning::NoUsableUser { path }.warn();
         }
     }
 
@@ -230,28 +230,29 @@ impl Security {
 
     /// Reloads the changed files, or all files on request. If a file is unusable, warns and keeps its
     /// previous content until it changes again. Blocks.
-    pub(crate) fn refresh(&self, why: Why, now_ms: i64) {
-        let certificates = Outcome::of(self.tls.as_ref().map(|tls| tls.refresh(why)));
-        let users = Outcome::of(self.users.as_ref().map(|users| users.refresh(why)));
+    pub(crate) fn refresh(&self, why: ReloadTrigger, now_ms: i64) {
+        let certificates = ReloadOutcome::of(self.tls.as_ref().map(|tls| tls.refresh(why)));
+        let users = ReloadOutcome::of(self.users.as_ref().map(|users| users.refresh(why)));
         reload::log_outcomes(why, &certificates, &users);
-        let read = matches!(certificates, Outcome::Read) || matches!(users, Outcome::Read);
+        let read =
+            matches!(certificates, ReloadOutcome::Read) || matches!(users, ReloadOutcome::Read);
         if read {
             self.warn_of_files();
         }
-        self.look_at_certificate(now_ms, read || why == Why::Asked);
+        self.look_at_certificate(now_ms, read || why == ReloadTrigger::Asked);
     }
 
     /// Logs an authentication failure, at most once every ten seconds.
-    pub(crate) fn note_failure(&self, peer: SocketAddr, listener: &str, refusal: &Refusal) {
+    pub(crate) fn note_failure(&self, peer: SocketAddr, listener: &str, refusal: &AuthFailure) {
         self.failures.note(peer, listener, refusal);
     }
 }
 
 /// File metadata used to detect changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Stamp(Option<(SystemTime, u64, u64)>);
+pub(crate) struct FileStamp(Option<(SystemTime, u64, u64)>);
 
-impl Stamp {
+impl FileStamp {
     fn of(path: &Path) -> Self {
         use std::os::unix::fs::MetadataExt;
         let seen = std::fs::metadata(path)

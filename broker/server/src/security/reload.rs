@@ -24,7 +24,7 @@ impl Reloader {
 
 /// The trigger of a reload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum ReloadTrigger {
     /// The periodic check, which skips unchanged files.
     Interval,
     /// An explicit request, which reloads all files.
@@ -33,7 +33,7 @@ pub(crate) enum Why {
 
 /// The result of reloading one kind of file.
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(super) enum ReloadOutcome {
     /// Nothing of the kind is configured.
     None,
     /// The files are unchanged.
@@ -44,7 +44,7 @@ pub(super) enum Outcome {
     Failed(Error),
 }
 
-impl Outcome {
+impl ReloadOutcome {
     pub(super) fn of(refreshed: Option<Result<bool, Error>>) -> Self {
         match refreshed {
             None => Self::None,
@@ -55,7 +55,7 @@ impl Outcome {
     }
 }
 
-impl fmt::Display for Outcome {
+impl fmt::Display for ReloadOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::None => f.write_str("none configured"),
@@ -70,14 +70,20 @@ impl fmt::Display for Outcome {
 }
 
 /// Logs the outcome, unless a periodic check found no change.
-pub(super) fn log_outcomes(why: Why, certificates: &Outcome, users: &Outcome) {
+pub(super) fn log_outcomes(
+    why: ReloadTrigger,
+    certificates: &ReloadOutcome,
+    users: &ReloadOutcome,
+) {
     let both = [certificates, users];
-    let failed = both.iter().any(|one| matches!(one, Outcome::Failed(_)));
-    let read = both.iter().any(|one| matches!(one, Outcome::Read));
+    let failed = both
+        .iter()
+        .any(|one| matches!(one, ReloadOutcome::Failed(_)));
+    let read = both.iter().any(|one| matches!(one, ReloadOutcome::Read));
     let (certificates, users) = (certificates.to_string(), users.to_string());
     if failed {
         warn!(certificates, users, "cannot reload certificates or users");
-    } else if read || why == Why::Asked {
+    } else if read || why == ReloadTrigger::Asked {
         info!(certificates, users, "certificate and user reload finished");
     }
 }
@@ -89,7 +95,7 @@ mod tests {
 
     #[test]
     fn an_outcome_says_why_in_one_line() {
-        let failed = Outcome::of(Some(Err(Error::Security {
+        let failed = ReloadOutcome::of(Some(Err(Error::Security {
             path: "/etc/users".into(),
             source: FileFault::Unreadable(std::io::Error::other("gone")),
         })));
@@ -97,6 +103,6 @@ mod tests {
             failed.to_string(),
             "reload failed, keeping the previous ones: cannot use /etc/users: it cannot be read: gone"
         );
-        assert_eq!(Outcome::of(None).to_string(), "none configured");
+        assert_eq!(ReloadOutcome::of(None).to_string(), "none configured");
     }
 }

@@ -17,14 +17,14 @@ use broker_protocol::{
 };
 use bytes::Bytes;
 
-use super::{Principal, Refusal, users::Users};
+use super::{AuthFailure, Principal, users::Users};
 
 /// The message for every failure, whatever the cause.
 const FAILED: ByteString = ByteString::from_static("authentication failed: invalid credentials");
 
 /// The state of the exchange.
 #[derive(Debug)]
-pub(crate) enum Session {
+pub(crate) enum SaslSession {
     /// No mechanism is named yet.
     Start,
     /// A mechanism is named.
@@ -41,10 +41,10 @@ pub(crate) enum Session {
     /// The client is authenticated.
     Done(Principal),
     /// Authentication failed and the connection closes. The reason is not sent to the client.
-    Failed(Refusal),
+    Failed(AuthFailure),
 }
 
-impl Session {
+impl SaslSession {
     /// The client names a mechanism.
     pub(crate) fn handshake(&mut self, wanted: &str, users: &Users) -> SaslHandshakeResponse {
         let offered = &users.config().mechanisms;
@@ -61,7 +61,7 @@ impl Session {
         }
         let known = offered.iter().find(|mechanism| mechanism.name() == wanted);
         let Some(mechanism) = known else {
-            let refusal = Refusal::new("the mechanism is not enabled");
+            let refusal = AuthFailure::new("the mechanism is not enabled");
             *self = Self::Failed(refusal.by_mechanism(wanted));
             return answer(ErrorCode::UnsupportedSaslMechanism);
         };
@@ -117,33 +117,33 @@ impl Session {
     }
 }
 
-fn refusal(fault: &Fault, username: Option<&str>, mechanism: Mechanism) -> Refusal {
-    Refusal::new(fault.to_string())
+fn refusal(fault: &Fault, username: Option<&str>, mechanism: Mechanism) -> AuthFailure {
+    AuthFailure::new(fault.to_string())
         .of_user(username)
         .by_mechanism(mechanism.name())
 }
 
-fn not_proven(users: &Users, username: &str, mechanism: Mechanism) -> Refusal {
+fn not_proven(users: &Users, username: &str, mechanism: Mechanism) -> AuthFailure {
     let reason = users.obstacle(username, mechanism);
-    Refusal::new(reason.unwrap_or_else(|| Fault::Proof.to_string()))
+    AuthFailure::new(reason.unwrap_or_else(|| Fault::Proof.to_string()))
         .of_user(Some(username))
         .by_mechanism(mechanism.name())
 }
 
-fn plain_step(token: &[u8], users: &Users) -> Result<(Session, Vec<u8>), Refusal> {
+fn plain_step(token: &[u8], users: &Users) -> Result<(SaslSession, Vec<u8>), AuthFailure> {
     let refused = |fault, username| refusal(&fault, username, Mechanism::Plain);
     let (username, password) = plain::decode(token).map_err(|fault| refused(fault, None))?;
     if !users.has_password(username, password) {
         return Err(not_proven(users, username, Mechanism::Plain));
     }
-    Ok((Session::Done(Principal::user(username)), Vec::new()))
+    Ok((SaslSession::Done(Principal::user(username)), Vec::new()))
 }
 
 fn challenge(
     mechanism: Mechanism,
     token: &[u8],
     users: &Users,
-) -> Result<(Session, Vec<u8>), Refusal> {
+) -> Result<(SaslSession, Vec<u8>), AuthFailure> {
     let refused = |fault, username| refusal(&fault, username, mechanism);
     let first = ClientFirst::parse(token).map_err(|fault| refused(fault, None))?;
     let username = first.username().to_owned();
@@ -152,7 +152,7 @@ fn challenge(
     };
     let challenged = Server::challenge(first, users.credential(hash, &username));
     let (server, challenge) = challenged.map_err(|fault| refused(fault, Some(&username)))?;
-    let next = Session::Challenged {
+    let next = SaslSession::Challenged {
         server,
         username,
         mechanism,
@@ -176,8 +176,8 @@ mod tests {
         Users::open(&config, [7; 32].into()).unwrap()
     }
 
-    fn failed(session: Session) -> Refusal {
-        let Session::Failed(refusal) = session else {
+    fn failed(session: SaslSession) -> AuthFailure {
+        let SaslSession::Failed(refusal) = session else {
             panic!("{session:?}")
         };
         refusal
@@ -187,18 +187,18 @@ mod tests {
     fn a_refused_user_is_named_with_the_mechanism() {
         let users = users();
         let proof = |mechanism: Mechanism| {
-            Refusal::new("the proof of the password is wrong")
+            AuthFailure::new("the proof of the password is wrong")
                 .of_user(Some("alice"))
                 .by_mechanism(mechanism.name())
         };
 
-        let mut session = Session::Start;
+        let mut session = SaslSession::Start;
         session.handshake("PLAIN", &users);
         let token = plain::encode("alice", &Secret::new("wrong"));
         session.authenticate(&token, &users);
         assert_eq!(failed(session), proof(Mechanism::Plain));
 
-        let mut session = Session::Start;
+        let mut session = SaslSession::Start;
         session.handshake("SCRAM-SHA-512", &users);
         let (client, token) =
             Client::begin(Mechanism::ScramSha512.scram().unwrap(), "alice").unwrap();
@@ -209,9 +209,9 @@ mod tests {
         session.authenticate(&token, &users);
         assert_eq!(failed(session), proof(Mechanism::ScramSha512));
 
-        let mut session = Session::Start;
+        let mut session = SaslSession::Start;
         session.handshake("GSS\nAPI", &users);
-        let refusal = Refusal::new("the mechanism is not enabled");
+        let refusal = AuthFailure::new("the mechanism is not enabled");
         assert_eq!(failed(session), refusal.by_mechanism("GSS\nAPI"));
     }
 }

@@ -23,7 +23,7 @@ use tokio_rustls::{
 use x509_cert::{certificate::Version, der::Decode};
 use zeroize::Zeroizing;
 
-use super::{FileFault, Stamp, reload::Why, unusable, validity::Validity};
+use super::{FileFault, FileStamp, reload::ReloadTrigger, unusable, validity::Validity};
 use crate::{
     config::security::{ClientAuth, SecurityProtocol, TlsConfig, TlsVersion},
     error::Error,
@@ -33,12 +33,12 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Tls {
     config: TlsConfig,
-    current: RwLock<Current>,
+    current: RwLock<LoadedCertificates>,
 }
 
 #[derive(Debug, Clone)]
-struct Current {
-    seen: Vec<Stamp>,
+struct LoadedCertificates {
+    seen: Vec<FileStamp>,
     validity: Option<Validity>,
     /// Asks clients for certificates as configured.
     ssl: Arc<ServerConfig>,
@@ -78,10 +78,10 @@ impl Tls {
 
     /// Reloads the files on change or on request, and returns true if it did. Open connections are
     /// unaffected.
-    pub(super) fn refresh(&self, why: Why) -> Result<bool, Error> {
-        let seen = Stamp::all(files(&self.config));
+    pub(super) fn refresh(&self, why: ReloadTrigger) -> Result<bool, Error> {
+        let seen = FileStamp::all(files(&self.config));
         let lock = || self.current.write().unwrap_or_else(PoisonError::into_inner);
-        if why == Why::Interval && lock().seen == seen {
+        if why == ReloadTrigger::Interval && lock().seen == seen {
             return Ok(false);
         }
         // Even on failure, do not retry until the files change.
@@ -98,8 +98,8 @@ fn files(config: &TlsConfig) -> impl Iterator<Item = &PathBuf> {
         .chain(&config.client_ca_file)
 }
 
-fn read(config: &TlsConfig) -> Result<Current, Error> {
-    let seen = Stamp::all(files(config));
+fn read(config: &TlsConfig) -> Result<LoadedCertificates, Error> {
+    let seen = FileStamp::all(files(config));
     let chain = certificates(&config.certificate_file)?;
     if chain.first().is_some_and(is_version_1) {
         return Err(unusable(&config.certificate_file, FileFault::Version1));
@@ -151,7 +151,7 @@ fn read(config: &TlsConfig) -> Result<Current, Error> {
             with(builder()?.with_client_cert_verifier(clients))?
         }
     };
-    Ok(Current {
+    Ok(LoadedCertificates {
         seen,
         validity: Validity::of(&chain),
         ssl,

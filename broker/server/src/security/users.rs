@@ -23,7 +23,10 @@ use broker_protocol::saved_text::without_bom;
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-use super::{FileFault, Stamp, data_dir::Seed, reload::Why, stored_user::StoredUser, unusable};
+use super::{
+    FileFault, FileStamp, data_dir::SaltSeed, reload::ReloadTrigger, stored_user::StoredUser,
+    unusable,
+};
 use crate::{config::security::SaslConfig, error::Error};
 
 /// All SASL users.
@@ -31,20 +34,20 @@ use crate::{config::security::SaslConfig, error::Error};
 pub(crate) struct Users {
     config: SaslConfig,
     /// Derives the salts for plain passwords and unknown users.
-    pub(super) seed: Seed,
-    current: RwLock<Current>,
+    pub(super) seed: SaltSeed,
+    current: RwLock<LoadedUsers>,
 }
 
 #[derive(Debug, Default)]
-struct Current {
-    seen: Vec<Stamp>,
+struct LoadedUsers {
+    seen: Vec<FileStamp>,
     configured: HashMap<String, User>,
     stored: HashMap<String, User>,
     /// Both together.
     users: Arc<HashMap<String, User>>,
 }
 
-impl Current {
+impl LoadedUsers {
     /// Brings `users` up to date, and closes removed users' connections.
     fn merge(&mut self) {
         let mut users = self.stored.clone();
@@ -72,11 +75,11 @@ struct User {
 
 impl Users {
     /// Reads the users. Blocks: a password costs some milliseconds for each SCRAM mechanism.
-    pub(super) fn open(config: &SaslConfig, seed: Seed) -> Result<Self, Error> {
-        let mut current = Current {
-            seen: Stamp::all(&config.users_file),
+    pub(super) fn open(config: &SaslConfig, seed: SaltSeed) -> Result<Self, Error> {
+        let mut current = LoadedUsers {
+            seen: FileStamp::all(&config.users_file),
             configured: read(config, &seed)?,
-            ..Current::default()
+            ..LoadedUsers::default()
         };
         current.merge();
         Ok(Self {
@@ -107,10 +110,10 @@ impl Users {
 
     /// Reloads the file on change or on request, and returns true if it did. Closes removed users'
     /// connections.
-    pub(super) fn refresh(&self, why: Why) -> Result<bool, Error> {
-        let seen = Stamp::all(&self.config.users_file);
+    pub(super) fn refresh(&self, why: ReloadTrigger) -> Result<bool, Error> {
+        let seen = FileStamp::all(&self.config.users_file);
         let lock = || self.current.write().unwrap_or_else(PoisonError::into_inner);
-        if why == Why::Interval && lock().seen == seen {
+        if why == ReloadTrigger::Interval && lock().seen == seen {
             return Ok(false);
         }
         // Even on failure, do not retry until the file changes.
@@ -196,7 +199,7 @@ impl Users {
     }
 }
 
-fn read(config: &SaslConfig, seed: &Seed) -> Result<HashMap<String, User>, Error> {
+fn read(config: &SaslConfig, seed: &SaltSeed) -> Result<HashMap<String, User>, Error> {
     let mut users = HashMap::new();
     if let Some(path) = &config.users_file {
         let text = fs::read_to_string(path)
@@ -221,7 +224,7 @@ fn read(config: &SaslConfig, seed: &Seed) -> Result<HashMap<String, User>, Error
 fn add_line(
     users: &mut HashMap<String, User>,
     config: &SaslConfig,
-    seed: &Seed,
+    seed: &SaltSeed,
     line: &str,
 ) -> Result<(), String> {
     // Concatenated files can have a byte-order mark on later lines.
@@ -237,7 +240,7 @@ fn add_line(
 fn add(
     users: &mut HashMap<String, User>,
     config: &SaslConfig,
-    seed: &Seed,
+    seed: &SaltSeed,
     name: &str,
     secret: &str,
 ) -> Result<(), String> {
@@ -318,25 +321,25 @@ mod tests {
         assert!(!users.has_password("alice", "pass = word "));
         assert!(!users.has_password("carol", "x"));
         assert!(
-            !users.refresh(Why::Interval).unwrap(),
+            !users.refresh(ReloadTrigger::Interval).unwrap(),
             "nothing has changed"
         );
         let path = config.users_file.as_ref().unwrap();
         fs::write(path, "alice = another one").unwrap();
-        assert!(users.refresh(Why::Interval).unwrap());
+        assert!(users.refresh(ReloadTrigger::Interval).unwrap());
         assert!(!users.has_password("alice", "pass = word"));
         assert!(users.has_password("alice", "another one"));
         fs::write(path, "alice").unwrap();
-        assert!(users.refresh(Why::Interval).is_err());
+        assert!(users.refresh(ReloadTrigger::Interval).is_err());
         assert!(
             users.has_password("alice", "another one"),
             "the previous users remain"
         );
         assert!(
-            !users.refresh(Why::Interval).unwrap(),
+            !users.refresh(ReloadTrigger::Interval).unwrap(),
             "not tried again until it changes"
         );
-        let asked = users.refresh(Why::Asked);
+        let asked = users.refresh(ReloadTrigger::Asked);
         assert!(asked.is_err(), "retried on request");
     }
 

@@ -16,7 +16,7 @@ pub(super) struct Validity {
 
 /// The status of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Concern {
+pub(super) enum CertificateStatus {
     /// Valid.
     Good,
     /// Not valid yet.
@@ -48,21 +48,21 @@ impl Validity {
     }
 
     /// Returns the status at `now_ms`.
-    pub(super) fn concern(self, now_ms: i64) -> Concern {
+    pub(super) fn concern(self, now_ms: i64) -> CertificateStatus {
         let now_s = now_ms.div_euclid(1000);
         if now_s > self.to_s {
-            Concern::Expired
+            CertificateStatus::Expired
         } else if now_s < self.from_s {
-            Concern::NotYet
+            CertificateStatus::NotYet
         } else if self.to_s - now_s < SOON_S {
-            Concern::Soon
+            CertificateStatus::Soon
         } else {
-            Concern::Good
+            CertificateStatus::Good
         }
     }
 
     /// Logs a warning if the status needs attention.
-    pub(super) fn warn(self, concern: Concern) {
+    pub(super) fn warn(self, concern: CertificateStatus) {
         let shown = |seconds| {
             jiff::Timestamp::from_second(seconds).map_or_else(
                 |_| format!("{seconds} s after 1970"),
@@ -71,16 +71,16 @@ impl Validity {
         };
         let (from, to) = (shown(self.from_s), shown(self.to_s));
         match concern {
-            Concern::Good => {}
-            Concern::NotYet => warn!(
+            CertificateStatus::Good => {}
+            CertificateStatus::NotYet => warn!(
                 from,
                 "a certificate in the broker's chain is not valid yet: clients cannot connect"
             ),
-            Concern::Soon => warn!(
+            CertificateStatus::Soon => warn!(
                 to,
                 "a certificate in the broker's chain expires in less than 14 days: renew it"
             ),
-            Concern::Expired => warn!(
+            CertificateStatus::Expired => warn!(
                 to,
                 "a certificate in the broker's chain has expired: clients cannot connect"
             ),
@@ -99,12 +99,12 @@ mod tests {
             to_s: 1_000_000 + 2 * SOON_S,
         };
         for (now_s, concern) in [
-            (999_999, Concern::NotYet),
-            (1_000_000, Concern::Good),
-            (1_000_000 + SOON_S, Concern::Good),
-            (1_000_001 + SOON_S, Concern::Soon),
-            (1_000_000 + 2 * SOON_S, Concern::Soon),
-            (1_000_001 + 2 * SOON_S, Concern::Expired),
+            (999_999, CertificateStatus::NotYet),
+            (1_000_000, CertificateStatus::Good),
+            (1_000_000 + SOON_S, CertificateStatus::Good),
+            (1_000_001 + SOON_S, CertificateStatus::Soon),
+            (1_000_000 + 2 * SOON_S, CertificateStatus::Soon),
+            (1_000_001 + 2 * SOON_S, CertificateStatus::Expired),
         ] {
             assert_eq!(validity.concern(now_s * 1000), concern, "{now_s}");
         }

@@ -14,7 +14,7 @@ use crate::config::{
 
 /// A warning about the listeners or their files.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Oddity {
+pub(super) enum SecurityWarning {
     /// PLAIN is enabled, and this listener uses SASL without TLS.
     PlainWithoutTls { listener: String },
     /// Remote clients can connect without authenticating.
@@ -29,7 +29,7 @@ pub(super) enum Oddity {
     OpenZooKeeper,
 }
 
-impl Oddity {
+impl SecurityWarning {
     /// Logs the warning.
     pub(super) fn warn(&self) {
         match self {
@@ -63,31 +63,31 @@ impl Oddity {
 }
 
 /// Returns the warnings for a valid configuration.
-pub(super) fn of_config(config: &BrokerConfig) -> Vec<Oddity> {
+pub(super) fn of_config(config: &BrokerConfig) -> Vec<SecurityWarning> {
     let mut found = Vec::new();
     let listeners = config.all_listeners();
     let asks = |listener: &ListenerConfig| listener.protocol == SecurityProtocol::Ssl;
     let auth = config.tls.as_ref().map(|tls| tls.client_auth);
     if auth.is_some_and(|auth| auth != ClientAuth::None) && !listeners.iter().any(asks) {
-        found.push(Oddity::ClientAuthUnused);
+        found.push(SecurityWarning::ClientAuthUnused);
     }
     let lacks_login = config
         .cluster
         .as_ref()
         .is_some_and(|cluster| cluster.zookeeper_user.is_none());
     if lacks_login && (config.acls.enabled || config.sasl.is_some()) {
-        found.push(Oddity::OpenZooKeeper);
+        found.push(SecurityWarning::OpenZooKeeper);
     }
     let offers_plain = config.sasl.as_ref().is_some_and(|sasl| sasl.offers_plain());
     for listener in &listeners {
         if listener.protocol == SecurityProtocol::SaslPlaintext && offers_plain {
             let listener = listener.name.clone();
-            found.push(Oddity::PlainWithoutTls { listener });
+            found.push(SecurityWarning::PlainWithoutTls { listener });
         }
         let by_certificate = asks(listener) && auth == Some(ClientAuth::Required);
         let knows_all = listener.protocol.has_sasl() || by_certificate;
         if !knows_all && !is_loopback(&listener.listen) {
-            found.push(Oddity::OpenListener {
+            found.push(SecurityWarning::OpenListener {
                 listener: listener.name.clone(),
                 address: listener.listen.clone(),
             });
@@ -157,7 +157,7 @@ mod tests {
             ("OPEN", "0.0.0.0:5", Plaintext),
             ("TLS", "10.0.0.1:6", Ssl),
         ];
-        let open = |listener: &str, address: &str| Oddity::OpenListener {
+        let open = |listener: &str, address: &str| SecurityWarning::OpenListener {
             listener: listener.to_owned(),
             address: address.to_owned(),
         };
@@ -176,8 +176,14 @@ mod tests {
         let listeners = [("first", "0.0.0.0:1", SecurityProtocol::SaslSsl)];
         for (auth, expected) in [
             (ClientAuth::None, vec![]),
-            (ClientAuth::Requested, vec![Oddity::ClientAuthUnused]),
-            (ClientAuth::Required, vec![Oddity::ClientAuthUnused]),
+            (
+                ClientAuth::Requested,
+                vec![SecurityWarning::ClientAuthUnused],
+            ),
+            (
+                ClientAuth::Required,
+                vec![SecurityWarning::ClientAuthUnused],
+            ),
         ] {
             assert_eq!(of_config(&config(&listeners, auth)), expected);
         }
@@ -213,7 +219,7 @@ mod tests {
         };
         assert_eq!(
             of_config(&config),
-            [Oddity::OpenListener { listener, address }]
+            [SecurityWarning::OpenListener { listener, address }]
         );
     }
 }

@@ -11,7 +11,7 @@ use std::{
 
 use tokio_util::sync::CancellationToken;
 
-use crate::seldom::warn_seldom;
+use crate::rate_limited::warn_rate_limited;
 
 /// Maximum slots reserved per listener. Reservations never exceed a quarter of all slots.
 const KEPT: usize = 16;
@@ -21,12 +21,12 @@ const KEPT: usize = 16;
 pub(crate) struct Admission {
     limit: usize,
     kept: usize,
-    listeners: Mutex<Vec<Connections>>,
+    listeners: Mutex<Vec<ListenerConnections>>,
 }
 
 /// The connections of one listener, numbered in the order of their arrival.
 #[derive(Debug, Clone, Default)]
-struct Connections {
+struct ListenerConnections {
     arrived: u64,
     open: HashSet<u64>,
     /// The unauthenticated connections, each with its cancellation token.
@@ -35,7 +35,7 @@ struct Connections {
 
 /// One connection's slot, released on drop.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct AdmissionPermit {
     admission: Arc<Admission>,
     listener: usize,
     number: u64,
@@ -46,11 +46,11 @@ impl Admission {
         Self {
             limit,
             kept: KEPT.min(limit / 4 / listeners.max(1)),
-            listeners: Mutex::new(vec![Connections::default(); listeners]),
+            listeners: Mutex::new(vec![ListenerConnections::default(); listeners]),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Connections>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<ListenerConnections>> {
         self.listeners
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -61,7 +61,7 @@ impl Admission {
         self: &Arc<Self>,
         listener: usize,
         end: &CancellationToken,
-    ) -> Option<Ticket> {
+    ) -> Option<AdmissionPermit> {
         let mut all = self.lock();
         let taken: usize = all.iter().map(|one| one.open.len().max(self.kept)).sum();
         if taken >= self.limit && all.get(listener)?.open.len() >= self.kept {
@@ -72,7 +72,7 @@ impl Admission {
             let (number, oldest) = crowded.unknown.pop_first()?;
             crowded.open.remove(&number);
             oldest.cancel();
-            warn_seldom!(
+            warn_rate_limited!(
                 limit = self.limit,
                 "max_connections reached: closing the oldest unauthenticated connection"
             );
@@ -81,7 +81,7 @@ impl Admission {
         own.arrived += 1;
         own.open.insert(own.arrived);
         own.unknown.insert(own.arrived, end.clone());
-        Some(Ticket {
+        Some(AdmissionPermit {
             admission: Arc::clone(self),
             listener,
             number: own.arrived,
@@ -89,7 +89,7 @@ impl Admission {
     }
 }
 
-impl Ticket {
+impl AdmissionPermit {
     /// Marks the connection as authenticated, which protects it from eviction.
     pub(crate) fn confirm(&self) {
         if let Some(own) = self.admission.lock().get_mut(self.listener) {
@@ -98,7 +98,7 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for AdmissionPermit {
     fn drop(&mut self) {
         if let Some(own) = self.admission.lock().get_mut(self.listener) {
             own.unknown.remove(&self.number);

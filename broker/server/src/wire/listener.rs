@@ -24,11 +24,11 @@ use crate::{
     cluster::zookeeper::Endpoint,
     config::{BrokerConfig, security::ListenerConfig},
     error::Error,
-    seldom::warn_seldom,
+    rate_limited::warn_rate_limited,
     shared::Shared,
     wire::{
         admission::Admission,
-        connection::{self, Accepted},
+        connection::{self, AcceptedSocket},
     },
 };
 
@@ -129,7 +129,9 @@ pub(crate) async fn run(
 ) {
     let accepting = TaskTracker::new();
     let places = Arc::new(Semaphore::new(shared.max_connections));
-    let addresses = Arc::new(Addresses::new(shared.config.max_connections_per_address));
+    let addresses = Arc::new(ConnectionsByAddress::new(
+        shared.config.max_connections_per_address,
+    ));
     let admission = Arc::new(Admission::new(
         shared.max_connections,
         listeners.sockets.len(),
@@ -161,7 +163,7 @@ struct Acceptor {
     admission: Arc<Admission>,
     /// Counts sockets until they are closed.
     places: Arc<Semaphore>,
-    addresses: Arc<Addresses>,
+    addresses: Arc<ConnectionsByAddress>,
     tasks: TaskTracker,
     stop: CancellationToken,
     abort: CancellationToken,
@@ -177,7 +179,7 @@ impl Acceptor {
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    warn_seldom!(
+                    warn_rate_limited!(
                         error = &error as &dyn std::error::Error,
                         "cannot accept connections"
                     );
@@ -190,7 +192,7 @@ impl Acceptor {
             let metrics = &self.shared.metrics;
             let Some(of_address) = self.addresses.enter(peer.ip()) else {
                 metrics.above_address_limit.inc();
-                warn_seldom!(
+                warn_rate_limited!(
                     limit = self.addresses.limit, %peer,
                     "connection rejected: max_connections_per_address reached"
                 );
@@ -200,7 +202,7 @@ impl Acceptor {
             let Some(ticket) = self.admission.enter(self.index, &end) else {
                 metrics.above_limit.inc();
                 let limit = self.shared.max_connections;
-                warn_seldom!(limit, %peer, "connection rejected: max_connections reached");
+                warn_rate_limited!(limit, %peer, "connection rejected: max_connections reached");
                 continue;
             };
             // Waits only for an evicted connection to close its socket.
@@ -209,12 +211,12 @@ impl Acceptor {
             };
             metrics.accepted.inc();
             metrics.connections.inc();
-            let place = Place {
+            let place = ConnectionPermit {
                 open: metrics.connections.clone(),
                 _all: place,
                 _of_address: of_address,
             };
-            let accepted = Accepted {
+            let accepted = AcceptedSocket {
                 socket: stream,
                 peer,
                 listener: Arc::clone(&self.listener),
@@ -224,7 +226,7 @@ impl Acceptor {
         }
     }
 
-    fn serve(&self, accepted: Accepted, place: Place, end: CancellationToken) {
+    fn serve(&self, accepted: AcceptedSocket, place: ConnectionPermit, end: CancellationToken) {
         let peer = accepted.peer;
         let connection = connection::run(Arc::clone(&self.shared), accepted, self.stop.clone());
         self.tasks.spawn(async move {
@@ -240,13 +242,13 @@ impl Acceptor {
 
 /// A connection's slot, released when it ends.
 #[derive(Debug)]
-struct Place {
+struct ConnectionPermit {
     open: IntGauge,
     _all: OwnedSemaphorePermit,
     _of_address: OfAddress,
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.open.dec();
     }
@@ -254,7 +256,7 @@ impl Drop for Place {
 
 /// Open connections per address. Holds no more entries than there are connections.
 #[derive(Debug)]
-struct Addresses {
+struct ConnectionsByAddress {
     limit: usize,
     open: Mutex<HashMap<IpAddr, usize>>,
 }
@@ -262,11 +264,11 @@ struct Addresses {
 /// One connection's slot within its address's limit.
 #[derive(Debug)]
 struct OfAddress {
-    addresses: Arc<Addresses>,
+    addresses: Arc<ConnectionsByAddress>,
     address: IpAddr,
 }
 
-impl Addresses {
+impl ConnectionsByAddress {
     fn new(limit: Option<usize>) -> Self {
         Self {
             limit: limit.unwrap_or(usize::MAX),
@@ -320,7 +322,7 @@ mod tests {
 
     #[test]
     fn places_of_an_address_are_given_back_and_nothing_is_remembered() {
-        let addresses = Arc::new(Addresses::new(Some(2)));
+        let addresses = Arc::new(ConnectionsByAddress::new(Some(2)));
         let (one, other) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
         let first = addresses.enter(one);
         let mapped = addresses.enter("::ffff:10.0.0.1".parse().unwrap());

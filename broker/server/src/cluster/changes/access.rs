@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::on_disk;
 use crate::{
-    access::{Document, acl::Acl},
+    access::{AccessDocument, acl::Acl},
     cluster::{
-        member::{Attempts, Member},
+        member::{CasRetries, Member},
         node::Node,
     },
     error::change::ChangeError,
@@ -18,7 +18,7 @@ use crate::{
 /// The document would be too large, or could not be stored. In a cluster, the change may have happened.
 pub(crate) async fn change<T: Send + 'static>(
     node: &Arc<Node>,
-    edit: impl Fn(&mut Document) -> T + Send + Sync + 'static,
+    edit: impl Fn(&mut AccessDocument) -> T + Send + Sync + 'static,
 ) -> Result<T, ChangeError> {
     if let Some(member) = &node.member {
         return Box::pin(change_in_cluster(member, edit)).await;
@@ -43,9 +43,9 @@ pub(crate) async fn add_acls(node: &Arc<Node>, acls: BTreeSet<Acl>) -> Result<us
 
 async fn change_in_cluster<T: Send>(
     member: &Member,
-    edit: impl Fn(&mut Document) -> T + Send + Sync,
+    edit: impl Fn(&mut AccessDocument) -> T + Send + Sync,
 ) -> Result<T, ChangeError> {
-    let mut attempts = Attempts::new(member);
+    let mut attempts = CasRetries::new(member);
     loop {
         let (session, view) = attempts.next().await?;
         let (document, version) = view.access.clone().unzip();

@@ -7,12 +7,12 @@ use broker_replication::{BrokerId, Host, place};
 use tracing::info;
 use uuid::Uuid;
 
-use super::{Created, Shape, Wish};
+use super::{CreatedTopic, ReplicaAssignment, TopicSpec};
 use crate::{
     cluster::{
-        member::{Attempts, Member},
+        member::{CasRetries, Member},
         topic_config::Overrides,
-        zookeeper::{NewTopic, Origin, View},
+        zookeeper::{ClusterView, NewTopic, TopicOrigin},
     },
     config::BrokerConfig,
     error::change::ChangeError,
@@ -26,43 +26,43 @@ const MAX_PARTITIONS: usize = 100_000;
 pub(crate) async fn create(
     member: &Member,
     config: &BrokerConfig,
-    wish: Wish,
-) -> Result<Created, ChangeError> {
-    let topic_id = if wish.validate_only {
+    spec: TopicSpec,
+) -> Result<CreatedTopic, ChangeError> {
+    let topic_id = if spec.validate_only {
         Uuid::nil()
     } else {
         Uuid::new_v4()
     };
-    create_as(member, config, wish, topic_id, &Origin::default()).await
+    create_as(member, config, spec, topic_id, &TopicOrigin::default()).await
 }
 
 /// Creates a topic with a given id and origin.
 pub(crate) async fn create_as(
     member: &Member,
     config: &BrokerConfig,
-    wish: Wish,
+    spec: TopicSpec,
     topic_id: Uuid,
-    origin: &Origin,
-) -> Result<Created, ChangeError> {
-    let Wish {
+    origin: &TopicOrigin,
+) -> Result<CreatedTopic, ChangeError> {
+    let TopicSpec {
         name,
         shape,
         mut overrides,
         validate_only,
-    } = wish;
-    let mut attempts = Attempts::new(member);
+    } = spec;
+    let mut attempts = CasRetries::new(member);
     loop {
         let (session, view) = attempts.next().await?;
         if view.topic(name.as_str()).is_some() {
             return Err(ChangeError::Exists { topic: name });
         }
         let replicas = match &shape {
-            Shape::Spread { partitions, factor } => spread(
+            ReplicaAssignment::Spread { partitions, factor } => spread(
                 &view,
                 *partitions,
                 factor.unwrap_or(member.settings().replication_factor),
             )?,
-            Shape::Assigned(replicas) => replicas.clone(),
+            ReplicaAssignment::Assigned(replicas) => replicas.clone(),
         };
         let factor = replicas.first().map_or(0, Vec::len);
         check_new(&view, config, &replicas, factor)?;
@@ -87,7 +87,7 @@ pub(crate) async fn create_as(
                 .shown(|view| has_states(view, &name, partitions))
                 .await;
         }
-        return Ok(Created {
+        return Ok(CreatedTopic {
             topic_id,
             partitions,
             factor,
@@ -96,7 +96,7 @@ pub(crate) async fn create_as(
     }
 }
 
-fn has_states(view: &View, name: &TopicName, partitions: usize) -> bool {
+fn has_states(view: &ClusterView, name: &TopicName, partitions: usize) -> bool {
     let topic = view.topic(name.as_str());
     topic.is_some_and(|topic| topic.states.iter().flatten().count() >= partitions)
 }
@@ -109,7 +109,7 @@ pub(super) async fn grow(
     assigned: Option<Vec<Vec<BrokerId>>>,
     validate_only: bool,
 ) -> Result<(), ChangeError> {
-    let mut attempts = Attempts::new(member);
+    let mut attempts = CasRetries::new(member);
     loop {
         let (session, view) = attempts.next().await?;
         let old = view.topic(name.as_str()).ok_or(ChangeError::Unknown)?;
@@ -148,7 +148,7 @@ pub(super) async fn configure(
     validate_only: bool,
     edit: impl Fn(&Overrides) -> Result<Overrides, ChangeError> + Send,
 ) -> Result<(), ChangeError> {
-    let (name, mut attempts) = (name.as_str(), Attempts::new(member));
+    let (name, mut attempts) = (name.as_str(), CasRetries::new(member));
     loop {
         let (session, view) = attempts.next().await?;
         let old = view.topic(name).ok_or(ChangeError::Unknown)?;
@@ -162,7 +162,7 @@ pub(super) async fn configure(
             .await?
         {
             info!(topic = name, "settings changed");
-            let is_old = |view: &View| {
+            let is_old = |view: &ClusterView| {
                 view.topic(name)
                     .is_some_and(|now| now.config_version <= old.config_version)
             };
@@ -176,7 +176,7 @@ pub(super) async fn delete(member: &Member, topic_ids: &HashSet<Uuid>) -> Result
     if topic_ids.is_empty() {
         return Ok(());
     }
-    let mut attempts = Attempts::new(member);
+    let mut attempts = CasRetries::new(member);
     let (session, view) = attempts.next().await?;
     let doomed = view
         .live_topics()
@@ -199,7 +199,7 @@ pub(super) async fn delete(member: &Member, topic_ids: &HashSet<Uuid>) -> Result
 }
 
 /// Returns the brokers that take new replicas, with their load.
-fn hosts(view: &View) -> Vec<Host> {
+fn hosts(view: &ClusterView) -> Vec<Host> {
     let staying = view
         .brokers
         .iter()
@@ -224,7 +224,7 @@ fn hosts(view: &View) -> Vec<Host> {
 }
 
 fn spread(
-    view: &View,
+    view: &ClusterView,
     partitions: usize,
     factor: usize,
 ) -> Result<Vec<Vec<BrokerId>>, ChangeError> {
@@ -245,7 +245,7 @@ fn spread(
 
 /// Checks the replicas of new partitions, and that no broker would exceed `max_partitions`.
 fn check_new(
-    view: &View,
+    view: &ClusterView,
     config: &BrokerConfig,
     replicas: &[Vec<BrokerId>],
     factor: usize,
@@ -295,7 +295,7 @@ fn too_large(partitions: usize) -> ChangeError {
 
 /// Checks that a partition's replicas are distinct, and that each is running or among the `present` ones.
 pub(crate) fn check_replicas(
-    view: &View,
+    view: &ClusterView,
     replicas: &[BrokerId],
     present: &[BrokerId],
 ) -> Result<(), ChangeError> {

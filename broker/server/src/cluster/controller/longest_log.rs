@@ -25,31 +25,31 @@ use super::note;
 use crate::{
     cluster::{
         member::Member,
-        zookeeper::{PIPELINE, Session, Stored, Term, View},
+        zookeeper::{ClusterView, ControllerEpoch, PIPELINE, StoredState, ZkSession},
     },
-    seldom::warn_seldom,
+    rate_limited::warn_rate_limited,
 };
 
 /// The time between two looks for such partitions.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The time that a replica has for its answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A partition without a leader.
 #[derive(Debug)]
 pub(super) struct Leaderless {
     pub(super) id: TopicPartition,
-    pub(super) stored: Arc<Stored>,
+    pub(super) stored: Arc<StoredState>,
     pub(super) min_isr: usize,
     /// True if an operator accepts the loss of records.
     pub(super) is_unclean: bool,
 }
 
 /// A replica, its partition, and the leader epoch up to which its log counts.
-type Question<'a> = (BrokerId, &'a Leaderless, i32);
+type LogEndQuery<'a> = (BrokerId, &'a Leaderless, i32);
 
 /// The answers by partition and replica: the end of the log, or `None` if the replica has no usable log.
-type Answers = HashMap<(TopicPartition, BrokerId), Option<Position>>;
+type LogEnds = HashMap<(TopicPartition, BrokerId), Option<Position>>;
 
 /// Holds the elections that are due, until the future is dropped.
 pub(super) async fn run(member: &Member, dialer: &Dialer) {
@@ -68,7 +68,7 @@ pub(super) async fn run(member: &Member, dialer: &Dialer) {
     }
 }
 
-fn due(view: &View) -> Vec<Leaderless> {
+fn due(view: &ClusterView) -> Vec<Leaderless> {
     let brokers = view.registrations();
     let mut due = Vec::new();
     for (name, topic) in view.live_topics() {
@@ -100,8 +100,8 @@ fn due(view: &View) -> Vec<Leaderless> {
 pub(super) async fn elect(
     member: &Member,
     dialer: &Dialer,
-    (session, term): (&Session, Term),
-    view: &View,
+    (session, term): (&ZkSession, ControllerEpoch),
+    view: &ClusterView,
     partitions: &[Leaderless],
 ) -> usize {
     let mut questions = Vec::new();
@@ -134,10 +134,10 @@ pub(super) async fn elect(
                 min_isr,
                 ..
             } = partition;
-            let new = Stored {
+            let new = StoredState {
                 state: next(&stored.state, Event::Elect(leader), *min_isr),
                 controller_epoch: term.epoch(),
-                ..Stored::clone(stored)
+                ..StoredState::clone(stored)
             };
             note(session.store(id, &new, Some(term)).await).then(|| report(id, leader, &logs))
         })
@@ -158,7 +158,7 @@ fn report(partition: &TopicPartition, leader: Life, logs: &[(Life, Position)]) {
 
 impl Leaderless {
     /// Returns the logs of the live replicas, or `None` while the election must wait for one.
-    fn logs(&self, view: &View, answers: &Answers) -> Option<Vec<(Life, Position)>> {
+    fn logs(&self, view: &ClusterView, answers: &LogEnds) -> Option<Vec<(Life, Position)>> {
         let (state, mut logs) = (&self.stored.state, Vec::new());
         for &broker in &state.replicas {
             let Some(live) = view.brokers.get(&broker) else {
@@ -180,9 +180,9 @@ impl Leaderless {
 async fn ask_all(
     member: &Member,
     dialer: &Dialer,
-    view: &View,
-    questions: &[Question<'_>],
-) -> Answers {
+    view: &ClusterView,
+    questions: &[LogEndQuery<'_>],
+) -> LogEnds {
     let brokers = view.brokers.keys();
     let asked = brokers.map(|broker| ask(member, dialer, view, *broker, questions));
     join_all(asked).await.into_iter().flatten().collect()
@@ -192,10 +192,10 @@ async fn ask_all(
 async fn ask(
     member: &Member,
     dialer: &Dialer,
-    view: &View,
+    view: &ClusterView,
     broker: BrokerId,
-    questions: &[Question<'_>],
-) -> Answers {
+    questions: &[LogEndQuery<'_>],
+) -> LogEnds {
     let mut topics: BTreeMap<&TopicName, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
     for &(asked, Leaderless { id, stored, .. }, leader_epoch) in questions {
         if asked == broker {
@@ -209,7 +209,7 @@ async fn ask(
                 });
         }
     }
-    let mut answers = Answers::new();
+    let mut answers = LogEnds::new();
     let Some(address) = member
         .address_of(view, broker)
         .filter(|_| !topics.is_empty())
@@ -225,9 +225,16 @@ async fn ask(
         replica_id: member.id(),
         topics: topics.collect(),
     };
-    let response = async { dialer.dial(&address).await?.call(request, PATIENCE).await }.await;
+    let response = async {
+        dialer
+            .dial(&address)
+            .await?
+            .call(request, REQUEST_TIMEOUT)
+            .await
+    }
+    .await;
     let response = response.inspect_err(|error| {
-        warn_seldom!(
+        warn_rate_limited!(
             broker,
             error = in_full(error),
             "an election waits for this broker's answer"

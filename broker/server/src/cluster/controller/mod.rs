@@ -17,9 +17,9 @@ use uuid::Uuid;
 
 use super::{
     member::Member,
-    zookeeper::{PIPELINE, Session, Stored, Term, View, is_conflict},
+    zookeeper::{ClusterView, ControllerEpoch, PIPELINE, StoredState, ZkSession, is_conflict},
 };
-use crate::seldom::warn_seldom;
+use crate::rate_limited::warn_rate_limited;
 
 mod longest_log;
 pub(crate) mod requests;
@@ -56,20 +56,22 @@ fn note(written: Result<(), api::Error>) -> bool {
     match written {
         Ok(()) => return true,
         Err(error) if is_conflict(&error) => debug!(%error, "another write came first"),
-        Err(error) => warn_seldom!(%error, "the controller cannot write to ZooKeeper, retrying"),
+        Err(error) => {
+            warn_rate_limited!(%error, "the controller cannot write to ZooKeeper, retrying");
+        }
     }
     false
 }
 
 #[derive(Debug, Default)]
 struct Controller {
-    term: Option<Term>,
+    term: Option<ControllerEpoch>,
     /// The versions that this controller has replaced and that the view still shows, by topic id and partition.
     replaced: HashMap<(Uuid, i32), i32>,
 }
 
 impl Controller {
-    async fn round(&mut self, session: &Session, view: &View, term: Term) {
+    async fn round(&mut self, session: &ZkSession, view: &ClusterView, term: ControllerEpoch) {
         if self.term.replace(term) != Some(term) {
             info!(
                 controller_epoch = term.epoch(),
@@ -114,7 +116,11 @@ impl Controller {
     }
 
     /// Returns the states that differ from what the registrations call for.
-    fn plan(&mut self, view: &View, term: Term) -> Vec<(TopicPartition, Stored)> {
+    fn plan(
+        &mut self,
+        view: &ClusterView,
+        term: ControllerEpoch,
+    ) -> Vec<(TopicPartition, StoredState)> {
         let brokers = view.registrations();
         let replaced = std::mem::take(&mut self.replaced);
         let mut writes = Vec::new();
@@ -142,7 +148,7 @@ impl Controller {
                     };
                     (
                         id,
-                        Stored {
+                        StoredState {
                             topic_id,
                             version,
                             controller_epoch: term.epoch(),

@@ -12,14 +12,14 @@ use super::longest_log::{self, Leaderless};
 use crate::{
     cluster::{
         changes::check_replicas,
-        member::{Attempts, Member},
-        zookeeper::{Session, Stored, Term, View},
+        member::{CasRetries, Member},
+        zookeeper::{ClusterView, ControllerEpoch, StoredState, ZkSession},
     },
     config::BrokerConfig,
     error::change::ChangeError,
 };
 
-fn term(session: &Session, view: &View) -> Result<Term, ChangeError> {
+fn term(session: &ZkSession, view: &ClusterView) -> Result<ControllerEpoch, ChangeError> {
     let message = "this broker is not the controller; ask the one that Metadata names";
     session
         .term(view)
@@ -36,7 +36,10 @@ pub(crate) fn check_controller(member: &Member) -> Result<(), ChangeError> {
 }
 
 /// Returns a partition's state and its `min.insync.replicas`.
-fn find<'a>(view: &'a View, id: &TopicPartition) -> Result<(&'a Arc<Stored>, usize), ChangeError> {
+fn find<'a>(
+    view: &'a ClusterView,
+    id: &TopicPartition,
+) -> Result<(&'a Arc<StoredState>, usize), ChangeError> {
     let topic = view.topic(id.topic.as_str());
     let found = topic.and_then(|topic| Some((topic.stored(id.partition)?, topic.min_isr())));
     found.ok_or_else(|| {
@@ -51,7 +54,7 @@ pub(crate) async fn reassign(
     target: Option<&[BrokerId]>,
     may_change_factor: bool,
 ) -> Result<(), ChangeError> {
-    let mut attempts = Attempts::new(member);
+    let mut attempts = CasRetries::new(member);
     loop {
         let (session, view) = attempts.next().await?;
         let term = term(&session, &view)?;
@@ -79,10 +82,10 @@ pub(crate) async fn reassign(
                 target.to_vec()
             }
         };
-        let new = Stored {
+        let new = StoredState {
             state: next(&old.state, Event::Reassign(&target), min_isr),
             controller_epoch: term.epoch(),
-            ..Stored::clone(old)
+            ..StoredState::clone(old)
         };
         if new.state == old.state {
             return Ok(());
@@ -102,7 +105,8 @@ pub(crate) async fn elect_preferred(
     member: &Member,
     id: &TopicPartition,
 ) -> Result<(), ChangeError> {
-    let leads = |stored: &Stored| stored.state.leader == stored.state.replicas.first().copied();
+    let leads =
+        |stored: &StoredState| stored.state.leader == stored.state.replicas.first().copied();
     let view = member.view();
     let (stored, _) = find(&view, id)?;
     if leads(stored) {
@@ -117,8 +121,8 @@ pub(crate) async fn elect_preferred(
         .first()
         .and_then(|id| stored.state.member(*id))
         .is_some();
-    let is_done = |view: &View| find(view, id).is_ok_and(|(stored, _)| leads(stored));
-    if is_member && Attempts::new(member).shown(is_done).await {
+    let is_done = |view: &ClusterView| find(view, id).is_ok_and(|(stored, _)| leads(stored));
+    if is_member && CasRetries::new(member).shown(is_done).await {
         return Ok(());
     }
     let message = "the preferred replica is not in sync; it takes over by itself once it is";
@@ -134,9 +138,9 @@ pub(crate) async fn elect_unclean(
     config: &BrokerConfig,
     id: &TopicPartition,
 ) -> Result<(), ChangeError> {
-    let mut attempts = Attempts::new(member);
+    let mut attempts = CasRetries::new(member);
     // Metadata omits a dead leader before the controller has removed it, and a clean election may still follow.
-    let is_pending = |view: &View| {
+    let is_pending = |view: &ClusterView| {
         find(view, id).is_ok_and(|(stored, min_isr)| {
             next(
                 &stored.state,

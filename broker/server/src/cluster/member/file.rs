@@ -17,7 +17,7 @@ use crate::{
     durable::replace_file,
     envelope::{seal, unseal},
     error::Error,
-    replica::damage::sound_ends,
+    replica::damage::first_corrupt_offsets,
 };
 
 const FILE_NAME: &str = "cluster.json";
@@ -28,7 +28,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Record {
+pub(crate) struct MemberRecord {
     /// Names the directory in this broker's registration.
     directory: Uuid,
     /// The machine's boot at the last start.
@@ -43,7 +43,7 @@ pub(crate) struct Record {
     pub(crate) logs: usize,
 }
 
-impl Record {
+impl MemberRecord {
     /// Returns the identity of this very directory, which a copy does not share.
     pub(crate) fn identity(&self) -> String {
         format!(
@@ -67,7 +67,7 @@ impl Record {
         let reports = || opened.partitions.iter().map(|(_, report)| report);
         if opened.partitions.len() < self.logs || !opened.failed.is_empty() {
             Some("a log is missing or cannot be opened")
-        } else if !sound_ends(opened).is_empty() {
+        } else if !first_corrupt_offsets(opened).is_empty() {
             Some("a log is damaged")
         } else if opened.clean {
             None
@@ -87,7 +87,7 @@ impl Record {
 #[derive(Debug)]
 pub(crate) struct MemberFile {
     path: PathBuf,
-    record: Mutex<Record>,
+    record: Mutex<MemberRecord>,
 }
 
 impl MemberFile {
@@ -116,7 +116,7 @@ impl MemberFile {
 
     /// Returns the file of a directory without a past. The first change writes it.
     pub(crate) fn new(data_dir: &Path) -> Self {
-        let record = Record {
+        let record = MemberRecord {
             directory: Uuid::new_v4(),
             boot_id: None,
             stamp: None,
@@ -149,7 +149,7 @@ impl MemberFile {
     }
 
     /// Returns the content.
-    pub(crate) fn record(&self) -> Record {
+    pub(crate) fn record(&self) -> MemberRecord {
         self.record
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -157,7 +157,11 @@ impl MemberFile {
     }
 
     /// Changes the file durably, also on a full disk. Blocks on the disk.
-    pub(crate) fn change(&self, dir: &LogDir, edit: impl FnOnce(&mut Record)) -> Result<(), Error> {
+    pub(crate) fn change(
+        &self,
+        dir: &LogDir,
+        edit: impl FnOnce(&mut MemberRecord),
+    ) -> Result<(), Error> {
         let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
         let mut changed = record.clone();
         edit(&mut changed);

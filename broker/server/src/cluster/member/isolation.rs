@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 
 use super::Member;
 use crate::{
-    cluster::{layout::PeerPlacements, node::Node},
-    seldom::warn_seldom,
+    cluster::{metadata::PeerPlacements, node::Node},
+    rate_limited::warn_rate_limited,
 };
 
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -29,7 +29,7 @@ async fn suspend_leaders(node: &Node, member: &Member) {
     let mut was_isolated = false;
     loop {
         sleep(INTERVAL).await;
-        let is_isolated = !member.is_in_touch();
+        let is_isolated = !member.has_live_session();
         if !std::mem::replace(&mut was_isolated, is_isolated) && !is_isolated {
             continue;
         }
@@ -42,7 +42,7 @@ async fn suspend_leaders(node: &Node, member: &Member) {
                 let is_replaced =
                     newer.is_some() || partition.followers_silent_for(now) > Some(MAX_SILENCE);
                 if partition.set_suspended(is_isolated && is_replaced) {
-                    warn_seldom!(
+                    warn_rate_limited!(
                         partition = %partition.id(),
                         "no longer serving as the leader, because this broker has lost ZooKeeper and its followers"
                     );
@@ -59,7 +59,7 @@ async fn suspend_leaders(node: &Node, member: &Member) {
 async fn follow_peers(member: &Member) {
     loop {
         let begun = Instant::now();
-        if member.is_in_touch() {
+        if member.has_live_session() {
             member.peer_placements.send_replace(None);
         } else if let Some(placements) = ask_peers(member).await {
             member

@@ -21,11 +21,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-pub(crate) use self::{attempts::Attempts, file::MemberFile};
+pub(crate) use self::{cas_retries::CasRetries, file::MemberFile};
 use super::{
     file_store,
-    layout::PeerPlacements,
-    zookeeper::{Faults, Session, View},
+    metadata::PeerPlacements,
+    zookeeper::{BrokerFaults, ClusterView, ZkSession},
 };
 use crate::{
     clock::Clock,
@@ -34,7 +34,7 @@ use crate::{
     replica::partition::Replication,
 };
 
-mod attempts;
+mod cas_retries;
 mod file;
 pub(crate) mod isolation;
 mod peers;
@@ -52,16 +52,16 @@ pub(crate) struct Member {
     /// Set at the first registration.
     pub(crate) life: OnceLock<Life>,
     /// The session, once it has registered this broker.
-    session: Mutex<Option<Arc<Session>>>,
+    session: Mutex<Option<Arc<ZkSession>>>,
     /// The newest view.
-    view: watch::Sender<Arc<View>>,
+    view: watch::Sender<Arc<ClusterView>>,
     /// The newest view whose roles the partitions have taken.
-    pub(crate) applied: watch::Sender<Arc<View>>,
+    pub(crate) applied: watch::Sender<Arc<ClusterView>>,
     /// The time before which the session cannot have expired.
     lease: Mutex<Option<Instant>>,
     leaving: CancellationToken,
     /// The faults that the registration should name.
-    faults: watch::Sender<Faults>,
+    faults: watch::Sender<BrokerFaults>,
     /// The partitions as another broker knows them, while this one has no session.
     peer_placements: watch::Sender<Option<Arc<PeerPlacements>>>,
     peers: peers::Peers,
@@ -125,22 +125,22 @@ impl Member {
     }
 
     /// Returns the newest view.
-    pub(crate) fn view(&self) -> Arc<View> {
+    pub(crate) fn view(&self) -> Arc<ClusterView> {
         Arc::clone(&self.view.borrow())
     }
 
     /// Subscribes to the views.
-    pub(crate) fn views(&self) -> watch::Receiver<Arc<View>> {
+    pub(crate) fn views(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.view.subscribe()
     }
 
     /// Subscribes to the views whose roles the partitions have taken.
-    pub(crate) fn applied(&self) -> watch::Receiver<Arc<View>> {
+    pub(crate) fn applied(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.applied.subscribe()
     }
 
     /// Waits until the partitions have taken the roles of a view that satisfies `holds`. Cancel safe.
-    pub(crate) async fn shows(&self, mut holds: impl FnMut(&View) -> bool) {
+    pub(crate) async fn shows(&self, mut holds: impl FnMut(&ClusterView) -> bool) {
         // The sender lives as long as `self`.
         drop(
             self.applied()
@@ -150,26 +150,26 @@ impl Member {
     }
 
     /// Returns the session, unless the broker is between two.
-    pub(crate) fn session(&self) -> Option<Arc<Session>> {
+    pub(crate) fn session(&self) -> Option<Arc<ZkSession>> {
         self.session
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
 
-    fn replace_session(&self, session: Option<Arc<Session>>) -> Option<Arc<Session>> {
+    fn replace_session(&self, session: Option<Arc<ZkSession>>) -> Option<Arc<ZkSession>> {
         let mut slot = self.session.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut slot, session)
     }
 
     /// Returns true if, by this machine's clock, the session cannot have expired.
-    pub(crate) fn is_in_touch(&self) -> bool {
+    pub(crate) fn has_live_session(&self) -> bool {
         let lease = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
         lease.is_some_and(|end| Instant::now() < end)
     }
 
     /// Changes the faults in this broker's registration, soon.
-    pub(crate) fn announce(&self, edit: impl FnOnce(&mut Faults)) {
+    pub(crate) fn announce(&self, edit: impl FnOnce(&mut BrokerFaults)) {
         self.faults.send_if_modified(|faults| {
             let before = faults.clone();
             edit(faults);
@@ -183,10 +183,10 @@ impl Member {
     }
 
     /// Returns the address at which this broker reaches another.
-    pub(crate) fn address_of(&self, view: &View, broker: BrokerId) -> Option<String> {
+    pub(crate) fn address_of(&self, view: &ClusterView, broker: BrokerId) -> Option<String> {
         let address = view.brokers.get(&broker)?.node.address(&self.listener);
         if address.is_none() {
-            crate::seldom::warn_seldom!(
+            crate::rate_limited::warn_rate_limited!(
                 broker,
                 listener = self.listener,
                 "another broker lacks the listener between brokers; give it the same name on all"
@@ -198,10 +198,10 @@ impl Member {
     /// Waits until this broker leads nothing that another could lead (R10).
     async fn hand_over(&self, limit: Duration) {
         self.leaving.cancel();
-        if !self.is_in_touch() {
+        if !self.has_live_session() {
             return;
         }
-        let is_done = |view: &View| {
+        let is_done = |view: &ClusterView| {
             let stays = |id| {
                 view.brokers
                     .get(&id)

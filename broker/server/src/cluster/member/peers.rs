@@ -19,7 +19,7 @@ use broker_replication::BrokerId;
 use tokio::{sync::Semaphore, time::timeout};
 
 use super::Member;
-use crate::seldom::warn_seldom;
+use crate::rate_limited::warn_rate_limited;
 
 /// The most connections to one broker for one API.
 const CONNECTIONS: usize = 8;
@@ -28,13 +28,13 @@ const CONNECTIONS: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     pub(super) dialer: OnceLock<Arc<Dialer>>,
-    lines: Mutex<HashMap<(String, i16), Arc<Line>>>,
+    lines: Mutex<HashMap<(String, i16), Arc<PeerPool>>>,
 }
 
 #[derive(Debug)]
-struct Line {
+struct PeerPool {
     idle: Mutex<Vec<Peer>>,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 impl Member {
@@ -51,9 +51,9 @@ impl Member {
             self.address_of(&self.view(), broker)?,
         );
         let new = || {
-            Arc::new(Line {
+            Arc::new(PeerPool {
                 idle: Mutex::default(),
-                places: Semaphore::new(CONNECTIONS),
+                permits: Semaphore::new(CONNECTIONS),
             })
         };
         let line = {
@@ -69,7 +69,7 @@ impl Member {
             )
         };
         let idle = || line.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        let _place = timeout(limit, line.places.acquire()).await.ok()?.ok()?;
+        let _place = timeout(limit, line.permits.acquire()).await.ok()?.ok()?;
         let call = Box::pin(async {
             let known = idle().pop();
             let peer = match known {
@@ -88,7 +88,7 @@ impl Member {
         };
         let response = called.inspect_err(|error| {
             idle().clear();
-            warn_seldom!(
+            warn_rate_limited!(
                 broker,
                 request = R::NAME,
                 error = in_full(error),
@@ -98,7 +98,7 @@ impl Member {
         response.ok().inspect(|response| {
             response.error_codes(&mut |code| {
                 if code == ErrorCode::ClusterAuthorizationFailed.code() {
-                    warn_seldom!(
+                    warn_rate_limited!(
                         broker,
                         "another broker refuses this one; add the user of [broker.cluster] to acls.super_users"
                     );

@@ -15,17 +15,17 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{Member, file::Record};
+use super::{Member, file::MemberRecord};
 use crate::{
     cluster::{
         file_store,
         node::Node,
         replication::checkpoint,
-        zookeeper::{BrokerNode, Endpoint, Presence, Session, Watches},
+        zookeeper::{BrokerNode, Endpoint, RegistrationExtras, Watches, ZkSession},
     },
     error::{Error, Kind, cluster::ClusterError},
+    rate_limited::warn_rate_limited,
     replica::high_watermarks::HighWatermarks,
-    seldom::warn_seldom,
 };
 
 /// The pause after a failed request.
@@ -78,14 +78,14 @@ async fn keep(
     ensemble: &Ensemble,
     endpoints: &[Endpoint],
 ) -> Error {
-    let attendance = Attendance {
+    let keeper = SessionKeeper {
         node,
         member,
         endpoints,
     };
     info!(zookeeper = ensemble.address, "waiting for ZooKeeper");
     loop {
-        let Err(error) = attendance.attend(ensemble).await;
+        let Err(error) = keeper.run_session(ensemble).await;
         // A certificate that expires at ZooKeeper must not end all brokers at once (R12).
         let goes_on =
             matches!(error, Error::Cluster(ClusterError::Tls(_))) && member.life.get().is_some();
@@ -93,7 +93,7 @@ async fn keep(
             return error;
         }
         member.replace_session(None);
-        warn_seldom!(
+        warn_rate_limited!(
             zookeeper = ensemble.address,
             error = in_full(&error),
             "no session with ZooKeeper, retrying"
@@ -102,16 +102,16 @@ async fn keep(
     }
 }
 
-struct Attendance<'a> {
+struct SessionKeeper<'a> {
     node: &'a Arc<Node>,
     member: &'a Arc<Member>,
     endpoints: &'a [Endpoint],
 }
 
-impl Attendance<'_> {
+impl SessionKeeper<'_> {
     /// Runs one session to its end.
-    async fn attend(&self, ensemble: &Ensemble) -> Result<std::convert::Infallible, Error> {
-        let session = Arc::new(Session::open(ensemble).await?);
+    async fn run_session(&self, ensemble: &Ensemble) -> Result<std::convert::Infallible, Error> {
+        let session = Arc::new(ZkSession::open(ensemble).await?);
         self.check_cluster(&session, ensemble).await?;
         let watches = Watches::set(&session).await.map_err(ClusterError::from)?;
         // The registration is a write, so the reads after it are no older than it (R1).
@@ -125,7 +125,7 @@ impl Attendance<'_> {
     }
 
     /// Checks that the chroot holds this directory's cluster. A new directory adopts the cluster, or founds one.
-    async fn check_cluster(&self, session: &Session, ensemble: &Ensemble) -> Result<(), Error> {
+    async fn check_cluster(&self, session: &ZkSession, ensemble: &Ensemble) -> Result<(), Error> {
         let own = self.node.topics.cluster_id();
         if !own.is_empty() {
             let found = session.cluster_id(Some(&own)).await?;
@@ -146,9 +146,9 @@ impl Attendance<'_> {
         .await
     }
 
-    async fn register(&self, session: &Session) -> Result<(), Error> {
+    async fn register(&self, session: &ZkSession) -> Result<(), Error> {
         let Member { id, file, life, .. } = &**self.member;
-        let (last, own) = (session.last_life(*id).await?, file.record());
+        let (last, own) = (session.last_broker_epoch(*id).await?, file.record());
         if last > own.epoch && life.get().is_some() {
             return Err(ClusterError::IdTaken {
                 node_id: *id,
@@ -177,7 +177,7 @@ impl Attendance<'_> {
             life.get_or_init(|| Life { broker: *id, epoch });
         }
         session
-            .record_life(*id, epoch)
+            .store_broker_epoch(*id, epoch)
             .await
             .map_err(ClusterError::from)?;
         info!(node_id = id, broker_epoch = epoch, session_timeout = ?session.timeout(), "registered in ZooKeeper");
@@ -186,7 +186,7 @@ impl Attendance<'_> {
 
     fn node(&self) -> BrokerNode {
         let (member, record) = (self.member, self.member.file.record());
-        let presence = Presence {
+        let presence = RegistrationExtras {
             epoch: member.life.get().map(|life| life.epoch),
             intact_since: record.intact_since,
             leaving: member.leaving.is_cancelled(),
@@ -197,7 +197,7 @@ impl Attendance<'_> {
     }
 
     /// Publishes a view after each change, until the session or its registration ends.
-    async fn follow(&self, session: &Session, mut watches: Watches) -> ClusterError {
+    async fn follow(&self, session: &ZkSession, mut watches: Watches) -> ClusterError {
         loop {
             match watches.read(session, &self.member.view()).await {
                 Ok(view) => {
@@ -212,7 +212,7 @@ impl Attendance<'_> {
                 }
                 Err(error) if session.is_over() || error.kind() != Kind::Retriable => return error,
                 Err(error) => {
-                    warn_seldom!(
+                    warn_rate_limited!(
                         error = in_full(&error),
                         "cannot read the cluster's state, retrying"
                     );
@@ -223,7 +223,7 @@ impl Attendance<'_> {
     }
 
     /// Extends the lease while ZooKeeper answers, and announces the broker's faults and that it is leaving.
-    async fn renew(&self, session: &Session, first_view: u64) -> std::convert::Infallible {
+    async fn renew(&self, session: &ZkSession, first_view: u64) -> std::convert::Infallible {
         let member = self.member;
         // The roles from before this session may belong to others by now.
         member.shows(|view| view.number >= first_view).await;
@@ -263,7 +263,7 @@ impl Attendance<'_> {
 
     async fn change_file(
         &self,
-        edit: impl FnOnce(&mut Record) + Send + 'static,
+        edit: impl FnOnce(&mut MemberRecord) + Send + 'static,
     ) -> Result<(), Error> {
         self.on_disk(|node, member| member.file.change(node.topics.dir(), edit))
             .await

@@ -6,8 +6,8 @@ use tokio::time::sleep;
 
 use crate::{
     cluster::node::Node,
+    rate_limited::warn_rate_limited,
     replica::high_watermarks::{FILE_NAME, HighWatermarks},
-    seldom::warn_seldom,
 };
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ pub(crate) async fn store(node: &Node, written: &mut HighWatermarks) {
     let write = move || now.write(&data_dir).map(|()| now);
     match node.pool.run(write).await {
         Ok(Ok(now)) => *written = now,
-        Ok(Err(error)) => warn_seldom!(%error, "cannot write {FILE_NAME}, retrying"),
+        Ok(Err(error)) => warn_rate_limited!(%error, "cannot write {FILE_NAME}, retrying"),
         Err(_) => {}
     }
 }

@@ -29,8 +29,8 @@ use tokio::{
 
 use crate::{
     cluster::{member::Member, node::Node},
-    replica::partition::{Copied, Partition, Unavailable, Writer},
-    seldom::warn_seldom,
+    rate_limited::warn_rate_limited,
+    replica::partition::{FetchPosition, Partition, PartitionError, Writer},
 };
 
 /// The size limit of a response, which its first batch may exceed.
@@ -46,7 +46,7 @@ const GRACE: Duration = Duration::from_millis(50);
 
 /// One connection's share of the partitions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Route {
+struct FetcherKey {
     leader: BrokerId,
     address: String,
     /// True for replicas that a reassignment is adding, which `catch_up_rate` limits.
@@ -57,25 +57,25 @@ struct Route {
 
 /// A partition and the leader epoch in which it is followed.
 #[derive(Debug, Clone)]
-struct Followed {
+struct FollowedPartition {
     key: Key,
     partition: Arc<Partition>,
     /// The terms of the next or the current fetch.
-    from: Copied,
+    from: FetchPosition,
     /// True if only flushed records may be confirmed.
     flushes: bool,
     /// True if consumers may read from this replica, which then needs each new high watermark at once.
     serves: bool,
 }
 
-impl PartialEq for Followed {
+impl PartialEq for FollowedPartition {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.partition, &other.partition)
             && (self.from.leader_epoch, self.flushes) == (other.from.leader_epoch, other.flushes)
     }
 }
 
-impl Sink for Followed {
+impl Sink for FollowedPartition {
     fn key(&self) -> Key {
         self.key
     }
@@ -102,7 +102,7 @@ impl Sink for Followed {
 /// Keeps one task for each route, until the future is dropped.
 pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>, me: Life) {
     let mut applied = member.applied();
-    let mut lanes: BTreeMap<Route, watch::Sender<Arc<[Followed]>>> = BTreeMap::new();
+    let mut lanes: BTreeMap<FetcherKey, watch::Sender<Arc<[FollowedPartition]>>> = BTreeMap::new();
     let mut tasks = JoinSet::new();
     loop {
         applied.mark_unchanged();
@@ -117,7 +117,7 @@ pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>,
             }
             let (sender, followed) = watch::channel(followed.into());
             let settings = member.settings();
-            let fetcher = Fetcher {
+            let fetcher = ReplicaFetcher {
                 node: Arc::clone(node),
                 route: route.clone(),
                 me,
@@ -134,10 +134,10 @@ pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>,
     }
 }
 
-fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<Route, Vec<Followed>> {
+fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<FollowedPartition>> {
     let view = member.view();
     let throttles = member.settings().catch_up_rate.as_u64() > 0;
-    let mut routes: BTreeMap<(BrokerId, bool), Vec<Followed>> = BTreeMap::new();
+    let mut routes: BTreeMap<(BrokerId, bool), Vec<FollowedPartition>> = BTreeMap::new();
     for topic in node.topics.all() {
         for partition in topic.online() {
             let Writer::Leader(leader) = partition.writer() else {
@@ -149,10 +149,10 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<Route, Vec<Followe
                     stored.state.adding.contains(&me.broker) && !stored.state.isr.contains(&me)
                 });
             let followed = routes.entry((leader, throttles && catches_up)).or_default();
-            followed.push(Followed {
+            followed.push(FollowedPartition {
                 key: (topic.topic_id, partition.id().partition),
                 partition: Arc::clone(partition),
-                from: Copied {
+                from: FetchPosition {
                     leader_epoch: partition.leader_epoch(),
                     position: partition.position(),
                 },
@@ -168,7 +168,7 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<Route, Vec<Followe
         };
         for (number, some) in followed.chunks(SMALL_LANE).enumerate() {
             lanes.insert(
-                Route {
+                FetcherKey {
                     leader,
                     address: address.clone(),
                     throttled,
@@ -182,9 +182,9 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<Route, Vec<Followe
 }
 
 /// The task of one route.
-struct Fetcher {
+struct ReplicaFetcher {
     node: Arc<Node>,
-    route: Route,
+    route: FetcherKey,
     me: Life,
     /// The time limit of a fetch.
     patience: Duration,
@@ -192,9 +192,13 @@ struct Fetcher {
     catch_up_rate: u64,
 }
 
-impl Fetcher {
+impl ReplicaFetcher {
     /// Fetches until the route is dropped.
-    async fn run(self, dialer: Arc<Dialer>, mut changes: watch::Receiver<Arc<[Followed]>>) {
+    async fn run(
+        self,
+        dialer: Arc<Dialer>,
+        mut changes: watch::Receiver<Arc<[FollowedPartition]>>,
+    ) {
         let (mut lane, mut peer) = (Lane::new(true), None);
         changes.mark_changed();
         while let Ok(changed) = changes.has_changed() {
@@ -230,10 +234,10 @@ impl Fetcher {
                     self.take(&mut lane, response).await;
                 }
                 Err(error) => {
-                    let Route {
+                    let FetcherKey {
                         leader, address, ..
                     } = &self.route;
-                    warn_seldom!(
+                    warn_rate_limited!(
                         leader,
                         address,
                         error = in_full(&error),
@@ -260,7 +264,7 @@ impl Fetcher {
     }
 
     /// Reads the positions that the next fetch confirms. Flushes the logs that need it, and pauses those that fail.
-    async fn take_positions(&self, lane: &mut Lane<Followed>) {
+    async fn take_positions(&self, lane: &mut Lane<FollowedPartition>) {
         for slot in lane.slots() {
             let one = &mut slot.sink;
             one.from.position = one.partition.position();
@@ -273,11 +277,11 @@ impl Fetcher {
         }
     }
 
-    fn pause(&self, slot: &mut Slot<Followed>, cause: &str) {
+    fn pause(&self, slot: &mut Slot<FollowedPartition>, cause: &str) {
         // A leader often learns of its role a moment after its followers.
         if slot.back_off(BACKOFF) == BACKOFF.1 {
             let (partition, leader) = (slot.sink.partition.id(), self.route.leader);
-            warn_seldom!(%partition, leader, error = cause, "cannot replicate, retrying");
+            warn_rate_limited!(%partition, leader, error = cause, "cannot replicate, retrying");
         }
     }
 
@@ -302,11 +306,11 @@ impl Fetcher {
     }
 
     /// Applies a response, pauses the partitions that failed, and keeps to the throttle.
-    async fn take(&self, lane: &mut Lane<Followed>, response: FetchResponse) {
+    async fn take(&self, lane: &mut Lane<FollowedPartition>, response: FetchResponse) {
         let bytes = record_bytes(&response) as u64;
         if let Some(code) = lane.receive(response) {
             let leader = self.route.leader;
-            warn_seldom!(leader, %code, "a leader refused a fetch, retrying");
+            warn_rate_limited!(leader, %code, "a leader refused a fetch, retrying");
             return sleep(GRACE).await;
         }
         while let Some((slot, answer)) = lane.next_answer() {
@@ -328,7 +332,7 @@ impl Fetcher {
 async fn apply(
     node: &Node,
     partition: &Arc<Partition>,
-    from: Copied,
+    from: FetchPosition,
     answer: Answer,
 ) -> Result<(), String> {
     let failed = |code: ErrorCode| Err(format!("the leader answers {code}"));
@@ -351,7 +355,7 @@ async fn apply(
     }
     let (own, start) = (partition.reader().offsets(), data.log_start_offset);
     if start.min(own.high_watermark) > own.log_start {
-        let from = Copied {
+        let from = FetchPosition {
             position: partition.position(),
             ..from
         };
@@ -363,7 +367,7 @@ async fn apply(
 async fn append(
     node: &Node,
     partition: &Arc<Partition>,
-    mut from: Copied,
+    mut from: FetchPosition,
     records: Bytes,
     high_watermark: i64,
 ) -> Result<(), String> {
@@ -404,10 +408,10 @@ async fn append(
 async fn on_disk(
     node: &Node,
     partition: &Arc<Partition>,
-    change: impl FnOnce(&Partition) -> Result<(), Unavailable> + Send + 'static,
+    change: impl FnOnce(&Partition) -> Result<(), PartitionError> + Send + 'static,
 ) -> Result<(), String> {
     let partition = Arc::clone(partition);
     let changed = node.pool.run(move || change(&partition)).await;
-    let changed = changed.unwrap_or(Err(Unavailable::Poisoned));
+    let changed = changed.unwrap_or(Err(PartitionError::Poisoned));
     changed.map_err(|error| error.message())
 }

@@ -9,7 +9,7 @@ use tracing::{debug, info};
 use crate::cluster::{
     member::Member,
     node::Node,
-    zookeeper::{PIPELINE, Stored},
+    zookeeper::{PIPELINE, StoredState},
 };
 
 /// The time between two looks at the followers.
@@ -49,10 +49,10 @@ async fn store_proposals(node: &Node, member: &Member) {
                 {
                     proposals.push((
                         partition.id().clone(),
-                        Stored {
+                        StoredState {
                             state,
                             version,
-                            ..Stored::clone(old)
+                            ..StoredState::clone(old)
                         },
                     ));
                 }

@@ -22,8 +22,8 @@ use tracing::warn;
 use super::fetcher::PARTITION_MAX_BYTES;
 use crate::{
     cluster::{member::Member, node::Node, topics::Topic},
+    rate_limited::warn_rate_limited,
     replica::partition::Partition,
-    seldom::warn_seldom,
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -85,7 +85,7 @@ async fn repair_from(
                 continue 'batches;
             }
         }
-        warn_seldom!(partition = %partition.id(), offset, "a batch is damaged, and no running replica has an intact copy");
+        warn_rate_limited!(partition = %partition.id(), offset, "a batch is damaged, and no running replica has an intact copy");
         return Some(offset);
     }
 }

@@ -11,7 +11,7 @@ use crate::{config::BrokerConfig, quantity::millis};
 
 /// Kafka's config types, as `DescribeConfigs` numbers them (KIP-569).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ConfigType {
     /// `true` or `false`.
     Boolean,
     /// Free text from a closed list.
@@ -26,7 +26,7 @@ pub(crate) enum Kind {
     List,
 }
 
-impl Kind {
+impl ConfigType {
     /// The number on the wire.
     pub(crate) fn code(self) -> i8 {
         match self {
@@ -72,37 +72,37 @@ enum Allowed {
 
 /// One row of the table.
 #[derive(Debug)]
-pub(crate) struct Key {
+pub(crate) struct ConfigKey {
     /// Kafka's name.
     pub(crate) name: &'static str,
     /// Type on the wire.
-    pub(crate) kind: Kind,
+    pub(crate) kind: ConfigType,
     /// The effect in this broker.
     pub(crate) effect: Effect,
     /// One sentence for `DescribeConfigs`.
     pub(crate) documentation: &'static str,
     allowed: Allowed,
-    default: Default,
+    default: DefaultValue,
 }
 
 #[derive(Debug)]
-enum Default {
+enum DefaultValue {
     Fixed(&'static str),
     Broker(fn(&BrokerConfig) -> String),
 }
 
-impl Key {
+impl ConfigKey {
     /// The value of a topic that does not set it.
     pub(crate) fn default(&self, config: &BrokerConfig) -> String {
         match &self.default {
-            Default::Fixed(text) => (*text).to_owned(),
-            Default::Broker(of) => of(config),
+            DefaultValue::Fixed(text) => (*text).to_owned(),
+            DefaultValue::Broker(of) => of(config),
         }
     }
 
     /// A value as Kafka reads it: without blanks around it, a boolean in lower case.
     pub(crate) fn normalised(&self, value: &str) -> String {
-        if self.kind == Kind::Boolean {
+        if self.kind == ConfigType::Boolean {
             value.trim().to_ascii_lowercase()
         } else {
             value.trim().to_owned()
@@ -185,12 +185,12 @@ const SOME_LONG: Allowed = Allowed::Whole {
 
 const fn enforced(
     name: &'static str,
-    kind: Kind,
+    kind: ConfigType,
     allowed: Allowed,
-    default: Default,
+    default: DefaultValue,
     documentation: &'static str,
-) -> Key {
-    Key {
+) -> ConfigKey {
+    ConfigKey {
         name,
         kind,
         effect: Effect::Enforced,
@@ -202,13 +202,13 @@ const fn enforced(
 
 const fn kept(
     name: &'static str,
-    kind: Kind,
+    kind: ConfigType,
     allowed: Allowed,
     default: &'static str,
     documentation: &'static str,
-) -> Key {
-    let default = Default::Fixed(default);
-    Key {
+) -> ConfigKey {
+    let default = DefaultValue::Fixed(default);
+    ConfigKey {
         name,
         kind,
         effect: Effect::Kept,
@@ -219,38 +219,38 @@ const fn kept(
 }
 
 /// Every setting a topic can have, by name.
-pub(crate) const KEYS: &[Key] = &[
+pub(crate) const KEYS: &[ConfigKey] = &[
     enforced(
         "cleanup.policy",
-        Kind::List,
+        ConfigType::List,
         Allowed::WordList(&["delete", "compact"]),
-        Default::Fixed("delete"),
+        DefaultValue::Fixed("delete"),
         "Cleanup policy for old records. Empty keeps them forever; compact refuses records without a key.",
     ),
     kept(
         "compression.gzip.level",
-        Kind::Int,
+        ConfigType::Int,
         Allowed::Whole { least: -1, most: 9 },
         "-1",
         "Level at which a broker compresses with gzip.",
     ),
     kept(
         "compression.lz4.level",
-        Kind::Int,
+        ConfigType::Int,
         Allowed::Whole { least: 1, most: 17 },
         "9",
         "Level at which a broker compresses with lz4.",
     ),
     kept(
         "compression.type",
-        Kind::Text,
+        ConfigType::Text,
         Allowed::Words(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
         "producer",
         "Codec of stored batches; this broker stores them as the producer compressed them.",
     ),
     kept(
         "compression.zstd.level",
-        Kind::Int,
+        ConfigType::Int,
         Allowed::Whole {
             least: -131_072,
             most: 22,
@@ -260,59 +260,59 @@ pub(crate) const KEYS: &[Key] = &[
     ),
     enforced(
         "delete.retention.ms",
-        Kind::Long,
+        ConfigType::Long,
         ANY_LONG,
-        Default::Fixed("86400000"),
+        DefaultValue::Fixed("86400000"),
         "Time that a compacted topic retains tombstones.",
     ),
     kept(
         "file.delete.delay.ms",
-        Kind::Long,
+        ConfigType::Long,
         ANY_LONG,
         "60000",
         "Time before a removed segment's file is deleted.",
     ),
     enforced(
         "flush.messages",
-        Kind::Long,
+        ConfigType::Long,
         SOME_LONG,
-        Default::Fixed("9223372036854775807"),
+        DefaultValue::Fixed("9223372036854775807"),
         "Unflushed records at which a produce request waits for a flush.",
     ),
     enforced(
         "flush.ms",
-        Kind::Long,
+        ConfigType::Long,
         ANY_LONG,
-        Default::Fixed("9223372036854775807"),
+        DefaultValue::Fixed("9223372036854775807"),
         "Time after which the log is flushed to disk; the broker's flush_interval applies if it is shorter.",
     ),
     kept(
         "follower.replication.throttled.replicas",
-        Kind::List,
+        ConfigType::List,
         Allowed::Replicas,
         "",
         "Replicas whose replication is throttled at the follower.",
     ),
     enforced(
         "index.interval.bytes",
-        Kind::Int,
+        ConfigType::Int,
         Allowed::Whole {
             least: 0,
             most: i32::MAX as i64,
         },
-        Default::Fixed("4096"),
+        DefaultValue::Fixed("4096"),
         "Bytes of log between two entries of the offset index.",
     ),
     kept(
         "leader.replication.throttled.replicas",
-        Kind::List,
+        ConfigType::List,
         Allowed::Replicas,
         "",
         "Replicas whose replication is throttled at the leader.",
     ),
     kept(
         "local.retention.bytes",
-        Kind::Long,
+        ConfigType::Long,
         Allowed::Whole {
             least: -2,
             most: i64::MAX,
@@ -322,7 +322,7 @@ pub(crate) const KEYS: &[Key] = &[
     ),
     kept(
         "local.retention.ms",
-        Kind::Long,
+        ConfigType::Long,
         Allowed::Whole {
             least: -2,
             most: i64::MAX,
@@ -332,159 +332,159 @@ pub(crate) const KEYS: &[Key] = &[
     ),
     enforced(
         MIRROR_ACCEPT_GAPS,
-        Kind::Boolean,
+        ConfigType::Boolean,
         Allowed::Boolean,
-        Default::Fixed("false"),
+        DefaultValue::Fixed("false"),
         "logferry only: lets a copy skip records that its source deleted before they were copied.",
     ),
     kept(
         MIRROR_ORIGIN,
-        Kind::Text,
+        ConfigType::Text,
         Allowed::Origin,
         "",
         "logferry only: the cluster and the name that a renamed copy has for its producers.",
     ),
     enforced(
         MIRROR_PAUSED,
-        Kind::Boolean,
+        ConfigType::Boolean,
         Allowed::Boolean,
-        Default::Fixed("false"),
+        DefaultValue::Fixed("false"),
         "logferry only: pauses the mirror that writes this topic.",
     ),
     kept(
         MIRROR_RETENTION,
-        Kind::Text,
+        ConfigType::Text,
         Allowed::Retention,
         "",
         "logferry only: the retention settings of the source topic, as last seen before any promotion.",
     ),
     enforced(
         VISIBILITY,
-        Kind::Text,
+        ConfigType::Text,
         Allowed::Words(&["committed", "flushed"]),
-        Default::Fixed("committed"),
+        DefaultValue::Fixed("committed"),
         "logferry only: makes records visible, and acknowledges acks=all, either immediately or after a flush.",
     ),
     enforced(
         "max.compaction.lag.ms",
-        Kind::Long,
+        ConfigType::Long,
         SOME_LONG,
-        Default::Fixed("9223372036854775807"),
+        DefaultValue::Fixed("9223372036854775807"),
         "Time after which a record must be compacted.",
     ),
     enforced(
         "max.message.bytes",
-        Kind::Int,
+        ConfigType::Int,
         Allowed::Whole {
             least: 0,
             most: i32::MAX as i64,
         },
-        Default::Broker(|config| config.max_message_bytes.as_u64().to_string()),
+        DefaultValue::Broker(|config| config.max_message_bytes.as_u64().to_string()),
         "Largest record batch, after compression.",
     ),
     enforced(
         "message.timestamp.after.max.ms",
-        Kind::Long,
+        ConfigType::Long,
         ANY_LONG,
-        Default::Fixed("3600000"),
+        DefaultValue::Fixed("3600000"),
         "Maximum time by which a record's timestamp may be in the future.",
     ),
     enforced(
         "message.timestamp.before.max.ms",
-        Kind::Long,
+        ConfigType::Long,
         ANY_LONG,
-        Default::Fixed("9223372036854775807"),
+        DefaultValue::Fixed("9223372036854775807"),
         "Maximum time by which a record's timestamp may be in the past.",
     ),
     enforced(
         "message.timestamp.type",
-        Kind::Text,
+        ConfigType::Text,
         Allowed::Words(&["CreateTime", "LogAppendTime"]),
-        Default::Fixed("CreateTime"),
+        DefaultValue::Fixed("CreateTime"),
         "Source of a record's timestamp: the producer, or the broker at append.",
     ),
     enforced(
         "min.cleanable.dirty.ratio",
-        Kind::Double,
+        ConfigType::Double,
         Allowed::Ratio,
-        Default::Fixed("0.5"),
+        DefaultValue::Fixed("0.5"),
         "Minimum share of uncompacted log that triggers compaction.",
     ),
     enforced(
         "min.compaction.lag.ms",
-        Kind::Long,
+        ConfigType::Long,
         ANY_LONG,
-        Default::Fixed("0"),
+        DefaultValue::Fixed("0"),
         "Minimum time that a record stays uncompacted.",
     ),
     enforced(
         "min.insync.replicas",
-        Kind::Int,
+        ConfigType::Int,
         Allowed::Whole {
             least: 1,
             most: i32::MAX as i64,
         },
-        Default::Fixed("1"),
+        DefaultValue::Fixed("1"),
         "In-sync replicas required for acks=all. With fewer, such requests are refused.",
     ),
     kept(
         "preallocate",
-        Kind::Boolean,
+        ConfigType::Boolean,
         Allowed::Boolean,
         "false",
         "Creates segment files at their full size.",
     ),
     kept(
         "remote.log.copy.disable",
-        Kind::Boolean,
+        ConfigType::Boolean,
         Allowed::Boolean,
         "false",
         "Stops copying to tiered storage.",
     ),
     kept(
         "remote.log.delete.on.disable",
-        Kind::Boolean,
+        ConfigType::Boolean,
         Allowed::Boolean,
         "false",
         "Deletes tiered data when tiered storage is disabled.",
     ),
     kept(
         "remote.storage.enable",
-        Kind::Boolean,
+        ConfigType::Boolean,
         Allowed::False("this broker has no tiered storage"),
         "false",
         "Moves old segments to tiered storage.",
     ),
     enforced(
         "retention.bytes",
-        Kind::Long,
+        ConfigType::Long,
         Allowed::Whole {
             least: i64::MIN,
             most: i64::MAX,
         },
-        Default::Broker(|config| unlimited(bytes_as_long(config.retention_bytes))),
+        DefaultValue::Broker(|config| unlimited(bytes_as_long(config.retention_bytes))),
         "Partition size above which old segments are deleted.",
     ),
     enforced(
         "retention.ms",
-        Kind::Long,
+        ConfigType::Long,
         LONG_OR_NONE,
-        Default::Broker(|config| unlimited(millis(config.retention_age))),
+        DefaultValue::Broker(|config| unlimited(millis(config.retention_age))),
         "Age at which old segments are deleted.",
     ),
     enforced(
         "segment.bytes",
-        Kind::Int,
+        ConfigType::Int,
         Allowed::Whole {
             least: 1024,
             most: i32::MAX as i64,
         },
-        Default::Broker(|config| config.segment_bytes.as_u64().to_string()),
+        DefaultValue::Broker(|config| config.segment_bytes.as_u64().to_string()),
         "Size at which a new segment is rolled.",
     ),
     kept(
         "segment.index.bytes",
-        Kind::Int,
+        ConfigType::Int,
         Allowed::Whole {
             least: 4,
             most: i32::MAX as i64,
@@ -494,29 +494,29 @@ pub(crate) const KEYS: &[Key] = &[
     ),
     kept(
         "segment.jitter.ms",
-        Kind::Long,
+        ConfigType::Long,
         ANY_LONG,
         "0",
         "Maximum random jitter subtracted from segment.ms.",
     ),
     enforced(
         "segment.ms",
-        Kind::Long,
+        ConfigType::Long,
         SOME_LONG,
-        Default::Broker(|config| millis(config.segment_age).to_string()),
+        DefaultValue::Broker(|config| millis(config.segment_age).to_string()),
         "Age at which a new segment is rolled.",
     ),
     enforced(
         "unclean.leader.election.enable",
-        Kind::Boolean,
+        ConfigType::Boolean,
         Allowed::Boolean,
-        Default::Fixed("false"),
+        DefaultValue::Fixed("false"),
         "Allows an out-of-sync replica to become leader.",
     ),
 ];
 
 /// The row of `name`.
-pub(crate) fn key(name: &str) -> Option<&'static Key> {
+pub(crate) fn key(name: &str) -> Option<&'static ConfigKey> {
     KEYS.iter().find(|key| key.name == name)
 }
 

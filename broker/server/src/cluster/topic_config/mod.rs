@@ -16,7 +16,7 @@ mod overrides;
 pub(crate) use broker_protocol::topic_settings::{
     MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, VISIBILITY,
 };
-pub(crate) use keys::{Effect, KEYS, Kind, bytes_as_long, key, unlimited};
+pub(crate) use keys::{ConfigType, Effect, KEYS, bytes_as_long, key, unlimited};
 pub(crate) use overrides::Overrides;
 
 /// The name of the topic that stores group state.
@@ -50,7 +50,7 @@ pub(crate) struct TopicConfig {
 impl TopicConfig {
     /// Puts `overrides` over the broker's defaults.
     pub(crate) fn new(config: &BrokerConfig, overrides: &Overrides) -> Self {
-        let settings = Settings { config, overrides };
+        let settings = EffectiveSettings { config, overrides };
         Self {
             min_insync_replicas: settings.whole("min.insync.replicas"),
             mirror_paused: settings.text(MIRROR_PAUSED) == "true",
@@ -61,12 +61,12 @@ impl TopicConfig {
 }
 
 /// Overrides over defaults.
-struct Settings<'a> {
+struct EffectiveSettings<'a> {
     config: &'a BrokerConfig,
     overrides: &'a Overrides,
 }
 
-impl Settings<'_> {
+impl EffectiveSettings<'_> {
     fn text(&self, name: &str) -> String {
         match (self.overrides.get(name), key(name)) {
             (Some(value), _) => value.trim().to_owned(),

@@ -6,7 +6,7 @@ use broker_protocol::topic_settings::MIRROR_RETENTION;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use super::{CONSUMER_OFFSETS, Settings, TRANSACTION_STATE, keys};
+use super::{CONSUMER_OFFSETS, EffectiveSettings, TRANSACTION_STATE, keys};
 use crate::config::BrokerConfig;
 
 /// A topic's validated overrides. Serialized as a map from name to value.
@@ -95,7 +95,7 @@ impl Overrides {
         content: &str,
         config: &BrokerConfig,
     ) -> Result<(), String> {
-        let settings = Settings {
+        let settings = EffectiveSettings {
             config,
             overrides: self,
         };

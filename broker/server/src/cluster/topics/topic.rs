@@ -10,7 +10,7 @@ use crate::{
     cluster::{
         file_store::{MirrorOf, TopicRecord},
         topic_config::{MIRROR, Overrides, TopicConfig},
-        zookeeper::{Stored, TopicView},
+        zookeeper::{StoredState, TopicView},
     },
     replica::partition::Partition,
 };
@@ -84,12 +84,12 @@ impl Topic {
     }
 
     /// Returns a partition's state in a cluster.
-    pub(crate) fn stored(&self, index: i32) -> Option<&Arc<Stored>> {
+    pub(crate) fn stored(&self, index: i32) -> Option<&Arc<StoredState>> {
         self.view.as_ref()?.stored(index)
     }
 
     fn belongs_here(&self, index: i32) -> bool {
-        let is_replica = |stored: &Arc<Stored>| stored.state.replicas.contains(&self.node_id);
+        let is_replica = |stored: &Arc<StoredState>| stored.state.replicas.contains(&self.node_id);
         self.view.is_none() || self.stored(index).is_some_and(is_replica)
     }
 

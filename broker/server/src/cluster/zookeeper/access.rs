@@ -2,14 +2,14 @@
 
 use broker_client::zookeeper::api::{self, CreateMode};
 
-use super::{Session, nodes::ACCESS};
-use crate::{access::Document, error::cluster::ClusterError};
+use super::{ZkSession, nodes::ACCESS};
+use crate::{access::AccessDocument, error::cluster::ClusterError};
 
-impl Session {
+impl ZkSession {
     /// Replaces the document at `version`, or creates it.
     pub(crate) async fn store_access(
         &self,
-        document: &Document,
+        document: &AccessDocument,
         version: Option<i32>,
     ) -> Result<(), api::Error> {
         let (data, options) = (
@@ -24,7 +24,7 @@ impl Session {
     }
 
     /// Stores a data directory's document, unless an earlier directory has stored its own.
-    pub(crate) async fn enter_access(&self, document: &Document) -> Result<(), ClusterError> {
+    pub(crate) async fn enter_access(&self, document: &AccessDocument) -> Result<(), ClusterError> {
         match self.store_access(document, None).await {
             Ok(()) | Err(api::Error::NodeExists) => Ok(()),
             Err(error) => Err(error.into()),

@@ -6,7 +6,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
 use super::{
-    Origin, Session, Stored, TopicView,
+    StoredState, TopicOrigin, TopicView, ZkSession,
     nodes::{self, TopicNode, encode},
 };
 use crate::error::cluster::ClusterError;
@@ -14,7 +14,7 @@ use crate::error::cluster::ClusterError;
 /// The distance between issued leader epochs. It covers the elections that the issuing broker does not know of.
 const EPOCH_MARGIN: i32 = 1000;
 
-impl Session {
+impl ZkSession {
     /// Issues a mirror epoch above all earlier ones of the cluster.
     pub(crate) async fn next_mirror_epoch(&self) -> Result<i32, api::Error> {
         match self
@@ -59,7 +59,7 @@ impl Session {
         &self,
         name: &str,
         old: &TopicView,
-        origin: &Origin,
+        origin: &TopicOrigin,
     ) -> Result<(), api::Error> {
         let node = encode(&TopicNode::new(old.topic_id, &old.assigned, origin));
         self.multi(|multi| {
@@ -86,7 +86,7 @@ impl Session {
     pub(crate) async fn store_source_epochs(
         &self,
         id: &TopicPartition,
-        (topic, stored): (&TopicView, &Stored),
+        (topic, stored): (&TopicView, &StoredState),
         epochs: &(impl Serialize + Sync),
         version: Option<i32>,
     ) -> Result<(), api::Error> {

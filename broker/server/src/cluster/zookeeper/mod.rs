@@ -1,7 +1,7 @@
 //! A cluster's store in ZooKeeper.
 //!
 //! - `nodes`: the paths and the JSON. `view`: a copy of all nodes, kept current by watches.
-//! - `enrolment`: the cluster id and this broker's registration. `protection`: the ACLs of older nodes.
+//! - `registration`: the cluster id and this broker's registration. `protection`: the ACLs of older nodes.
 //! - `topics`, `states`, `copies`, `access`: the writes, each a compare-and-set.
 
 use broker_client::zookeeper::{
@@ -11,18 +11,18 @@ use broker_client::zookeeper::{
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::{
-    nodes::{BrokerNode, Endpoint, Faults, Origin, Presence},
-    states::Term,
+    nodes::{BrokerFaults, BrokerNode, Endpoint, RegistrationExtras, TopicOrigin},
+    states::ControllerEpoch,
     topics::NewTopic,
-    view::{Stored, TopicView, View, Watches},
+    view::{ClusterView, StoredState, TopicView, Watches},
 };
 use crate::error::cluster::ClusterError;
 
 mod access;
 mod copies;
-mod enrolment;
 mod nodes;
 mod protection;
+mod registration;
 mod states;
 mod topics;
 mod view;
@@ -32,14 +32,14 @@ pub(crate) const PIPELINE: usize = 500;
 
 /// A session inside the cluster's chroot.
 #[derive(Debug)]
-pub(crate) struct Session {
+pub(crate) struct ZkSession {
     zk: api::Client,
     /// The same session outside the chroot.
     root: api::Client,
     ensemble: Ensemble,
 }
 
-impl Session {
+impl ZkSession {
     /// Opens a session. The chroot need not exist.
     pub(crate) async fn open(ensemble: &Ensemble) -> Result<Self, ClusterError> {
         let zk = ensemble.connect().await?;

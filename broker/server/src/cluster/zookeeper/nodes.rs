@@ -9,7 +9,7 @@ use broker_replication::{BrokerId, Life, State};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::Stored;
+use super::StoredState;
 use crate::{
     cluster::{file_store::MirrorOf, topic_config::Overrides},
     config::host_and_port,
@@ -96,12 +96,12 @@ pub(crate) struct BrokerNode {
     listener_security_protocol_map: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rack: Option<String>,
-    pub(crate) logferry: Presence,
+    pub(crate) logferry: RegistrationExtras,
 }
 
 /// The additional fields of a registration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Presence {
+pub(crate) struct RegistrationExtras {
     /// The broker epoch; `None` in a life's first registration, whose `czxid` it is.
     pub(crate) epoch: Option<i64>,
     /// The broker epoch since which nothing was lost; `None` for the present one.
@@ -109,20 +109,20 @@ pub(crate) struct Presence {
     pub(crate) leaving: bool,
     /// Identifies the data directory, so that a restarted broker recognises its predecessor's node (R9).
     pub(crate) directory: String,
-    #[serde(default, skip_serializing_if = "Faults::is_empty")]
-    pub(crate) faults: Faults,
+    #[serde(default, skip_serializing_if = "BrokerFaults::is_empty")]
+    pub(crate) faults: BrokerFaults,
 }
 
 /// The troubles of a running broker that need an operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Faults {
+pub(crate) struct BrokerFaults {
     pub(crate) full_disk: bool,
     /// The offset of a batch that cannot be repaired, by partition.
     pub(crate) damaged: BTreeMap<String, i64>,
 }
 
-impl Faults {
+impl BrokerFaults {
     fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -151,7 +151,11 @@ pub(crate) struct Endpoint {
 }
 
 impl BrokerNode {
-    pub(crate) fn new(endpoints: &[Endpoint], rack: Option<String>, logferry: Presence) -> Self {
+    pub(crate) fn new(
+        endpoints: &[Endpoint],
+        rack: Option<String>,
+        logferry: RegistrationExtras,
+    ) -> Self {
         let place = |at: &Endpoint| format!("{}://{}", at.name, at.address);
         let protocol = |at: &Endpoint| (at.name.clone(), at.protocol.to_owned());
         Self {
@@ -197,20 +201,20 @@ pub(super) struct TopicNode {
     /// The replicas of each partition. Once a partition has a state, this is a copy of the state's.
     partitions: BTreeMap<usize, Vec<BrokerId>>,
     #[serde(default)]
-    pub(super) logferry: Phase,
+    pub(super) logferry: TopicExtras,
 }
 
 /// The additional fields of a topic.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Phase {
+pub(super) struct TopicExtras {
     pub(super) deleted: bool,
     #[serde(flatten)]
-    pub(super) origin: Origin,
+    pub(super) origin: TopicOrigin,
 }
 
 /// A topic's relation to another cluster. All fields are absent for a topic that never was a copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Origin {
+pub(crate) struct TopicOrigin {
     /// The source, while the topic is a copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mirror: Option<MirrorOf>,
@@ -230,12 +234,12 @@ pub(crate) struct Origin {
 }
 
 impl TopicNode {
-    pub(super) fn new(topic_id: Uuid, replicas: &[Vec<BrokerId>], origin: &Origin) -> Self {
+    pub(super) fn new(topic_id: Uuid, replicas: &[Vec<BrokerId>], origin: &TopicOrigin) -> Self {
         Self {
             version: 3,
             topic_id,
             partitions: replicas.iter().cloned().enumerate().collect(),
-            logferry: Phase {
+            logferry: TopicExtras {
                 deleted: false,
                 origin: origin.clone(),
             },
@@ -273,12 +277,12 @@ pub(super) struct StateNode {
     leader: BrokerId,
     leader_epoch: i32,
     isr: Vec<BrokerId>,
-    logferry: Members,
+    logferry: StateExtras,
 }
 
 /// The additional fields of a state. A life is a pair of broker and broker epoch.
 #[derive(Debug, Serialize, Deserialize)]
-struct Members {
+struct StateExtras {
     #[serde(with = "base64_id")]
     topic_id: Uuid,
     replicas: Vec<BrokerId>,
@@ -289,7 +293,7 @@ struct Members {
 }
 
 impl StateNode {
-    pub(super) fn of(stored: &Stored) -> Self {
+    pub(super) fn of(stored: &StoredState) -> Self {
         let state = &stored.state;
         let pairs = |lives: &[Life]| lives.iter().map(|life| (life.broker, life.epoch)).collect();
         Self {
@@ -298,7 +302,7 @@ impl StateNode {
             leader: state.leader.unwrap_or(-1),
             leader_epoch: state.leader_epoch,
             isr: state.isr.iter().map(|life| life.broker).collect(),
-            logferry: Members {
+            logferry: StateExtras {
                 topic_id: stored.topic_id,
                 replicas: state.replicas.clone(),
                 adding: state.adding.clone(),
@@ -309,7 +313,7 @@ impl StateNode {
         }
     }
 
-    pub(super) fn into_stored(self, version: i32) -> Stored {
+    pub(super) fn into_stored(self, version: i32) -> StoredState {
         let lives = |pairs: Vec<_>| {
             pairs
                 .into_iter()
@@ -317,7 +321,7 @@ impl StateNode {
                 .collect()
         };
         let members = self.logferry;
-        Stored {
+        StoredState {
             topic_id: members.topic_id,
             version,
             controller_epoch: self.controller_epoch,

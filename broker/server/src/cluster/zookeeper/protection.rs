@@ -8,7 +8,7 @@ use broker_replication::BrokerId;
 use futures::future::try_join_all;
 use tracing::{info, warn};
 
-use super::{PIPELINE, Session, nodes};
+use super::{PIPELINE, ZkSession, nodes};
 
 /// The top nodes of a cluster. Any others in the chroot, such as `/consumers`, belong to somebody else.
 const TREES: [&str; 7] = [
@@ -21,7 +21,7 @@ const TREES: [&str; 7] = [
     nodes::PRODUCER_IDS,
 ];
 
-impl Session {
+impl ZkSession {
     /// Protects the cluster's nodes if this session has a login, or logs why they stay open.
     pub(super) async fn protect_nodes(&self, own: BrokerId) -> Result<(), api::Error> {
         if self.ensemble.login.is_none() || !self.is_open(nodes::CLUSTER_ID).await? {

@@ -7,15 +7,15 @@ use broker_replication::BrokerId;
 use futures::future::try_join_all;
 
 use super::{
-    PIPELINE, Session, Stored, TopicView, View,
+    ClusterView, PIPELINE, StoredState, TopicView, ZkSession,
     nodes::{self, ControllerNode, StateNode, TopicNode, encode},
 };
 
 /// A controller's term. Each of its writes checks it, so a deposed controller can write nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Term(i32);
+pub(crate) struct ControllerEpoch(i32);
 
-impl Term {
+impl ControllerEpoch {
     /// Returns the controller epoch.
     pub(crate) fn epoch(self) -> i32 {
         self.0
@@ -26,15 +26,15 @@ impl Term {
     }
 }
 
-impl Session {
+impl ZkSession {
     /// Returns the term if the view shows this session as the controller.
-    pub(crate) fn term(&self, view: &View) -> Option<Term> {
+    pub(crate) fn term(&self, view: &ClusterView) -> Option<ControllerEpoch> {
         let (node, session) = view.controller?;
-        (session == self.id()).then_some(Term(node.logferry))
+        (session == self.id()).then_some(ControllerEpoch(node.logferry))
     }
 
     /// Becomes the controller if there is none, or if an earlier session of this broker is.
-    pub(crate) async fn stand(&self, id: BrokerId, view: &View) -> Result<(), api::Error> {
+    pub(crate) async fn stand(&self, id: BrokerId, view: &ClusterView) -> Result<(), api::Error> {
         let predecessor = match view.controller {
             None => None,
             Some((node, session)) if node.brokerid == id && session != self.id() => {
@@ -65,8 +65,8 @@ impl Session {
     pub(crate) async fn store(
         &self,
         id: &TopicPartition,
-        new: &Stored,
-        term: Option<Term>,
+        new: &StoredState,
+        term: Option<ControllerEpoch>,
     ) -> Result<(), api::Error> {
         self.multi(|multi| {
             fence(multi, new, term)?;
@@ -83,8 +83,8 @@ impl Session {
     pub(crate) async fn store_first(
         &self,
         id: &TopicPartition,
-        new: &Stored,
-        term: Option<Term>,
+        new: &StoredState,
+        term: Option<ControllerEpoch>,
     ) -> Result<(), api::Error> {
         self.multi(|multi| {
             fence(multi, new, term)?;
@@ -103,7 +103,7 @@ impl Session {
         &self,
         name: &TopicName,
         topic: &TopicView,
-        term: Term,
+        term: ControllerEpoch,
     ) -> Result<(), api::Error> {
         let replicas: Vec<_> = topic.replicas().cloned().collect();
         let node = encode(&TopicNode::new(topic.topic_id, &replicas, &topic.origin));
@@ -120,7 +120,7 @@ impl Session {
         &self,
         name: &TopicName,
         topic: &TopicView,
-        term: Term,
+        term: ControllerEpoch,
     ) -> Result<(), api::Error> {
         let (id, partitions) = (
             nodes::topic_id(topic.topic_id),
@@ -155,7 +155,11 @@ impl Session {
 
 /// Adds the checks of a state's write. A recreated topic's states begin at version 0 again, so the version alone
 /// would admit a write to its predecessor.
-fn fence(multi: &mut MultiWriter<'_>, new: &Stored, term: Option<Term>) -> Result<(), api::Error> {
+fn fence(
+    multi: &mut MultiWriter<'_>,
+    new: &StoredState,
+    term: Option<ControllerEpoch>,
+) -> Result<(), api::Error> {
     if let Some(term) = term {
         term.check(multi)?;
     }

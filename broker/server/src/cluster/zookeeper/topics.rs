@@ -8,8 +8,8 @@ use broker_replication::BrokerId;
 use uuid::Uuid;
 
 use super::{
-    Session, TopicView, is_conflict,
-    nodes::{self, ConfigNode, Origin, ProducerIdsNode, TopicNode, encode},
+    TopicView, ZkSession, is_conflict,
+    nodes::{self, ConfigNode, ProducerIdsNode, TopicNode, TopicOrigin, encode},
 };
 use crate::{cluster::topic_config::Overrides, error::cluster::ClusterError};
 
@@ -21,14 +21,20 @@ pub(crate) struct NewTopic {
     /// The replicas by partition.
     pub(crate) replicas: Vec<Vec<BrokerId>>,
     pub(crate) overrides: Overrides,
-    pub(crate) origin: Origin,
+    pub(crate) origin: TopicOrigin,
 }
 
 impl NewTopic {
     /// Returns true if a topic's node with these replicas stays below ZooKeeper's limit of 1 MB, above which the
     /// server closes the connection.
     pub(crate) fn fits(replicas: &[Vec<BrokerId>]) -> bool {
-        encode(&TopicNode::new(Uuid::nil(), replicas, &Origin::default())).len() <= 900_000
+        encode(&TopicNode::new(
+            Uuid::nil(),
+            replicas,
+            &TopicOrigin::default(),
+        ))
+        .len()
+            <= 900_000
     }
 }
 
@@ -39,7 +45,7 @@ fn config_node(overrides: &Overrides) -> Vec<u8> {
     })
 }
 
-impl Session {
+impl ZkSession {
     /// Returns true if a partition exists now, whatever this broker's view shows.
     pub(crate) async fn has_partition(
         &self,
@@ -110,7 +116,7 @@ impl Session {
 
     /// Marks a topic as deleted, which fences all writes to its states.
     pub(crate) async fn delete_topic(&self, name: &str, old: &TopicView) -> Result<(), api::Error> {
-        let mut node = TopicNode::new(old.topic_id, &[], &Origin::default());
+        let mut node = TopicNode::new(old.topic_id, &[], &TopicOrigin::default());
         node.logferry.deleted = true;
         let node = encode(&node);
         self.multi(|multi| {

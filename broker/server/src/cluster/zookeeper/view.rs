@@ -17,30 +17,30 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use super::{
-    PIPELINE, Session,
-    nodes::{self, BrokerNode, ConfigNode, ControllerNode, Origin, StateNode, TopicNode},
+    PIPELINE, ZkSession,
+    nodes::{self, BrokerNode, ConfigNode, ControllerNode, StateNode, TopicNode, TopicOrigin},
 };
 use crate::{
-    access::Document, cluster::topic_config::Overrides, error::cluster::ClusterError,
-    seldom::warn_seldom,
+    access::AccessDocument, cluster::topic_config::Overrides, error::cluster::ClusterError,
+    rate_limited::warn_rate_limited,
 };
 
 /// The cluster at about one moment. Unchanged topics and states are shared between successive views.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct View {
+pub(crate) struct ClusterView {
     /// Rises with each view of this process; 0 before the first read.
     pub(crate) number: u64,
-    pub(crate) brokers: BTreeMap<BrokerId, Registered>,
+    pub(crate) brokers: BTreeMap<BrokerId, LiveBroker>,
     /// The controller and the session that owns its node.
     pub(crate) controller: Option<(ControllerNode, i64)>,
     pub(crate) topics: BTreeMap<TopicName, Arc<TopicView>>,
     /// The ACLs, quotas and users, and their node's version.
-    pub(crate) access: Option<(Arc<Document>, i32)>,
+    pub(crate) access: Option<(Arc<AccessDocument>, i32)>,
 }
 
 /// A live broker.
 #[derive(Debug, Clone)]
-pub(crate) struct Registered {
+pub(crate) struct LiveBroker {
     pub(crate) node: BrokerNode,
     pub(crate) registration: Registration,
     /// The session that owns the node.
@@ -55,19 +55,19 @@ pub(crate) struct TopicView {
     pub(crate) version: i32,
     /// True while the controller removes the nodes of a deleted topic.
     pub(crate) deleted: bool,
-    pub(crate) origin: Origin,
+    pub(crate) origin: TopicOrigin,
     /// The replicas by partition, as the topic's node has them.
     pub(crate) assigned: Vec<Vec<BrokerId>>,
     pub(crate) overrides: Overrides,
     /// The version of the settings' node.
     pub(crate) config_version: i32,
     /// The states by partition; `None` until the controller has created one.
-    pub(crate) states: Vec<Option<Arc<Stored>>>,
+    pub(crate) states: Vec<Option<Arc<StoredState>>>,
 }
 
 /// A partition's state and its node.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Stored {
+pub(crate) struct StoredState {
     pub(crate) topic_id: Uuid,
     /// The version that was read, or the version that a write replaces.
     pub(crate) version: i32,
@@ -75,7 +75,7 @@ pub(crate) struct Stored {
     pub(crate) state: State,
 }
 
-impl View {
+impl ClusterView {
     /// Returns the registrations of the live brokers.
     pub(crate) fn registrations(&self) -> Brokers {
         let brokers = self.brokers.iter();
@@ -105,7 +105,7 @@ impl View {
 
 impl TopicView {
     /// Returns the state of a partition index from the wire.
-    pub(crate) fn stored(&self, index: i32) -> Option<&Arc<Stored>> {
+    pub(crate) fn stored(&self, index: i32) -> Option<&Arc<StoredState>> {
         self.states.get(usize::try_from(index).ok()?)?.as_ref()
     }
 
@@ -128,7 +128,7 @@ impl TopicView {
 
 /// The nodes to read again.
 #[derive(Debug, Default)]
-struct Changed {
+struct ChangedNodes {
     everything: bool,
     brokers: bool,
     access: bool,
@@ -136,7 +136,7 @@ struct Changed {
     states: BTreeSet<(TopicName, i32)>,
 }
 
-impl Changed {
+impl ChangedNodes {
     fn note(&mut self, event: &WatchedEvent) {
         let parts: Vec<&str> = event.path.split('/').skip(1).collect();
         let name = |text: &str| TopicName::new(text).ok();
@@ -157,12 +157,12 @@ impl Changed {
 #[derive(Debug)]
 pub(crate) struct Watches {
     watchers: [PersistentWatcher; 4],
-    changed: Changed,
+    changed: ChangedNodes,
 }
 
 impl Watches {
     /// Sets the watches. [`Self::read`] renews them after a lost connection.
-    pub(crate) async fn set(session: &Session) -> Result<Self, api::Error> {
+    pub(crate) async fn set(session: &ZkSession) -> Result<Self, api::Error> {
         let watch = |path| session.zk.watch(path, AddWatchMode::PersistentRecursive);
         Ok(Self {
             watchers: [
@@ -171,9 +171,9 @@ impl Watches {
                 watch(nodes::CONTROLLER).await?,
                 watch(nodes::ACCESS).await?,
             ],
-            changed: Changed {
+            changed: ChangedNodes {
                 everything: true,
-                ..Changed::default()
+                ..ChangedNodes::default()
             },
         })
     }
@@ -206,9 +206,9 @@ impl Watches {
     /// Returns the successor of `old`. After an error, the next call reads everything.
     pub(crate) async fn read(
         &mut self,
-        session: &Session,
-        old: &View,
-    ) -> Result<View, ClusterError> {
+        session: &ZkSession,
+        old: &ClusterView,
+    ) -> Result<ClusterView, ClusterError> {
         let mut changed = std::mem::take(&mut self.changed);
         self.changed.everything = true;
         let mut view = old.clone();
@@ -240,42 +240,46 @@ impl Watches {
 }
 
 /// The outcome of reading one node.
-enum Read<T> {
+enum NodeRead<T> {
     Found(T, Stat),
     Absent,
     /// The view keeps its previous value.
     Unusable,
 }
 
-impl Session {
+impl ZkSession {
     async fn read_or_warn<T: DeserializeOwned>(
         &self,
         path: String,
-    ) -> Result<Read<T>, ClusterError> {
+    ) -> Result<NodeRead<T>, ClusterError> {
         match self.read(&path).await {
-            Ok(found) => Ok(found.map_or(Read::Absent, |(node, stat)| Read::Found(node, stat))),
+            Ok(found) => {
+                Ok(found.map_or(NodeRead::Absent, |(node, stat)| NodeRead::Found(node, stat)))
+            }
             Err(error @ ClusterError::Node { .. }) => {
-                warn_seldom!(%error, "ignoring a node");
-                Ok(Read::Unusable)
+                warn_rate_limited!(%error, "ignoring a node");
+                Ok(NodeRead::Unusable)
             }
             Err(error) => Err(error),
         }
     }
 
     /// Reads the rules. A broker that has never understood them must not serve, because it could allow too much.
-    async fn read_access(&self, view: &mut View) -> Result<(), ClusterError> {
+    async fn read_access(&self, view: &mut ClusterView) -> Result<(), ClusterError> {
         let read = match view.number {
             1 => self
                 .read(nodes::ACCESS)
                 .await?
-                .map_or(Read::Absent, |(node, stat)| Read::Found(node, stat)),
+                .map_or(NodeRead::Absent, |(node, stat)| NodeRead::Found(node, stat)),
             _ => self.read_or_warn(nodes::ACCESS.to_owned()).await?,
         };
         match read {
-            Read::Found(document, stat) => view.access = Some((Arc::new(document), stat.version)),
+            NodeRead::Found(document, stat) => {
+                view.access = Some((Arc::new(document), stat.version));
+            }
 
-            Read::Absent => view.access = None,
-            Read::Unusable => {}
+            NodeRead::Absent => view.access = None,
+            NodeRead::Unusable => {}
         }
         Ok(())
     }
@@ -283,20 +287,20 @@ impl Session {
     /// Reads the changed topics, and adds the states that are new to `changed`.
     async fn read_topics(
         &self,
-        view: &mut View,
-        changed: &mut Changed,
+        view: &mut ClusterView,
+        changed: &mut ChangedNodes,
     ) -> Result<(), ClusterError> {
         let names: Vec<TopicName> = std::mem::take(&mut changed.topics).into_iter().collect();
         for some in names.chunks(PIPELINE) {
             let read = try_join_all(some.iter().map(|name| self.read_topic(name))).await?;
             for (name, read) in some.iter().zip(read) {
                 let mut topic = match read {
-                    Read::Found(topic, _) => topic,
-                    Read::Absent => {
+                    NodeRead::Found(topic, _) => topic,
+                    NodeRead::Absent => {
                         view.topics.remove(name);
                         continue;
                     }
-                    Read::Unusable => continue,
+                    NodeRead::Unusable => continue,
                 };
                 let old = view
                     .topics
@@ -322,7 +326,7 @@ impl Session {
     }
 
     /// Reads a topic without its states. The settings come second, so they are at least as new as the topic.
-    async fn read_topic(&self, name: &TopicName) -> Result<Read<TopicView>, ClusterError> {
+    async fn read_topic(&self, name: &TopicName) -> Result<NodeRead<TopicView>, ClusterError> {
         let topic = self
             .read_or_warn::<TopicNode>(nodes::topic(name.as_str()))
             .await?;
@@ -330,8 +334,8 @@ impl Session {
             .read_or_warn::<ConfigNode>(nodes::config(name.as_str()))
             .await?;
         Ok(match (topic, config) {
-            (Read::Absent, _) => Read::Absent,
-            (Read::Found(topic, stat), Read::Found(config, config_stat)) => {
+            (NodeRead::Absent, _) => NodeRead::Absent,
+            (NodeRead::Found(topic, stat), NodeRead::Found(config, config_stat)) => {
                 let topic = TopicView {
                     topic_id: topic.topic_id,
                     version: stat.version,
@@ -342,15 +346,15 @@ impl Session {
                     config_version: config_stat.version,
                     states: Vec::new(),
                 };
-                Read::Found(topic, stat)
+                NodeRead::Found(topic, stat)
             }
-            (Read::Found(..) | Read::Unusable, _) => Read::Unusable,
+            (NodeRead::Found(..) | NodeRead::Unusable, _) => NodeRead::Unusable,
         })
     }
 
     async fn read_states(
         &self,
-        view: &mut View,
+        view: &mut ClusterView,
         wanted: BTreeSet<(TopicName, i32)>,
     ) -> Result<(), ClusterError> {
         let wanted = wanted
@@ -365,7 +369,8 @@ impl Session {
                 .map(|id| self.read_or_warn::<StateNode>(nodes::state(id)));
             for (id, read) in some.iter().zip(try_join_all(reads).await?) {
                 // A state disappears only with its topic.
-                let (Read::Found(node, stat), Some(topic)) = (read, view.topics.get_mut(&id.topic))
+                let (NodeRead::Found(node, stat), Some(topic)) =
+                    (read, view.topics.get_mut(&id.topic))
                 else {
                     continue;
                 };
@@ -385,10 +390,10 @@ impl Session {
         Ok(())
     }
 
-    async fn read_brokers(&self, view: &mut View) -> Result<(), ClusterError> {
+    async fn read_brokers(&self, view: &mut ClusterView) -> Result<(), ClusterError> {
         match self.read_or_warn(nodes::CONTROLLER.to_owned()).await? {
-            Read::Found(node, stat) => view.controller = Some((node, stat.ephemeral_owner)),
-            Read::Absent | Read::Unusable => view.controller = None,
+            NodeRead::Found(node, stat) => view.controller = Some((node, stat.ephemeral_owner)),
+            NodeRead::Absent | NodeRead::Unusable => view.controller = None,
         }
         let listed = self.children(nodes::BROKERS).await?;
         let ids: Vec<BrokerId> = listed.iter().filter_map(|id| id.parse().ok()).collect();
@@ -398,15 +403,15 @@ impl Session {
         let read = try_join_all(reads).await?;
         view.brokers.clear();
         for (id, read) in ids.into_iter().zip(read) {
-            if let Read::Found(node, stat) = read {
-                view.brokers.insert(id, Registered::new(node, &stat));
+            if let NodeRead::Found(node, stat) = read {
+                view.brokers.insert(id, LiveBroker::new(node, &stat));
             }
         }
         Ok(())
     }
 }
 
-impl Registered {
+impl LiveBroker {
     pub(super) fn new(node: BrokerNode, stat: &Stat) -> Self {
         let epoch = node.logferry.epoch.unwrap_or(stat.czxid);
         Self {

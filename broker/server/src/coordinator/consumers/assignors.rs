@@ -19,7 +19,7 @@ pub(crate) const ASSIGNORS: [&str; 2] = [DEFAULT, RANGE];
 
 /// A member as the assignors see it.
 #[derive(Debug)]
-pub(super) struct Candidate<'a> {
+pub(super) struct AssignorMember<'a> {
     /// A name that outlasts the member's restart, if it has one.
     pub(super) name: &'a str,
     pub(super) topics: BTreeSet<Uuid>,
@@ -30,28 +30,31 @@ pub(super) struct Candidate<'a> {
 /// Returns the target of each member, in their order.
 pub(super) fn assign(
     assignor: &str,
-    members: &[Candidate<'_>],
+    members: &[AssignorMember<'_>],
     topics: &[TopicSize],
 ) -> Vec<BTreeSet<TopicIdPartition>> {
-    let mut hands = vec![Hand::default(); members.len()];
+    let mut assignments = vec![MemberAssignment::default(); members.len()];
     if assignor == RANGE {
-        deal_ranges(members, topics, &mut hands);
+        deal_ranges(members, topics, &mut assignments);
     } else {
-        let kept = keep(members, topics, &mut hands);
-        deal_rest(members, topics, &kept, &mut hands);
-        while even_out(members, &mut hands) {}
+        let kept = keep(members, topics, &mut assignments);
+        deal_rest(members, topics, &kept, &mut assignments);
+        while even_out(members, &mut assignments) {}
     }
-    hands.into_iter().map(Hand::into_partitions).collect()
+    assignments
+        .into_iter()
+        .map(MemberAssignment::into_partitions)
+        .collect()
 }
 
 /// One member's partitions.
 #[derive(Debug, Clone, Default)]
-struct Hand {
+struct MemberAssignment {
     topics: BTreeMap<Uuid, Vec<i32>>,
     count: usize,
 }
 
-impl Hand {
+impl MemberAssignment {
     fn add(&mut self, (topic, index): TopicIdPartition) {
         self.topics.entry(topic).or_default().push(index);
         self.count += 1;
@@ -77,8 +80,12 @@ impl Hand {
     }
 }
 
-fn deal_ranges(members: &[Candidate<'_>], topics: &[TopicSize], hands: &mut [Hand]) {
-    let mut seats: Vec<_> = members.iter().zip(hands).collect();
+fn deal_ranges(
+    members: &[AssignorMember<'_>],
+    topics: &[TopicSize],
+    assignments: &mut [MemberAssignment],
+) {
+    let mut seats: Vec<_> = members.iter().zip(assignments).collect();
     seats.sort_by_key(|(member, _)| member.name);
     for topic in topics {
         let mut readers: Vec<_> = seats
@@ -86,34 +93,34 @@ fn deal_ranges(members: &[Candidate<'_>], topics: &[TopicSize], hands: &mut [Han
             .filter(|(member, _)| member.topics.contains(&topic.id))
             .collect();
         let mut indexes = 0..topic.partitions;
-        for (left, (_, hand)) in (1..=readers.len()).rev().zip(&mut readers) {
+        for (left, (_, assignment)) in (1..=readers.len()).rev().zip(&mut readers) {
             let share = indexes.len().div_ceil(left);
             indexes
                 .by_ref()
                 .take(share)
-                .for_each(|index| hand.add((topic.id, index)));
+                .for_each(|index| assignment.add((topic.id, index)));
         }
     }
 }
 
 /// Leaves each member the partitions that it may still have, and returns them all.
 fn keep(
-    members: &[Candidate<'_>],
+    members: &[AssignorMember<'_>],
     topics: &[TopicSize],
-    hands: &mut [Hand],
+    assignments: &mut [MemberAssignment],
 ) -> HashSet<TopicIdPartition> {
     let counts: HashMap<Uuid, i32> = topics
         .iter()
         .map(|topic| (topic.id, topic.partitions))
         .collect();
     let mut kept = HashSet::new();
-    for (member, hand) in members.iter().zip(hands) {
+    for (member, assignment) in members.iter().zip(assignments) {
         for &(topic, index) in member.target {
             let exists = counts
                 .get(&topic)
                 .is_some_and(|count| (0..*count).contains(&index));
             if exists && member.topics.contains(&topic) && kept.insert((topic, index)) {
-                hand.add((topic, index));
+                assignment.add((topic, index));
             }
         }
     }
@@ -122,10 +129,10 @@ fn keep(
 
 /// Gives each other partition to the reader that has fewest.
 fn deal_rest(
-    members: &[Candidate<'_>],
+    members: &[AssignorMember<'_>],
     topics: &[TopicSize],
     kept: &HashSet<TopicIdPartition>,
-    hands: &mut [Hand],
+    assignments: &mut [MemberAssignment],
 ) {
     for topic in topics {
         let partitions = (0..topic.partitions).map(|index| (topic.id, index));
@@ -137,17 +144,17 @@ fn deal_rest(
         }
         let readers = members
             .iter()
-            .zip(&*hands)
+            .zip(&*assignments)
             .enumerate()
             .filter(|(_, (member, _))| member.topics.contains(&topic.id));
         let mut readers: BinaryHeap<_> = readers
-            .map(|(at, (_, hand))| Reverse((hand.count, at)))
+            .map(|(at, (_, assignment))| Reverse((assignment.count, at)))
             .collect();
         for partition in rest {
             if let Some(mut fewest) = readers.peek_mut()
-                && let Some(hand) = hands.get_mut(fewest.0.1)
+                && let Some(assignment) = assignments.get_mut(fewest.0.1)
             {
-                hand.add(partition);
+                assignment.add(partition);
                 fewest.0.0 += 1;
             }
         }
@@ -157,18 +164,20 @@ fn deal_rest(
 /// Moves partitions from the fullest hands to those with at least two fewer. Returns true if it moved any.
 ///
 /// Each move lowers the sum of the squared counts, so repeating this ends.
-fn even_out(members: &[Candidate<'_>], hands: &mut [Hand]) -> bool {
-    let mut by_count: BTreeSet<(usize, usize)> = hands
+fn even_out(members: &[AssignorMember<'_>], assignments: &mut [MemberAssignment]) -> bool {
+    let mut by_count: BTreeSet<(usize, usize)> = assignments
         .iter()
         .enumerate()
-        .map(|(at, hand)| (hand.count, at))
+        .map(|(at, assignment)| (assignment.count, at))
         .collect();
     let mut moved = false;
     while let Some((most, giver)) = by_count.pop_last() {
         let mut takers = by_count.iter().take_while(|(count, _)| count + 1 < most);
         let found = takers.find_map(|&(count, taker)| {
-            let partition = hands.get_mut(giver)?.give(&members.get(taker)?.topics)?;
-            hands.get_mut(taker)?.add(partition);
+            let partition = assignments
+                .get_mut(giver)?
+                .give(&members.get(taker)?.topics)?;
+            assignments.get_mut(taker)?.add(partition);
             Some((count, taker))
         });
         if let Some((count, taker)) = found {

@@ -12,18 +12,21 @@ use broker_protocol::{
 use bytes::Bytes;
 
 use super::{
-    Catalog, Consumers, Refusal, TopicIdPartition, by_topic,
-    member::{Classic, Consumer, Details, Progress},
+    Consumers, HeartbeatError, TopicCatalog, TopicIdPartition, by_topic,
+    member::{ClassicDetails, Consumer, MemberDetails, MemberState},
 };
 use crate::coordinator::{
-    member::{Profile, new_member_id},
-    requests::{Caller, Join, Sync},
-    state::{At, Group, refused_join},
+    member::{MemberProfile, new_member_id},
+    requests::{JoinParams, RequestingMember, SyncParams},
+    state::{Group, GroupContext, refused_join},
     subscription::{ByName, CONSUMER, Subscription, encode_assignment},
 };
 
 /// Returns the partitions whose topics exist.
-pub(super) fn with_ids(partitions: &ByName, catalog: &dyn Catalog) -> BTreeSet<TopicIdPartition> {
+pub(super) fn with_ids(
+    partitions: &ByName,
+    catalog: &dyn TopicCatalog,
+) -> BTreeSet<TopicIdPartition> {
     let topics = partitions
         .iter()
         .filter_map(|(name, indexes)| Some((catalog.size_of(name)?.id, indexes)));
@@ -32,15 +35,15 @@ pub(super) fn with_ids(partitions: &ByName, catalog: &dyn Catalog) -> BTreeSet<T
         .collect()
 }
 
-impl Details {
-    pub(super) fn of_classic(profile: &Profile, topics: BTreeSet<ByteString>) -> Self {
+impl MemberDetails {
+    pub(super) fn of_classic(profile: &MemberProfile, topics: BTreeSet<ByteString>) -> Self {
         Self {
             instance_id: profile.instance_id.clone(),
             client_id: profile.client_id.clone(),
             client_host: profile.client_host.clone(),
             topics,
             rebalance_timeout: profile.rebalance_timeout,
-            classic: Some(Classic {
+            classic: Some(ClassicDetails {
                 session_timeout: profile.session_timeout,
                 protocols: profile
                     .protocols
@@ -55,7 +58,7 @@ impl Details {
 
 impl Consumer {
     /// Encodes the member's assignment for the classic protocol.
-    pub(super) fn classic_assignment(&self, catalog: &dyn Catalog) -> Bytes {
+    pub(super) fn classic_assignment(&self, catalog: &dyn TopicCatalog) -> Bytes {
         let topics = by_topic(self.current.assigned.keys()).into_iter();
         encode_assignment(
             &topics
@@ -69,8 +72,8 @@ impl Group {
     /// Handles a classic join if the coordinator assigns. An empty group becomes classic instead.
     pub(in crate::coordinator) fn join_consumers(
         &mut self,
-        join: &Join,
-        at: &At<'_>,
+        join: &JoinParams,
+        at: &GroupContext<'_>,
     ) -> Result<Option<JoinGroupResponse>, ErrorCode> {
         if self
             .consumers
@@ -104,8 +107,8 @@ impl Consumers {
         &mut self,
         id: ByteString,
         is_new: bool,
-        join: &Join,
-        at: &At<'_>,
+        join: &JoinParams,
+        at: &GroupContext<'_>,
     ) -> Result<JoinGroupResponse, ErrorCode> {
         let profile = &join.profile;
         let offered = profile
@@ -117,13 +120,13 @@ impl Consumers {
             .ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let subscription = Subscription::decode(metadata.clone())
             .map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
-        let mut details = Details::of_classic(profile, subscription.topics);
+        let mut details = MemberDetails::of_classic(profile, subscription.topics);
         details
             .check_size(&id, at)
-            .map_err(|Refusal(code, _)| code)?;
+            .map_err(|HeartbeatError(code, _)| code)?;
         if is_new {
             self.admit(&id, profile.instance_id.as_ref(), true, at)
-                .map_err(|Refusal(code, _)| code)?;
+                .map_err(|HeartbeatError(code, _)| code)?;
         } else {
             let known = &self.member(&id, profile.instance_id.as_ref())?.details;
             details.instance_id = known
@@ -142,7 +145,7 @@ impl Consumers {
         member.expires = at.now + profile.session_timeout;
         member
             .due
-            .take_if(|_| member.current.progress != Progress::Revoking);
+            .take_if(|_| member.current.progress != MemberState::Revoking);
         Ok(JoinGroupResponse {
             generation_id: member.current.epoch,
             protocol_type: Some(ByteString::from_static(CONSUMER)),
@@ -162,7 +165,11 @@ impl Consumers {
     }
 
     /// Checks a classic member's generation and renews its session.
-    fn see(&mut self, caller: &Caller, at: &At<'_>) -> Result<&mut Consumer, ErrorCode> {
+    fn see(
+        &mut self,
+        caller: &RequestingMember,
+        at: &GroupContext<'_>,
+    ) -> Result<&mut Consumer, ErrorCode> {
         self.member(&caller.member_id, caller.instance_id.as_ref())?;
         let member = self
             .members
@@ -182,8 +189,8 @@ impl Consumers {
 
     pub(in crate::coordinator) fn sync_classic(
         &mut self,
-        sync: &Sync,
-        at: &At<'_>,
+        sync: &SyncParams,
+        at: &GroupContext<'_>,
     ) -> Result<SyncGroupResponse, ErrorCode> {
         let member = self.see(&sync.caller, at)?;
         let first = member
@@ -201,8 +208,8 @@ impl Consumers {
 
     pub(in crate::coordinator) fn heartbeat_classic(
         &mut self,
-        caller: &Caller,
-        at: &At<'_>,
+        caller: &RequestingMember,
+        at: &GroupContext<'_>,
     ) -> Result<(), ErrorCode> {
         self.see(caller, at)?;
         self.refresh(&caller.member_id, at.topics);
@@ -211,7 +218,7 @@ impl Consumers {
             .get_mut(&caller.member_id)
             .ok_or(ErrorCode::UnknownMemberId)?;
         let has_step = member.current.epoch != self.target_epoch
-            || member.current.progress == Progress::Revoking
+            || member.current.progress == MemberState::Revoking
             || member
                 .target
                 .iter()

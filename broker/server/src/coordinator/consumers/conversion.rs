@@ -12,13 +12,13 @@ use broker_protocol::{ByteString, ErrorCode};
 use tracing::{info, warn};
 
 use super::{
-    Consumers, Part, Refusal, TopicIdPartition,
+    Consumers, GroupPart, HeartbeatError, TopicIdPartition,
     classic::with_ids,
-    member::{Consumer, Current, Details, Progress},
+    member::{Consumer, CurrentAssignment, MemberDetails, MemberState},
 };
 use crate::coordinator::{
-    member::{Member, Profile},
-    state::{At, Group, State},
+    member::{GroupMember, MemberProfile},
+    state::{Group, GroupContext, GroupState},
     subscription::{CONSUMER, Subscription, decode_assignment},
 };
 
@@ -26,7 +26,7 @@ impl Group {
     /// Runs a change if the coordinator assigns, and writes its records. Returns `None` for a classic group.
     pub(in crate::coordinator) fn with_consumers<T>(
         &mut self,
-        at: &At<'_>,
+        at: &GroupContext<'_>,
         change: impl FnOnce(&mut Consumers) -> Result<T, ErrorCode>,
     ) -> Option<Result<T, ErrorCode>> {
         self.consumers.as_ref()?;
@@ -39,7 +39,7 @@ impl Group {
     }
 
     /// Removes the members that have missed a deadline.
-    pub(in crate::coordinator) fn expire_consumers(&mut self, at: &At<'_>) {
+    pub(in crate::coordinator) fn expire_consumers(&mut self, at: &GroupContext<'_>) {
         let Some(consumers) = &mut self.consumers else {
             return;
         };
@@ -59,7 +59,7 @@ impl Group {
         }
     }
 
-    fn conclude(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
+    fn conclude(&mut self, at: &GroupContext<'_>) -> Result<(), ErrorCode> {
         let Some(consumers) = self
             .consumers
             .as_ref()
@@ -82,10 +82,10 @@ impl Group {
     }
 
     /// Lets the coordinator assign from now on. The members keep their partitions.
-    pub(super) fn upgrade(&mut self, at: &At<'_>) -> Result<(), Refusal> {
+    pub(super) fn upgrade(&mut self, at: &GroupContext<'_>) -> Result<(), HeartbeatError> {
         // During a rebalance, the coordinator does not know which member reads a partition.
-        if !matches!(self.state, State::Empty | State::Stable) {
-            return Err(Refusal::new(
+        if !matches!(self.state, GroupState::Empty | GroupState::Stable) {
+            return Err(HeartbeatError::new(
                 ErrorCode::CoordinatorLoadInProgress,
                 "the classic group is rebalancing",
             ));
@@ -93,22 +93,22 @@ impl Group {
         let Some(consumers) = self.converted(at) else {
             let message = "the group's classic members are not plain consumers, or their assignor passes data of its \
                            own; stop them before the first member with group.protocol=consumer joins";
-            return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+            return Err(HeartbeatError::new(ErrorCode::GroupIdNotFound, message));
         };
         self.consumers = Some(Box::new(consumers));
         self.protocol_type = Some(ByteString::from_static(CONSUMER));
-        (self.state, self.protocol, self.leader) = (State::Empty, None, None);
+        (self.state, self.protocol, self.leader) = (GroupState::Empty, None, None);
         self.members.clear();
         self.instances.clear();
         Ok(())
     }
 
-    fn converted(&self, at: &At<'_>) -> Option<Consumers> {
+    fn converted(&self, at: &GroupContext<'_>) -> Option<Consumers> {
         let epoch = self.generation;
         let mut consumers = Consumers {
             epoch,
             target_epoch: epoch,
-            changed: [Part::Epoch, Part::TargetEpoch].into(),
+            changed: [GroupPart::Epoch, GroupPart::TargetEpoch].into(),
             ..Consumers::default()
         };
         let mut reports = Vec::new();
@@ -118,7 +118,7 @@ impl Group {
                 .as_ref()
                 .filter(|_| self.protocol_type.as_deref() == Some(CONSUMER))?;
             let subscription = Subscription::decode(member.profile.metadata(protocol)).ok()?;
-            let details = Details::of_classic(&member.profile, subscription.topics);
+            let details = MemberDetails::of_classic(&member.profile, subscription.topics);
             details.check_size(id, at).ok()?;
             let mut consumer = Consumer::new(details, member.seen + member.profile.session_timeout);
             consumer.target = with_ids(
@@ -130,11 +130,11 @@ impl Group {
                 .iter()
                 .map(|partition| (*partition, 0))
                 .collect();
-            consumer.current = Current {
+            consumer.current = CurrentAssignment {
                 epoch,
                 previous_epoch: epoch,
                 assigned,
-                ..Current::default()
+                ..CurrentAssignment::default()
             };
             consumer.held.clone_from(&member.profile.held);
             consumers.insert(id.clone(), consumer);
@@ -147,7 +147,7 @@ impl Group {
     }
 
     /// Hands the assignment back to the members, which rebalance once.
-    fn downgrade(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
+    fn downgrade(&mut self, at: &GroupContext<'_>) -> Result<(), ErrorCode> {
         let Some(consumers) = self.take_consumers() else {
             return Ok(());
         };
@@ -158,7 +158,7 @@ impl Group {
                 continue;
             };
             let metadata = Subscription::encode(&details.topics);
-            let profile = Profile {
+            let profile = MemberProfile {
                 instance_id: details.instance_id,
                 client_id: details.client_id,
                 client_host: details.client_host,
@@ -173,14 +173,14 @@ impl Group {
             };
             self.insert(
                 id,
-                Member {
+                GroupMember {
                     assignment,
-                    ..Member::new(profile, at.now)
+                    ..GroupMember::new(profile, at.now)
                 },
             );
         }
         (self.state, self.protocol, self.leader) = (
-            State::Stable,
+            GroupState::Stable,
             self.choose(),
             self.members.keys().next().cloned(),
         );
@@ -190,7 +190,10 @@ impl Group {
     }
 
     /// Makes a group without members classic, and deletes the records of the new protocol.
-    pub(in crate::coordinator) fn drop_consumers(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
+    pub(in crate::coordinator) fn drop_consumers(
+        &mut self,
+        at: &GroupContext<'_>,
+    ) -> Result<(), ErrorCode> {
         self.take_consumers();
         self.store_parts(at)
     }
@@ -199,9 +202,10 @@ impl Group {
         let mut consumers = self.consumers.take()?;
         self.generation = consumers.epoch;
         self.unstored.append(&mut consumers.changed);
-        self.unstored.extend([Part::Epoch, Part::TargetEpoch]);
         self.unstored
-            .extend(consumers.members.keys().flat_map(Part::of_member));
+            .extend([GroupPart::Epoch, GroupPart::TargetEpoch]);
+        self.unstored
+            .extend(consumers.members.keys().flat_map(GroupPart::of_member));
         Some(consumers)
     }
 }
@@ -215,7 +219,7 @@ impl Consumers {
         for partition in owned {
             self.owners.entry(partition).or_insert_with(|| {
                 member.current.revoking.insert(partition, 0);
-                member.current.progress = Progress::Revoking;
+                member.current.progress = MemberState::Revoking;
                 1
             });
         }

@@ -5,10 +5,10 @@ use broker_protocol::{
     messages::consumer_group_describe::{Assignment, DescribedGroup, Member, TopicPartitions},
 };
 
-use super::{Catalog, Consumers, TopicIdPartition, by_topic};
+use super::{Consumers, TopicCatalog, TopicIdPartition, by_topic};
 
 impl Consumers {
-    pub(in crate::coordinator) fn describe(&self, catalog: &dyn Catalog) -> DescribedGroup {
+    pub(in crate::coordinator) fn describe(&self, catalog: &dyn TopicCatalog) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
             let details = member.details.clone();
             Member {
@@ -38,7 +38,7 @@ impl Consumers {
 
 fn assignment<'a>(
     partitions: impl Iterator<Item = &'a TopicIdPartition>,
-    catalog: &dyn Catalog,
+    catalog: &dyn TopicCatalog,
 ) -> Assignment {
     let topics = by_topic(partitions)
         .into_iter()

@@ -13,13 +13,13 @@ use broker_protocol::{
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
-    Consumers, Matched, Part, Refusal, TopicIdPartition, by_topic,
-    member::{AWAY, Consumer, Details, Progress},
+    Consumers, GroupPart, HeartbeatError, PatternMatch, TopicIdPartition, by_topic,
+    member::{AWAY, Consumer, MemberDetails, MemberState},
 };
 use crate::coordinator::{
-    records::Committed,
-    requests::Caller,
-    state::{At, Group, State},
+    records::CommittedOffset,
+    requests::RequestingMember,
+    state::{Group, GroupContext, GroupState},
 };
 
 /// A member that waits for partitions sends this many heartbeats in one interval, to get them soon after they are free.
@@ -44,7 +44,7 @@ pub(crate) struct Heartbeat {
     /// A number that clients share only if they have the same rights.
     pub(crate) viewer: u64,
     /// The result of the member's pattern, if it is new or the topics have changed.
-    pub(crate) matched: Option<Matched>,
+    pub(crate) matched: Option<PatternMatch>,
 }
 
 /// The client that sends a heartbeat.
@@ -55,7 +55,7 @@ pub(crate) trait Requester {
 
 impl Heartbeat {
     /// Returns the details after this heartbeat, unless it states none.
-    fn amend(&self, known: &Details) -> Option<Details> {
+    fn amend(&self, known: &MemberDetails) -> Option<MemberDetails> {
         let texts = [&self.rack, &self.pattern, &self.assignor];
         if self.rebalance_timeout.is_none()
             && self.topics.is_none()
@@ -66,7 +66,7 @@ impl Heartbeat {
         let newer = |stated: &Option<ByteString>, known: &Option<ByteString>| {
             stated.as_ref().or(known.as_ref()).cloned()
         };
-        Some(Details {
+        Some(MemberDetails {
             instance_id: newer(&self.instance_id, &known.instance_id),
             rack: newer(&self.rack, &known.rack),
             client_id: self.client_id.clone(),
@@ -80,8 +80,8 @@ impl Heartbeat {
     }
 }
 
-fn full() -> Refusal {
-    Refusal::new(
+fn full() -> HeartbeatError {
+    HeartbeatError::new(
         ErrorCode::GroupMaxSizeReached,
         "the group has reached groups.max_members; raise it, or use fewer consumers",
     )
@@ -96,14 +96,14 @@ impl Group {
         &mut self,
         heartbeat: &Heartbeat,
         requester: &dyn Requester,
-        at: &At<'_>,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
-        if self.state == State::Dead {
+        at: &GroupContext<'_>,
+    ) -> Result<ConsumerGroupHeartbeatResponse, HeartbeatError> {
+        if self.state == GroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
         if self.consumers.is_none() && heartbeat.epoch == 0 {
             // A joiner that would be refused must not make the classic group rebalance.
-            if let Some(details) = heartbeat.amend(&Details::default()) {
+            if let Some(details) = heartbeat.amend(&MemberDetails::default()) {
                 drop(requester.hold(details.check_size(&heartbeat.member_id, at)?)?);
                 let has_place = details
                     .instance_id
@@ -143,8 +143,8 @@ impl Consumers {
         &mut self,
         heartbeat: &Heartbeat,
         requester: &dyn Requester,
-        at: &At<'_>,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        at: &GroupContext<'_>,
+    ) -> Result<ConsumerGroupHeartbeatResponse, HeartbeatError> {
         let id = &heartbeat.member_id;
         let mut response = ConsumerGroupHeartbeatResponse {
             member_id: Some(id.clone()),
@@ -154,7 +154,7 @@ impl Consumers {
         if heartbeat.epoch < 0 {
             return self.leave(heartbeat).map(|()| response);
         }
-        let blank = Details::default();
+        let blank = MemberDetails::default();
         let known = if heartbeat.epoch == 0 {
             &blank
         } else {
@@ -188,7 +188,7 @@ impl Consumers {
             }));
         }
         let interval = at.config.consumer_heartbeat_interval
-            / if current.progress == Progress::Waiting {
+            / if current.progress == MemberState::Waiting {
                 HASTE
             } else {
                 1
@@ -199,7 +199,7 @@ impl Consumers {
     }
 
     /// Accepts a member's epoch, or the one before if it reads nothing beyond its assignment.
-    fn check_epoch(&self, heartbeat: &Heartbeat) -> Result<&Consumer, Refusal> {
+    fn check_epoch(&self, heartbeat: &Heartbeat) -> Result<&Consumer, HeartbeatError> {
         let member = self.member(&heartbeat.member_id, heartbeat.instance_id.as_ref())?;
         let current = &member.current;
         let is_within = |owned: &BTreeSet<TopicIdPartition>| {
@@ -217,7 +217,7 @@ impl Consumers {
             "the member's epoch is {}, not {}; it must give up its partitions and join again",
             current.epoch, heartbeat.epoch
         );
-        Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
+        Err(HeartbeatError::new(ErrorCode::FencedMemberEpoch, message))
     }
 
     /// Gives a joining member its place: its own, its instance's or a new one. With the classic protocol, a member
@@ -227,8 +227,8 @@ impl Consumers {
         id: &ByteString,
         instance_id: Option<&ByteString>,
         displaces: bool,
-        at: &At<'_>,
-    ) -> Result<(), Refusal> {
+        at: &GroupContext<'_>,
+    ) -> Result<(), HeartbeatError> {
         let holder = instance_id.and_then(|named| self.holder_of(named));
         let is_present =
             |member: &Consumer| member.current.epoch != AWAY && member.details.classic.is_none();
@@ -237,7 +237,10 @@ impl Consumers {
                 let message = format!(
                     "member {holder} still has this instance id; close it, or wait for its session to end"
                 );
-                return Err(Refusal::new(ErrorCode::UnreleasedInstanceId, message));
+                return Err(HeartbeatError::new(
+                    ErrorCode::UnreleasedInstanceId,
+                    message,
+                ));
             }
             self.remove(id);
         }
@@ -248,7 +251,7 @@ impl Consumers {
         if self.members.len() >= at.config.max_members {
             return Err(full());
         }
-        self.insert(id.clone(), Consumer::new(Details::default(), at.now));
+        self.insert(id.clone(), Consumer::new(MemberDetails::default(), at.now));
         self.advance();
         Ok(())
     }
@@ -256,7 +259,7 @@ impl Consumers {
     pub(super) fn set_details(
         &mut self,
         id: &ByteString,
-        details: Details,
+        details: MemberDetails,
         held: Option<Arc<OwnedSemaphorePermit>>,
     ) {
         let Some(member) = self.members.get_mut(id) else {
@@ -265,12 +268,12 @@ impl Consumers {
         member.held = held;
         if member.details != details {
             member.details = details;
-            self.changed.insert(Part::Member(id.clone()));
+            self.changed.insert(GroupPart::Member(id.clone()));
             self.topics = None;
         }
     }
 
-    fn leave(&mut self, heartbeat: &Heartbeat) -> Result<(), Refusal> {
+    fn leave(&mut self, heartbeat: &Heartbeat) -> Result<(), HeartbeatError> {
         let id = &heartbeat.member_id;
         let returns = self
             .member(id, heartbeat.instance_id.as_ref())?
@@ -310,13 +313,13 @@ impl Consumers {
     /// Checks that a member may commit. An older epoch passes if the member has had each partition since (KIP-1251).
     pub(in crate::coordinator) fn check_commit(
         &self,
-        caller: &Caller,
-        offsets: &[(ByteString, i32, Committed)],
-        at: &At<'_>,
+        caller: &RequestingMember,
+        offsets: &[(ByteString, i32, CommittedOffset)],
+        at: &GroupContext<'_>,
     ) -> Result<(), ErrorCode> {
         let member = self.member(&caller.member_id, caller.instance_id.as_ref())?;
         let current = &member.current;
-        let has_kept = |(topic, index, _): &(ByteString, i32, Committed)| {
+        let has_kept = |(topic, index, _): &(ByteString, i32, CommittedOffset)| {
             let partition = at.topics.size_of(topic).map(|size| (size.id, *index));
             let since = partition.and_then(|partition| {
                 current

@@ -21,7 +21,7 @@ pub(super) const AWAY: i32 = -2;
 
 /// The member's statements about itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Details {
+pub(super) struct MemberDetails {
     pub(super) instance_id: Option<ByteString>,
     pub(super) rack: Option<ByteString>,
     pub(super) client_id: ByteString,
@@ -33,12 +33,12 @@ pub(super) struct Details {
     pub(super) rebalance_timeout: Duration,
     pub(super) assignor: Option<ByteString>,
     /// `None` unless the member speaks the classic protocol.
-    pub(super) classic: Option<Classic>,
+    pub(super) classic: Option<ClassicDetails>,
 }
 
 /// The additional statements of a member with the classic protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Classic {
+pub(super) struct ClassicDetails {
     pub(super) session_timeout: Duration,
     /// The names of its assignors.
     pub(super) protocols: Vec<ByteString>,
@@ -46,7 +46,7 @@ pub(super) struct Classic {
 
 /// A member's progress, with Kafka's codes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum MemberState {
     #[default]
     Stable = 0,
     /// The member must confirm that it has given partitions up.
@@ -57,11 +57,11 @@ pub(super) enum Progress {
 
 /// A member's present assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Current {
+pub(super) struct CurrentAssignment {
     pub(super) epoch: i32,
     /// The epoch that the member still has if the last response was lost.
     pub(super) previous_epoch: i32,
-    pub(super) progress: Progress,
+    pub(super) progress: MemberState,
     /// Its partitions, each with the member epoch in which it got it.
     pub(super) assigned: BTreeMap<TopicIdPartition, i32>,
     /// The same for the partitions that it must give up.
@@ -71,8 +71,8 @@ pub(super) struct Current {
 /// A member of a group.
 #[derive(Debug)]
 pub(super) struct Consumer {
-    pub(super) details: Details,
-    pub(super) current: Current,
+    pub(super) details: MemberDetails,
+    pub(super) current: CurrentAssignment,
     pub(super) target: BTreeSet<TopicIdPartition>,
     /// The identity under which its pattern sees topics; `None` until this coordinator has heard from it.
     pub(super) viewer: Option<u64>,
@@ -85,10 +85,10 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    pub(super) fn new(details: Details, expires: Instant) -> Self {
+    pub(super) fn new(details: MemberDetails, expires: Instant) -> Self {
         Self {
             details,
-            current: Current::default(),
+            current: CurrentAssignment::default(),
             target: BTreeSet::new(),
             viewer: None,
             expires,
@@ -102,7 +102,7 @@ impl Consumer {
     }
 
     pub(super) fn has_reached(&self, target_epoch: i32) -> bool {
-        self.current.epoch == target_epoch && self.current.progress == Progress::Stable
+        self.current.epoch == target_epoch && self.current.progress == MemberState::Stable
     }
 
     /// Iterates over the partitions that no other member may get.
@@ -120,9 +120,9 @@ impl Consumer {
             .assigned
             .keys()
             .map(|partition| (*partition, 0));
-        self.current = Current {
+        self.current = CurrentAssignment {
             assigned: assigned.collect(),
-            ..Current::default()
+            ..CurrentAssignment::default()
         };
         self.due = None;
         self
@@ -152,7 +152,7 @@ impl Consumer {
             .extract_if(.., |partition, _| !self.target.contains(partition))
             .collect();
         if reads_any(&current.revoking) {
-            current.progress = Progress::Revoking;
+            current.progress = MemberState::Revoking;
             self.due = Some(now + self.details.rebalance_timeout);
             return;
         }
@@ -168,9 +168,9 @@ impl Consumer {
         }
         let is_whole = current.assigned.len() == self.target.len();
         current.progress = if is_whole {
-            Progress::Stable
+            MemberState::Stable
         } else {
-            Progress::Waiting
+            MemberState::Waiting
         };
         self.due = None;
     }

@@ -9,7 +9,7 @@
 //! - `classic`: members with the old protocol. `conversion`: a group's moves between the protocols.
 //! - `records`: persistence. `describe`: the group as operators see it.
 //!
-//! A change takes effect in memory and marks its [`Part`]s. No member learns of it before those are written.
+//! A change takes effect in memory and marks its [`GroupPart`]s. No member learns of it before those are written.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -20,10 +20,10 @@ use uuid::Uuid;
 pub(crate) use self::{
     assignors::ASSIGNORS,
     heartbeat::{Heartbeat, Requester},
-    records::Part,
-    target::Matched,
+    records::GroupPart,
+    target::PatternMatch,
 };
-use self::{member::Consumer, target::Adopted};
+use self::{member::Consumer, target::AdoptedMatch};
 
 mod assignors;
 mod classic;
@@ -47,7 +47,7 @@ pub(crate) struct TopicSize {
 }
 
 /// The broker's topics.
-pub(crate) trait Catalog {
+pub(crate) trait TopicCatalog {
     fn size_of(&self, name: &str) -> Option<TopicSize>;
     fn name_of(&self, id: Uuid) -> Option<ByteString>;
 }
@@ -57,7 +57,7 @@ pub(crate) trait Catalog {
 pub(super) struct FixedTopics<'a>(pub(super) &'a [(&'a str, i32)]);
 
 #[cfg(any(test, fuzzing))]
-impl Catalog for FixedTopics<'_> {
+impl TopicCatalog for FixedTopics<'_> {
     fn size_of(&self, name: &str) -> Option<TopicSize> {
         let (id, (_, partitions)) = (1..).zip(self.0).find(|(_, (known, _))| *known == name)?;
         Some(TopicSize {
@@ -76,15 +76,15 @@ impl Catalog for FixedTopics<'_> {
 
 /// An error code, and the explanation if the code needs one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal(pub(crate) ErrorCode, pub(crate) Option<String>);
+pub(crate) struct HeartbeatError(pub(crate) ErrorCode, pub(crate) Option<String>);
 
-impl Refusal {
+impl HeartbeatError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self(code, Some(message.into()))
     }
 }
 
-impl From<ErrorCode> for Refusal {
+impl From<ErrorCode> for HeartbeatError {
     fn from(code: ErrorCode) -> Self {
         Self(code, None)
     }
@@ -102,9 +102,9 @@ pub(crate) struct Consumers {
     /// The subscribed topics that existed at the last assignment; `None` if another one is due.
     topics: Option<BTreeMap<ByteString, TopicSize>>,
     /// The topics that each pattern matches for each viewer.
-    matches: HashMap<(ByteString, Option<u64>), Adopted>,
+    matches: HashMap<(ByteString, Option<u64>), AdoptedMatch>,
     /// The parts that have changed since the group last collected them.
-    changed: BTreeSet<Part>,
+    changed: BTreeSet<GroupPart>,
 }
 
 impl Consumers {
@@ -145,12 +145,12 @@ impl Consumers {
     /// Begins a new group epoch, which calls for a new target.
     fn advance(&mut self) {
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
-        self.changed.insert(Part::Epoch);
+        self.changed.insert(GroupPart::Epoch);
     }
 
     fn insert(&mut self, id: ByteString, member: Consumer) {
         claim(&mut self.owners, member.owned());
-        self.changed.extend(Part::of_member(&id));
+        self.changed.extend(GroupPart::of_member(&id));
         self.members.insert(id, member);
     }
 
@@ -158,7 +158,7 @@ impl Consumers {
     fn take(&mut self, id: &str) -> Option<Consumer> {
         let (id, member) = self.members.remove_entry(id)?;
         release(&mut self.owners, member.owned());
-        self.changed.extend(Part::of_member(&id));
+        self.changed.extend(GroupPart::of_member(&id));
         Some(member)
     }
 
@@ -213,7 +213,7 @@ impl Consumers {
         let before = member.current.clone();
         member.step(self.target_epoch, owned, &mut self.owners, now);
         if member.current != before {
-            self.changed.insert(Part::Current(id.clone()));
+            self.changed.insert(GroupPart::Current(id.clone()));
         }
         member.current.assigned != before.assigned
     }

@@ -22,15 +22,15 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{
-    Consumers, Refusal, TopicIdPartition, by_topic, claim,
-    member::{Classic, Consumer, Current, Details, Progress},
+    Consumers, HeartbeatError, TopicIdPartition, by_topic, claim,
+    member::{ClassicDetails, Consumer, CurrentAssignment, MemberDetails, MemberState},
 };
 use crate::{
     config::groups::Config,
     coordinator::{
         flexible::{array, nullable, put_array, put_bytes, put_tags, put_text, tags, text},
-        records::{Key, Unreadable, put_string, string, version},
-        state::{At, Group},
+        records::{RecordError, RecordKey, put_string, string, version},
+        state::{Group, GroupContext},
         subscription::{CONSUMER, Subscription},
     },
 };
@@ -42,7 +42,7 @@ const MAX_KEY_BYTES: usize = 2 * (2 + i16::MAX as usize) + 2;
 
 /// The subject of one record. Parts are written in this order, so that the targets' epoch follows the targets.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Part {
+pub(crate) enum GroupPart {
     Epoch,
     Member(ByteString),
     Current(ByteString),
@@ -50,7 +50,7 @@ pub(crate) enum Part {
     TargetEpoch,
 }
 
-impl Part {
+impl GroupPart {
     pub(super) fn of_member(id: &ByteString) -> [Self; 3] {
         [Self::Member, Self::Current, Self::Target].map(|part| part(id.clone()))
     }
@@ -73,7 +73,7 @@ impl Part {
     pub(in crate::coordinator) fn read_key(
         version: i16,
         key: &mut Bytes,
-    ) -> Result<(ByteString, Self), Unreadable> {
+    ) -> Result<(ByteString, Self), RecordError> {
         let of_member = match version {
             3 => return Ok((string(key, "group")?, Self::Epoch)),
             6 => return Ok((string(key, "group")?, Self::TargetEpoch)),
@@ -81,7 +81,7 @@ impl Part {
             7 => Self::Target,
             8 => Self::Current,
             _ => {
-                return Err(Unreadable::Version {
+                return Err(RecordError::Version {
                     what: "key",
                     version,
                 });
@@ -93,7 +93,7 @@ impl Part {
 
 impl Group {
     /// Writes the parts that have changed. After a failure they stay marked.
-    pub(super) fn store_parts(&mut self, at: &At<'_>) -> Result<(), ErrorCode> {
+    pub(super) fn store_parts(&mut self, at: &GroupContext<'_>) -> Result<(), ErrorCode> {
         if let Some(consumers) = &mut self.consumers {
             self.unstored.append(&mut consumers.changed);
         }
@@ -103,7 +103,7 @@ impl Group {
         let (group, consumers) = (&self.id, self.consumers.as_deref());
         let parts = self.unstored.iter().map(|part| {
             (
-                Key::Consumers {
+                RecordKey::Consumers {
                     group: group.clone(),
                     part: part.clone(),
                 },
@@ -114,7 +114,7 @@ impl Group {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for record in parts.chain(ends_classic.then(|| {
             (
-                Key::Group {
+                RecordKey::Group {
                     group: group.clone(),
                 },
                 None,
@@ -138,7 +138,7 @@ impl Group {
     /// Adopts the group's records of the new protocol, or marks them for deletion if the group is classic.
     pub(in crate::coordinator) fn restore_consumers(
         &mut self,
-        parts: BTreeMap<Part, Bytes>,
+        parts: BTreeMap<GroupPart, Bytes>,
         now: Instant,
         config: &Config,
     ) {
@@ -163,18 +163,20 @@ impl Group {
 
 impl Consumers {
     /// Encodes a part; `None` if it is gone.
-    fn value(&self, part: &Part) -> Option<Bytes> {
+    fn value(&self, part: &GroupPart) -> Option<Bytes> {
         let mut out = BytesMut::new();
         out.put_i16(0);
         match part {
-            Part::Epoch => out.put_i32(self.epoch),
-            Part::TargetEpoch => out.put_i32(self.target_epoch),
-            Part::Member(id) => {
+            GroupPart::Epoch => out.put_i32(self.epoch),
+            GroupPart::TargetEpoch => out.put_i32(self.target_epoch),
+            GroupPart::Member(id) => {
                 self.members.get(id)?.details.put(&mut out);
                 return Some(out.freeze());
             }
-            Part::Target(id) => put_partitions(&mut out, self.members.get(id)?.target.iter(), None),
-            Part::Current(id) => self.members.get(id)?.current.put(&mut out),
+            GroupPart::Target(id) => {
+                put_partitions(&mut out, self.members.get(id)?.target.iter(), None);
+            }
+            GroupPart::Current(id) => self.members.get(id)?.current.put(&mut out),
         }
         put_tags(&mut out, &[]);
         Some(out.freeze())
@@ -182,17 +184,17 @@ impl Consumers {
 
     fn adopt(
         &mut self,
-        part: &Part,
+        part: &GroupPart,
         value: &mut Bytes,
         now: Instant,
         config: &Config,
-    ) -> Result<(), Unreadable> {
+    ) -> Result<(), RecordError> {
         version(value, "group", 0)?;
         match part {
-            Part::Epoch => self.epoch = get_i32(value)?,
-            Part::TargetEpoch => self.target_epoch = get_i32(value)?,
-            Part::Member(id) => {
-                let details = Details::read(value)?;
+            GroupPart::Epoch => self.epoch = get_i32(value)?,
+            GroupPart::TargetEpoch => self.target_epoch = get_i32(value)?,
+            GroupPart::Member(id) => {
+                let details = MemberDetails::read(value)?;
                 let session = details
                     .classic
                     .as_ref()
@@ -202,26 +204,30 @@ impl Consumers {
                 self.members
                     .insert(id.clone(), Consumer::new(details, now + session));
             }
-            Part::Target(id) if let Some(member) = self.members.get_mut(id) => {
+            GroupPart::Target(id) if let Some(member) = self.members.get_mut(id) => {
                 member.target = read_partitions(value, 0)?.into_keys().collect();
             }
-            Part::Current(id) if let Some(member) = self.members.get_mut(id) => {
-                member.current = Current::read(value)?;
-                member.due = (member.current.progress == Progress::Revoking)
+            GroupPart::Current(id) if let Some(member) = self.members.get_mut(id) => {
+                member.current = CurrentAssignment::read(value)?;
+                member.due = (member.current.progress == MemberState::Revoking)
                     .then(|| now + member.details.rebalance_timeout);
             }
-            Part::Target(_) | Part::Current(_) => drop(self.changed.insert(part.clone())),
+            GroupPart::Target(_) | GroupPart::Current(_) => drop(self.changed.insert(part.clone())),
         }
         Ok(())
     }
 }
 
-impl Details {
+impl MemberDetails {
     /// Returns the size of a member with these details.
     ///
     /// # Errors
     /// It exceeds `groups.max_member_bytes` or a record.
-    pub(super) fn check_size(&self, id: &str, at: &At<'_>) -> Result<usize, Refusal> {
+    pub(super) fn check_size(
+        &self,
+        id: &str,
+        at: &GroupContext<'_>,
+    ) -> Result<usize, HeartbeatError> {
         let mut out = BytesMut::new();
         self.put(&mut out);
         let size = out.len() + id.len();
@@ -232,7 +238,7 @@ impl Details {
             let message = format!(
                 "the member's subscription takes {size} bytes, and the limit is {limit}; subscribe to fewer topics, or by a pattern"
             );
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(HeartbeatError::new(ErrorCode::InvalidRequest, message));
         }
         Ok(size)
     }
@@ -273,7 +279,7 @@ impl Details {
         put_tags(out, &[(0, &field)]);
     }
 
-    fn read(value: &mut Bytes) -> Result<Self, Unreadable> {
+    fn read(value: &mut Bytes) -> Result<Self, RecordError> {
         let mut details = Self {
             instance_id: nullable(value)?,
             rack: nullable(value)?,
@@ -294,7 +300,7 @@ impl Details {
                 get_bytes(field, Compact)?;
                 tags(field).map(|_| name)
             })?;
-            details.classic = Some(Classic {
+            details.classic = Some(ClassicDetails {
                 session_timeout,
                 protocols,
             });
@@ -303,7 +309,7 @@ impl Details {
     }
 }
 
-impl Current {
+impl CurrentAssignment {
     fn put(&self, out: &mut BytesMut) {
         out.put_i32(self.epoch);
         out.put_i32(self.previous_epoch);
@@ -313,15 +319,15 @@ impl Current {
         }
     }
 
-    fn read(value: &mut Bytes) -> Result<Self, Unreadable> {
+    fn read(value: &mut Bytes) -> Result<Self, RecordError> {
         let epoch = get_i32(value)?;
         Ok(Self {
             epoch,
             previous_epoch: get_i32(value)?,
             progress: match get_i8(value)? {
-                0 => Progress::Stable,
-                1 => Progress::Revoking,
-                _ => Progress::Waiting,
+                0 => MemberState::Stable,
+                1 => MemberState::Revoking,
+                _ => MemberState::Waiting,
             },
             assigned: read_partitions(value, epoch)?,
             revoking: read_partitions(value, epoch)?,
@@ -358,8 +364,8 @@ fn put_partitions<'a>(
 fn read_partitions(
     value: &mut Bytes,
     otherwise: i32,
-) -> Result<BTreeMap<TopicIdPartition, i32>, Unreadable> {
-    let numbers = |buf: &mut Bytes| -> Result<Vec<i32>, Unreadable> {
+) -> Result<BTreeMap<TopicIdPartition, i32>, RecordError> {
+    let numbers = |buf: &mut Bytes| -> Result<Vec<i32>, RecordError> {
         array(buf, Compact, |buf| Ok(get_i32(buf)?))
     };
     let topics: Vec<_> = array(value, Compact, |value| {
@@ -384,7 +390,7 @@ fn put_millis(out: &mut BytesMut, time: Duration) {
     out.put_i32(i32::try_from(time.as_millis()).unwrap_or(i32::MAX));
 }
 
-fn read_millis(value: &mut Bytes) -> Result<Duration, Unreadable> {
+fn read_millis(value: &mut Bytes) -> Result<Duration, RecordError> {
     Ok(Duration::from_millis(
         u64::try_from(get_i32(value)?).unwrap_or(0),
     ))

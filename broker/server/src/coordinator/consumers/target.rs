@@ -6,14 +6,14 @@ use broker_protocol::ByteString;
 use tokio::time::Instant;
 
 use super::{
-    Catalog, Consumers, Part, TopicSize,
-    assignors::{self, Candidate, DEFAULT},
+    Consumers, GroupPart, TopicCatalog, TopicSize,
+    assignors::{self, AssignorMember, DEFAULT},
     member::Consumer,
 };
 
 /// The topics that a pattern matches among those that a client may describe.
 #[derive(Debug, Clone)]
-pub(crate) struct Matched {
+pub(crate) struct PatternMatch {
     pub(crate) pattern: ByteString,
     /// A number that changes with the topics that the client may describe.
     pub(crate) stamp: u64,
@@ -23,9 +23,9 @@ pub(crate) struct Matched {
     pub(crate) names: Option<BTreeSet<ByteString>>,
 }
 
-/// The last [`Matched`] that a group has adopted for a pattern and a viewer.
+/// The last [`PatternMatch`] that a group has adopted for a pattern and a viewer.
 #[derive(Debug, Default)]
-pub(super) struct Adopted {
+pub(super) struct AdoptedMatch {
     stamp: Option<u64>,
     listed: Option<Instant>,
     names: BTreeSet<ByteString>,
@@ -66,7 +66,7 @@ impl Consumers {
     }
 
     /// Notes a member's rights, and adopts the topics that its pattern has `matched` with them.
-    pub(super) fn adopt_match(&mut self, id: &str, viewer: u64, matched: Option<&Matched>) {
+    pub(super) fn adopt_match(&mut self, id: &str, viewer: u64, matched: Option<&PatternMatch>) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
@@ -103,7 +103,7 @@ impl Consumers {
         let (stamp, listed) = (Some(matched.stamp), Some(matched.listed));
         self.matches.insert(
             key,
-            Adopted {
+            AdoptedMatch {
                 stamp,
                 listed,
                 names,
@@ -112,7 +112,7 @@ impl Consumers {
     }
 
     /// Computes the targets again if the group has changed, or one of this member's topics.
-    pub(super) fn refresh(&mut self, id: &str, catalog: &dyn Catalog) {
+    pub(super) fn refresh(&mut self, id: &str, catalog: &dyn TopicCatalog) {
         let is_current =
             self.topics
                 .as_ref()
@@ -126,13 +126,13 @@ impl Consumers {
         }
     }
 
-    fn assign(&mut self, catalog: &dyn Catalog) {
+    fn assign(&mut self, catalog: &dyn TopicCatalog) {
         self.update_matches(catalog);
         let names = self.subscribed().into_iter();
         let topics: BTreeMap<ByteString, TopicSize> = names
             .filter_map(|name| Some((name.clone(), catalog.size_of(&name)?)))
             .collect();
-        let candidates = self.members.iter().map(|(id, member)| Candidate {
+        let candidates = self.members.iter().map(|(id, member)| AssignorMember {
             name: member.details.instance_id.as_ref().unwrap_or(id),
             topics: self
                 .topics_of(member)
@@ -146,26 +146,26 @@ impl Consumers {
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if member.target != target {
                 (member.target, moved) = (target, true);
-                self.changed.insert(Part::Target(id.clone()));
+                self.changed.insert(GroupPart::Target(id.clone()));
             }
         }
         if moved && self.target_epoch == self.epoch {
             self.advance();
         }
         if std::mem::replace(&mut self.target_epoch, self.epoch) != self.epoch {
-            self.changed.insert(Part::TargetEpoch);
+            self.changed.insert(GroupPart::TargetEpoch);
         }
         self.topics = Some(topics);
     }
 
     /// Drops unused matches. The rights of a loaded member are unknown until its next heartbeat. Its pattern meanwhile
     /// stands for the topics that members hold through that pattern, so no pattern is evaluated under the group's lock.
-    fn update_matches(&mut self, catalog: &dyn Catalog) {
+    fn update_matches(&mut self, catalog: &dyn TopicCatalog) {
         let used: BTreeSet<_> = self.members.values().filter_map(key_of).collect();
         self.matches.retain(|key, _| used.contains(key));
         for key in used {
             self.matches.entry(key).or_insert_with_key(|(pattern, _)| {
-                let mut adopted = Adopted::default();
+                let mut adopted = AdoptedMatch::default();
                 for member in self
                     .members
                     .values()

@@ -16,15 +16,15 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    ASSIGNORS, FixedTopics, Heartbeat, Matched, Requester, TopicIdPartition, TopicSize,
-    assignors::{Candidate, assign},
+    ASSIGNORS, FixedTopics, Heartbeat, PatternMatch, Requester, TopicIdPartition, TopicSize,
+    assignors::{AssignorMember, assign},
 };
 use crate::{
     config::groups::Config,
     coordinator::{
-        records::{Key, decode},
+        records::{RecordKey, decode},
         restore::restore,
-        state::{At, Group, Journal},
+        state::{Group, GroupContext, Journal},
     },
 };
 
@@ -45,7 +45,7 @@ fn assigned(
     members: &[(BTreeSet<Uuid>, BTreeSet<TopicIdPartition>)],
     topics: &[TopicSize],
 ) -> Vec<BTreeSet<TopicIdPartition>> {
-    let members = members.iter().map(|(topics, target)| Candidate {
+    let members = members.iter().map(|(topics, target)| AssignorMember {
         name: "",
         topics: topics.clone(),
         target,
@@ -138,13 +138,13 @@ fn a_new_member_takes_its_share_and_nothing_else_moves() {
 /// A journal that keeps the last value of each key, takes small batches only, and fails on demand.
 #[derive(Default)]
 struct Compacted {
-    values: RefCell<HashMap<Key, Bytes>>,
+    values: RefCell<HashMap<RecordKey, Bytes>>,
     /// The number of writes before the failures begin.
     failing_in: RefCell<Option<usize>>,
 }
 
 impl Journal for Compacted {
-    fn write(&self, records: &[(Key, Option<Bytes>)]) -> Result<(), ErrorCode> {
+    fn write(&self, records: &[(RecordKey, Option<Bytes>)]) -> Result<(), ErrorCode> {
         if let Some(left) = &mut *self.failing_in.borrow_mut() {
             *left = left
                 .checked_sub(1)
@@ -181,7 +181,7 @@ fn joining(id: usize) -> Heartbeat {
         topics: Some(["a".into()].into()),
         pattern: Some(if id.is_multiple_of(2) { "b|c" } else { "" }.into()),
         owned: Some(BTreeSet::new()),
-        matched: Some(Matched {
+        matched: Some(PatternMatch {
             pattern: "b|c".into(),
             stamp: 1,
             listed: Instant::now(),
@@ -192,7 +192,7 @@ fn joining(id: usize) -> Heartbeat {
 }
 
 /// Sends a heartbeat, and acts on the response unless it `is_lost`.
-fn heartbeat(group: &mut Group, member: &mut Heartbeat, is_lost: bool, at: &At<'_>) {
+fn heartbeat(group: &mut Group, member: &mut Heartbeat, is_lost: bool, at: &GroupContext<'_>) {
     match group.consumer_heartbeat(member, &Anyone, at) {
         _ if is_lost => {}
         Ok(response) => {
@@ -219,7 +219,7 @@ fn no_partition_has_two_readers_under_lost_responses_failed_writes_and_restarts(
     let (config, id) = (Config::default(), ByteString::from_static("group"));
     for seed in 0..200 {
         let (mut roll, journal) = (dice(seed), Compacted::default());
-        let at = At {
+        let at = GroupContext {
             now: Instant::now(),
             wall_ms: 0,
             config: &config,
@@ -287,7 +287,7 @@ fn no_partition_has_two_readers_under_lost_responses_failed_writes_and_restarts(
 #[test]
 fn a_late_or_failed_match_takes_no_topic_from_a_member() {
     let (config, journal, now) = (Config::default(), Compacted::default(), Instant::now());
-    let at = At {
+    let at = GroupContext {
         now,
         wall_ms: 0,
         config: &config,
@@ -296,12 +296,12 @@ fn a_late_or_failed_match_takes_no_topic_from_a_member() {
     };
     let (mut group, mut member) = (Group::new("group".into(), 0), joining(0));
     let first = member.matched.clone().unwrap();
-    let late = Matched {
+    let late = PatternMatch {
         listed: now - Duration::from_secs(1),
         names: Some(BTreeSet::new()),
         ..first.clone()
     };
-    let failed = Matched {
+    let failed = PatternMatch {
         names: None,
         ..first.clone()
     };

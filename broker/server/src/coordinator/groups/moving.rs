@@ -8,7 +8,7 @@ use std::{
 
 use tracing::info;
 
-use super::{Cell, Coordinator};
+use super::{GroupCell, GroupCoordinator};
 use crate::{
     cluster::member::Member,
     coordinator::{
@@ -18,7 +18,7 @@ use crate::{
     replica::partition::Partition,
 };
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Loads and forgets groups as the leaderships change, until the future is dropped.
     pub(crate) async fn follow_leaderships(self: &Arc<Self>, member: &Member) {
         member.shows(|_| true).await;
@@ -43,7 +43,7 @@ impl Coordinator {
     fn forget_partition(&self, index: i32) {
         let gone: Vec<_> = self
             .write_groups()
-            .extract_if(|id, _| self.topic.state.home_of(id) == index)
+            .extract_if(|id, _| self.topic.state.partition_for(id) == index)
             .collect();
         for (_, cell) in gone {
             cell.lock().group.move_away();
@@ -52,7 +52,7 @@ impl Coordinator {
         self.staged().retain(|(home, _), _| *home != index);
     }
 
-    fn load_partition(&self, partition: &Partition) -> Result<Vec<Arc<Cell>>, LoadError> {
+    fn load_partition(&self, partition: &Partition) -> Result<Vec<Arc<GroupCell>>, LoadError> {
         let mut entries = HashMap::new();
         let undecided = read_entries(partition, |entry| drop(entries.insert(entry.key(), entry)))?;
         // Older builds have left tombstones in other partitions than their group's.

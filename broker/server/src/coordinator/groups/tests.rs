@@ -29,7 +29,7 @@ async fn committed(folder: &Path, topics: &[&str]) {
     shared.groups.load().await;
     let offsets = topics.iter().map(|topic| {
         create(&shared, topic);
-        let committed = Committed {
+        let committed = CommittedOffset {
             offset: 7,
             leader_epoch: 0,
             metadata: ByteString::new(),
@@ -37,7 +37,7 @@ async fn committed(folder: &Path, topics: &[&str]) {
         };
         (ByteString::from(*topic), 0, committed)
     });
-    let outside = Caller {
+    let outside = RequestingMember {
         member_id: ByteString::new(),
         instance_id: None,
         generation: -1,

@@ -9,19 +9,19 @@ use std::{
 use broker_log::Marker;
 use broker_protocol::{ByteString, ErrorCode};
 
-use super::Coordinator;
+use super::GroupCoordinator;
 use crate::{
-    coordinator::{member::own, records::Committed, requests::Caller},
-    replica::partition::{Now, Partition, Pass, Placed, Precondition},
+    coordinator::{member::own, records::CommittedOffset, requests::RequestingMember},
+    replica::partition::{AppendInfo, AppendTime, Partition, Precondition, VerificationGuard},
 };
 
-impl Coordinator {
+impl GroupCoordinator {
     pub(super) fn staged(&self) -> MutexGuard<'_, HashMap<(i32, i64), BTreeSet<ByteString>>> {
         self.staged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn note_staged(&self, producer_id: i64, group: &ByteString) {
-        let home = self.home_of(group);
+        let home = self.partition_for(group);
         self.staged()
             .entry((home, producer_id))
             .or_default()
@@ -41,7 +41,7 @@ impl Coordinator {
             .existing()
             .ok_or(ErrorCode::CoordinatorNotAvailable)?;
         topic
-            .led(self.home_of(group))
+            .led(self.partition_for(group))
             .cloned()
             .map_err(|_| ErrorCode::NotCoordinator)
     }
@@ -53,9 +53,9 @@ impl Coordinator {
     pub(crate) async fn stage(
         &self,
         group: &ByteString,
-        caller: &Caller,
-        pass: &Pass,
-        offsets: Vec<(ByteString, i32, Committed)>,
+        caller: &RequestingMember,
+        pass: &VerificationGuard,
+        offsets: Vec<(ByteString, i32, CommittedOffset)>,
     ) -> Result<(), ErrorCode> {
         let cell = self.cell_to_commit(group, caller).await?;
         self.change_with(&cell, Some(pass), |group, at| {
@@ -75,8 +75,8 @@ impl Coordinator {
         &self,
         partition: &Partition,
         marker: &Marker,
-        now: Now,
-    ) -> Result<Placed, ErrorCode> {
+        now: AppendTime,
+    ) -> Result<AppendInfo, ErrorCode> {
         self.check_ready()?;
         let index = partition.id().partition;
         let leader_epoch = self.topic.state.held_in(index);

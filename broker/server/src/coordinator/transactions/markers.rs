@@ -17,24 +17,24 @@ use futures::{FutureExt as _, future::join_all};
 use tokio::time::sleep;
 
 use super::{
-    Cell, Transactions,
-    state::{Partitions, Phase},
+    Transactions, TxnCell,
+    state::{Partitions, TxnPhase},
 };
 use crate::{
     cluster::{member::Member, topic_config::CONSUMER_OFFSETS},
-    coordinator::state_topic::{COMMIT_TIMEOUT, Owed},
+    coordinator::state_topic::{COMMIT_TIMEOUT, PendingAck},
+    rate_limited::warn_rate_limited,
     replica::partition::Precondition,
-    seldom::warn_seldom,
 };
 
 /// The first and the longest pause between two attempts.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 
 /// A partition, and the outcome of its marker.
-type Written = (ByteString, i32, Result<(), ErrorCode>);
+type MarkerResult = (ByteString, i32, Result<(), ErrorCode>);
 
 /// Begins to complete the id's transaction, if it is decided and no task has taken it on.
-pub(super) fn begin(txns: &Arc<Transactions>, cell: &Arc<Cell>) {
+pub(super) fn begin(txns: &Arc<Transactions>, cell: &Arc<TxnCell>) {
     let mut inner = cell.lock();
     let Some(transaction) = inner
         .transaction
@@ -43,7 +43,7 @@ pub(super) fn begin(txns: &Arc<Transactions>, cell: &Arc<Cell>) {
     else {
         return;
     };
-    let Phase::Decided { commits } = transaction.phase else {
+    let TxnPhase::Decided { commits } = transaction.phase else {
         return;
     };
     let marker = Marker {
@@ -65,14 +65,19 @@ pub(super) fn begin(txns: &Arc<Transactions>, cell: &Arc<Cell>) {
     }
 }
 
-async fn complete(txns: Arc<Transactions>, cell: Arc<Cell>, marker: Marker, mut left: Partitions) {
-    let (mut pause, longest) = PAUSES;
+async fn complete(
+    txns: Arc<Transactions>,
+    cell: Arc<TxnCell>,
+    marker: Marker,
+    mut left: Partitions,
+) {
+    let (mut pause, longest) = BACKOFF_RANGE;
     while let Err(code) = attempt(&txns, &cell, &marker, &mut left).await {
         if cell.lock().is_gone {
             break;
         }
         if pause == longest {
-            warn_seldom!(
+            warn_rate_limited!(
                 transactional_id = ?cell.id, %code, partitions = ?left,
                 "cannot complete a transaction yet, retrying"
             );
@@ -86,7 +91,7 @@ async fn complete(txns: Arc<Transactions>, cell: Arc<Cell>, marker: Marker, mut 
 /// Writes the markers that are `left`, and removes the partitions that have theirs.
 async fn attempt(
     txns: &Transactions,
-    cell: &Cell,
+    cell: &TxnCell,
     marker: &Marker,
     left: &mut Partitions,
 ) -> Result<(), ErrorCode> {
@@ -133,7 +138,11 @@ async fn is_deleted(txns: &Transactions, topic: &str, index: i32) -> bool {
 }
 
 /// Sends the marker to the leaders of all partitions at once, and returns an outcome for each partition.
-async fn deliver(txns: &Transactions, marker: &Marker, partitions: &Partitions) -> Vec<Written> {
+async fn deliver(
+    txns: &Transactions,
+    marker: &Marker,
+    partitions: &Partitions,
+) -> Vec<MarkerResult> {
     let (mut here, mut elsewhere) = (Vec::new(), BTreeMap::<BrokerId, Partitions>::new());
     for (name, indexes) in partitions {
         for &index in indexes {
@@ -165,7 +174,7 @@ async fn send(
     leader: BrokerId,
     marker: &Marker,
     partitions: Partitions,
-) -> Vec<Written> {
+) -> Vec<MarkerResult> {
     let topics = partitions
         .iter()
         .map(|(name, indexes)| WritableTxnMarkerTopic {
@@ -239,8 +248,8 @@ pub(crate) async fn write_marker(
         let appended = partition.append_marker(marker, Precondition::default(), txns.node.now());
         appended.map_err(|error| error.error_code())?
     };
-    match Owed::of(partition, &placed, false) {
-        Some(owed) => owed
+    match PendingAck::of(partition, &placed, false) {
+        Some(pending_ack) => pending_ack
             .wait(&txns.node.pool, &*txns.node.clock)
             .await
             .map_err(|error| error.error_code()),

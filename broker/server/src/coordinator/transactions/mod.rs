@@ -7,8 +7,8 @@
 //! ```
 //! - This module: the ids, their locks and their writes. `state`: one id, without I/O.
 //! - `requests`: runs a transition and waits for its record. `markers`: completes a decided transaction.
-//! - `enlist`: a partition's leader asks the coordinator before it opens a transaction.
-//! - `upkeep`: loading, timeouts, expiry, and transactions that hang.
+//! - `verification`: a partition's leader asks the coordinator before it opens a transaction.
+//! - `maintenance`: loading, timeouts, expiry, and transactions that hang.
 //!
 //! A transition takes effect in memory when its record is appended. No response and no marker depends on it before the
 //! replicas have that record. If they never get it, the leadership has ended, and the state is loaded again.
@@ -29,31 +29,33 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
-    enlist::{Claim, NotEnlisted, enlist},
+    maintenance::{abort_overdue, expire, follow_leaderships, load, reset_all, warn_of_hanging},
     markers::write_marker,
     requests::{add, end, init, verify},
-    state::{Partitions, Phase, Transaction},
-    upkeep::{abort_overdue, expire, follow_leaderships, load, reset_all, warn_of_hanging},
+    state::{Partitions, Transaction, TxnPhase},
+    verification::{TxnIdentity, VerificationError, verify_partitions},
 };
 use super::{
-    Coordinator, own,
-    state_topic::{AppendOptions, Definition, Owed, StateTopic, Unwritten, state_topic_settings},
+    GroupCoordinator, own,
+    state_topic::{
+        AppendError, AppendOptions, PendingAck, StateTopic, StateTopicSpec, state_topic_settings,
+    },
 };
 use crate::{
     clock::Clock,
     cluster::{node::Node, topic_config::TRANSACTION_STATE},
     pool::budget,
-    seldom::warn_seldom,
+    rate_limited::warn_rate_limited,
 };
 
-mod enlist;
+mod maintenance;
 mod markers;
 mod record;
 mod requests;
 mod state;
 #[cfg(test)]
 mod tests;
-mod upkeep;
+mod verification;
 
 /// The memory of an idle transactional id beside its name.
 const ID_BYTES: usize = 400;
@@ -63,10 +65,10 @@ const ID_BYTES: usize = 400;
 pub(crate) struct Transactions {
     node: Arc<Node>,
     /// Applies the markers in `__consumer_offsets`.
-    groups: Arc<Coordinator>,
+    groups: Arc<GroupCoordinator>,
     topic: Arc<StateTopic>,
     /// Locked before a cell.
-    cells: RwLock<HashMap<ByteString, Arc<Cell>>>,
+    cells: RwLock<HashMap<ByteString, Arc<TxnCell>>>,
     loaded: AtomicBool,
     /// A single broker's partitions that could not be read completely.
     unread: Mutex<BTreeSet<i32>>,
@@ -77,9 +79,9 @@ pub(crate) struct Transactions {
 
 /// A transactional id and its lock.
 #[derive(Debug)]
-struct Cell {
+struct TxnCell {
     id: ByteString,
-    inner: Mutex<Inner>,
+    inner: Mutex<TxnSlot>,
     /// Notifies its waiters when a transaction is complete.
     completed: Notify,
     /// Its share of the budget; `None` if it was loaded beyond that.
@@ -87,11 +89,11 @@ struct Cell {
 }
 
 #[derive(Debug, Default)]
-struct Inner {
+struct TxnSlot {
     /// `None` until the first record is written.
     transaction: Option<Transaction>,
     /// The wait that the last record requires.
-    owed: Option<Owed>,
+    pending_ack: Option<PendingAck>,
     /// The monotonic time at which the ongoing transaction is aborted.
     deadline: Option<Duration>,
     /// True while a task writes the markers.
@@ -100,8 +102,8 @@ struct Inner {
     is_gone: bool,
 }
 
-impl Cell {
-    fn new(id: ByteString, inner: Inner, room: Option<OwnedSemaphorePermit>) -> Arc<Self> {
+impl TxnCell {
+    fn new(id: ByteString, inner: TxnSlot, room: Option<OwnedSemaphorePermit>) -> Arc<Self> {
         Arc::new(Self {
             id,
             inner: Mutex::new(inner),
@@ -110,7 +112,7 @@ impl Cell {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, TxnSlot> {
         // The state changes by one assignment, after its record is written.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -119,7 +121,7 @@ impl Cell {
     fn write(
         &self,
         txns: &Transactions,
-        inner: &mut Inner,
+        inner: &mut TxnSlot,
         next: Option<Transaction>,
     ) -> Result<(), ErrorCode> {
         if inner.is_gone {
@@ -138,10 +140,10 @@ impl Cell {
             .any(is_flushed);
         let topic = &txns.topic;
         let (key, value) = (record::key(&self.id), next.as_ref().map(record::value));
-        let ongoing = next.as_ref().filter(|next| next.phase == Phase::Ongoing);
+        let ongoing = next.as_ref().filter(|next| next.phase == TxnPhase::Ongoing);
         let size = key.len() + value.as_ref().map_or(0, Bytes::len) + record::MAX_TAG_BYTES;
         if ongoing.is_some() && size > topic.max_record_bytes() {
-            warn_seldom!(
+            warn_rate_limited!(
                 transactional_id = ?self.id,
                 "partitions refused: the transaction would not fit in a record of {TRANSACTION_STATE}; raise that \
                  topic's max.message.bytes"
@@ -150,16 +152,16 @@ impl Cell {
         }
         let records = std::iter::once((key, value.as_deref()));
         let appended = topic.append(
-            topic.home_of(&self.id),
+            topic.partition_for(&self.id),
             records,
             AppendOptions {
                 pass: None,
                 flushed,
             },
         );
-        inner.owed = appended.map_err(|error| match error {
-            Unwritten::TooLarge => ErrorCode::UnknownServerError,
-            Unwritten::Refused(code) => code,
+        inner.pending_ack = appended.map_err(|error| match error {
+            AppendError::TooLarge => ErrorCode::UnknownServerError,
+            AppendError::Refused(code) => code,
         })?;
         inner.deadline = ongoing.map(|next| {
             inner
@@ -172,11 +174,15 @@ impl Cell {
 
     /// Waits until the id's records are flushed and replicated as far as they must be. Cancel safe.
     async fn settle(&self, txns: &Transactions) -> Result<(), ErrorCode> {
-        let Some(owed) = self.lock().owed.clone() else {
+        let Some(pending_ack) = self.lock().pending_ack.clone() else {
             return Ok(());
         };
-        owed.settle(&txns.node.pool, &*txns.node.clock).await?;
-        self.lock().owed.take_if(|later| later.is(&owed));
+        pending_ack
+            .settle(&txns.node.pool, &*txns.node.clock)
+            .await?;
+        self.lock()
+            .pending_ack
+            .take_if(|later| later.is(&pending_ack));
         Ok(())
     }
 }
@@ -186,7 +192,7 @@ fn duration(milliseconds: i64) -> Duration {
 }
 
 impl Transactions {
-    pub(crate) fn new(node: Arc<Node>, groups: Arc<Coordinator>) -> Self {
+    pub(crate) fn new(node: Arc<Node>, groups: Arc<GroupCoordinator>) -> Self {
         let config = &node.config;
         let (topics, clock) = (Arc::clone(&node.topics), Arc::clone(&node.clock));
         let like_offsets = config
@@ -195,7 +201,7 @@ impl Transactions {
             .map_or(config.groups.offsets_partitions, |cluster| {
                 cluster.offsets_partitions
             });
-        let definition = Definition {
+        let definition = StateTopicSpec {
             name: TRANSACTION_STATE,
             partitions: config.transactions.state_partitions.unwrap_or(like_offsets),
             settings: state_topic_settings(),
@@ -226,8 +232,8 @@ impl Transactions {
     }
 
     /// Returns the partition of `__transaction_state` whose leader coordinates an id.
-    pub(crate) fn home_of(&self, id: &str) -> i32 {
-        self.topic.home_of(id)
+    pub(crate) fn partition_for(&self, id: &str) -> i32 {
+        self.topic.partition_for(id)
     }
 
     /// Ends the waits and the writing of markers, for shutdown. The next coordinator continues.
@@ -266,19 +272,19 @@ impl Transactions {
         self.check_ready()?;
         match self.topic.member() {
             Some(member) => self.topic.check_held(member, id),
-            None if self.unread().contains(&self.home_of(id)) => {
+            None if self.unread().contains(&self.partition_for(id)) => {
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
             None => Ok(()),
         }
     }
 
-    fn cells_mut(&self) -> RwLockWriteGuard<'_, HashMap<ByteString, Arc<Cell>>> {
+    fn cells_mut(&self) -> RwLockWriteGuard<'_, HashMap<ByteString, Arc<TxnCell>>> {
         self.cells.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Collects a value for each id from its state.
-    fn collect<T>(&self, pick: impl Fn(&Arc<Cell>, &Inner) -> Option<T>) -> Vec<T> {
+    fn collect<T>(&self, pick: impl Fn(&Arc<TxnCell>, &TxnSlot) -> Option<T>) -> Vec<T> {
         let cells = self.cells.read().unwrap_or_else(PoisonError::into_inner);
         cells
             .values()
@@ -286,27 +292,27 @@ impl Transactions {
             .collect()
     }
 
-    fn find(&self, id: &str) -> Result<Option<Arc<Cell>>, ErrorCode> {
+    fn find(&self, id: &str) -> Result<Option<Arc<TxnCell>>, ErrorCode> {
         // Under the lock, the check cannot fall between the end of a leadership and the removal of its ids.
         let cells = self.cells.read().unwrap_or_else(PoisonError::into_inner);
         self.check_served(id)?;
         Ok(cells.get(id).cloned())
     }
 
-    fn find_or_make(&self, id: &ByteString) -> Result<Arc<Cell>, ErrorCode> {
+    fn find_or_make(&self, id: &ByteString) -> Result<Arc<TxnCell>, ErrorCode> {
         let mut cells = self.cells_mut();
         self.check_served(id)?;
         if let Some(cell) = cells.get(id) {
             return Ok(Arc::clone(cell));
         }
         let Some(room) = self.room_for(id) else {
-            warn_seldom!(
+            warn_rate_limited!(
                 "transactional id refused: transactions.max_ids_bytes is reached; raise it, or lower \
                  transactions.id_retention"
             );
             return Err(ErrorCode::PolicyViolation);
         };
-        let cell = Cell::new(own(id), Inner::default(), Some(room));
+        let cell = TxnCell::new(own(id), TxnSlot::default(), Some(room));
         cells.insert(cell.id.clone(), Arc::clone(&cell));
         Ok(cell)
     }

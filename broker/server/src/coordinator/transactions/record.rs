@@ -14,13 +14,13 @@ use broker_protocol::{
 };
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::state::{Phase, Transaction};
+use super::state::{Transaction, TxnPhase};
 use crate::{
     coordinator::{
         flexible::{array, put_array, put_tags, put_text, tags, text},
-        records::{Unreadable, put_string, string, version},
+        records::{RecordError, put_string, string, version},
     },
-    replica::partition::Producer,
+    replica::partition::ProducerEpoch,
 };
 
 const EARLIER_ID: u32 = 0;
@@ -45,7 +45,7 @@ pub(super) fn value(transaction: &Transaction) -> Bytes {
     out.put_i16(transaction.producer.epoch);
     out.put_i32(transaction.timeout_ms);
     let code = (0..)
-        .zip(Phase::NAMED)
+        .zip(TxnPhase::NAMED)
         .find(|(_, (phase, _))| *phase == transaction.phase);
     out.put_i8(code.map_or(0, |(code, _)| code));
     put_array(
@@ -82,8 +82,8 @@ pub(super) fn value(transaction: &Transaction) -> Bytes {
 pub(super) fn decode(
     key: Option<&[u8]>,
     value: Option<&[u8]>,
-) -> Result<(ByteString, Option<Transaction>), Unreadable> {
-    let mut key = Bytes::copy_from_slice(key.ok_or(Unreadable::NoKey)?);
+) -> Result<(ByteString, Option<Transaction>), RecordError> {
+    let mut key = Bytes::copy_from_slice(key.ok_or(RecordError::NoKey)?);
     version(&mut key, "key", 0)?;
     let transaction = value.map(|value| decode_value(&mut Bytes::copy_from_slice(value)));
     Ok((
@@ -92,7 +92,7 @@ pub(super) fn decode(
     ))
 }
 
-fn decode_value(value: &mut Bytes) -> Result<Transaction, Unreadable> {
+fn decode_value(value: &mut Bytes) -> Result<Transaction, RecordError> {
     let is_flexible = version(value, "transaction", 1)? == 1;
     let form = if is_flexible {
         LengthForm::Compact
@@ -107,7 +107,7 @@ fn decode_value(value: &mut Bytes) -> Result<Transaction, Unreadable> {
         }
     };
     let mut transaction = Transaction {
-        producer: Producer {
+        producer: ProducerEpoch {
             id: get_i64(value)?,
             epoch: get_i16(value)?,
         },
@@ -135,7 +135,7 @@ fn decode_value(value: &mut Bytes) -> Result<Transaction, Unreadable> {
             NEXT_ID => transaction.next_id = Some(get_i64(&mut field)?).filter(|id| *id >= 0),
             PROTOCOL => transaction.raised = get_i16(&mut field)? >= 2,
             EARLIER_EPOCH => {
-                transaction.earlier = Some(Producer {
+                transaction.earlier = Some(ProducerEpoch {
                     id: earlier_id,
                     epoch: get_i16(&mut field)?,
                 });
@@ -146,13 +146,13 @@ fn decode_value(value: &mut Bytes) -> Result<Transaction, Unreadable> {
     Ok(transaction)
 }
 
-fn phase(code: i8) -> Result<Phase, Unreadable> {
+fn phase(code: i8) -> Result<TxnPhase, RecordError> {
     let named = usize::try_from(code)
         .ok()
-        .and_then(|code| Phase::NAMED.get(code));
+        .and_then(|code| TxnPhase::NAMED.get(code));
     named
         .map(|(phase, _)| *phase)
-        .ok_or_else(|| Unreadable::Version {
+        .ok_or_else(|| RecordError::Version {
             what: "phase",
             version: code.into(),
         })

@@ -7,13 +7,13 @@ use broker_protocol::{ByteString, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Cell, Transactions, duration, markers,
-    state::{Blocked, Moment, Partitions, Step, Transaction},
+    Transactions, TxnCell, duration, markers,
+    state::{Partitions, Transaction, Transition, TransitionContext, TransitionError},
 };
-use crate::{replica::partition::Producer, seldom::warn_seldom};
+use crate::{rate_limited::warn_rate_limited, replica::partition::ProducerEpoch};
 
 /// The time that a request waits for the markers of the transaction before. Then the client repeats it.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MARKER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const UNKNOWN: ErrorCode = ErrorCode::InvalidProducerIdMapping;
 
@@ -24,12 +24,12 @@ const UNKNOWN: ErrorCode = ErrorCode::InvalidProducerIdMapping;
 pub(crate) async fn init(
     txns: &Arc<Transactions>,
     id: &ByteString,
-    claimed: Option<Producer>,
+    claimed: Option<ProducerEpoch>,
     timeout_ms: i32,
-) -> Result<Producer, ErrorCode> {
+) -> Result<ProducerEpoch, ErrorCode> {
     let limit = txns.node.config.transactions.max_timeout;
     if timeout_ms <= 0 || duration(timeout_ms.into()) > limit {
-        warn_seldom!(
+        warn_rate_limited!(
             timeout_ms,
             ?limit,
             "producer refused: its transaction.timeout.ms is not within transactions.max_timeout"
@@ -51,7 +51,7 @@ pub(crate) async fn init(
 pub(crate) async fn add(
     txns: &Arc<Transactions>,
     id: &str,
-    producer: Producer,
+    producer: ProducerEpoch,
     partitions: &Partitions,
 ) -> Result<(), ErrorCode> {
     change_known(txns, id, |known, at| known.add(producer, partitions, at))
@@ -66,7 +66,7 @@ pub(crate) async fn add(
 pub(crate) async fn verify(
     txns: &Arc<Transactions>,
     id: &str,
-    producer: Producer,
+    producer: ProducerEpoch,
     partitions: &Partitions,
 ) -> Result<(), ErrorCode> {
     change_known(txns, id, |known, _| known.verify(producer, partitions))
@@ -81,10 +81,10 @@ pub(crate) async fn verify(
 pub(crate) async fn end(
     txns: &Arc<Transactions>,
     id: &str,
-    producer: Producer,
+    producer: ProducerEpoch,
     commits: bool,
     raises: bool,
-) -> Result<Producer, ErrorCode> {
+) -> Result<ProducerEpoch, ErrorCode> {
     let is_copy = |name: &ByteString| {
         txns.node
             .topics
@@ -94,10 +94,12 @@ pub(crate) async fn end(
     change_known(txns, id, |known, at| {
         match known.end(producer, commits, raises, at)? {
             // A topic that was demoted takes no marker, and its new source has aborted the records.
-            Step::To(next) if commits && next.partitions.keys().any(is_copy) => {
-                Err(Blocked::Refused(ErrorCode::InvalidTxnState))
+            Transition::To(next) if commits && next.partitions.keys().any(is_copy) => {
+                Err(TransitionError::Refused(ErrorCode::InvalidTxnState))
             }
-            step @ (Step::To(_) | Step::Unchanged | Step::AbortFirst(_)) => Ok(step),
+            step @ (Transition::To(_) | Transition::Unchanged | Transition::AbortFirst(_)) => {
+                Ok(step)
+            }
         }
     })
     .await
@@ -106,11 +108,11 @@ pub(crate) async fn end(
 async fn change_known(
     txns: &Arc<Transactions>,
     id: &str,
-    step: impl Fn(&Transaction, Moment) -> Result<Step, Blocked> + Send + Sync,
-) -> Result<Producer, ErrorCode> {
+    step: impl Fn(&Transaction, TransitionContext) -> Result<Transition, TransitionError> + Send + Sync,
+) -> Result<ProducerEpoch, ErrorCode> {
     let cell = txns.find(id)?.ok_or(UNKNOWN)?;
     change(txns, &cell, |known, at| {
-        step(known.ok_or(Blocked::Refused(UNKNOWN))?, at)
+        step(known.ok_or(TransitionError::Refused(UNKNOWN))?, at)
     })
     .await
 }
@@ -118,14 +120,16 @@ async fn change_known(
 /// Runs a transition, and returns the id's producer once the state is stored.
 pub(super) async fn change(
     txns: &Arc<Transactions>,
-    cell: &Arc<Cell>,
-    step: impl Fn(Option<&Transaction>, Moment) -> Result<Step, Blocked> + Send + Sync,
-) -> Result<Producer, ErrorCode> {
+    cell: &Arc<TxnCell>,
+    step: impl Fn(Option<&Transaction>, TransitionContext) -> Result<Transition, TransitionError>
+    + Send
+    + Sync,
+) -> Result<ProducerEpoch, ErrorCode> {
     let (mut fresh_id, mut deadline) = (None, None);
     loop {
         txns.topic.settled(&cell.id).await;
         let completed = cell.completed.notified();
-        let at = Moment {
+        let at = TransitionContext {
             wall_ms: txns.node.clock.now_ms(),
             fresh_id: fresh_id.take(),
         };
@@ -133,12 +137,12 @@ pub(super) async fn change(
         markers::begin(txns, cell);
         match applied {
             Ok(producer) => return cell.settle(txns).await.map(|()| producer),
-            Err(Blocked::Refused(code)) => return Err(code),
-            Err(Blocked::NeedsId) => {
+            Err(TransitionError::Refused(code)) => return Err(code),
+            Err(TransitionError::NeedsId) => {
                 fresh_id = Some(Box::pin(txns.node.fresh_producer_id()).await?);
             }
-            Err(Blocked::Busy) => {
-                let deadline = *deadline.get_or_insert_with(|| Instant::now() + PATIENCE);
+            Err(TransitionError::Busy) => {
+                let deadline = *deadline.get_or_insert_with(|| Instant::now() + MARKER_TIMEOUT);
                 timeout_at(deadline, completed)
                     .await
                     .map_err(|_| ErrorCode::ConcurrentTransactions)?;
@@ -149,27 +153,27 @@ pub(super) async fn change(
 
 fn apply(
     txns: &Transactions,
-    cell: &Cell,
-    step: impl FnOnce(Option<&Transaction>) -> Result<Step, Blocked>,
-) -> Result<Producer, Blocked> {
+    cell: &TxnCell,
+    step: impl FnOnce(Option<&Transaction>) -> Result<Transition, TransitionError>,
+) -> Result<ProducerEpoch, TransitionError> {
     let mut inner = cell.lock();
     if inner.is_gone {
-        return Err(Blocked::Refused(ErrorCode::NotCoordinator));
+        return Err(TransitionError::Refused(ErrorCode::NotCoordinator));
     }
     match step(inner.transaction.as_ref())? {
-        Step::Unchanged => {}
-        Step::To(next) => cell
+        Transition::Unchanged => {}
+        Transition::To(next) => cell
             .write(txns, &mut inner, Some(next))
-            .map_err(Blocked::Refused)?,
-        Step::AbortFirst(next) => {
+            .map_err(TransitionError::Refused)?,
+        Transition::AbortFirst(next) => {
             cell.write(txns, &mut inner, Some(next))
-                .map_err(Blocked::Refused)?;
-            return Err(Blocked::Busy);
+                .map_err(TransitionError::Refused)?;
+            return Err(TransitionError::Busy);
         }
     }
     inner
         .transaction
         .as_ref()
         .map(Transaction::successor)
-        .ok_or(Blocked::Refused(UNKNOWN))
+        .ok_or(TransitionError::Refused(UNKNOWN))
 }

@@ -13,14 +13,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_protocol::{ByteString, ErrorCode};
 
-use crate::{coordinator::own, replica::partition::Producer};
+use crate::{coordinator::own, replica::partition::ProducerEpoch};
 
 /// Partition indexes by topic name.
 pub(crate) type Partitions = BTreeMap<ByteString, BTreeSet<i32>>;
 
 /// The progress of the last transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum TxnPhase {
     Empty,
     Ongoing,
     /// The outcome is fixed, and the markers are being written.
@@ -32,7 +32,7 @@ pub(crate) enum Phase {
     },
 }
 
-impl Phase {
+impl TxnPhase {
     /// The phases with Kafka's names, in the order of Kafka's codes.
     pub(crate) const NAMED: [(Self, &str); 6] = [
         (Self::Empty, "Empty"),
@@ -59,16 +59,16 @@ impl Phase {
 /// The state of a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Transaction {
-    /// The producer; in [`Phase::Decided`], the one that the markers name.
-    pub(crate) producer: Producer,
+    /// The producer; in [`TxnPhase::Decided`], the one that the markers name.
+    pub(crate) producer: ProducerEpoch,
     /// The producer id that follows the markers, because they take the last epoch.
     pub(super) next_id: Option<i64>,
     /// The producer before the epoch last rose, if it may not have heard of that. It may repeat its request.
-    pub(super) earlier: Option<Producer>,
+    pub(super) earlier: Option<ProducerEpoch>,
     /// True if the epoch rose with the decision.
     pub(super) raised: bool,
     pub(crate) timeout_ms: i32,
-    pub(crate) phase: Phase,
+    pub(crate) phase: TxnPhase,
     pub(crate) partitions: Partitions,
     /// The wall clock at the start of the last transaction; −1 for none.
     pub(crate) started_ms: i64,
@@ -77,15 +77,15 @@ pub(crate) struct Transaction {
 
 /// The input of a transition beside its request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Moment {
+pub(super) struct TransitionContext {
     pub(super) wall_ms: i64,
-    /// An unused producer id, after [`Blocked::NeedsId`].
+    /// An unused producer id, after [`TransitionError::NeedsId`].
     pub(super) fresh_id: Option<i64>,
 }
 
 /// The result of a transition.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum Transition {
     Unchanged,
     To(Transaction),
     /// The request must be repeated once this abort is complete.
@@ -94,20 +94,20 @@ pub(super) enum Step {
 
 /// The reason that a transition did not happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Blocked {
+pub(super) enum TransitionError {
     Refused(ErrorCode),
     /// The markers of the last transaction are still being written.
     Busy,
     NeedsId,
 }
 
-const FENCED: Blocked = Blocked::Refused(ErrorCode::ProducerFenced);
-const INVALID: Blocked = Blocked::Refused(ErrorCode::InvalidTxnState);
+const FENCED: TransitionError = TransitionError::Refused(ErrorCode::ProducerFenced);
+const INVALID: TransitionError = TransitionError::Refused(ErrorCode::InvalidTxnState);
 
-impl Moment {
-    fn fresh(self) -> Result<Producer, Blocked> {
-        Ok(Producer {
-            id: self.fresh_id.ok_or(Blocked::NeedsId)?,
+impl TransitionContext {
+    fn fresh(self) -> Result<ProducerEpoch, TransitionError> {
+        Ok(ProducerEpoch {
+            id: self.fresh_id.ok_or(TransitionError::NeedsId)?,
             epoch: 0,
         })
     }
@@ -117,10 +117,10 @@ impl Transaction {
     /// Gives a transactional id to a producer. A `claimed` identity keeps it only if no other has taken it.
     pub(super) fn init(
         known: Option<&Self>,
-        claimed: Option<Producer>,
+        claimed: Option<ProducerEpoch>,
         timeout_ms: i32,
-        at: Moment,
-    ) -> Result<Step, Blocked> {
+        at: TransitionContext,
+    ) -> Result<Transition, TransitionError> {
         let producer = match known {
             None => at.fresh()?,
             Some(known) => {
@@ -129,27 +129,27 @@ impl Transaction {
                     return Err(FENCED);
                 }
                 match known.phase {
-                    Phase::Decided { .. } => return Err(Blocked::Busy),
-                    Phase::Ongoing => {
-                        return Ok(Step::AbortFirst(Self {
+                    TxnPhase::Decided { .. } => return Err(TransitionError::Busy),
+                    TxnPhase::Ongoing => {
+                        return Ok(Transition::AbortFirst(Self {
                             earlier: claimed,
                             ..known.decide_raising(false, at)?
                         }));
                     }
-                    Phase::Empty | Phase::Complete { .. } if repeats => known.producer,
-                    Phase::Empty | Phase::Complete { .. } => {
+                    TxnPhase::Empty | TxnPhase::Complete { .. } if repeats => known.producer,
+                    TxnPhase::Empty | TxnPhase::Complete { .. } => {
                         known.decide_raising(false, at)?.successor()
                     }
                 }
             }
         };
-        Ok(Step::To(Self {
+        Ok(Transition::To(Self {
             producer,
             next_id: None,
             earlier: claimed,
             raised: false,
             timeout_ms,
-            phase: Phase::Empty,
+            phase: TxnPhase::Empty,
             partitions: Partitions::new(),
             started_ms: -1,
             updated_ms: at.wall_ms,
@@ -157,12 +157,12 @@ impl Transaction {
     }
 
     /// Returns the producer that may begin the next transaction.
-    pub(super) fn successor(&self) -> Producer {
+    pub(super) fn successor(&self) -> ProducerEpoch {
         self.next_id
-            .map_or(self.producer, |id| Producer { id, epoch: 0 })
+            .map_or(self.producer, |id| ProducerEpoch { id, epoch: 0 })
     }
 
-    fn check(&self, producer: Producer) -> Result<(), Blocked> {
+    fn check(&self, producer: ProducerEpoch) -> Result<(), TransitionError> {
         let ids = [
             Some(self.producer.id),
             self.next_id,
@@ -173,7 +173,9 @@ impl Transaction {
         } else if ids.contains(&Some(producer.id)) {
             Err(FENCED)
         } else {
-            Err(Blocked::Refused(ErrorCode::InvalidProducerIdMapping))
+            Err(TransitionError::Refused(
+                ErrorCode::InvalidProducerIdMapping,
+            ))
         }
     }
 
@@ -187,15 +189,15 @@ impl Transaction {
     /// Checks that the producer is in a transaction that includes all these partitions.
     pub(super) fn verify(
         &self,
-        producer: Producer,
+        producer: ProducerEpoch,
         partitions: &Partitions,
-    ) -> Result<Step, Blocked> {
+    ) -> Result<Transition, TransitionError> {
         self.check(producer)?;
         let includes_all = partitions
             .iter()
             .all(|(topic, indexes)| indexes.iter().all(|index| self.includes(topic, *index)));
-        if self.phase == Phase::Ongoing && includes_all {
-            Ok(Step::Unchanged)
+        if self.phase == TxnPhase::Ongoing && includes_all {
+            Ok(Transition::Unchanged)
         } else {
             Err(INVALID)
         }
@@ -204,23 +206,23 @@ impl Transaction {
     /// Adds partitions; the first ones begin a transaction.
     pub(super) fn add(
         &self,
-        producer: Producer,
+        producer: ProducerEpoch,
         partitions: &Partitions,
-        at: Moment,
-    ) -> Result<Step, Blocked> {
+        at: TransitionContext,
+    ) -> Result<Transition, TransitionError> {
         match self.verify(producer, partitions) {
             Err(INVALID) => {}
             verified => return verified,
         }
         let started_ms = match self.phase {
-            Phase::Decided { .. } => return Err(Blocked::Busy),
-            Phase::Ongoing => self.started_ms,
-            Phase::Empty | Phase::Complete { .. } => at.wall_ms,
+            TxnPhase::Decided { .. } => return Err(TransitionError::Busy),
+            TxnPhase::Ongoing => self.started_ms,
+            TxnPhase::Empty | TxnPhase::Complete { .. } => at.wall_ms,
         };
         let mut next = Self {
             earlier: None,
             raised: false,
-            phase: Phase::Ongoing,
+            phase: TxnPhase::Ongoing,
             started_ms,
             updated_ms: at.wall_ms,
             ..self.clone()
@@ -231,53 +233,57 @@ impl Transaction {
                 .or_default()
                 .extend(indexes);
         }
-        Ok(Step::To(next))
+        Ok(Transition::To(next))
     }
 
     /// Decides the transaction. If the request `raises` the epoch, its repetition names the epoch before.
     pub(super) fn end(
         &self,
-        producer: Producer,
+        producer: ProducerEpoch,
         commits: bool,
         raises: bool,
-        at: Moment,
-    ) -> Result<Step, Blocked> {
+        at: TransitionContext,
+    ) -> Result<Transition, TransitionError> {
         let repeats = raises && Some(producer) == self.earlier;
         if !repeats {
             self.check(producer)?;
         }
         match self.phase {
-            Phase::Decided { commits: decided } | Phase::Complete { commits: decided }
+            TxnPhase::Decided { commits: decided } | TxnPhase::Complete { commits: decided }
                 if repeats || !raises =>
             {
                 match (decided, commits) {
-                    _ if decided == commits => Ok(Step::Unchanged),
+                    _ if decided == commits => Ok(Transition::Unchanged),
                     // The timeout came first. Clients treat that like fencing, and start over.
                     (false, true) if repeats => Err(FENCED),
                     _ => Err(INVALID),
                 }
             }
             _ if repeats => Err(FENCED),
-            Phase::Decided { .. } => Err(Blocked::Busy),
-            Phase::Ongoing if raises => self.decide_raising(commits, at).map(Step::To),
-            Phase::Ongoing => Ok(Step::To(Self {
-                phase: Phase::Decided { commits },
+            TxnPhase::Decided { .. } => Err(TransitionError::Busy),
+            TxnPhase::Ongoing if raises => self.decide_raising(commits, at).map(Transition::To),
+            TxnPhase::Ongoing => Ok(Transition::To(Self {
+                phase: TxnPhase::Decided { commits },
                 updated_ms: at.wall_ms,
                 ..self.clone()
             })),
             // The producer cannot know whether its first batch has reached a partition, and the new epoch fences that.
-            Phase::Empty | Phase::Complete { .. } if raises && !commits => Ok(Step::To(
-                self.decide_raising(false, at)?.complete(at.wall_ms),
-            )),
-            Phase::Empty | Phase::Complete { .. } => Err(INVALID),
+            TxnPhase::Empty | TxnPhase::Complete { .. } if raises && !commits => Ok(
+                Transition::To(self.decide_raising(false, at)?.complete(at.wall_ms)),
+            ),
+            TxnPhase::Empty | TxnPhase::Complete { .. } => Err(INVALID),
         }
     }
 
     /// Decides the transaction under the next epoch. Only markers get the last epoch, so an id can always be fenced.
-    pub(super) fn decide_raising(&self, commits: bool, at: Moment) -> Result<Self, Blocked> {
+    pub(super) fn decide_raising(
+        &self,
+        commits: bool,
+        at: TransitionContext,
+    ) -> Result<Self, TransitionError> {
         let epoch = self.producer.epoch.saturating_add(1);
         Ok(Self {
-            producer: Producer {
+            producer: ProducerEpoch {
                 epoch,
                 ..self.producer
             },
@@ -287,7 +293,7 @@ impl Transaction {
                 .map(|fresh| fresh.id),
             earlier: Some(self.producer),
             raised: true,
-            phase: Phase::Decided { commits },
+            phase: TxnPhase::Decided { commits },
             updated_ms: at.wall_ms,
             ..self.clone()
         })
@@ -298,8 +304,8 @@ impl Transaction {
         Self {
             producer: self.successor(),
             next_id: None,
-            phase: Phase::Complete {
-                commits: self.phase == Phase::Decided { commits: true },
+            phase: TxnPhase::Complete {
+                commits: self.phase == TxnPhase::Decided { commits: true },
             },
             partitions: Partitions::new(),
             updated_ms: wall_ms,

@@ -9,21 +9,21 @@ use broker_protocol::{
 };
 
 use super::{
-    state::{Blocked, Moment, Step},
+    state::{Transition, TransitionContext, TransitionError},
     *,
 };
 use crate::{
     Broker,
     cluster::topic_config::Overrides,
-    replica::partition::{Precondition, Producer},
+    replica::partition::{Precondition, ProducerEpoch},
     shared::Shared,
 };
 
-const AT: Moment = Moment {
+const AT: TransitionContext = TransitionContext {
     wall_ms: 5,
     fresh_id: None,
 };
-const LAST: Producer = Producer {
+const LAST: ProducerEpoch = ProducerEpoch {
     id: 7,
     epoch: i16::MAX - 1,
 };
@@ -32,8 +32,8 @@ fn orders() -> Partitions {
     [("orders".into(), [0].into())].into()
 }
 
-fn to(step: Result<Step, Blocked>) -> Transaction {
-    let Ok(Step::To(next)) = step else {
+fn to(step: Result<Transition, TransitionError>) -> Transaction {
+    let Ok(Transition::To(next)) = step else {
         panic!("{step:?}")
     };
     let (key, value) = (record::key(&"id".into()), record::value(&next));
@@ -46,7 +46,7 @@ fn to(step: Result<Step, Blocked>) -> Transaction {
 
 #[test]
 fn the_last_epoch_goes_to_the_markers_and_the_producer_gets_a_new_id() {
-    let with_id = Moment {
+    let with_id = TransitionContext {
         fresh_id: Some(8),
         ..AT
     };
@@ -54,29 +54,38 @@ fn the_last_epoch_goes_to_the_markers_and_the_producer_gets_a_new_id() {
         producer: LAST,
         ..to(Transaction::init(None, None, 1000, with_id))
     };
-    let successor = Producer { id: 8, epoch: 0 };
+    let successor = ProducerEpoch { id: 8, epoch: 0 };
     assert_eq!(
         to(Transaction::init(Some(&idle), Some(LAST), 1000, with_id)).producer,
         successor
     );
 
     let ongoing = to(idle.add(LAST, &orders(), AT));
-    assert_eq!(ongoing.end(LAST, true, true, AT), Err(Blocked::NeedsId));
+    assert_eq!(
+        ongoing.end(LAST, true, true, AT),
+        Err(TransitionError::NeedsId)
+    );
     let decided = to(ongoing.end(LAST, true, true, with_id));
     assert_eq!(
         (decided.producer.epoch, decided.successor()),
         (i16::MAX, successor)
     );
-    assert_eq!(decided.add(successor, &orders(), AT), Err(Blocked::Busy));
-    let complete = to(Ok(Step::To(decided.complete(6))));
-    assert_eq!(complete.end(LAST, true, true, AT), Ok(Step::Unchanged));
+    assert_eq!(
+        decided.add(successor, &orders(), AT),
+        Err(TransitionError::Busy)
+    );
+    let complete = to(Ok(Transition::To(decided.complete(6))));
+    assert_eq!(
+        complete.end(LAST, true, true, AT),
+        Ok(Transition::Unchanged)
+    );
     assert_eq!(
         complete.add(LAST, &orders(), AT),
-        Err(Blocked::Refused(ErrorCode::ProducerFenced))
+        Err(TransitionError::Refused(ErrorCode::ProducerFenced))
     );
     assert_eq!(
         to(complete.add(successor, &orders(), AT)).phase,
-        Phase::Ongoing
+        TxnPhase::Ongoing
     );
 }
 
@@ -98,7 +107,7 @@ fn kafkas_first_record_version_is_read() {
         .unwrap();
     assert_eq!(
         (read.producer, read.phase.name(), read.partitions),
-        (Producer { id: 9, epoch: 3 }, "PrepareCommit", orders())
+        (ProducerEpoch { id: 9, epoch: 3 }, "PrepareCommit", orders())
     );
 }
 
@@ -145,7 +154,7 @@ async fn a_batch_that_its_marker_has_overtaken_is_refused() {
     let broker = open(folder.path()).await;
     let (partition, producer) = (
         broker.topics.partition("orders", 0).unwrap(),
-        Producer { id: 7, epoch: 0 },
+        ProducerEpoch { id: 7, epoch: 0 },
     );
     let mut builder = BatchBuilder::new(Compression::None)
         .with_producer(7, 0, 0)

@@ -7,12 +7,12 @@ use broker_protocol::record::RecordBatch;
 use broker_replication::{EpochEnd, Log, Position, cut};
 use tracing::info;
 
-use super::{Now, Partition, Unavailable, Writer};
+use super::{AppendTime, Partition, PartitionError, Writer};
 
 /// A log as the rules of replication see it.
-pub(super) struct Epochs<'a>(pub(super) &'a PartitionReader);
+pub(super) struct EpochLog<'a>(pub(super) &'a PartitionReader);
 
-impl Log for Epochs<'_> {
+impl Log for EpochLog<'_> {
     fn start(&self) -> i64 {
         self.0.offsets().log_start
     }
@@ -39,7 +39,7 @@ impl Log for Epochs<'_> {
 
 /// The terms on which a follower fetched. The response applies only while they still hold.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Copied {
+pub(crate) struct FetchPosition {
     /// The leader epoch of the fetch.
     pub(crate) leader_epoch: i32,
     /// The follower's position in the fetch.
@@ -49,9 +49,9 @@ pub(crate) struct Copied {
 impl Partition {
     /// Returns the end of this replica's log, or of its undamaged part.
     pub(crate) fn position(&self) -> Position {
-        let sound_end = self.role().sound_end;
-        sound_end.map_or_else(
-            || Epochs(&self.reader).position(),
+        let first_corrupt_offset = self.role().first_corrupt_offset;
+        first_corrupt_offset.map_or_else(
+            || EpochLog(&self.reader).position(),
             |end| Position {
                 last_epoch: self.reader.leader_epoch_at(end - 1),
                 end,
@@ -65,7 +65,7 @@ impl Partition {
         if whole.last_epoch <= Some(epoch) {
             return whole;
         }
-        Epochs(&self.reader).position_until(epoch)
+        EpochLog(&self.reader).position_until(epoch)
     }
 
     /// Removes the records from `offset` on. Blocks on the disk.
@@ -82,7 +82,7 @@ impl Partition {
     fn as_follower<T>(
         &self,
         log: &mut PartitionLog,
-        from: Copied,
+        from: FetchPosition,
         change: impl FnOnce(&mut PartitionLog) -> broker_log::Result<T>,
     ) -> broker_log::Result<Option<T>> {
         let holds = matches!(self.writer(), Writer::Leader(_))
@@ -98,11 +98,11 @@ impl Partition {
     /// A batch is damaged or cannot follow the log end, or the log fails.
     pub(crate) fn copy(
         &self,
-        from: Copied,
+        from: FetchPosition,
         batches: &[RecordBatch],
         high_watermark: i64,
-        now: Now,
-    ) -> Result<bool, Unavailable> {
+        now: AppendTime,
+    ) -> Result<bool, PartitionError> {
         let append = |log: &mut PartitionLog| {
             let epoch_of = |batch: &RecordBatch| batch.header().partition_leader_epoch;
             for run in batches.chunk_by(|one, next| epoch_of(one) == epoch_of(next)) {
@@ -124,9 +124,13 @@ impl Partition {
     ///
     /// # Errors
     /// The log fails.
-    pub(crate) fn cut_back(&self, from: Copied, leader: EpochEnd) -> Result<(), Unavailable> {
+    pub(crate) fn cut_back(
+        &self,
+        from: FetchPosition,
+        leader: EpochEnd,
+    ) -> Result<(), PartitionError> {
         self.change_as_follower(from, |log| {
-            self.truncate(log, cut(&Epochs(&self.reader), leader))
+            self.truncate(log, cut(&EpochLog(&self.reader), leader))
         })
     }
 
@@ -134,7 +138,11 @@ impl Partition {
     ///
     /// # Errors
     /// The log fails.
-    pub(crate) fn start_again(&self, from: Copied, leader_start: i64) -> Result<(), Unavailable> {
+    pub(crate) fn start_again(
+        &self,
+        from: FetchPosition,
+        leader_start: i64,
+    ) -> Result<(), PartitionError> {
         self.change_as_follower(from, |log| {
             let message = "starting again at the leader's log start";
             info!(partition = %self.id, offset = leader_start, "{message}");
@@ -148,7 +156,11 @@ impl Partition {
     ///
     /// # Errors
     /// The log fails.
-    pub(crate) fn follow_start(&self, from: Copied, leader_start: i64) -> Result<(), Unavailable> {
+    pub(crate) fn follow_start(
+        &self,
+        from: FetchPosition,
+        leader_start: i64,
+    ) -> Result<(), PartitionError> {
         self.change_as_follower(from, |log| {
             let start = leader_start.min(log.high_watermark());
             log.advance_log_start(start).map(drop)
@@ -157,9 +169,9 @@ impl Partition {
 
     fn change_as_follower(
         &self,
-        from: Copied,
+        from: FetchPosition,
         change: impl FnOnce(&mut PartitionLog) -> broker_log::Result<()>,
-    ) -> Result<(), Unavailable> {
+    ) -> Result<(), PartitionError> {
         self.with_log_for_long(|log| self.as_follower(log, from, change).map(drop))
     }
 }

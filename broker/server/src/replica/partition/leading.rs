@@ -14,8 +14,10 @@ use prometheus::Histogram;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::{Interest, Partition, Role, Unavailable, Watch, Writer, following::Epochs};
-use crate::{clock::Clock, seldom::warn_seldom};
+use super::{
+    Interest, Partition, PartitionError, PartitionWatch, Role, Writer, following::EpochLog,
+};
+use crate::{clock::Clock, rate_limited::warn_rate_limited};
 
 /// The facts that all replicated partitions of a broker share.
 #[derive(Debug)]
@@ -54,7 +56,7 @@ impl Replication {
 
 /// A topic's terms for the leaders of its partitions.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Terms {
+pub(crate) struct LeaderSettings {
     pub(crate) min_isr: usize,
     /// The party that writes at the leader.
     pub(crate) writer: Writer,
@@ -66,18 +68,20 @@ impl Partition {
     /// Takes over an open log in a cluster. Nobody writes it until it has a role.
     pub(crate) fn replicated(
         mut log: PartitionLog,
-        (sound_end, checkpointed): (Option<i64>, i64),
+        (first_corrupt_offset, checkpointed): (Option<i64>, i64),
         replication: Arc<Replication>,
         flush_seconds: Histogram,
     ) -> Self {
-        log.set_high_watermark(sound_end.map_or(checkpointed, |end| end.min(checkpointed)));
+        log.set_high_watermark(
+            first_corrupt_offset.map_or(checkpointed, |end| end.min(checkpointed)),
+        );
         let leader_epoch = log.leader_epoch().unwrap_or(0);
         let mut partition = Self::new(log, leader_epoch, flush_seconds);
         partition.replication = Some(replication);
         *partition.role() = Role {
             writer: Writer::Nobody,
             leadership: None,
-            sound_end,
+            first_corrupt_offset,
             is_suspended: false,
         };
         partition
@@ -92,8 +96,8 @@ impl Partition {
         me: Life,
         state: &State,
         version: i32,
-        terms: Terms,
-    ) -> Result<(), Unavailable> {
+        terms: LeaderSettings,
+    ) -> Result<(), PartitionError> {
         let Some(replication) = &self.replication else {
             return Ok(());
         };
@@ -114,7 +118,9 @@ impl Partition {
             let mut role = self.role();
             // A leader keeps all that it has; a follower copies the damaged part again.
             let follows = matches!(writer, Writer::Leader(_));
-            if let Some(end) = role.sound_end.take_if(|_| follows || state.is_led_by(me))
+            if let Some(end) = role
+                .first_corrupt_offset
+                .take_if(|_| follows || state.is_led_by(me))
                 && follows
             {
                 info!(partition = %self.id, offset = end, "copying a damaged log again");
@@ -155,7 +161,7 @@ impl Partition {
     }
 
     fn warn_of_old(&self, state: &State) {
-        warn_seldom!(
+        warn_rate_limited!(
             partition = %self.id, stored = state.leader_epoch, known = self.leader_epoch(),
             "ignoring a state with an old leader epoch; ZooKeeper's data may be older than this log"
         );
@@ -195,7 +201,7 @@ impl Partition {
         self.settled().await;
         match self.with_log(|log| Ok(self.advance(log))) {
             Ok(true) => self.wake(),
-            Ok(false) | Err(Unavailable::Closed) => {}
+            Ok(false) | Err(PartitionError::Closed) => {}
             Err(error) => {
                 warn!(partition = %self.id, error = error.message(), "cannot move the high watermark");
             }
@@ -220,7 +226,7 @@ impl Partition {
         let (Some(leadership), Some(replication)) = (leadership, &self.replication) else {
             return Err(ErrorCode::NotLeaderOrFollower);
         };
-        let log = Epochs(&self.reader);
+        let log = EpochLog(&self.reader);
         let verdict = compare(&log, position);
         if verdict == Verdict::Continue {
             let now = replication.clock.monotonic();
@@ -242,7 +248,7 @@ impl Partition {
     }
 
     fn warn_of_uncommitted(&self, log: &PartitionLog) {
-        warn_seldom!(
+        warn_rate_limited!(
             partition = %self.id, readable_below = log.high_watermark(), log_end = log.log_end_offset(),
             "too few replicas are in sync to tell whether the last records are committed; until more return, \
              consumers get neither those records nor the latest offset"
@@ -324,27 +330,27 @@ impl Partition {
         end_offset: i64,
         leader_epoch: i32,
         deadline: Instant,
-    ) -> Result<(), Unavailable> {
-        let watch = Watch::new(vec![Arc::clone(self)], Interest::Commits);
+    ) -> Result<(), PartitionError> {
+        let watch = PartitionWatch::new(vec![Arc::clone(self)], Interest::Commits);
         loop {
             // Read the high watermark first: after a change of leader it may cover other records.
             let is_committed = self.reader.offsets().high_watermark >= end_offset;
             let epoch = self.as_leader(|leadership| leadership.stored().leader_epoch);
             if epoch != Some(leader_epoch) || self.is_closed() || self.is_offline() {
-                return Err(Unavailable::NotLeader);
+                return Err(PartitionError::NotLeader);
             }
             if is_committed {
                 return Ok(());
             }
             if !self.leads() {
-                return Err(Unavailable::NotLeader);
+                return Err(PartitionError::NotLeader);
             }
             if !self.has_quorum() {
-                return Err(Unavailable::TooFewReplicas);
+                return Err(PartitionError::TooFewReplicas);
             }
             let left = deadline.saturating_duration_since(Instant::now());
             if !watch.changed(left).await {
-                return Err(Unavailable::Unconfirmed);
+                return Err(PartitionError::Unconfirmed);
             }
         }
     }

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use broker_log::{ActiveProducer, PartitionLog, Visibility};
 use broker_protocol::record::RecordBatch;
 
-use super::{Now, Partition, Unavailable, Writer};
+use super::{AppendTime, Partition, PartitionError, Writer};
 
 /// The terms under which a mirror writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Right {
+pub(crate) struct MirrorGrant {
     pub(crate) mirror_epoch: i32,
     /// In a cluster, the epoch in which this broker leads.
     pub(crate) leader_epoch: Option<i32>,
@@ -20,7 +20,7 @@ impl Partition {
     ///
     /// # Errors
     /// The partition is closed or poisoned.
-    pub(crate) fn admit(&self, writer: Writer) -> Result<(), Unavailable> {
+    pub(crate) fn admit(&self, writer: Writer) -> Result<(), PartitionError> {
         self.with_log(|_| {
             self.role().writer = writer;
             Ok(())
@@ -30,19 +30,19 @@ impl Partition {
     /// [`Self::with_log`] for the mirror that may write.
     fn as_mirror<T>(
         &self,
-        right: Right,
-        change: impl FnOnce(&mut PartitionLog) -> Result<T, Unavailable>,
-    ) -> Result<T, Unavailable> {
+        right: MirrorGrant,
+        change: impl FnOnce(&mut PartitionLog) -> Result<T, PartitionError>,
+    ) -> Result<T, PartitionError> {
         self.with_log(|log| {
             if !self.leads()
                 || right
                     .leader_epoch
                     .is_some_and(|epoch| epoch != self.leader_epoch())
             {
-                return Ok(Err(Unavailable::NotLeader));
+                return Ok(Err(PartitionError::NotLeader));
             }
             if self.writer() != Writer::Mirror(right.mirror_epoch) {
-                return Ok(Err(Unavailable::Fenced));
+                return Ok(Err(PartitionError::Fenced));
             }
             Ok(change(log))
         })?
@@ -59,16 +59,16 @@ impl Partition {
     pub(crate) fn append_replicated(
         &self,
         batches: &[RecordBatch],
-        right: Right,
+        right: MirrorGrant,
         believed: Option<i64>,
-        now: Now,
-    ) -> Result<i64, Unavailable> {
+        now: AppendTime,
+    ) -> Result<i64, PartitionError> {
         let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
         let in_epoch = right.leader_epoch;
         let (log_end, moved) = self.as_mirror(right, |log| {
             let log_end_offset = log.log_end_offset();
             if let Some(believed) = believed.filter(|believed| *believed != log_end_offset) {
-                return Err(Unavailable::NotTheEnd {
+                return Err(PartitionError::NotTheEnd {
                     believed,
                     log_end_offset,
                 });
@@ -101,8 +101,8 @@ impl Partition {
     pub(crate) fn advance_mirrored_start(
         &self,
         offset: i64,
-        right: Right,
-    ) -> Result<(), Unavailable> {
+        right: MirrorGrant,
+    ) -> Result<(), PartitionError> {
         self.as_mirror(right, |log| {
             let offset = offset.min(log.high_watermark());
             Ok(log.advance_log_start(offset).map(drop)?)
@@ -114,7 +114,7 @@ impl Partition {
     ///
     /// # Errors
     /// The log fails, or the partition is closed or poisoned.
-    pub(crate) fn release(&self, leader_epoch: i32, now: Now) -> Result<(), Unavailable> {
+    pub(crate) fn release(&self, leader_epoch: i32, now: AppendTime) -> Result<(), PartitionError> {
         let moved = self.with_log(|log| {
             self.role().writer = Writer::Producers;
             self.leader_epoch.fetch_max(leader_epoch, Ordering::AcqRel);
@@ -147,13 +147,13 @@ impl Partition {
     ///
     /// # Errors
     /// It is not empty; otherwise as [`Self::append_replicated`].
-    pub(crate) fn begin_at(&self, offset: i64, right: Right) -> Result<(), Unavailable> {
+    pub(crate) fn begin_at(&self, offset: i64, right: MirrorGrant) -> Result<(), PartitionError> {
         self.as_mirror(right, |log| {
             if log.log_end_offset() == offset {
                 return Ok(());
             }
             if log.size_in_bytes() > 0 {
-                return Err(Unavailable::NotEmpty);
+                return Err(PartitionError::NotEmpty);
             }
             Ok(log.truncate_fully_and_start_at(offset)?)
         })?;
@@ -167,7 +167,12 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Self::append_replicated`].
-    pub(crate) fn skip_to(&self, offset: i64, right: Right, now: Now) -> Result<(), Unavailable> {
+    pub(crate) fn skip_to(
+        &self,
+        offset: i64,
+        right: MirrorGrant,
+        now: AppendTime,
+    ) -> Result<(), PartitionError> {
         let moved = self.as_mirror(right, |log| {
             match right.leader_epoch {
                 // Followers copy only records, so in a cluster the next batch makes the gap.

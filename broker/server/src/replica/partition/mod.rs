@@ -32,14 +32,14 @@ use prometheus::Histogram;
 use tokio::sync::OwnedMutexGuard;
 
 pub(crate) use self::{
-    following::Copied,
-    leading::{Replication, Terms},
-    mirroring::Right,
+    following::FetchPosition,
+    leading::{LeaderSettings, Replication},
+    mirroring::MirrorGrant,
     source_epochs::SourceEpochs,
-    transactions::{Pass, Producer},
-    watch::{Interest, Watch},
+    transactions::{ProducerEpoch, VerificationGuard},
+    watch::{Interest, PartitionWatch},
 };
-use crate::{pool::Pool, seldom::Seldom};
+use crate::{pool::BlockingPool, rate_limited::RateLimiter};
 
 mod following;
 mod leading;
@@ -50,7 +50,7 @@ mod watch;
 
 /// The reason that a partition refused an operation.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unavailable {
+pub(crate) enum PartitionError {
     /// Deleted, or the broker is going down.
     #[error("the partition has been closed")]
     Closed,
@@ -97,7 +97,7 @@ pub(crate) enum Unavailable {
     Log(#[from] broker_log::Error),
 }
 
-impl Unavailable {
+impl PartitionError {
     /// The code for the client.
     pub(crate) fn error_code(&self) -> ErrorCode {
         match self {
@@ -138,7 +138,7 @@ struct Role {
     writer: Writer,
     leadership: Option<Box<Leadership>>,
     /// The offset from which the log is damaged, until this replica follows or leads.
-    sound_end: Option<i64>,
+    first_corrupt_offset: Option<i64>,
     /// True while this leader serves no client, because it has probably been replaced (R12).
     is_suspended: bool,
 }
@@ -171,9 +171,9 @@ pub(crate) struct Partition {
     /// A replicated copy's source epochs, once this leader has read them. Held for the length of a mirror's request.
     pub(crate) source_epochs: tokio::sync::Mutex<Option<SourceEpochs>>,
     /// Limits the warnings about old timestamps.
-    warned: Seldom,
-    waiting: watch::Waiting,
-    transactions: transactions::Notes,
+    warned: RateLimiter,
+    waiting: watch::Waiters,
+    transactions: transactions::VerificationState,
     flush_seconds: Histogram,
 }
 
@@ -182,7 +182,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The moment of an append.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Now {
+pub(crate) struct AppendTime {
     /// By the wall clock, in milliseconds.
     pub(crate) wall_ms: i64,
     /// By the monotonic timer.
@@ -195,12 +195,12 @@ pub(crate) struct Precondition<'a> {
     /// The leader epoch on which the data depends.
     pub(crate) leader_epoch: Option<i32>,
     /// The passes of the transactional batches.
-    pub(crate) passes: &'a [&'a Pass],
+    pub(crate) passes: &'a [&'a VerificationGuard],
 }
 
 /// An append that succeeded.
 #[derive(Debug)]
-pub(crate) struct Placed {
+pub(crate) struct AppendInfo {
     /// The assigned offsets.
     pub(crate) appended: Appended,
     /// The leader epoch of the append.
@@ -211,7 +211,7 @@ pub(crate) struct Placed {
     hidden: bool,
 }
 
-impl Placed {
+impl AppendInfo {
     fn new(log: &PartitionLog, appended: Appended, leader_epoch: i32) -> Self {
         let unflushed = appended.end_offset > log.recovery_point();
         Self {
@@ -237,7 +237,7 @@ impl Partition {
             role: Mutex::new(Role {
                 writer: Writer::Producers,
                 leadership: None,
-                sound_end: None,
+                first_corrupt_offset: None,
                 is_suspended: false,
             }),
             replication: None,
@@ -251,9 +251,9 @@ impl Partition {
             flush_turn: Arc::default(),
             long_work: tokio::sync::Mutex::default(),
             source_epochs: tokio::sync::Mutex::default(),
-            warned: Seldom::new(),
-            waiting: watch::Waiting::default(),
-            transactions: transactions::Notes::default(),
+            warned: RateLimiter::new(),
+            waiting: watch::Waiters::default(),
+            transactions: transactions::VerificationState::default(),
             flush_seconds,
         }
     }
@@ -354,9 +354,9 @@ impl Partition {
     pub(crate) fn with_log<T>(
         &self,
         change: impl FnOnce(&mut PartitionLog) -> Result<T, broker_log::Error>,
-    ) -> Result<T, Unavailable> {
-        let mut guard = self.log.lock().map_err(|_| Unavailable::Poisoned)?;
-        let log = guard.as_mut().ok_or(Unavailable::Closed)?;
+    ) -> Result<T, PartitionError> {
+        let mut guard = self.log.lock().map_err(|_| PartitionError::Poisoned)?;
+        let log = guard.as_mut().ok_or(PartitionError::Closed)?;
         let changed = change(log);
         if log.is_offline() {
             self.wake_all();
@@ -369,7 +369,7 @@ impl Partition {
     pub(crate) fn with_log_for_long<T>(
         &self,
         change: impl FnOnce(&mut PartitionLog) -> Result<T, broker_log::Error>,
-    ) -> Result<T, Unavailable> {
+    ) -> Result<T, PartitionError> {
         let _long = self.long_work.blocking_lock();
         self.with_log(change)
     }
@@ -392,8 +392,8 @@ impl Partition {
         &self,
         batches: &[RecordBatch],
         precondition: Precondition<'_>,
-        now: Now,
-    ) -> Result<Vec<Result<Placed, Unavailable>>, Unavailable> {
+        now: AppendTime,
+    ) -> Result<Vec<Result<AppendInfo, PartitionError>>, PartitionError> {
         self.as_producer(precondition, |log, leader_epoch| {
             let outcomes = log.append(batches, leader_epoch, now.wall_ms)?;
             let new = batches
@@ -406,7 +406,7 @@ impl Partition {
                 now,
             );
             let placed = outcomes.into_iter().map(|outcome| match outcome {
-                Ok(appended) => Ok(Placed::new(log, appended, leader_epoch)),
+                Ok(appended) => Ok(AppendInfo::new(log, appended, leader_epoch)),
                 Err(rejected) => Err(self.rejected(rejected)),
             });
             Ok(placed.collect())
@@ -418,10 +418,10 @@ impl Partition {
         &self,
         batch: RecordBatch,
         precondition: Precondition<'_>,
-        now: Now,
-    ) -> Result<Placed, Unavailable> {
+        now: AppendTime,
+    ) -> Result<AppendInfo, PartitionError> {
         let outcome = self.append(&[batch], precondition, now)?.pop();
-        outcome.unwrap_or(Err(Unavailable::Poisoned))
+        outcome.unwrap_or(Err(PartitionError::Poisoned))
     }
 
     /// Runs an append in the present leader epoch, moves the high watermark and wakes the waiting requests.
@@ -429,7 +429,7 @@ impl Partition {
         &self,
         precondition: Precondition<'_>,
         append: impl FnOnce(&mut PartitionLog, i32) -> Result<T, broker_log::Error>,
-    ) -> Result<T, Unavailable> {
+    ) -> Result<T, PartitionError> {
         let (appended, moved) = self.with_log(|log| {
             if let Err(error) = self.check(precondition) {
                 return Ok(Err(error));
@@ -454,26 +454,26 @@ impl Partition {
             leader_epoch,
             passes,
         }: Precondition<'_>,
-    ) -> Result<(), Unavailable> {
+    ) -> Result<(), PartitionError> {
         let mut epochs = passes
             .iter()
             .map(|pass| pass.leader_epoch)
             .chain(leader_epoch);
         if self.writer() != Writer::Producers || epochs.any(|epoch| epoch != self.leader_epoch()) {
             return Err(if self.is_replicated() {
-                Unavailable::NotLeader
+                PartitionError::NotLeader
             } else {
-                Unavailable::Fenced
+                PartitionError::Fenced
             });
         }
         if passes.iter().any(|pass| pass.is_revoked()) {
-            return Err(Unavailable::TransactionEnded);
+            return Err(PartitionError::TransactionEnded);
         }
         Ok(())
     }
 
     /// Moves the high watermark after an append, and then counts its bytes for the waiting fetches.
-    fn note_appended(&self, log: &mut PartitionLog, bytes: u64, now: Now) {
+    fn note_appended(&self, log: &mut PartitionLog, bytes: u64, now: AppendTime) {
         self.advance(log);
         self.note_bytes(
             bytes,
@@ -482,8 +482,8 @@ impl Partition {
         );
     }
 
-    fn rejected(&self, source: Rejected) -> Unavailable {
-        Unavailable::Log(broker_log::Error::Rejected {
+    fn rejected(&self, source: Rejected) -> PartitionError {
+        PartitionError::Log(broker_log::Error::Rejected {
             topic: self.id.topic.clone(),
             partition: self.id.partition,
             source,
@@ -512,10 +512,10 @@ impl Partition {
     /// The log refuses writes, or the fsync failed, after which it refuses them.
     pub(crate) async fn flush_to(
         self: &Arc<Self>,
-        pool: &Pool,
+        pool: &BlockingPool,
         offset: i64,
         monotonic: Duration,
-    ) -> Result<(), Unavailable> {
+    ) -> Result<(), PartitionError> {
         let is_flushed = || self.flushed.load(Ordering::Acquire) >= offset;
         if is_flushed() {
             return Ok(());
@@ -526,14 +526,14 @@ impl Partition {
         }
         let this = Arc::clone(self);
         let flushed = pool.run(move || this.flush(turn, monotonic)).await;
-        flushed.unwrap_or(Err(Unavailable::Poisoned))
+        flushed.unwrap_or(Err(PartitionError::Poisoned))
     }
 
     /// Flushes the whole log; for the pool's threads.
     ///
     /// # Errors
     /// See [`Self::flush_to`].
-    pub(crate) fn flush_blocking(&self, monotonic: Duration) -> Result<(), Unavailable> {
+    pub(crate) fn flush_blocking(&self, monotonic: Duration) -> Result<(), PartitionError> {
         self.flush(
             Arc::clone(&self.flush_turn).blocking_lock_owned(),
             monotonic,
@@ -542,7 +542,7 @@ impl Partition {
 
     /// Prepares under the lock, fsyncs without it, then records the result under the lock and reveals the
     /// flushed records. `monotonic` is a time before the flush.
-    fn flush(&self, turn: OwnedMutexGuard<()>, monotonic: Duration) -> Result<(), Unavailable> {
+    fn flush(&self, turn: OwnedMutexGuard<()>, monotonic: Duration) -> Result<(), PartitionError> {
         let (flush, hidden) = self.with_log(|log| {
             let flush = log.begin_flush()?;
             Ok((flush, self.hidden_bytes.swap(0, Ordering::AcqRel)))

@@ -14,7 +14,7 @@ const MOST: usize = 4096;
 
 /// A run of records that one leader copied from one leader of the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Run {
+struct SourceEpochRun {
     leader_epoch: i32,
     offset: i64,
     source_epoch: i32,
@@ -24,7 +24,7 @@ struct Run {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SourceEpochs {
     /// Ordered by leader epoch and offset.
-    runs: Vec<Run>,
+    runs: Vec<SourceEpochRun>,
     /// The node's version; `None` if there is no node.
     #[serde(skip)]
     pub(crate) version: Option<i32>,
@@ -79,7 +79,7 @@ impl SourceEpochs {
             // Records from before leader epochs get epoch 0, as on a single broker.
             let source_epoch = source_epoch.max(0);
             if last.is_none_or(|last| last.source_epoch < source_epoch) {
-                new.runs.push(Run {
+                new.runs.push(SourceEpochRun {
                     leader_epoch,
                     offset,
                     source_epoch,

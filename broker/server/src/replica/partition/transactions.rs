@@ -1,7 +1,7 @@
 //! A partition's side of transactions: it admits their batches and takes their markers.
 //!
 //! A transactional batch that lands after its transaction's marker opens a transaction that nobody ends. So a writer
-//! first takes a [`Pass`], then asks the coordinator, and then appends. A marker in between revokes the pass (KIP-890).
+//! first takes a [`VerificationGuard`], then asks the coordinator, and then appends. A marker in between revokes the pass (KIP-890).
 
 use std::{
     collections::HashMap,
@@ -15,7 +15,7 @@ use std::{
 use broker_log::{ActiveProducer, Marker, PartitionLog};
 use broker_protocol::record::RecordBatch;
 
-use super::{Now, Partition, Placed, Precondition, Unavailable};
+use super::{AppendInfo, AppendTime, Partition, PartitionError, Precondition};
 
 /// The size of a marker in the log.
 const MARKER_BYTES: u64 = 78;
@@ -25,15 +25,15 @@ const MAX_DEFERRED: usize = 1024;
 
 /// A producer id and an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Producer {
+pub(crate) struct ProducerEpoch {
     pub(crate) id: i64,
     pub(crate) epoch: i16,
 }
 
 /// A producer's permission to append transactional batches until its next marker.
 #[derive(Debug)]
-pub(crate) struct Pass {
-    pub(crate) producer: Producer,
+pub(crate) struct VerificationGuard {
+    pub(crate) producer: ProducerEpoch,
     /// True if the log has the transaction open, which makes the coordinator's consent unnecessary.
     pub(crate) is_open: bool,
     /// The partition's leader epoch. Under another leader, a marker could have come without revoking the pass.
@@ -41,7 +41,7 @@ pub(crate) struct Pass {
     revoked: Arc<AtomicBool>,
 }
 
-impl Pass {
+impl VerificationGuard {
     /// Returns true if a marker of the producer has been appended since the pass was issued.
     pub(crate) fn is_revoked(&self) -> bool {
         self.revoked.load(Ordering::Acquire)
@@ -50,10 +50,10 @@ impl Pass {
 
 /// A partition's notes on transactions. Locked after the log.
 #[derive(Debug, Default)]
-pub(super) struct Notes(Mutex<Noted>);
+pub(super) struct VerificationState(Mutex<VerificationEntries>);
 
 #[derive(Debug, Default)]
-struct Noted {
+struct VerificationEntries {
     /// The flag that all passes of a producer id share.
     passes: HashMap<i64, Weak<AtomicBool>>,
     /// The lowest sequence that each producer must send again, because its coordinator could not be asked.
@@ -62,8 +62,8 @@ struct Noted {
     oldest: Option<(i64, Duration)>,
 }
 
-impl Notes {
-    fn lock(&self) -> MutexGuard<'_, Noted> {
+impl VerificationState {
+    fn lock(&self) -> MutexGuard<'_, VerificationEntries> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -97,10 +97,13 @@ impl Partition {
     ///
     /// # Errors
     /// The partition is closed or poisoned.
-    pub(crate) async fn pass(&self, producer: Producer) -> Result<Pass, Unavailable> {
+    pub(crate) async fn pass(
+        &self,
+        producer: ProducerEpoch,
+    ) -> Result<VerificationGuard, PartitionError> {
         self.settled().await;
         self.with_log(|log| {
-            Ok(Pass {
+            Ok(VerificationGuard {
                 producer,
                 is_open: log.open_transaction_epoch(producer.id) == Some(producer.epoch),
                 leader_epoch: self.leader_epoch(),
@@ -110,7 +113,7 @@ impl Partition {
     }
 
     /// Notes that a producer was told to send a transactional batch again.
-    pub(crate) fn defer(&self, producer: Producer, sequence: i32) {
+    pub(crate) fn defer(&self, producer: ProducerEpoch, sequence: i32) {
         let lowest = self
             .deferred(producer)
             .map_or(sequence, |known| known.min(sequence));
@@ -122,7 +125,7 @@ impl Partition {
     }
 
     /// Returns the lowest sequence that [`Self::defer`] has noted since the producer's last marker.
-    pub(crate) fn deferred(&self, producer: Producer) -> Option<i32> {
+    pub(crate) fn deferred(&self, producer: ProducerEpoch) -> Option<i32> {
         let known = self.transactions.lock().deferred.get(&producer.id).copied();
         known
             .filter(|(epoch, _)| *epoch == producer.epoch)
@@ -137,13 +140,13 @@ impl Partition {
         &self,
         marker: &Marker,
         precondition: Precondition<'_>,
-        now: Now,
-    ) -> Result<Placed, Unavailable> {
+        now: AppendTime,
+    ) -> Result<AppendInfo, PartitionError> {
         self.as_producer(precondition, |log, leader_epoch| {
             let appended = log.append_marker(marker, leader_epoch, now.wall_ms)?;
             self.transactions.revoke(marker.producer_id);
             self.note_appended(log, MARKER_BYTES, now);
-            Ok(Placed::new(log, appended, leader_epoch))
+            Ok(AppendInfo::new(log, appended, leader_epoch))
         })
     }
 
@@ -155,12 +158,12 @@ impl Partition {
         &self,
         batch: &RecordBatch,
         precondition: Precondition<'_>,
-        now: Now,
-    ) -> Result<Placed, Unavailable> {
+        now: AppendTime,
+    ) -> Result<AppendInfo, PartitionError> {
         self.as_producer(precondition, |log, leader_epoch| {
             let appended = log.append_unsequenced(batch, leader_epoch, now.wall_ms)?;
             self.note_appended(log, batch.bytes().len() as u64, now);
-            Ok(Placed::new(log, appended, leader_epoch))
+            Ok(AppendInfo::new(log, appended, leader_epoch))
         })
     }
 
@@ -168,7 +171,7 @@ impl Partition {
     ///
     /// # Errors
     /// The partition is closed or poisoned.
-    pub(crate) fn open_transactions(&self) -> Result<Vec<ActiveProducer>, Unavailable> {
+    pub(crate) fn open_transactions(&self) -> Result<Vec<ActiveProducer>, PartitionError> {
         self.with_log(|log| Ok(open_in(log)))
     }
 

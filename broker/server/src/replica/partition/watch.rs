@@ -22,9 +22,9 @@ pub(crate) enum Interest {
 
 /// One partition's waiting requests.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(Mutex<Vec<(Arc<Notify>, Interest)>>);
+pub(super) struct Waiters(Mutex<Vec<(Arc<Notify>, Interest)>>);
 
-impl Waiting {
+impl Waiters {
     fn lock(&self) -> MutexGuard<'_, Vec<(Arc<Notify>, Interest)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -57,12 +57,12 @@ impl Partition {
 
 /// One request's registration with the partitions it waits for; dropping it ends the registration.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct PartitionWatch {
     wake: Arc<Notify>,
     partitions: Vec<Arc<Partition>>,
 }
 
-impl Watch {
+impl PartitionWatch {
     /// Registers with all of `partitions`. A change after this returns wakes [`Self::changed`], also when that
     /// is not being awaited yet.
     pub(crate) fn new(partitions: Vec<Arc<Partition>>, interest: Interest) -> Self {
@@ -89,7 +89,7 @@ impl Watch {
     }
 }
 
-impl Drop for Watch {
+impl Drop for PartitionWatch {
     fn drop(&mut self) {
         for partition in &self.partitions {
             let mut waiting = partition.waiting.lock();

@@ -27,26 +27,26 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 
-use self::inbox::Inbox;
+use self::read_buffer::ReadBuffer;
 use crate::{
     config::security::ListenerConfig,
-    security::{Principal, Refusal, Session, subject},
+    security::{AuthFailure, Principal, SaslSession, subject},
     shared::Shared,
     wire::{
-        admission::Ticket,
-        handlers::{self, Answers, Context, Reply},
+        admission::AdmissionPermit,
+        handlers::{self, Context, Reply, Responses},
         stream::Stream,
     },
 };
 
-mod gather;
-mod inbox;
+mod linger;
+mod read_buffer;
 
 /// Timeout for the TLS shutdown.
 const GOODBYE: Duration = Duration::from_secs(1);
 
 /// File bytes sent per call, so that other connections are served in between.
-const SENT_AT_ONCE: usize = 1024 * 1024;
+const SENDFILE_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// Maximum number of requests handled together.
 const TOGETHER: usize = 64;
@@ -56,7 +56,7 @@ const OUTBOX: usize = 16 * 1024;
 
 /// The reason that the broker closed a connection.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Closed {
+pub(crate) enum CloseReason {
     /// The frame length is invalid.
     #[error(transparent)]
     BadLength(#[from] frame::Error),
@@ -80,25 +80,25 @@ pub(crate) enum Closed {
     Unauthenticated,
     /// The client could not authenticate.
     #[error("not authenticated: {0}")]
-    NotAuthenticated(Refusal),
+    NotAuthenticated(AuthFailure),
     /// The user was removed.
     #[error("the user was removed")]
     UserRemoved,
     /// The request was refused without a response.
     #[error(transparent)]
-    Refused(#[from] handlers::Refused),
+    Refused(#[from] handlers::FatalRequestError),
     /// The network failed.
     #[error("the connection failed")]
     Io(#[from] io::Error),
 }
 
-impl Closed {
+impl CloseReason {
     /// Returns the cause of an authentication failure, with the client's identity if known.
-    fn refusal(&self) -> Refusal {
+    fn refusal(&self) -> AuthFailure {
         if let Self::NotAuthenticated(refusal) = self {
             return refusal.clone();
         }
-        Refusal::new(self.to_string())
+        AuthFailure::new(self.to_string())
     }
 
     /// Returns true for handshake and authentication failures.
@@ -109,14 +109,14 @@ impl Closed {
                 | Self::UnexpectedTls
                 | Self::Unauthenticated
                 | Self::NotAuthenticated(_)
-                | Self::Refused(handlers::Refused::Unauthenticated { .. })
+                | Self::Refused(handlers::FatalRequestError::Unauthenticated { .. })
         )
     }
 }
 
 /// A newly accepted connection.
 #[derive(Debug)]
-pub(crate) struct Accepted {
+pub(crate) struct AcceptedSocket {
     /// Its socket.
     pub(crate) socket: TcpStream,
     /// The client's address.
@@ -124,15 +124,15 @@ pub(crate) struct Accepted {
     /// The listener that accepted it.
     pub(crate) listener: Arc<ListenerConfig>,
     /// Its slot within `max_connections`.
-    pub(crate) ticket: Ticket,
+    pub(crate) ticket: AdmissionPermit,
 }
 
 /// Serves one connection until the client disconnects, `stop` is cancelled or an error occurs.
 pub(crate) async fn run(
     shared: Arc<Shared>,
-    accepted: Accepted,
+    accepted: AcceptedSocket,
     stop: CancellationToken,
-) -> Result<(), Closed> {
+) -> Result<(), CloseReason> {
     let (peer, listener) = (accepted.peer, Arc::clone(&accepted.listener));
     let _panic_log = PanicLog(peer);
     let ended = serve(Arc::clone(&shared), accepted, stop).await;
@@ -148,11 +148,11 @@ pub(crate) async fn run(
 
 async fn serve(
     shared: Arc<Shared>,
-    accepted: Accepted,
+    accepted: AcceptedSocket,
     stop: CancellationToken,
-) -> Result<(), Closed> {
+) -> Result<(), CloseReason> {
     let deadline = Instant::now() + shared.config.authentication_timeout;
-    let Accepted {
+    let AcceptedSocket {
         socket,
         peer,
         listener,
@@ -165,10 +165,10 @@ async fn serve(
         () = stop.cancelled() => return Ok(()),
         secured = timeout_at(deadline, secure(&shared, socket, &listener)) => secured,
     };
-    let (stream, principal) = secured.map_err(|_| Closed::Unauthenticated)??;
-    let inbox = Inbox::new(&shared, &stop);
+    let (stream, principal) = secured.map_err(|_| CloseReason::Unauthenticated)??;
+    let inbox = ReadBuffer::new(&shared, &stop);
     let mut connection = Connection {
-        origin: Origin {
+        origin: ClientOrigin {
             shared,
             listener,
             principal,
@@ -191,18 +191,19 @@ async fn secure(
     shared: &Shared,
     socket: TcpStream,
     listener: &ListenerConfig,
-) -> Result<(Stream, Principal), Closed> {
+) -> Result<(Stream, Principal), CloseReason> {
     let tls = shared.security.tls();
     let Some(tls) = tls.filter(|_| listener.protocol.has_tls()) else {
         return Ok((Stream::Plain(socket), Principal::anonymous()));
     };
     let accepted = tls.acceptor(listener.protocol).accept(socket).await;
-    let stream = accepted.map_err(Closed::Handshake)?;
+    let stream = accepted.map_err(CloseReason::Handshake)?;
     let certificate = stream.get_ref().1.peer_certificates();
     let principal = match certificate.and_then(<[_]>::first) {
         None => Principal::anonymous(),
         Some(certificate) => {
-            let unnamed = || Closed::NotAuthenticated("a certificate without a subject".into());
+            let unnamed =
+                || CloseReason::NotAuthenticated("a certificate without a subject".into());
             Principal::user(&subject(certificate).ok_or_else(unnamed)?)
         }
     };
@@ -210,7 +211,7 @@ async fn secure(
 }
 
 /// The origin of a connection's requests, for the handlers.
-struct Origin {
+struct ClientOrigin {
     shared: Arc<Shared>,
     listener: Arc<ListenerConfig>,
     principal: Principal,
@@ -219,7 +220,7 @@ struct Origin {
     stop: CancellationToken,
 }
 
-impl Origin {
+impl ClientOrigin {
     fn context(&self) -> Context<'_> {
         Context {
             broker: &self.shared,
@@ -233,38 +234,45 @@ impl Origin {
 }
 
 struct Connection {
-    origin: Origin,
+    origin: ClientOrigin,
     stream: Stream,
     /// Requests not yet handled.
-    inbox: Inbox,
+    inbox: ReadBuffer,
     /// Responses not yet written.
     outbox: BytesMut,
 }
 
 impl Connection {
     /// Authenticates the client, then serves it until it disconnects or the broker stops.
-    async fn serve(&mut self, deadline: Instant, ticket: &Ticket) -> Result<(), Closed> {
+    async fn serve(
+        &mut self,
+        deadline: Instant,
+        ticket: &AdmissionPermit,
+    ) -> Result<(), CloseReason> {
         if !self.origin.listener.protocol.has_sasl() {
             return self.answer_all(Some(ticket)).await;
         }
         let known = timeout_at(deadline, self.authenticate(ticket)).await;
-        let Some(principal) = known.map_err(|_| Closed::Unauthenticated)?? else {
+        let Some(principal) = known.map_err(|_| CloseReason::Unauthenticated)?? else {
             return Ok(());
         };
         debug!(peer = %self.origin.peer, %principal, "client authenticated");
         let users = self.origin.shared.security.users();
         let removal = users.and_then(|users| users.removal_of(principal.name()));
-        let removal = removal.ok_or(Closed::UserRemoved)?;
+        let removal = removal.ok_or(CloseReason::UserRemoved)?;
         self.origin.principal = principal;
         tokio::select! {
             biased;
-            () = removal.cancelled() => Err(Closed::UserRemoved),
+            () = removal.cancelled() => Err(CloseReason::UserRemoved),
             ended = self.answer_all(None) => ended,
         }
     }
 
     /// Serves an admitted client. Its first request confirms the ticket if authentication has not.
-    async fn answer_all(&mut self, mut unconfirmed: Option<&Ticket>) -> Result<(), Closed> {
+    async fn answer_all(
+        &mut self,
+        mut unconfirmed: Option<&AdmissionPermit>,
+    ) -> Result<(), CloseReason> {
         self.inbox.trust();
         loop {
             if !self.inbox.has_request() {
@@ -277,7 +285,7 @@ impl Connection {
                 ticket.confirm();
             }
             let requests = self.together(request);
-            let Answers {
+            let Responses {
                 reply,
                 refused,
                 pause,
@@ -307,7 +315,7 @@ impl Connection {
     }
 
     /// Sends the responses, then handles no request for the time that a quota demands.
-    async fn throttle(&mut self, pause: Duration) -> Result<(), Closed> {
+    async fn throttle(&mut self, pause: Duration) -> Result<(), CloseReason> {
         self.origin.shared.metrics.state.clients.throttled.inc();
         self.send().await?;
         tokio::select! {
@@ -340,30 +348,33 @@ impl Connection {
     }
 
     /// Writes the pending responses.
-    async fn send(&mut self) -> Result<(), Closed> {
+    async fn send(&mut self) -> Result<(), CloseReason> {
         let patience = self.origin.shared.config.idle_timeout;
         write_all(&mut self.stream, &mut self.outbox, patience).await
     }
 
     /// Authenticates the client. Returns `None` if it disconnects or the broker stops.
-    async fn authenticate(&mut self, ticket: &Ticket) -> Result<Option<Principal>, Closed> {
-        let mut session = Session::Start;
+    async fn authenticate(
+        &mut self,
+        ticket: &AdmissionPermit,
+    ) -> Result<Option<Principal>, CloseReason> {
+        let mut session = SaslSession::Start;
         while let Some(frame) = self.inbox.next(&mut self.stream).await? {
             let reply = handlers::authenticate(&self.origin.context(), &mut session, frame)?;
             match session {
-                Session::Done(principal) => {
+                SaslSession::Done(principal) => {
                     ticket.confirm();
                     self.write(reply).await?;
                     return Ok(Some(principal));
                 }
-                Session::Failed(reason) => {
+                SaslSession::Failed(reason) => {
                     let sasl = self.origin.shared.config.sasl.as_ref();
                     tokio::time::sleep(sasl.map_or(Duration::ZERO, |sasl| sasl.failure_delay))
                         .await;
                     self.write(reply).await?;
-                    return Err(Closed::NotAuthenticated(reason));
+                    return Err(CloseReason::NotAuthenticated(reason));
                 }
-                Session::Start | Session::Chosen(_) | Session::Challenged { .. } => {
+                SaslSession::Start | SaslSession::Chosen(_) | SaslSession::Challenged { .. } => {
                     self.write(reply).await?;
                 }
             }
@@ -373,7 +384,7 @@ impl Connection {
 
     /// Handles requests, first sending pending responses if they have to wait. A disconnect releases the
     /// request's resources, but produced records are still appended, because the client may have used acks=0.
-    async fn answer(&mut self, requests: Vec<Bytes>) -> Result<Answers, Closed> {
+    async fn answer(&mut self, requests: Vec<Bytes>) -> Result<Responses, CloseReason> {
         let Self {
             origin,
             stream,
@@ -397,11 +408,11 @@ impl Connection {
         tokio::select! {
             biased;
             answers = dispatch => Ok(answers),
-            () = stream.client_left(inbox.unread()) => Err(Closed::ClientLeft),
+            () = stream.client_left(inbox.unread()) => Err(CloseReason::ClientLeft),
         }
     }
 
-    async fn write(&mut self, reply: Reply) -> Result<(), Closed> {
+    async fn write(&mut self, reply: Reply) -> Result<(), CloseReason> {
         let Reply {
             mut frame,
             files,
@@ -416,7 +427,7 @@ impl Connection {
             while before.has_remaining() {
                 let sending = self.stream.write_before_file(&mut before);
                 if at_once_or_within(patience, sending).await? == 0 {
-                    return Err(Closed::ClientLeft);
+                    return Err(CloseReason::ClientLeft);
                 }
             }
             send_file(&mut self.stream, &slice, patience).await?;
@@ -432,7 +443,7 @@ async fn write_all(
     stream: &mut Stream,
     bytes: &mut BytesMut,
     patience: Duration,
-) -> Result<(), Closed> {
+) -> Result<(), CloseReason> {
     if bytes.is_empty() {
         return Ok(());
     }
@@ -443,7 +454,7 @@ async fn write_all(
             Ok::<_, io::Error>(written)
         };
         if at_once_or_within(patience, sending).await? == 0 {
-            return Err(Closed::ClientLeft);
+            return Err(CloseReason::ClientLeft);
         }
     }
     Ok(())
@@ -453,13 +464,13 @@ async fn write_all(
 async fn at_once_or_within<T>(
     patience: Duration,
     sending: impl Future<Output = io::Result<T>>,
-) -> Result<T, Closed> {
+) -> Result<T, CloseReason> {
     let mut sending = pin!(sending);
     if let Poll::Ready(sent) = futures::poll!(sending.as_mut()) {
         return Ok(sent?);
     }
     let sent = timeout(patience, sending).await;
-    Ok(sent.map_err(|_| Closed::Idle)??)
+    Ok(sent.map_err(|_| CloseReason::Idle)??)
 }
 
 /// Sends a slice of a log, failing if there is no progress within `patience`.
@@ -467,16 +478,16 @@ async fn send_file(
     stream: &mut Stream,
     slice: &LogSlice,
     patience: Duration,
-) -> Result<(), Closed> {
+) -> Result<(), CloseReason> {
     let Some(file) = slice.file() else {
         return Ok(());
     };
     let mut done = 0;
     while done < slice.len() {
         let (position, len) = (slice.position() + done as u64, slice.len() - done);
-        let sending = stream.send_file(file, position, len.min(SENT_AT_ONCE));
+        let sending = stream.send_file(file, position, len.min(SENDFILE_CHUNK_BYTES));
         match at_once_or_within(patience, sending).await? {
-            0 => return Err(Closed::Io(io::ErrorKind::UnexpectedEof.into())),
+            0 => return Err(CloseReason::Io(io::ErrorKind::UnexpectedEof.into())),
             sent => done += sent,
         }
     }

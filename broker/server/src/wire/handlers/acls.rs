@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     access::{
-        Document,
+        AccessDocument,
         acl::{Acl, CLUSTER, Kind, Pattern, Permission, WILDCARD},
     },
     cluster::changes::access::add_acls,
@@ -200,7 +200,7 @@ pub(super) async fn delete(
     let mut deleted = Ok(Vec::new());
     if !valid.is_empty() {
         // An ACL that several filters match is reported under the first.
-        let take = move |document: &mut Document| -> Vec<Vec<_>> {
+        let take = move |document: &mut AccessDocument| -> Vec<Vec<_>> {
             valid
                 .iter()
                 .map(|filter| {

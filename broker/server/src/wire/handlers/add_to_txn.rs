@@ -20,7 +20,7 @@ use super::{Context, Operation, Resource, code_of, fenced_as};
 use crate::{
     cluster::topic_config::CONSUMER_OFFSETS,
     coordinator::transactions::{self, Partitions},
-    replica::partition::Producer,
+    replica::partition::ProducerEpoch,
 };
 
 /// First version that brokers send.
@@ -66,7 +66,7 @@ async fn add(
     transaction: AddPartitionsToTxnTransaction,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let (id, is_broker) = (&transaction.transactional_id, version >= FROM_BROKERS);
-    let producer = Producer {
+    let producer = ProducerEpoch {
         id: transaction.producer_id,
         epoch: transaction.producer_epoch,
     };
@@ -165,10 +165,10 @@ async fn add_group(
         .ok_or(ErrorCode::CoordinatorLoadInProgress)?;
     let partitions = [(
         ByteString::from_static(CONSUMER_OFFSETS),
-        [groups.home_of(&request.group_id)].into(),
+        [groups.partition_for(&request.group_id)].into(),
     )]
     .into();
-    let producer = Producer {
+    let producer = ProducerEpoch {
         id: request.producer_id,
         epoch: request.producer_epoch,
     };

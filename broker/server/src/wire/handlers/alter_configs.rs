@@ -37,10 +37,10 @@ pub(super) async fn handle(
         .resources
         .iter()
         .map(|resource| (resource.resource_type, &resource.resource_name));
-    let doubled = doubled(named);
+    let doubled = duplicates(named);
     let mut responses = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
-        let target = Target {
+        let target = ConfigTarget {
             kind: resource.resource_type,
             name: resource.resource_name,
             validate_only: request.validate_only,
@@ -67,7 +67,7 @@ pub(super) async fn handle(
 }
 
 /// The resource of a change.
-pub(super) struct Target {
+pub(super) struct ConfigTarget {
     /// Kafka's resource type.
     pub(super) kind: i8,
     /// Its name.
@@ -77,12 +77,12 @@ pub(super) struct Target {
 }
 
 /// The parts of a setting that both request types validate: its name, and the presence of a required value.
-pub(super) trait Setting {
+pub(super) trait ConfigEntry {
     fn name(&self) -> &ByteString;
     fn lacks_value(&self) -> bool;
 }
 
-impl Setting for AlterableConfig {
+impl ConfigEntry for AlterableConfig {
     fn name(&self) -> &ByteString {
         &self.name
     }
@@ -93,7 +93,7 @@ impl Setting for AlterableConfig {
 }
 
 /// The resources that a request names more than once.
-pub(super) fn doubled<'a>(
+pub(super) fn duplicates<'a>(
     named: impl Iterator<Item = (i8, &'a ByteString)>,
 ) -> HashSet<(i8, ByteString)> {
     let mut times: HashMap<(i8, &ByteString), usize> = HashMap::new();
@@ -109,9 +109,9 @@ pub(super) fn doubled<'a>(
 /// Refuses a client without the right, duplicate resources, duplicate settings and missing values.
 pub(super) fn check(
     context: &Context<'_>,
-    target: &Target,
+    target: &ConfigTarget,
     doubled: &HashSet<(i8, ByteString)>,
-    settings: &[impl Setting],
+    settings: &[impl ConfigEntry],
 ) -> Result<(), Refusal> {
     context.require(
         Operation::AlterConfigs,
@@ -137,7 +137,7 @@ pub(super) fn check(
 /// settings.
 pub(super) async fn change(
     context: &Context<'_>,
-    target: &Target,
+    target: &ConfigTarget,
     edit: impl Fn(&BrokerConfig, &Overrides) -> Result<Overrides, Refusal> + Send + 'static,
 ) -> Result<(), Refusal> {
     match target.kind {

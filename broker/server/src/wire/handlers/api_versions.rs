@@ -80,7 +80,7 @@ pub(super) fn too_new() -> ApiVersionsResponse {
 }
 
 fn rows(to_ours: bool) -> Vec<ApiVersion> {
-    let row = |row: &super::Served| ApiVersion {
+    let row = |row: &super::ServedApi| ApiVersion {
         api_key: row.api.code(),
         min_version: row.min,
         max_version: row.max,

@@ -18,8 +18,8 @@ use super::{
     refusal::{Refusal, invalid, outcome},
 };
 use crate::access::{
-    Document,
-    quota::{Entity, Measure, Scope},
+    AccessDocument,
+    quota::{QuotaEntity, QuotaKind, QuotaScope},
 };
 
 const USER: &str = "user";
@@ -32,9 +32,9 @@ const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
 /// A limit to set, or to remove.
-type Limit = (Measure, Option<f64>);
+type QuotaChange = (QuotaKind, Option<f64>);
 
-fn parts((users, clients): &Entity) -> [(&'static str, &Scope); 2] {
+fn parts((users, clients): &QuotaEntity) -> [(&'static str, &QuotaScope); 2] {
     [(USER, users), (CLIENT_ID, clients)]
 }
 
@@ -93,7 +93,7 @@ fn check(components: &[ComponentData]) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn matches(components: &[ComponentData], strict: bool, entity: &Entity) -> bool {
+fn matches(components: &[ComponentData], strict: bool, entity: &QuotaEntity) -> bool {
     let wanted = |kind: &str| {
         components
             .iter()
@@ -103,22 +103,22 @@ fn matches(components: &[ComponentData], strict: bool, entity: &Entity) -> bool 
         && parts(entity)
             .into_iter()
             .all(|(kind, scope)| match (wanted(kind), scope) {
-                (None, scope) => !strict || *scope == Scope::All,
-                (Some(_), Scope::All) => false,
-                (Some(component), Scope::Each) => {
+                (None, scope) => !strict || *scope == QuotaScope::All,
+                (Some(_), QuotaScope::All) => false,
+                (Some(component), QuotaScope::Each) => {
                     matches!(component.match_type, DEFAULT | SPECIFIED)
                 }
-                (Some(component), Scope::Named(name)) => {
+                (Some(component), QuotaScope::Named(name)) => {
                     component.match_type == SPECIFIED || component.name() == Some(name)
                 }
             })
 }
 
-fn entity_data((kind, scope): (&'static str, &Scope)) -> Option<EntityData> {
+fn entity_data((kind, scope): (&'static str, &QuotaScope)) -> Option<EntityData> {
     let entity_name = match scope {
-        Scope::Named(name) => Some(name.as_str().into()),
-        Scope::Each => None,
-        Scope::All => return None,
+        QuotaScope::Named(name) => Some(name.as_str().into()),
+        QuotaScope::Each => None,
+        QuotaScope::All => return None,
     };
     Some(EntityData {
         entity_type: ByteString::from_static(kind),
@@ -131,7 +131,7 @@ pub(super) async fn alter(
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
     let allowed = context.require(Operation::AlterConfigs, Resource::Cluster);
-    let read = |entry: &altered::EntryData| -> Result<(Entity, Vec<Limit>), Refusal> {
+    let read = |entry: &altered::EntryData| -> Result<(QuotaEntity, Vec<QuotaChange>), Refusal> {
         allowed.clone()?;
         Ok((entity(&entry.entity)?, limits(&entry.ops)?))
     };
@@ -162,7 +162,7 @@ pub(super) async fn alter(
     }
 }
 
-fn apply(document: &mut Document, changes: &[(Entity, Vec<Limit>)]) {
+fn apply(document: &mut AccessDocument, changes: &[(QuotaEntity, Vec<QuotaChange>)]) {
     for (entity, limits) in changes {
         let known = document.quotas.0.entry(entity.clone()).or_default();
         for &(measure, value) in limits {
@@ -175,20 +175,20 @@ fn apply(document: &mut Document, changes: &[(Entity, Vec<Limit>)]) {
     document.quotas.0.retain(|_, limits| !limits.is_empty());
 }
 
-fn entity(named: &[altered::EntityData]) -> Result<Entity, Refusal> {
+fn entity(named: &[altered::EntityData]) -> Result<QuotaEntity, Refusal> {
     let scope = |kind: &str| match named
         .iter()
         .find(|part| part.entity_type == kind)
         .map(|part| &part.entity_name)
     {
-        None => Scope::All,
-        Some(None) => Scope::Each,
-        Some(Some(name)) => Scope::Named(name.to_string()),
+        None => QuotaScope::All,
+        Some(None) => QuotaScope::Each,
+        Some(Some(name)) => QuotaScope::Named(name.to_string()),
     };
     let entity = (scope(USER), scope(CLIENT_ID));
     let given = parts(&entity)
         .iter()
-        .filter(|(_, scope)| **scope != Scope::All)
+        .filter(|(_, scope)| **scope != QuotaScope::All)
         .count();
     if given == 0 || given != named.len() {
         return invalid(
@@ -198,17 +198,17 @@ fn entity(named: &[altered::EntityData]) -> Result<Entity, Refusal> {
     Ok(entity)
 }
 
-fn limits(ops: &[OpData]) -> Result<Vec<Limit>, Refusal> {
-    let mut limits: Vec<Limit> = Vec::new();
+fn limits(ops: &[OpData]) -> Result<Vec<QuotaChange>, Refusal> {
+    let mut limits: Vec<QuotaChange> = Vec::new();
     for op in ops {
-        let Some(measure) = Measure::ALL
+        let Some(measure) = QuotaKind::ALL
             .into_iter()
             .find(|measure| op.key == measure.key())
         else {
             return invalid(format!(
                 "{} is not a quota of this broker; it has {}",
                 op.key,
-                Measure::ALL.map(Measure::key).join(", ")
+                QuotaKind::ALL.map(QuotaKind::key).join(", ")
             ));
         };
         if limits.iter().any(|(earlier, _)| *earlier == measure) {
@@ -216,7 +216,7 @@ fn limits(ops: &[OpData]) -> Result<Vec<Limit>, Refusal> {
         }
         let is_valid = op.value.is_finite()
             && op.value > 0.0
-            && (measure == Measure::RequestTime || op.value.fract() == 0.0);
+            && (measure == QuotaKind::RequestTime || op.value.fract() == 0.0);
         if !op.remove && !is_valid {
             return invalid(format!(
                 "{} must be above 0, and a number of bytes must be whole",

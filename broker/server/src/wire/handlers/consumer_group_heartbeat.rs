@@ -19,9 +19,9 @@ use uuid::Uuid;
 
 use super::{Context, Operation, Resource};
 use crate::{
-    coordinator::{ASSIGNORS, Heartbeat, Matched, Refusal, Requester, own},
+    coordinator::{ASSIGNORS, Heartbeat, HeartbeatError, PatternMatch, Requester, own},
     pattern::matching,
-    seldom::warn_seldom,
+    rate_limited::warn_rate_limited,
 };
 
 /// First version in which the client chooses its member id (KIP-1082).
@@ -47,24 +47,24 @@ pub(super) async fn handle(
             .consumer_heartbeat(&request.group_id, heartbeat, context)
             .await
     };
-    outcome
-        .await
-        .unwrap_or_else(|Refusal(code, message)| ConsumerGroupHeartbeatResponse {
+    outcome.await.unwrap_or_else(
+        |HeartbeatError(code, message)| ConsumerGroupHeartbeatResponse {
             error_code: code.code(),
             error_message: message.map(Into::into),
             ..ConsumerGroupHeartbeatResponse::default()
-        })
+        },
+    )
 }
 
 fn check(
     context: &Context<'_>,
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), Refusal> {
+) -> Result<(), HeartbeatError> {
     let require = |operation, resource| {
         context
             .require(operation, resource)
-            .map_err(|(code, message)| Refusal::new(code, message))
+            .map_err(|(code, message)| HeartbeatError::new(code, message))
     };
     require(Operation::Read, Resource::Group(&request.group_id))?;
     for topic in request.subscribed_topic_names.iter().flatten() {
@@ -105,14 +105,14 @@ fn check(
         ),
     ];
     if let Some((_, message)) = checks.into_iter().find(|(holds, _)| !holds) {
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(HeartbeatError::new(ErrorCode::InvalidRequest, message));
     }
     if request
         .server_assignor
         .as_ref()
         .is_some_and(|name| !ASSIGNORS.contains(&&**name))
     {
-        return Err(Refusal::new(
+        return Err(HeartbeatError::new(
             ErrorCode::UnsupportedAssignor,
             format!(
                 "the assignor is unknown; set group.remote.assignor to {}",
@@ -129,7 +129,7 @@ async fn match_pattern(
     context: &Context<'_>,
     group: &str,
     heartbeat: &Heartbeat,
-) -> Result<Option<Matched>, Refusal> {
+) -> Result<Option<PatternMatch>, HeartbeatError> {
     let stated = heartbeat.pattern.clone().map(|pattern| (pattern, None));
     let earlier = || {
         context
@@ -166,10 +166,13 @@ async fn match_pattern(
     {
         Ok(names) => Some(names.into_iter().collect()),
         Err(problem) if heartbeat.pattern.is_some() => {
-            return Err(Refusal::new(ErrorCode::InvalidRegularExpression, problem));
+            return Err(HeartbeatError::new(
+                ErrorCode::InvalidRegularExpression,
+                problem,
+            ));
         }
         Err(problem) => {
-            warn_seldom!(
+            warn_rate_limited!(
                 ?pattern,
                 problem,
                 "a subscription keeps the topics that it had"
@@ -177,7 +180,7 @@ async fn match_pattern(
             None
         }
     };
-    Ok(Some(Matched {
+    Ok(Some(PatternMatch {
         pattern,
         stamp,
         listed,

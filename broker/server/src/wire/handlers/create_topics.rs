@@ -18,7 +18,7 @@ use broker_protocol::{
 use super::{Context, Operation, Resource, describe_configs, refusal::Refusal};
 use crate::{
     cluster::{
-        changes::{self, Shape, Wish},
+        changes::{self, ReplicaAssignment, TopicSpec},
         topic_config::Overrides,
     },
     shared::Shared,
@@ -79,13 +79,13 @@ async fn create(
             Ok(overrides)
         })
         .map_err(|message| (ErrorCode::InvalidConfig, message))?;
-    let wish = Wish {
+    let spec = TopicSpec {
         name,
         shape,
         overrides,
         validate_only,
     };
-    let created = changes::create(&context.broker.node, wish).await;
+    let created = changes::create(&context.broker.node, spec).await;
     let created = created.map_err(|error| (error.error_code(), in_full(&error)))?;
     let may_see = context.may(Operation::DescribeConfigs, Resource::Topic(&topic.name));
     let result = CreatableTopicResult {
@@ -110,7 +110,10 @@ async fn create(
 }
 
 /// Validates the counts and the numbering of assignments.
-fn shape(config: &crate::BrokerConfig, topic: &CreatableTopic) -> Result<Shape, Refusal> {
+fn shape(
+    config: &crate::BrokerConfig,
+    topic: &CreatableTopic,
+) -> Result<ReplicaAssignment, Refusal> {
     if !topic.assignments.is_empty() {
         return assigned(topic);
     }
@@ -129,7 +132,7 @@ fn shape(config: &crate::BrokerConfig, topic: &CreatableTopic) -> Result<Shape, 
     usize::try_from(wanted)
         .ok()
         .filter(|wanted| *wanted > 0)
-        .map(|partitions| Shape::Spread { partitions, factor })
+        .map(|partitions| ReplicaAssignment::Spread { partitions, factor })
         .ok_or_else(|| {
             (
                 ErrorCode::InvalidPartitions,
@@ -138,7 +141,7 @@ fn shape(config: &crate::BrokerConfig, topic: &CreatableTopic) -> Result<Shape, 
         })
 }
 
-fn assigned(topic: &CreatableTopic) -> Result<Shape, Refusal> {
+fn assigned(topic: &CreatableTopic) -> Result<ReplicaAssignment, Refusal> {
     if topic.num_partitions != -1 || topic.replication_factor != -1 {
         let message = "with assignments, partitions and replication factor must be -1";
         return Err((ErrorCode::InvalidRequest, message.to_owned()));
@@ -152,7 +155,7 @@ fn assigned(topic: &CreatableTopic) -> Result<Shape, Refusal> {
         let message = "partitions must be numbered from 0, each once".to_owned();
         return Err((ErrorCode::InvalidReplicaAssignment, message));
     }
-    Ok(Shape::Assigned(
+    Ok(ReplicaAssignment::Assigned(
         assignments
             .into_iter()
             .map(|assignment| assignment.broker_ids.clone())
@@ -162,7 +165,7 @@ fn assigned(topic: &CreatableTopic) -> Result<Shape, Refusal> {
 
 fn describe(broker: &Shared, overrides: &Overrides) -> Vec<CreatableTopicConfigs> {
     let configs = describe_configs::topic_values(&broker.config, overrides);
-    let config = |described: describe_configs::Described| CreatableTopicConfigs {
+    let config = |described: describe_configs::DescribedConfig| CreatableTopicConfigs {
         name: ByteString::from_static(described.name),
         read_only: described.is_ours(),
         value: Some(described.value.into()),

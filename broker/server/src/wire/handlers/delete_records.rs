@@ -17,7 +17,7 @@ use broker_protocol::{
 use tracing::warn;
 
 use super::{Context, Operation};
-use crate::pool::Failed;
+use crate::pool::JobFailed;
 
 /// The offset that stands for the high watermark.
 const ALL: i64 = -1;
@@ -92,6 +92,6 @@ async fn delete(
             }
             Err(code)
         }
-        Err(Failed) => Err(ErrorCode::KafkaStorageError),
+        Err(JobFailed) => Err(ErrorCode::KafkaStorageError),
     }
 }

@@ -18,7 +18,7 @@ use super::{Context, Operation, Resource, once_each};
 use crate::{
     cluster::{
         file_store::MirrorOf,
-        topic_config::{Effect, KEYS, Kind, MIRROR, Overrides, bytes_as_long, unlimited},
+        topic_config::{ConfigType, Effect, KEYS, MIRROR, Overrides, bytes_as_long, unlimited},
         topics::Topic,
     },
     config::{BrokerConfig, security::ListenerConfig},
@@ -48,7 +48,7 @@ pub(super) fn resource_of(kind: i8, name: &str) -> Resource<'_> {
 }
 
 /// One setting and its value.
-pub(super) struct Described {
+pub(super) struct DescribedConfig {
     /// Kafka's name.
     pub(super) name: &'static str,
     /// The value as text.
@@ -56,11 +56,11 @@ pub(super) struct Described {
     /// Kafka's code for the value's source.
     pub(super) source: i8,
     default: String,
-    kind: Kind,
+    kind: ConfigType,
     documentation: String,
 }
 
-impl Described {
+impl DescribedConfig {
     /// Returns true if Kafka lacks the setting. Such settings are described as read-only although they can be
     /// changed: tools that copy a topic's settings to Kafka leave read-only ones out.
     pub(super) fn is_ours(&self) -> bool {
@@ -72,7 +72,7 @@ pub(super) fn handle(
     context: &Context<'_>,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
-    let wants = Wants {
+    let wants = DescribeOptions {
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
@@ -103,7 +103,7 @@ pub(super) fn handle(
 }
 
 #[derive(Clone, Copy)]
-struct Wants {
+struct DescribeOptions {
     synonyms: bool,
     documentation: bool,
 }
@@ -111,7 +111,7 @@ struct Wants {
 fn describe(
     context: &Context<'_>,
     resource: &DescribeConfigsResource,
-    wants: Wants,
+    wants: DescribeOptions,
 ) -> Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, String)> {
     context.require(
         Operation::DescribeConfigs,
@@ -124,7 +124,7 @@ fn describe(
         .configuration_keys
         .as_ref()
         .filter(|keys| !keys.is_empty());
-    let chosen = |described: &Described| {
+    let chosen = |described: &DescribedConfig| {
         wanted.is_none_or(|keys| keys.iter().any(|key| **key == *described.name))
     };
     match resource.resource_type {
@@ -166,7 +166,7 @@ fn describe(
 pub(super) fn topic_values(
     config: &BrokerConfig,
     overrides: &Overrides,
-) -> impl Iterator<Item = Described> {
+) -> impl Iterator<Item = DescribedConfig> {
     KEYS.iter().map(move |key| {
         let default = key.default(config);
         let value = overrides.get(key.name);
@@ -174,7 +174,7 @@ pub(super) fn topic_values(
         if key.effect == Effect::Kept {
             documentation.push_str(" Stored and reported, but has no effect in this version.");
         }
-        Described {
+        DescribedConfig {
             name: key.name,
             source: if value.is_some() {
                 FROM_TOPIC
@@ -190,31 +190,31 @@ pub(super) fn topic_values(
 }
 
 /// The setting of a topic that is a mirror's copy.
-fn mirror_value(mirror: &MirrorOf) -> Described {
-    Described {
+fn mirror_value(mirror: &MirrorOf) -> DescribedConfig {
+    DescribedConfig {
         name: MIRROR,
         value: mirror.cluster_id.clone(),
         source: FROM_TOPIC,
         default: String::new(),
-        kind: Kind::Text,
+        kind: ConfigType::Text,
         documentation: "logferry only: the source cluster of this mirrored topic. Delete the setting to promote the topic."
             .to_owned(),
     }
 }
 
 /// The setting by which a reader from a copy's source finds the end of the copied records in a cluster.
-fn last_epoch_value(topic: &Topic) -> Option<Described> {
+fn last_epoch_value(topic: &Topic) -> Option<DescribedConfig> {
     let origin = &topic.view.as_ref()?.origin;
     let last = match origin.mirror {
         Some(_) => -1,
         None => origin.promoted_in? - 1,
     };
-    Some(Described {
+    Some(DescribedConfig {
         name: MIRROR_LAST_EPOCH,
         value: last.to_string(),
         source: FROM_DEFAULT,
         default: last.to_string(),
-        kind: Kind::Int,
+        kind: ConfigType::Int,
         documentation:
             "logferry only: the last leader epoch of the copied records; -1 until the promotion."
                 .to_owned(),
@@ -222,57 +222,57 @@ fn last_epoch_value(topic: &Topic) -> Option<Described> {
 }
 
 /// The settings of logs.
-fn log_rows(config: &BrokerConfig) -> Vec<(&'static str, Kind, String)> {
+fn log_rows(config: &BrokerConfig) -> Vec<(&'static str, ConfigType, String)> {
     vec![
         (
             "log.cleaner.backoff.ms",
-            Kind::Long,
+            ConfigType::Long,
             millis(config.compaction_interval).to_string(),
         ),
         (
             "log.cleaner.dedupe.buffer.size",
-            Kind::Long,
+            ConfigType::Long,
             bytes_as_long(config.compaction_memory).to_string(),
         ),
         (
             "log.dirs",
-            Kind::List,
+            ConfigType::List,
             config.data_dir.display().to_string(),
         ),
         (
             "log.flush.interval.ms",
-            Kind::Long,
+            ConfigType::Long,
             millis(config.flush_interval).to_string(),
         ),
         (
             "log.retention.bytes",
-            Kind::Long,
+            ConfigType::Long,
             unlimited(bytes_as_long(config.retention_bytes)),
         ),
         (
             "log.retention.check.interval.ms",
-            Kind::Long,
+            ConfigType::Long,
             millis(config.retention_check_interval).to_string(),
         ),
         (
             "log.retention.ms",
-            Kind::Long,
+            ConfigType::Long,
             unlimited(millis(config.retention_age)),
         ),
         (
             "log.roll.ms",
-            Kind::Long,
+            ConfigType::Long,
             millis(config.segment_age).to_string(),
         ),
         (
             "log.segment.bytes",
-            Kind::Int,
+            ConfigType::Int,
             config.segment_bytes.as_u64().to_string(),
         ),
     ]
 }
 
-fn broker_values(context: &Context<'_>) -> Vec<Described> {
+fn broker_values(context: &Context<'_>) -> Vec<DescribedConfig> {
     let defaults = rows(&BrokerConfig::default(), |listener| listener.listen.clone());
     let (host, port) = context.advertised();
     let reached = format!("{host}:{port}");
@@ -288,7 +288,7 @@ fn broker_values(context: &Context<'_>) -> Vec<Described> {
         values
             .into_iter()
             .zip(defaults)
-            .map(|((name, kind, value), (_, _, default))| Described {
+            .map(|((name, kind, value), (_, _, default))| DescribedConfig {
                 name,
                 source: if value == default {
                     FROM_DEFAULT
@@ -306,7 +306,7 @@ fn broker_values(context: &Context<'_>) -> Vec<Described> {
 fn rows(
     config: &BrokerConfig,
     advertised: impl Fn(&ListenerConfig) -> String,
-) -> Vec<(&'static str, Kind, String)> {
+) -> Vec<(&'static str, ConfigType, String)> {
     let listeners = config.all_listeners();
     let listed = |entry: &dyn Fn(&ListenerConfig) -> String| {
         let entries: Vec<String> = listeners.iter().map(entry).collect();
@@ -316,64 +316,68 @@ fn rows(
     let mut rows = vec![
         (
             "advertised.listeners",
-            Kind::List,
+            ConfigType::List,
             listed(&|listener| format!("{}://{}", listener.name, advertised(listener))),
         ),
         (
             "auto.create.topics.enable",
-            Kind::Boolean,
+            ConfigType::Boolean,
             config.auto_create_topics.to_string(),
         ),
         (
             "connections.max.idle.ms",
-            Kind::Long,
+            ConfigType::Long,
             millis(config.idle_timeout).to_string(),
         ),
         (
             "default.replication.factor",
-            Kind::Int,
+            ConfigType::Int,
             config
                 .cluster
                 .as_ref()
                 .map_or(1, |cluster| cluster.replication_factor)
                 .to_string(),
         ),
-        ("fetch.max.bytes", Kind::Int, size(config.fetch_max_bytes)),
+        (
+            "fetch.max.bytes",
+            ConfigType::Int,
+            size(config.fetch_max_bytes),
+        ),
         (
             "listeners",
-            Kind::List,
+            ConfigType::List,
             listed(&|listener| format!("{}://{}", listener.name, listener.listen)),
         ),
         (
             "max.connections",
-            Kind::Int,
+            ConfigType::Int,
             config.max_connections.to_string(),
         ),
         (
             "max.incremental.fetch.session.cache.slots",
-            Kind::Int,
+            ConfigType::Int,
             config.max_fetch_sessions.to_string(),
         ),
         (
             "message.max.bytes",
-            Kind::Int,
+            ConfigType::Int,
             size(config.max_message_bytes),
         ),
-        ("min.insync.replicas", Kind::Int, "1".to_owned()),
-        ("node.id", Kind::Int, config.node_id.to_string()),
+        ("min.insync.replicas", ConfigType::Int, "1".to_owned()),
+        ("node.id", ConfigType::Int, config.node_id.to_string()),
         (
             "num.partitions",
-            Kind::Int,
+            ConfigType::Int,
             config.num_partitions.to_string(),
         ),
         (
             "queued.max.request.bytes",
-            Kind::Long,
+            ConfigType::Long,
             size(config.request_bytes_in_flight),
         ),
         (
             "socket.request.max.bytes",
-            Kind::Int,
+            ConfigType::Int,
             size(config.max_request_bytes),
         ),
     ];
@@ -382,8 +386,12 @@ fn rows(
     rows
 }
 
-fn result(described: Described, read_only: bool, wants: Wants) -> DescribeConfigsResourceResult {
-    let Described {
+fn result(
+    described: DescribedConfig,
+    read_only: bool,
+    wants: DescribeOptions,
+) -> DescribeConfigsResourceResult {
+    let DescribedConfig {
         name,
         value,
         source,

@@ -16,7 +16,7 @@ use broker_protocol::{
 };
 
 use super::{Context, Operation, Resource};
-use crate::{cluster::topics::Topic, pool::Failed, shared::Shared};
+use crate::{cluster::topics::Topic, pool::JobFailed, shared::Shared};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -34,7 +34,7 @@ pub(super) async fn handle(
         .pool
         .run(move || describe(&broker, request))
         .await;
-    let result = described.unwrap_or_else(|Failed| DescribeLogDirsResult {
+    let result = described.unwrap_or_else(|JobFailed| DescribeLogDirsResult {
         error_code: ErrorCode::KafkaStorageError.code(),
         ..DescribeLogDirsResult::default()
     });

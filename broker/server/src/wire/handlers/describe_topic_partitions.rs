@@ -16,7 +16,7 @@ use broker_protocol::{
 };
 
 use super::{Context, Operation, Resource};
-use crate::cluster::{layout::Placement, topics::Topic};
+use crate::cluster::{metadata::Placement, topics::Topic};
 
 /// Limit on partitions per response. Kafka: `max.request.partition.size.limit`.
 const MAX_PARTITIONS: i32 = 2000;

@@ -12,13 +12,13 @@ use bytes::{Bytes, BytesMut};
 use tracing::trace;
 
 use super::{
-    Context, SERVED, Served, api_versions, produce,
-    reply::{Refused, Reply, encode, reply},
-    routes::Call,
+    Context, SERVED, ServedApi, api_versions, produce,
+    reply::{FatalRequestError, Reply, encode, reply},
+    routes::RoutedRequest,
     sasl_authenticate, sasl_handshake,
     throttle::{Throttle, announce},
 };
-use crate::{access::quota::Measure, security::Session};
+use crate::{access::quota::QuotaKind, security::SaslSession};
 
 /// The keys of the APIs that share consumers and their tools send (KIP-932).
 const SHARE_GROUPS: [i16; 7] = [76, 77, 78, 79, 90, 91, 92];
@@ -26,9 +26,9 @@ const SHARE_GROUPS: [i16; 7] = [76, 77, 78, 79, 90, 91, 92];
 /// Decodes one request, runs its handler and encodes the response. Returns `None` for acks=0.
 ///
 /// Cancel safe: an append or topic change that has started completes, and only its response is lost.
-async fn dispatch(context: &Context<'_>, body: Bytes) -> Result<Option<Reply>, Refused> {
+async fn dispatch(context: &Context<'_>, body: Bytes) -> Result<Option<Reply>, FatalRequestError> {
     let begun = Instant::now();
-    let mut counted = Counted::begin(context, &body);
+    let mut counted = RequestMetrics::begin(context, &body);
     let answered = dispatch_counted(context, body, &mut counted).await;
     counted.end_with(
         context,
@@ -57,28 +57,28 @@ pub(crate) fn has_records(begun: &[u8]) -> bool {
 
 /// The responses to one or more requests.
 #[derive(Debug)]
-pub(crate) struct Answers {
+pub(crate) struct Responses {
     /// The concatenated responses, or `None` if no request needs one.
     pub(crate) reply: Option<Reply>,
     /// The reason that the following request was refused.
-    pub(crate) refused: Option<Refused>,
+    pub(crate) refused: Option<FatalRequestError>,
     /// The pause that a quota demands before the next request.
     pub(crate) pause: Duration,
 }
 
 /// Like [`dispatch`], but also accepts consecutive requests of one connection that all satisfy
 /// [`is_produce`]. Their batches are written together.
-pub(crate) async fn dispatch_all(context: &Context<'_>, mut bodies: Vec<Bytes>) -> Answers {
+pub(crate) async fn dispatch_all(context: &Context<'_>, mut bodies: Vec<Bytes>) -> Responses {
     let Some(body) = bodies.pop_if(|body| !is_produce(body)) else {
         return dispatch_produce(context, bodies).await;
     };
     match dispatch(context, body).await {
-        Ok(reply) => Answers {
+        Ok(reply) => Responses {
             pause: reply.as_ref().map_or(Duration::ZERO, |reply| reply.pause),
             reply,
             refused: None,
         },
-        Err(refused) => Answers {
+        Err(refused) => Responses {
             reply: None,
             refused: Some(refused),
             pause: Duration::ZERO,
@@ -86,13 +86,13 @@ pub(crate) async fn dispatch_all(context: &Context<'_>, mut bodies: Vec<Bytes>) 
     }
 }
 
-async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Answers {
+async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Responses {
     let begun = Instant::now();
     let mut headers = Vec::with_capacity(bodies.len());
     let mut requests = Vec::with_capacity(bodies.len());
     let mut malformed = None;
     for mut body in bodies {
-        let (mut counted, bytes) = (Counted::begin(context, &body), body.len());
+        let (mut counted, bytes) = (RequestMetrics::begin(context, &body), body.len());
         let decoded = read_header(context, &mut body).and_then(|(header, api)| {
             counted.api = Some(api);
             let request = Message::decode(&mut body, header.api_version)?;
@@ -117,7 +117,7 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Answers 
     let mut frame = BytesMut::new();
     let (mut refused, mut pause) = (None, Duration::ZERO);
     for ((throttle, header, counted, bytes), response) in headers.into_iter().zip(responses) {
-        let own = throttle.pause(Some((Measure::BytesIn, bytes)));
+        let own = throttle.pause(Some((QuotaKind::BytesIn, bytes)));
         pause = pause.max(own);
         let before = frame.len();
         let encoded = response.and_then(|response| match response {
@@ -141,7 +141,7 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Answers 
         refused.get_or_insert(error);
     }
     let reply = Some(Reply::whole(frame, Vec::new())).filter(|reply| reply.len() > 0);
-    Answers {
+    Responses {
         reply,
         refused,
         pause,
@@ -149,11 +149,11 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Answers 
 }
 
 /// The metrics of one request.
-struct Counted {
+struct RequestMetrics {
     api: Option<ApiKey>,
 }
 
-impl Counted {
+impl RequestMetrics {
     fn begin(context: &Context<'_>, body: &Bytes) -> Self {
         let bytes = body.len() + frame::PREFIX_LEN;
         context.broker.metrics.bytes_in.inc_by(bytes as u64);
@@ -179,7 +179,7 @@ impl Counted {
     fn end_with(
         self,
         context: &Context<'_>,
-        answered: Result<Option<&Reply>, &Refused>,
+        answered: Result<Option<&Reply>, &FatalRequestError>,
         taken: Duration,
     ) {
         match answered {
@@ -193,8 +193,8 @@ impl Counted {
 async fn dispatch_counted(
     context: &Context<'_>,
     mut body: Bytes,
-    counted: &mut Counted,
-) -> Result<Option<Reply>, Refused> {
+    counted: &mut RequestMetrics,
+) -> Result<Option<Reply>, FatalRequestError> {
     let (header, api) = read_header(context, &mut body)?;
     counted.api = Some(api);
     let version = header.api_version;
@@ -205,7 +205,7 @@ async fn dispatch_counted(
         return produce::refuse_old(body, &header);
     }
     let throttle = Throttle::of(context, &header);
-    let call = Call {
+    let call = RoutedRequest {
         context,
         header: &header,
         throttle: &throttle,
@@ -216,11 +216,11 @@ async fn dispatch_counted(
 /// Handles one request from an unauthenticated client; `session` holds the SASL state.
 pub(crate) fn authenticate(
     context: &Context<'_>,
-    session: &mut Session,
+    session: &mut SaslSession,
     body: Bytes,
-) -> Result<Reply, Refused> {
+) -> Result<Reply, FatalRequestError> {
     let begun = Instant::now();
-    let mut counted = Counted::begin(context, &body);
+    let mut counted = RequestMetrics::begin(context, &body);
     let answered = authenticate_counted(context, session, body, &mut counted);
     counted.end_with(context, answered.as_ref().map(Some), begun.elapsed());
     answered
@@ -228,10 +228,10 @@ pub(crate) fn authenticate(
 
 fn authenticate_counted(
     context: &Context<'_>,
-    session: &mut Session,
+    session: &mut SaslSession,
     mut body: Bytes,
-    counted: &mut Counted,
-) -> Result<Reply, Refused> {
+    counted: &mut RequestMetrics,
+) -> Result<Reply, FatalRequestError> {
     let (header, api) = read_header(context, &mut body)?;
     counted.api = Some(api);
     let version = header.api_version;
@@ -252,21 +252,21 @@ fn authenticate_counted(
         let response = sasl_authenticate::handle(context, session, &request);
         return Ok(reply(&response, version, &header)?);
     }
-    Err(Refused::Unauthenticated { api })
+    Err(FatalRequestError::Unauthenticated { api })
 }
 
 /// The header of a request, and which of the served APIs it is for.
 fn read_header(
     context: &Context<'_>,
     body: &mut Bytes,
-) -> Result<(RequestHeader, ApiKey), Refused> {
+) -> Result<(RequestHeader, ApiKey), FatalRequestError> {
     let header = RequestHeader::decode(body)?;
     let version = header.api_version;
     let row = SERVED.iter().find(|row| row.api.code() == header.api_key);
-    let Some(&Served { api, min, max }) = row else {
+    let Some(&ServedApi { api, min, max }) = row else {
         return Err(match header.api_key {
-            key if SHARE_GROUPS.contains(&key) => Refused::ShareGroups,
-            key => Refused::UnknownApi { key },
+            key if SHARE_GROUPS.contains(&key) => FatalRequestError::ShareGroups,
+            key => FatalRequestError::UnknownApi { key },
         });
     };
     trace!(
@@ -278,7 +278,7 @@ fn read_header(
         "request"
     );
     if !(min..=max).contains(&version) && api != ApiKey::ApiVersions {
-        return Err(Refused::NotServed { api, version });
+        return Err(FatalRequestError::NotServed { api, version });
     }
     Ok((header, api))
 }

@@ -6,7 +6,7 @@
 use broker_protocol::messages::{EndTxnRequest, EndTxnResponse};
 
 use super::{Context, Operation, Resource, code_of, fenced_as};
-use crate::{coordinator::transactions, replica::partition::Producer};
+use crate::{coordinator::transactions, replica::partition::ProducerEpoch};
 
 /// First version that knows `PRODUCER_FENCED`.
 const KNOWS_FENCED: i16 = 2;
@@ -20,7 +20,7 @@ pub(super) async fn handle(
 ) -> EndTxnResponse {
     let (id, producer) = (
         &request.transactional_id,
-        Producer {
+        ProducerEpoch {
             id: request.producer_id,
             epoch: request.producer_epoch,
         },

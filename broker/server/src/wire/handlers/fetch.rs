@@ -40,15 +40,15 @@ use uuid::Uuid;
 
 use super::{
     Context, Operation,
-    fetch_roles::{Answer, Fetcher},
+    fetch_roles::{FetchClient, ServingRole},
     reply::Permits,
 };
 use crate::{
     cluster::topics::Topic,
-    fetch_sessions::{Answered, Asked, TopicRef},
-    pool::Failed,
-    replica::partition::{Interest, Partition, Watch, Writer},
-    seldom::warn_seldom,
+    fetch_sessions::{AnsweredPartition, RequestedPartition, TopicRef},
+    pool::JobFailed,
+    rate_limited::warn_rate_limited,
+    replica::partition::{Interest, Partition, PartitionWatch, Writer},
 };
 
 /// Cached reads up to this size run on the runtime thread, which is cheaper than handing them to the pool.
@@ -61,15 +61,15 @@ const BY_ID: i16 = 13;
 const READ_COMMITTED: i8 = 1;
 
 /// One partition of the request or its session, looked up.
-struct Wanted {
+struct ResolvedPartition {
     partition: Result<Arc<Partition>, ErrorCode>,
-    asked: Asked,
-    answer: Answer,
+    asked: RequestedPartition,
+    answer: ServingRole,
 }
 
 /// The end of the offsets that a client may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reach {
+enum FetchIsolation {
     /// A `read_committed` consumer's.
     LastStable,
     /// Any other consumer's.
@@ -78,7 +78,7 @@ enum Reach {
     LogEnd,
 }
 
-impl Reach {
+impl FetchIsolation {
     fn end(self, offsets: &Offsets) -> i64 {
         match self {
             Self::LastStable => offsets.last_stable,
@@ -89,7 +89,7 @@ impl Reach {
 }
 
 /// One partition's result, before its bytes are read.
-enum Found {
+enum SliceLookup {
     Error(ErrorCode, Option<Offsets>),
     Diverging(EpochEndOffset, Offsets),
     /// The consumer should ask this replica.
@@ -100,7 +100,7 @@ enum Found {
     },
 }
 
-impl Found {
+impl SliceLookup {
     fn slice(&self) -> Option<&LogSlice> {
         match self {
             Self::Slice { slice, .. } => slice.as_ref(),
@@ -110,8 +110,8 @@ impl Found {
 }
 
 /// One pass over all partitions.
-struct Round {
-    found: Vec<Found>,
+struct FetchRound {
+    found: Vec<SliceLookup>,
     bytes: usize,
     /// True if the response must be sent immediately.
     urgent: bool,
@@ -127,7 +127,7 @@ struct Round {
 const FILES: usize = 64;
 
 /// A response and the resources attached to it.
-pub(super) struct Fetched {
+pub(super) struct FetchOutput {
     pub(super) response: FetchResponse,
     /// Kept until the response has been written: bytes and open files.
     pub(super) permits: Permits,
@@ -136,7 +136,7 @@ pub(super) struct Fetched {
     apart: Vec<Option<LogSlice>>,
 }
 
-impl Fetched {
+impl FetchOutput {
     fn refused(code: ErrorCode) -> Self {
         Self {
             response: FetchResponse {
@@ -167,20 +167,22 @@ pub(super) async fn handle(
     version: i16,
     mut request: FetchRequest,
     is_throttled: bool,
-) -> Fetched {
+) -> FetchOutput {
     let sessions = &context.broker.fetch_sessions;
     let begun = sessions.begin(&mut request, version >= BY_ID, Instant::now());
     let (turn, asked) = match begun {
         Ok(begun) => begun,
-        Err(code) => return Fetched::refused(code),
+        Err(code) => return FetchOutput::refused(code),
     };
-    let fetcher = Fetcher::of(context, &request);
-    let reach = match fetcher {
-        Fetcher::Follower(_) => Reach::LogEnd,
-        Fetcher::Consumer | Fetcher::InRack(_) if request.isolation_level == READ_COMMITTED => {
-            Reach::LastStable
+    let fetcher = FetchClient::of(context, &request);
+    let isolation = match fetcher {
+        FetchClient::Follower(_) => FetchIsolation::LogEnd,
+        FetchClient::Consumer | FetchClient::InRack(_)
+            if request.isolation_level == READ_COMMITTED =>
+        {
+            FetchIsolation::LastStable
         }
-        Fetcher::Consumer | Fetcher::InRack(_) => Reach::HighWatermark,
+        FetchClient::Consumer | FetchClient::InRack(_) => FetchIsolation::HighWatermark,
     };
     let max_bytes = at_most(
         request.max_bytes,
@@ -199,25 +201,25 @@ pub(super) async fn handle(
         }
     }
     let (max_wait_ms, min_bytes) = (request.max_wait_ms, request.min_bytes);
-    let enough = Enough {
+    let enough = CompletionCondition {
         max_wait_ms,
         min_bytes,
         max_bytes,
-        reach,
+        isolation,
         is_throttled,
     };
     let round = wait_for_enough(context, &wanted, enough).await;
-    let Read {
+    let RoundRecords {
         records,
         apart,
         permits,
-    } = read(context, &wanted, round, reach).await;
+    } = read(context, &wanted, round, isolation).await;
     let bytes: usize = records.iter().map(|part| part.records.len()).sum();
     context.broker.metrics.fetch_bytes.inc_by(bytes as u64);
 
     let answered = wanted.into_iter().zip(records);
-    let answered = answered.map(|(wanted, part)| Answered {
-        data: describe(&wanted, part, reach),
+    let answered = answered.map(|(wanted, part)| AnsweredPartition {
+        data: describe(&wanted, part, isolation),
         asked: wanted.asked,
     });
     let answer = sessions.finish(turn, answered.collect(), Instant::now());
@@ -227,7 +229,7 @@ pub(super) async fn handle(
         responses: by_topic(answer.partitions),
         ..FetchResponse::default()
     };
-    Fetched {
+    FetchOutput {
         response,
         permits,
         record_bytes: bytes,
@@ -236,10 +238,10 @@ pub(super) async fn handle(
 }
 
 /// Groups adjacent partitions of the same topic.
-fn by_topic(partitions: Vec<Answered>) -> Vec<FetchableTopicResponse> {
+fn by_topic(partitions: Vec<AnsweredPartition>) -> Vec<FetchableTopicResponse> {
     let mut topics: Vec<FetchableTopicResponse> = Vec::new();
     let mut last: Option<TopicRef> = None;
-    for Answered { asked, data } in partitions {
+    for AnsweredPartition { asked, data } in partitions {
         if last.as_ref() != Some(&asked.topic) {
             let (topic, topic_id) = match &asked.topic {
                 TopicRef::Name(name) => (name.clone(), Uuid::nil()),
@@ -277,7 +279,11 @@ fn at_most(limit: i32, cap: u64) -> usize {
 }
 
 /// Looks each topic up once, as long as its partitions come one after the other.
-fn resolve(context: &Context<'_>, asked: Vec<Asked>, operation: Operation) -> Vec<Wanted> {
+fn resolve(
+    context: &Context<'_>,
+    asked: Vec<RequestedPartition>,
+    operation: Operation,
+) -> Vec<ResolvedPartition> {
     let mut last: Option<(TopicRef, Result<Arc<Topic>, ErrorCode>)> = None;
     let resolved = asked.into_iter().map(|mut asked| {
         let found = match &last {
@@ -294,10 +300,10 @@ fn resolve(context: &Context<'_>, asked: Vec<Asked>, operation: Operation) -> Ve
             asked.known_as = Some(topic.name.clone());
             Ok(Arc::clone(partition))
         });
-        Wanted {
+        ResolvedPartition {
             partition,
             asked,
-            answer: Answer::Alone,
+            answer: ServingRole::Alone,
         }
     });
     resolved.collect()
@@ -305,7 +311,7 @@ fn resolve(context: &Context<'_>, asked: Vec<Asked>, operation: Operation) -> Ve
 
 fn find(
     context: &Context<'_>,
-    asked: &Asked,
+    asked: &RequestedPartition,
     operation: Operation,
 ) -> Result<Arc<Topic>, ErrorCode> {
     match &asked.topic {
@@ -323,33 +329,37 @@ fn find(
 
 /// The condition that a client waits for.
 #[derive(Debug, Clone, Copy)]
-struct Enough {
+struct CompletionCondition {
     max_wait_ms: i32,
     min_bytes: i32,
     max_bytes: usize,
-    reach: Reach,
+    isolation: FetchIsolation,
     /// True if the client is over its quota, and gets a response without records at once.
     is_throttled: bool,
 }
 
 /// Waits for `min_bytes`, an urgent result, the timeout or shutdown. Every append to one of the partitions
 /// wakes it.
-async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enough) -> Round {
-    let Enough {
+async fn wait_for_enough(
+    context: &Context<'_>,
+    wanted: &[ResolvedPartition],
+    enough: CompletionCondition,
+) -> FetchRound {
+    let CompletionCondition {
         max_wait_ms,
         min_bytes,
         max_bytes,
-        reach,
+        isolation,
         ..
     } = enough;
     // Use the same clock as the sleep.
     let began = tokio::time::Instant::now();
     let max_wait = Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
     let min_bytes = usize::try_from(min_bytes).unwrap_or(0).min(max_bytes);
-    let mut watch: Option<Watch> = None;
+    let mut watch: Option<PartitionWatch> = None;
     loop {
-        let appended = watch.as_ref().map(Watch::appended_bytes);
-        let round = look(context, wanted, enough);
+        let appended = watch.as_ref().map(PartitionWatch::appended_bytes);
+        let round = locate(context, wanted, enough);
         let enough = round.urgent || round.bytes >= min_bytes || wanted.is_empty();
         if enough || began.elapsed() >= max_wait || context.stop.is_cancelled() {
             return round;
@@ -359,13 +369,14 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
             let partitions = wanted
                 .iter()
                 .filter_map(|wanted| wanted.partition.clone().ok());
-            let reports = |wanted: &Wanted| wanted.asked.request.high_watermark != i64::MAX;
-            let interest = match reach {
-                Reach::LogEnd if wanted.iter().any(reports) => Interest::Both,
-                Reach::LogEnd => Interest::Appends,
-                Reach::LastStable | Reach::HighWatermark => Interest::Commits,
+            let reports =
+                |wanted: &ResolvedPartition| wanted.asked.request.high_watermark != i64::MAX;
+            let interest = match isolation {
+                FetchIsolation::LogEnd if wanted.iter().any(reports) => Interest::Both,
+                FetchIsolation::LogEnd => Interest::Appends,
+                FetchIsolation::LastStable | FetchIsolation::HighWatermark => Interest::Commits,
             };
-            watch = Some(Watch::new(partitions.collect(), interest));
+            watch = Some(PartitionWatch::new(partitions.collect(), interest));
             continue;
         };
         let missing = (min_bytes - round.bytes) as u64;
@@ -392,21 +403,25 @@ async fn wait_for_enough(context: &Context<'_>, wanted: &[Wanted], enough: Enoug
 
 /// Locates each partition's records within the limits, without reading them. The first non-empty partition
 /// returns at least one whole batch, however large (KIP-74).
-fn look(context: &Context<'_>, wanted: &[Wanted], enough: Enough) -> Round {
-    let (max_bytes, reach) = (enough.max_bytes, enough.reach);
+fn locate(
+    context: &Context<'_>,
+    wanted: &[ResolvedPartition],
+    enough: CompletionCondition,
+) -> FetchRound {
+    let (max_bytes, isolation) = (enough.max_bytes, enough.isolation);
     let files = u32::try_from(wanted.len().min(FILES)).unwrap_or(1);
     let files = Arc::clone(&context.broker.fetch_files).try_acquire_many_owned(files);
     let files = files.ok();
     // Every client makes progress, at worst one partition at a time.
     let mut files_left = files.as_ref().map_or(1, OwnedSemaphorePermit::num_permits);
-    let mut round = Round {
+    let mut round = FetchRound {
         found: Vec::with_capacity(wanted.len()),
         bytes: 0,
         urgent: false,
         held_back: false,
         files,
     };
-    for Wanted {
+    for ResolvedPartition {
         partition,
         asked,
         answer,
@@ -428,22 +443,24 @@ fn look(context: &Context<'_>, wanted: &[Wanted], enough: Enough) -> Round {
                     min_one_batch,
                     up_to_offset: i64::MAX,
                 };
-                look_as(*answer, partition, || {
-                    look_at(partition, request, limits, reach)
+                locate_by_role(*answer, partition, || {
+                    locate_in(partition, request, limits, isolation)
                 })
             }
-            Err(code) => Found::Error(*code, None),
+            Err(code) => SliceLookup::Error(*code, None),
         };
         match &found {
-            Found::Slice { slice, offsets } => {
+            SliceLookup::Slice { slice, offsets } => {
                 files_left -= usize::from(slice.is_some());
                 round.bytes += slice.as_ref().map_or(0, LogSlice::len);
-                round.held_back |= reach.end(offsets) < offsets.log_end;
+                round.held_back |= isolation.end(offsets) < offsets.log_end;
                 // A follower that reports its high watermark wants each new one at once (KIP-1166).
-                round.urgent |=
-                    reach == Reach::LogEnd && request.high_watermark < offsets.high_watermark;
+                round.urgent |= isolation == FetchIsolation::LogEnd
+                    && request.high_watermark < offsets.high_watermark;
             }
-            Found::Error(..) | Found::Diverging(..) | Found::Nearer(..) => round.urgent = true,
+            SliceLookup::Error(..) | SliceLookup::Diverging(..) | SliceLookup::Nearer(..) => {
+                round.urgent = true;
+            }
         }
         round.found.push(found);
     }
@@ -451,73 +468,77 @@ fn look(context: &Context<'_>, wanted: &[Wanted], enough: Enough) -> Round {
 }
 
 /// Looks at a partition in the way that its role allows.
-fn look_as(answer: Answer, partition: &Partition, look: impl FnOnce() -> Found) -> Found {
+fn locate_by_role(
+    answer: ServingRole,
+    partition: &Partition,
+    locate: impl FnOnce() -> SliceLookup,
+) -> SliceLookup {
     let offsets = || partition.reader().offsets();
-    let not_leader = Found::Error(ErrorCode::NotLeaderOrFollower, None);
+    let not_leader = SliceLookup::Error(ErrorCode::NotLeaderOrFollower, None);
     match answer {
-        Answer::Alone => look(),
+        ServingRole::Alone => locate(),
         // The role is checked after the look, because a former leader's log may hold other records.
-        Answer::AsLeader(epoch) => Some(look())
+        ServingRole::AsLeader(epoch) => Some(locate())
             .filter(|_| {
                 partition.leads() && partition.leader_epoch() == epoch && !partition.is_closed()
             })
             .unwrap_or(not_leader),
         // Only the leader may tell a consumer that its position is wrong.
-        Answer::AsFollower => Some(look())
+        ServingRole::AsFollower => Some(locate())
             .filter(|found| {
-                matches!(found, Found::Slice { .. })
+                matches!(found, SliceLookup::Slice { .. })
                     && matches!(partition.writer(), Writer::Leader(_))
             })
             .unwrap_or(not_leader),
-        Answer::Diverges(common) => Found::Diverging(
+        ServingRole::Diverges(common) => SliceLookup::Diverging(
             EpochEndOffset {
                 epoch: common.epoch,
                 end_offset: common.end,
             },
             offsets(),
         ),
-        Answer::Restart => Found::Error(ErrorCode::OffsetOutOfRange, Some(offsets())),
-        Answer::Nearer(broker) => Found::Nearer(broker, offsets()),
+        ServingRole::Restart => SliceLookup::Error(ErrorCode::OffsetOutOfRange, Some(offsets())),
+        ServingRole::Nearer(broker) => SliceLookup::Nearer(broker, offsets()),
     }
 }
 
-fn look_at(
+fn locate_in(
     partition: &Partition,
     request: &FetchPartition,
     limits: ReadLimits,
-    reach: Reach,
-) -> Found {
+    isolation: FetchIsolation,
+) -> SliceLookup {
     if partition.is_closed() {
-        return Found::Error(ErrorCode::UnknownTopicOrPartition, None);
+        return SliceLookup::Error(ErrorCode::UnknownTopicOrPartition, None);
     }
     if partition.is_offline() {
-        return Found::Error(ErrorCode::KafkaStorageError, None);
+        return SliceLookup::Error(ErrorCode::KafkaStorageError, None);
     }
     let reader = partition.reader();
     // A follower's position has been compared already.
-    if request.last_fetched_epoch >= 0 && reach != Reach::LogEnd {
+    if request.last_fetched_epoch >= 0 && isolation != FetchIsolation::LogEnd {
         let end = partition.end_of_leader_epoch(request.last_fetched_epoch);
         if end.leader_epoch < 0 || end.end_offset < 0 {
             // The log cannot locate this epoch. Kafka also makes the client reset.
-            return Found::Error(ErrorCode::OffsetOutOfRange, Some(reader.offsets()));
+            return SliceLookup::Error(ErrorCode::OffsetOutOfRange, Some(reader.offsets()));
         }
         if end.leader_epoch < request.last_fetched_epoch || end.end_offset < request.fetch_offset {
             let end = EpochEndOffset {
                 epoch: end.leader_epoch,
                 end_offset: end.end_offset,
             };
-            return Found::Diverging(end, reader.offsets());
+            return SliceLookup::Diverging(end, reader.offsets());
         }
     }
     let offset = request.fetch_offset;
     let before = reader.offsets();
     // Offsets between the high watermark and the log end are not visible yet, but are in range.
     if offset < before.log_start || offset > before.log_end {
-        return Found::Error(ErrorCode::OffsetOutOfRange, Some(before));
+        return SliceLookup::Error(ErrorCode::OffsetOutOfRange, Some(before));
     }
-    let up_to_offset = reach.end(&before);
+    let up_to_offset = isolation.end(&before);
     if offset >= up_to_offset || (limits.max_bytes == 0 && !limits.min_one_batch) {
-        return Found::Slice {
+        return SliceLookup::Slice {
             slice: None,
             offsets: before,
         };
@@ -531,7 +552,7 @@ fn look_at(
     ) {
         Ok(slice) => {
             let slice = Some(slice).filter(|slice| !slice.is_empty());
-            Found::Slice {
+            SliceLookup::Slice {
                 slice,
                 offsets: before,
             }
@@ -540,24 +561,24 @@ fn look_at(
     }
 }
 
-fn failed(partition: &Partition, error: &broker_log::Error) -> Found {
+fn failed(partition: &Partition, error: &broker_log::Error) -> SliceLookup {
     let code = error.error_code();
     if code == ErrorCode::KafkaStorageError {
         let error = error as &dyn std::error::Error;
-        warn_seldom!(partition = %partition.id(), error, "read failed");
+        warn_rate_limited!(partition = %partition.id(), error, "read failed");
     }
-    Found::Error(code, Some(partition.reader().offsets()))
+    SliceLookup::Error(code, Some(partition.reader().offsets()))
 }
 
 /// The parts of one partition's response.
-struct Part {
-    found: Found,
+struct PartitionRecords {
+    found: SliceLookup,
     records: Payload,
     aborted: Vec<AbortedTransaction>,
 }
 
-impl Part {
-    fn without_records(found: Found) -> Self {
+impl PartitionRecords {
+    fn without_records(found: SliceLookup) -> Self {
         Self {
             found,
             records: Payload::default(),
@@ -567,20 +588,25 @@ impl Part {
 }
 
 /// The records of a round, in memory or in files.
-struct Read {
-    records: Vec<Part>,
+struct RoundRecords {
+    records: Vec<PartitionRecords>,
     apart: Vec<Option<LogSlice>>,
     permits: Permits,
 }
 
 /// Reads a round's bytes within the in-flight budget. If that is exhausted, reads only the first batch of the
 /// first partition, so every client makes progress. Large slices stay in their files.
-async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, reach: Reach) -> Read {
-    let Round {
+async fn read(
+    context: &Context<'_>,
+    wanted: &[ResolvedPartition],
+    round: FetchRound,
+    isolation: FetchIsolation,
+) -> RoundRecords {
+    let FetchRound {
         mut found, files, ..
     } = round;
     let is_apart = |slice: &LogSlice| slice.len() >= SEND_FROM_FILE;
-    let in_memory = found.iter().filter_map(Found::slice);
+    let in_memory = found.iter().filter_map(SliceLookup::slice);
     let bytes = in_memory
         .filter(|slice| !is_apart(slice))
         .map(LogSlice::len);
@@ -591,15 +617,15 @@ async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, reach: Rea
         let budget = Arc::clone(&context.broker.fetch_budget);
         permit = budget.try_acquire_many_owned(permits).ok();
         if permit.is_none() {
-            bytes = keep_one_batch(wanted, &mut found, reach);
+            bytes = keep_one_batch(wanted, &mut found, isolation);
         }
     }
     let slices = found.iter_mut().zip(wanted);
-    let slices = slices.map(|(found, wanted)| to_read(found, wanted, reach));
+    let slices = slices.map(|(found, wanted)| to_read(found, wanted, isolation));
     let slices: Vec<Option<ToRead>> = slices.collect();
     let is_cached = bytes <= INLINE_READ && slices.iter().flatten().all(ToRead::is_cached);
     let get = move |to_read: Option<ToRead>| match to_read {
-        None => Ok((Got::Bytes(Bytes::new()), Vec::new())),
+        None => Ok((SliceBytes::Bytes(Bytes::new()), Vec::new())),
         Some(to_read) => {
             let is_apart = is_apart(&to_read.slice);
             to_read.get(is_apart, is_cached)
@@ -611,9 +637,9 @@ async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, reach: Rea
     } else {
         context.broker.pool.run(get).await
     };
-    let results = results.unwrap_or_else(|Failed| {
+    let results = results.unwrap_or_else(|JobFailed| {
         warn!("internal error during a read");
-        let nothing = || Ok((Got::Bytes(Bytes::new()), Vec::new()));
+        let nothing = || Ok((SliceBytes::Bytes(Bytes::new()), Vec::new()));
         found.iter().map(|_| nothing()).collect()
     });
     let mut apart = Vec::new();
@@ -621,23 +647,25 @@ async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, reach: Rea
     let records = records.map(|((found, got), wanted)| match (got, &wanted.partition) {
         (Ok((got, aborted)), _) => {
             let records = match got {
-                Got::Bytes(bytes) => bytes.into(),
-                Got::Apart(slice) => {
+                SliceBytes::Bytes(bytes) => bytes.into(),
+                SliceBytes::Apart(slice) => {
                     let hole = Hole::new(slice.len(), apart.len());
                     apart.push(Some(slice));
                     Payload::Apart(hole)
                 }
             };
-            Part {
+            PartitionRecords {
                 found,
                 records,
                 aborted,
             }
         }
-        (Err(error), Ok(partition)) => Part::without_records(failed(partition, &error)),
-        (Err(error), Err(_)) => Part::without_records(Found::Error(error.error_code(), None)),
+        (Err(error), Ok(partition)) => PartitionRecords::without_records(failed(partition, &error)),
+        (Err(error), Err(_)) => {
+            PartitionRecords::without_records(SliceLookup::Error(error.error_code(), None))
+        }
     });
-    Read {
+    RoundRecords {
         records: records.collect(),
         apart,
         permits: [permit, files],
@@ -645,7 +673,7 @@ async fn read(context: &Context<'_>, wanted: &[Wanted], round: Round, reach: Rea
 }
 
 /// A slice's bytes.
-enum Got {
+enum SliceBytes {
     Bytes(Bytes),
     Apart(LogSlice),
 }
@@ -656,16 +684,22 @@ struct ToRead {
     committed_from: Option<(PartitionReader, i64)>,
 }
 
-fn to_read(found: &mut Found, wanted: &Wanted, reach: Reach) -> Option<ToRead> {
+fn to_read(
+    found: &mut SliceLookup,
+    wanted: &ResolvedPartition,
+    isolation: FetchIsolation,
+) -> Option<ToRead> {
     let slice = match found {
-        Found::Slice { slice, .. } => slice.take()?,
-        Found::Error(..) | Found::Diverging(..) | Found::Nearer(..) => return None,
+        SliceLookup::Slice { slice, .. } => slice.take()?,
+        SliceLookup::Error(..) | SliceLookup::Diverging(..) | SliceLookup::Nearer(..) => {
+            return None;
+        }
     };
     let partition = wanted
         .partition
         .as_ref()
         .ok()
-        .filter(|_| reach == Reach::LastStable);
+        .filter(|_| isolation == FetchIsolation::LastStable);
     let from = wanted.asked.request.fetch_offset;
     let committed_from = partition.map(|partition| (partition.reader().clone(), from));
     Some(ToRead {
@@ -686,7 +720,7 @@ impl ToRead {
         self,
         is_apart: bool,
         is_cached: bool,
-    ) -> broker_log::Result<(Got, Vec<AbortedTransaction>)> {
+    ) -> broker_log::Result<(SliceBytes, Vec<AbortedTransaction>)> {
         let Self {
             slice,
             committed_from,
@@ -702,28 +736,32 @@ impl ToRead {
             first_offset: aborted.first_offset,
         });
         let got = if !is_apart {
-            Got::Bytes(slice.read()?)
+            SliceBytes::Bytes(slice.read()?)
         } else {
             if !is_cached {
                 slice.warm()?;
             }
-            Got::Apart(slice)
+            SliceBytes::Apart(slice)
         };
         Ok((got, aborted.collect()))
     }
 }
 
 /// Reduces a round to its first batch and returns that batch's size.
-fn keep_one_batch(wanted: &[Wanted], found: &mut [Found], reach: Reach) -> usize {
+fn keep_one_batch(
+    wanted: &[ResolvedPartition],
+    found: &mut [SliceLookup],
+    isolation: FetchIsolation,
+) -> usize {
     let mut kept = 0;
     for (wanted, found) in wanted.iter().zip(found) {
-        let Found::Slice { slice, offsets } = found else {
+        let SliceLookup::Slice { slice, offsets } = found else {
             continue;
         };
         let first = slice.take().filter(|_| kept == 0);
         let one = first.and_then(|_| {
             let reader: &PartitionReader = wanted.partition.as_ref().ok()?.reader();
-            let up_to_offset = reach.end(offsets);
+            let up_to_offset = isolation.end(offsets);
             let limits = ReadLimits {
                 max_bytes: 0,
                 min_one_batch: true,
@@ -737,15 +775,19 @@ fn keep_one_batch(wanted: &[Wanted], found: &mut [Found], reach: Reach) -> usize
     kept
 }
 
-fn describe(wanted: &Wanted, part: Part, reach: Reach) -> PartitionData {
-    let Part {
+fn describe(
+    wanted: &ResolvedPartition,
+    part: PartitionRecords,
+    isolation: FetchIsolation,
+) -> PartitionData {
+    let PartitionRecords {
         found,
         records,
         aborted,
     } = part;
     let answer = PartitionData {
         partition_index: wanted.asked.request.partition,
-        aborted_transactions: (reach == Reach::LastStable).then_some(aborted),
+        aborted_transactions: (isolation == FetchIsolation::LastStable).then_some(aborted),
         records: Some(records),
         ..PartitionData::default()
     };
@@ -756,7 +798,7 @@ fn describe(wanted: &Wanted, part: Part, reach: Reach) -> PartitionData {
         ..answer.clone()
     };
     match &found {
-        Found::Error(code, offsets) => {
+        SliceLookup::Error(code, offsets) => {
             let unplaced = || PartitionData {
                 high_watermark: -1,
                 ..answer.clone()
@@ -768,14 +810,14 @@ fn describe(wanted: &Wanted, part: Part, reach: Reach) -> PartitionData {
                 ..placed
             }
         }
-        Found::Diverging(end, offsets) => PartitionData {
+        SliceLookup::Diverging(end, offsets) => PartitionData {
             diverging_epoch: end.clone(),
             ..placed(offsets)
         },
-        Found::Nearer(broker, offsets) => PartitionData {
+        SliceLookup::Nearer(broker, offsets) => PartitionData {
             preferred_read_replica: *broker,
             ..placed(offsets)
         },
-        Found::Slice { offsets, .. } => placed(offsets),
+        SliceLookup::Slice { offsets, .. } => placed(offsets),
     }
 }

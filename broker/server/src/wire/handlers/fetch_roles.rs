@@ -12,7 +12,7 @@ use crate::replica::partition::Partition;
 
 /// The party that fetches.
 #[derive(Debug)]
-pub(super) enum Fetcher {
+pub(super) enum FetchClient {
     /// A consumer without a rack, or any client of a single broker.
     Consumer,
     /// A consumer that names its rack, with the other brokers in that rack. It may read from a follower.
@@ -23,7 +23,7 @@ pub(super) enum Fetcher {
 
 /// The way in which a partition answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum ServingRole {
     /// With records, on a single broker.
     Alone,
     /// With records, while this broker leads in this leader epoch.
@@ -38,7 +38,7 @@ pub(super) enum Answer {
     Nearer(BrokerId),
 }
 
-impl Fetcher {
+impl FetchClient {
     pub(super) fn of(context: &Context<'_>, request: &FetchRequest) -> Self {
         let Some(member) = &context.broker.member else {
             return Self::Consumer;
@@ -81,18 +81,18 @@ impl Fetcher {
         &self,
         partition: &Partition,
         request: &FetchPartition,
-    ) -> Result<Answer, ErrorCode> {
+    ) -> Result<ServingRole, ErrorCode> {
         partition.check_knows(request.last_fetched_epoch)?;
-        let as_leader = Answer::AsLeader(partition.leader_epoch());
+        let as_leader = ServingRole::AsLeader(partition.leader_epoch());
         let follower = match self {
             Self::Follower(life) => *life,
             Self::Consumer if partition.leads() => return Ok(as_leader),
             Self::Consumer => return Err(ErrorCode::NotLeaderOrFollower),
             Self::InRack(near) if partition.leads() => {
                 let nearer = partition.near_follower(request.fetch_offset, |id| near.contains(&id));
-                return Ok(nearer.map_or(as_leader, Answer::Nearer));
+                return Ok(nearer.map_or(as_leader, ServingRole::Nearer));
             }
-            Self::InRack(_) => return Ok(Answer::AsFollower),
+            Self::InRack(_) => return Ok(ServingRole::AsFollower),
         };
         let position = Position {
             last_epoch: Some(request.last_fetched_epoch).filter(|epoch| *epoch >= 0),
@@ -102,9 +102,9 @@ impl Fetcher {
             partition.follower_fetches(follower, request.current_leader_epoch, position)?;
         partition.commit().await;
         Ok(match verdict {
-            Verdict::Continue => Answer::AsLeader(request.current_leader_epoch),
-            Verdict::Diverges(common) => Answer::Diverges(common),
-            Verdict::Restart => Answer::Restart,
+            Verdict::Continue => ServingRole::AsLeader(request.current_leader_epoch),
+            Verdict::Diverges(common) => ServingRole::Diverges(common),
+            Verdict::Restart => ServingRole::Restart,
         })
     }
 }

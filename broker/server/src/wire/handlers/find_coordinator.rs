@@ -10,7 +10,7 @@ use broker_protocol::{
 
 use super::{Context, Operation, Resource, refusal::Refusal};
 use crate::cluster::{
-    layout::{Layout, Node},
+    metadata::{BrokerAddress, ClusterMetadata},
     topic_config::{CONSUMER_OFFSETS, TRANSACTION_STATE},
 };
 
@@ -64,7 +64,12 @@ pub(super) async fn handle(
     }
 }
 
-fn find(context: &Context<'_>, layout: &Layout, key_type: i8, key: &ByteString) -> Coordinator {
+fn find(
+    context: &Context<'_>,
+    layout: &ClusterMetadata,
+    key_type: i8,
+    key: &ByteString,
+) -> Coordinator {
     let (key, node) = (key.clone(), coordinator(context, layout, key_type, key));
     match node {
         Ok(node) => Coordinator {
@@ -100,21 +105,21 @@ fn resource(key_type: i8, key: &str) -> Result<Resource<'_>, Refusal> {
 
 fn coordinator<'a>(
     context: &Context<'_>,
-    layout: &'a Layout,
+    layout: &'a ClusterMetadata,
     key_type: i8,
     key: &str,
-) -> Result<&'a Node, Refusal> {
+) -> Result<&'a BrokerAddress, Refusal> {
     context.require(Operation::Describe, resource(key_type, key)?)?;
     let broker = context.broker;
     let (topic, home, served) = match key_type {
         GROUP => (
             CONSUMER_OFFSETS,
-            broker.groups.home_of(key),
+            broker.groups.partition_for(key),
             broker.groups.check_served(key),
         ),
         _ => (
             TRANSACTION_STATE,
-            broker.transactions.home_of(key),
+            broker.transactions.partition_for(key),
             broker.transactions.check_served(key),
         ),
     };

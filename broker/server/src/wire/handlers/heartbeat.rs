@@ -3,10 +3,10 @@
 use broker_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::{Context, code_of};
-use crate::coordinator::Caller;
+use crate::coordinator::RequestingMember;
 
 pub(super) fn handle(context: &Context<'_>, request: HeartbeatRequest) -> HeartbeatResponse {
-    let caller = Caller {
+    let caller = RequestingMember {
         member_id: request.member_id,
         instance_id: request.group_instance_id,
         generation: request.generation_id,

@@ -14,14 +14,14 @@ use broker_protocol::{
 
 use super::{
     Context, Operation,
-    alter_configs::{Setting, Target, change, check, doubled},
+    alter_configs::{ConfigEntry, ConfigTarget, change, check, duplicates},
     describe_configs::{BROKER, TOPIC},
     refusal::{Refusal, outcome},
 };
 use crate::{
-    cluster::topic_config::{self, Kind, MIRROR, Overrides},
+    cluster::topic_config::{self, ConfigType, MIRROR, Overrides},
     config::BrokerConfig,
-    mirrored::{self, Action},
+    mirrored::{self, MirrorAction},
 };
 
 /// Kafka's operation codes.
@@ -45,10 +45,10 @@ pub(super) async fn handle(
         .resources
         .iter()
         .map(|resource| (resource.resource_type, &resource.resource_name));
-    let doubled = doubled(named);
+    let doubled = duplicates(named);
     let mut responses = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
-        let target = Target {
+        let target = ConfigTarget {
             kind: resource.resource_type,
             name: resource.resource_name,
             validate_only: request.validate_only,
@@ -94,7 +94,7 @@ fn clears_throttles(changes: &[AlterableConfig]) -> bool {
     !changes.is_empty() && changes.iter().all(clears)
 }
 
-impl Setting for AlterableConfig {
+impl ConfigEntry for AlterableConfig {
     fn name(&self) -> &ByteString {
         &self.name
     }
@@ -107,7 +107,7 @@ impl Setting for AlterableConfig {
 /// Promotes a topic when its mirror setting is deleted, or demotes it when the setting is set.
 async fn change_mirror(
     context: &Context<'_>,
-    target: &Target,
+    target: &ConfigTarget,
     changes: &[AlterableConfig],
 ) -> Result<(), Refusal> {
     let [change] = changes else {
@@ -130,11 +130,11 @@ async fn change_mirror(
     let name = TopicName::try_from(target.name.clone())
         .map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
     let action = if source.is_some() {
-        Action::Demote
+        MirrorAction::Demote
     } else {
-        Action::Promote
+        MirrorAction::Promote
     };
-    let allowed = context.applicant().check(&context.broker.mirrors, action);
+    let allowed = context.caller().check(&context.broker.mirrors, action);
     allowed.map_err(|error| (error.error_code(), error.to_string()))?;
     if target.validate_only {
         return Ok(());
@@ -172,7 +172,7 @@ fn apply(
             return Ok(());
         }
         APPEND | SUBTRACT => {
-            let key = topic_config::key(name).filter(|key| key.kind == Kind::List);
+            let key = topic_config::key(name).filter(|key| key.kind == ConfigType::List);
             let key = key.ok_or_else(|| {
                 let message = format!("cannot append to or subtract from {name}: it is not a list");
                 (ErrorCode::InvalidConfig, message)

@@ -9,7 +9,7 @@ use broker_protocol::{
 };
 
 use super::{Context, Operation, Resource, code_of, fenced_as};
-use crate::{coordinator::transactions, replica::partition::Producer};
+use crate::{coordinator::transactions, replica::partition::ProducerEpoch};
 
 /// First version that knows `PRODUCER_FENCED`.
 const KNOWS_FENCED: i16 = 4;
@@ -31,18 +31,18 @@ pub(super) async fn handle(
 async fn init(
     context: &Context<'_>,
     request: &InitProducerIdRequest,
-) -> Result<Producer, ErrorCode> {
+) -> Result<ProducerEpoch, ErrorCode> {
     let Some(id) = &request.transactional_id else {
         if !context.may_write_somewhere() {
             context.check(Operation::IdempotentWrite, Resource::Cluster)?;
         }
-        return Ok(Producer {
+        return Ok(ProducerEpoch {
             id: context.broker.node.fresh_producer_id().await?,
             epoch: 0,
         });
     };
     context.check(Operation::Write, Resource::TransactionalId(id))?;
-    let has = Producer {
+    let has = ProducerEpoch {
         id: request.producer_id,
         epoch: request.producer_epoch,
     };

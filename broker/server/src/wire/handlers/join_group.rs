@@ -18,7 +18,7 @@ use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Context;
-use crate::coordinator::{Join, Profile, own, refused_join};
+use crate::coordinator::{JoinParams, MemberProfile, own, refused_join};
 
 /// First version whose new members must know their id before they join.
 const NEEDS_ID: i16 = 4;
@@ -72,7 +72,7 @@ fn join(
     version: i16,
     client_id: Option<&ByteString>,
     request: &JoinGroupRequest,
-) -> Join {
+) -> JoinParams {
     let protocol = |protocol: &JoinGroupRequestProtocol| {
         let metadata = Bytes::copy_from_slice(&protocol.metadata);
         (own(&protocol.name), metadata)
@@ -81,10 +81,10 @@ fn join(
         timeout if timeout >= 0 => timeout,
         _ => request.session_timeout_ms,
     };
-    Join {
+    JoinParams {
         member_id: own(&request.member_id),
         protocol_type: own(&request.protocol_type),
-        profile: Profile {
+        profile: MemberProfile {
             instance_id: request.group_instance_id.as_ref().map(own),
             client_id: client_id.map(own).unwrap_or_default(),
             client_host: context.client_host(),

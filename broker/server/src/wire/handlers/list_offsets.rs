@@ -19,7 +19,7 @@ use broker_protocol::{
 };
 
 use super::{Context, Operation};
-use crate::{pool::Failed, replica::partition::Partition, seldom::warn_seldom};
+use crate::{pool::JobFailed, rate_limited::warn_rate_limited, replica::partition::Partition};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -101,13 +101,13 @@ pub(super) async fn handle(
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Listed {
+struct ListedOffset {
     offset: i64,
     timestamp: i64,
     leader_epoch: i32,
 }
 
-impl Listed {
+impl ListedOffset {
     const NOTHING: Self = Self {
         offset: -1,
         timestamp: -1,
@@ -121,7 +121,7 @@ async fn find(
     committed: bool,
     partition: Arc<Partition>,
     wanted: &ListOffsetsPartition,
-) -> Result<Listed, ErrorCode> {
+) -> Result<ListedOffset, ErrorCode> {
     let offered = |(time, since): &(i64, i16)| *time == wanted.timestamp && *since <= version;
     if wanted.timestamp < 0 && !SPECIAL.iter().any(offered) {
         return Err(ErrorCode::UnsupportedVersion);
@@ -137,7 +137,7 @@ async fn find(
     }
     let offsets = partition.reader().offsets();
     let at = |offset, leader_epoch| {
-        Ok(Listed {
+        Ok(ListedOffset {
             offset,
             timestamp: -1,
             leader_epoch,
@@ -146,7 +146,7 @@ async fn find(
     let timestamp = match wanted.timestamp {
         LATEST if committed => return at(offsets.last_stable, partition.leader_epoch()),
         LATEST => return at(offsets.high_watermark, partition.leader_epoch()),
-        LATEST_TIERED => return Ok(Listed::NOTHING),
+        LATEST_TIERED => return Ok(ListedOffset::NOTHING),
         EARLIEST | EARLIEST_LOCAL => {
             let epoch = partition.reader().leader_epoch_at(offsets.log_start);
             return at(offsets.log_start, epoch.unwrap_or(-1));
@@ -161,24 +161,24 @@ async fn find(
             search(searched.reader(), timestamp)
         })
         .await
-        .map_err(|Failed| ErrorCode::KafkaStorageError)?;
+        .map_err(|JobFailed| ErrorCode::KafkaStorageError)?;
     let visible_end = if committed {
         offsets.last_stable
     } else {
         offsets.high_watermark
     };
     match found {
-        Ok(Some(found)) if found.offset >= visible_end => Ok(Listed::NOTHING),
-        Ok(Some(found)) => Ok(Listed {
+        Ok(Some(found)) if found.offset >= visible_end => Ok(ListedOffset::NOTHING),
+        Ok(Some(found)) => Ok(ListedOffset {
             offset: found.offset,
             timestamp: found.timestamp_ms,
             leader_epoch: found.leader_epoch.unwrap_or(-1),
         }),
-        Ok(None) => Ok(Listed::NOTHING),
+        Ok(None) => Ok(ListedOffset::NOTHING),
         Err(error) => {
             let code = error.error_code();
             let error = &error as &dyn std::error::Error;
-            warn_seldom!(partition = %partition.id(), error, "timestamp lookup failed");
+            warn_rate_limited!(partition = %partition.id(), error, "timestamp lookup failed");
             Err(code)
         }
     }

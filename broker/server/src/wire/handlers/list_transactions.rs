@@ -10,7 +10,7 @@ use broker_protocol::{
 };
 
 use super::{Context, Operation, Resource, code_of, once_each};
-use crate::{coordinator::transactions::Phase, pattern::matching};
+use crate::{coordinator::transactions::TxnPhase, pattern::matching};
 
 /// Kafka's states that no id has here.
 const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -22,7 +22,7 @@ pub(super) async fn handle(
     let listed = list(context, &request).await;
     let mut unknown = once_each(request.state_filters, ByteString::clone);
     unknown.retain(|state| {
-        !Phase::NAMED
+        !TxnPhase::NAMED
             .iter()
             .map(|(_, name)| name)
             .chain(&UNUSED_STATES)

@@ -19,13 +19,13 @@ use broker_protocol::{
 use super::{Context, Operation, Resource, once_each};
 use crate::{
     cluster::{
-        changes::{self, Shape, Wish},
-        layout::Layout,
+        changes::{self, ReplicaAssignment, TopicSpec},
+        metadata::ClusterMetadata,
         topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE},
         topics::Topic,
     },
     error::change::ChangeError,
-    seldom::warn_seldom,
+    rate_limited::warn_rate_limited,
 };
 
 /// First version in which "no topics" asks for none: before, it asked for all.
@@ -153,23 +153,23 @@ async fn create(context: &Context<'_>, name: TopicName) -> Result<Arc<Topic>, Er
     }
     // Validated to be at least 1.
     let partitions = usize::try_from(broker.config.num_partitions).unwrap_or(1);
-    let wish = Wish {
+    let spec = TopicSpec {
         name: name.clone(),
-        shape: Shape::Spread {
+        shape: ReplicaAssignment::Spread {
             partitions,
             factor: None,
         },
         overrides: Overrides::default(),
         validate_only: false,
     };
-    match changes::create(&broker.node, wish).await {
+    match changes::create(&broker.node, spec).await {
         Ok(_) | Err(ChangeError::Exists { .. }) => broker
             .topics
             .get(name.as_str())
             .ok_or(ErrorCode::LeaderNotAvailable),
         Err(error) => {
             let cause = &error as &dyn std::error::Error;
-            warn_seldom!(topic = %name, error = cause, "cannot create the topic");
+            warn_rate_limited!(topic = %name, error = cause, "cannot create the topic");
             Err(error.error_code())
         }
     }
@@ -190,7 +190,7 @@ fn unknown(version: i16, wanted: MetadataRequestTopic, code: ErrorCode) -> Metad
     }
 }
 
-fn describe(topic: &Topic, layout: &Layout, operations: i32) -> MetadataResponseTopic {
+fn describe(topic: &Topic, layout: &ClusterMetadata, operations: i32) -> MetadataResponseTopic {
     let partitions = topic.indexes().map(|partition_index| {
         let placement = layout.placement(topic, partition_index);
         MetadataResponsePartition {

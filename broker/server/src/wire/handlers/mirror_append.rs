@@ -14,13 +14,13 @@ use tracing::warn;
 use uuid::Uuid;
 
 use super::{Context, Operation};
-use crate::mirrored::{Action, MirrorError, MirrorErrorKind, MirrorTarget, Written};
+use crate::mirrored::{MirrorAction, MirrorError, MirrorErrorKind, MirrorTarget, WriteTarget};
 
 /// A partition whose append has been tried.
-struct Tried<'a> {
+struct AppendAttempt<'a> {
     partition: i32,
     /// `None` if this mirror may not write here.
-    written: Option<Written<'a>>,
+    written: Option<WriteTarget<'a>>,
     error: Option<MirrorError>,
 }
 
@@ -37,8 +37,8 @@ pub(super) async fn handle(
         let (topic_id, mirror_epoch) = (wanted.topic_id, wanted.mirror_epoch);
         let found = target.topic(topic_id, mirror_epoch, deadline).await;
         let topic = context
-            .applicant()
-            .check(&context.broker.mirrors, Action::Write(topic_id))
+            .caller()
+            .check(&context.broker.mirrors, MirrorAction::Write(topic_id))
             .and(found)
             .and_then(|topic| {
                 context
@@ -59,7 +59,7 @@ pub(super) async fn handle(
                 (Ok(_), None) => None,
                 (Err(error), _) => Some(error.clone()),
             };
-            partitions.push(Tried {
+            partitions.push(AppendAttempt {
                 partition,
                 written: found.ok(),
                 error,
@@ -81,8 +81,8 @@ pub(super) async fn handle(
     MirrorAppendResponse { topics }
 }
 
-async fn result(topic_id: Uuid, tried: Tried<'_>) -> MirrorPartitionResult {
-    let Tried {
+async fn result(topic_id: Uuid, tried: AppendAttempt<'_>) -> MirrorPartitionResult {
+    let AppendAttempt {
         partition,
         written,
         mut error,

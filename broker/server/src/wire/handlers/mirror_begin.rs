@@ -10,7 +10,7 @@ use broker_protocol::{
 };
 
 use super::{Context, Operation};
-use crate::mirrored::{Action, Begun, MirrorError, MirrorTarget, MirroredTopic};
+use crate::mirrored::{BegunCopy, MirrorAction, MirrorError, MirrorTarget, MirroredTopic};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -28,11 +28,11 @@ pub(super) async fn handle(
             response.left_out = begun.left_out.into_iter().map(Into::into).collect();
             response.partitions = (0..).zip(begun.partitions).map(partition).collect();
         }
-        Err(Refused::Name(message)) => {
+        Err(BeginError::Name(message)) => {
             response.error_code = ErrorCode::InvalidTopicException.code();
             response.error_message = Some(message);
         }
-        Err(Refused::Mirror(error)) => {
+        Err(BeginError::Mirror(error)) => {
             response.error_code = error.error_code().code();
             response.error_kind = error.kind().code();
             response.error_message = Some(error.to_string().into());
@@ -41,25 +41,28 @@ pub(super) async fn handle(
     response
 }
 
-enum Refused {
+enum BeginError {
     Name(ByteString),
     Mirror(MirrorError),
 }
 
-impl From<MirrorError> for Refused {
+impl From<MirrorError> for BeginError {
     fn from(error: MirrorError) -> Self {
         Self::Mirror(error)
     }
 }
 
-async fn begin(context: &Context<'_>, request: MirrorBeginRequest) -> Result<Begun, Refused> {
+async fn begin(
+    context: &Context<'_>,
+    request: MirrorBeginRequest,
+) -> Result<BegunCopy, BeginError> {
     let name = TopicName::try_from(request.topic);
     let settings = request.settings.map(|settings| {
         let pair = |setting: MirrorSetting| (setting.name.to_string(), setting.value.to_string());
         settings.into_iter().map(pair).collect()
     });
     let topic = MirroredTopic {
-        name: name.map_err(|error| Refused::Name(error.to_string().into()))?,
+        name: name.map_err(|error| BeginError::Name(error.to_string().into()))?,
         topic_id: TopicId(request.topic_id),
         cluster_id: request.source_cluster_id.to_string(),
         partitions: usize::try_from(request.partition_count).unwrap_or(0),
@@ -75,15 +78,13 @@ async fn begin(context: &Context<'_>, request: MirrorBeginRequest) -> Result<Beg
     ] {
         context.check_mirror(topic.name.as_str(), operation)?;
     }
-    let applicant = context.applicant();
-    applicant.check(&context.broker.mirrors, Action::Write(request.topic_id))?;
+    let caller = context.caller();
+    caller.check(
+        &context.broker.mirrors,
+        MirrorAction::Write(request.topic_id),
+    )?;
     let target = MirrorTarget::elsewhere(&context.broker.mirrors);
-    let begun = target.begin(
-        topic,
-        request.mirror_epoch,
-        &applicant,
-        request.validate_only,
-    );
+    let begun = target.begin(topic, request.mirror_epoch, &caller, request.validate_only);
     Ok(begun.await?)
 }
 

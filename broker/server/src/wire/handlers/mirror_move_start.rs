@@ -3,7 +3,7 @@
 use broker_protocol::messages::{MirrorMoveStartRequest, MirrorMoveStartResponse};
 
 use super::{Context, Operation};
-use crate::mirrored::{Action, MirrorError, MirrorTarget};
+use crate::mirrored::{MirrorAction, MirrorError, MirrorTarget};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -23,9 +23,10 @@ async fn change(
     context: &Context<'_>,
     request: &MirrorMoveStartRequest,
 ) -> Result<(), MirrorError> {
-    context
-        .applicant()
-        .check(&context.broker.mirrors, Action::Write(request.topic_id))?;
+    context.caller().check(
+        &context.broker.mirrors,
+        MirrorAction::Write(request.topic_id),
+    )?;
     let target = MirrorTarget::elsewhere(&context.broker.mirrors);
     let (mirror_epoch, deadline) = (request.mirror_epoch, MirrorTarget::deadline());
     let topic = target

@@ -1,5 +1,5 @@
 //! Request handlers, one file per API or family of APIs. This module lists the supported versions, `dispatch` and
-//! `routes` take frames to handlers, `rights` and `throttle` apply ACLs and quotas, and `reply` encodes responses.
+//! `routes` take frames to handlers, `authorize` and `throttle` apply ACLs and quotas, and `reply` encodes responses.
 //!
 //! A handler turns a decoded request into a response, including per-topic and per-partition error codes. A
 //! malformed request or an unsupported API or version closes the connection, as in Apache Kafka; clients
@@ -10,12 +10,12 @@ use std::{collections::HashSet, hash::Hash, net::SocketAddr, sync::Arc};
 use broker_protocol::{ByteString, ErrorCode, messages::ApiKey};
 use tokio_util::sync::CancellationToken;
 
-use self::rights::Resource;
+use self::authorize::Resource;
 use crate::{
     access::acl::Operation,
-    cluster::layout::{Layout, Node},
+    cluster::metadata::{BrokerAddress, ClusterMetadata},
     config::{self, security::ListenerConfig},
-    mirrored::Applicant,
+    mirrored::Caller,
     security::Principal,
     shared::Shared,
 };
@@ -25,6 +25,7 @@ mod add_to_txn;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod api_versions;
+mod authorize;
 mod client_quotas;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -66,7 +67,6 @@ mod offset_for_leader_epoch;
 mod produce;
 mod refusal;
 mod reply;
-mod rights;
 mod routes;
 mod sasl_authenticate;
 mod sasl_handshake;
@@ -76,12 +76,12 @@ mod throttle;
 mod txn_offset_commit;
 mod write_txn_markers;
 
-pub(crate) use dispatch::{Answers, authenticate, dispatch_all, has_records, is_produce};
-pub(crate) use reply::{Refused, Reply};
+pub(crate) use dispatch::{Responses, authenticate, dispatch_all, has_records, is_produce};
+pub(crate) use reply::{FatalRequestError, Reply};
 
 /// One row of the table of served versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Served {
+pub(crate) struct ServedApi {
     /// The API.
     pub(crate) api: ApiKey,
     /// Lowest supported version.
@@ -90,14 +90,14 @@ pub(crate) struct Served {
     pub(crate) max: i16,
 }
 
-const fn served(api: ApiKey, min: i16, max: i16) -> Served {
-    Served { api, min, max }
+const fn served(api: ApiKey, min: i16, max: i16) -> ServedApi {
+    ServedApi { api, min, max }
 }
 
 /// The APIs that `ApiVersions` advertises and [`dispatch`] handles. logferry's own APIs are advertised only
 /// to its own client. Produce below version 3 returns an error, but is advertised because clients choose
 /// codecs by the minimum version.
-pub(crate) const SERVED: &[Served] = &[
+pub(crate) const SERVED: &[ServedApi] = &[
     served(ApiKey::Produce, 0, produce::MAX_VERSION),
     served(ApiKey::Fetch, 4, 18),
     served(ApiKey::ListOffsets, 1, 10),
@@ -172,8 +172,8 @@ pub(crate) struct Context<'a> {
 
 impl Context<'_> {
     /// Returns the client's identity for mirror permission checks.
-    fn applicant(&self) -> Applicant<'_> {
-        Applicant {
+    fn caller(&self) -> Caller<'_> {
+        Caller {
             principal: self.principal,
             listener: &self.listener.name,
             address: self.peer.ip(),
@@ -191,11 +191,11 @@ impl Context<'_> {
     }
 
     /// Returns the live brokers as this client reaches them.
-    fn layout(&self) -> Layout {
+    fn layout(&self) -> ClusterMetadata {
         let Some(member) = &self.broker.member else {
             let (id, (host, port)) = (self.broker.config.node_id, self.advertised());
-            return Layout {
-                nodes: vec![Node {
+            return ClusterMetadata {
+                nodes: vec![BrokerAddress {
                     id,
                     host,
                     port,
@@ -208,7 +208,7 @@ impl Context<'_> {
         let view = member.view();
         let nodes = view.brokers.iter().filter_map(|(id, broker)| {
             let (host, port) = broker.node.host_and_port(&self.listener.name)?;
-            Some(Node {
+            Some(BrokerAddress {
                 id: *id,
                 host: host.to_owned(),
                 port: port.into(),
@@ -216,8 +216,8 @@ impl Context<'_> {
             })
         });
         // Without ZooKeeper nobody is known to be the controller, which tells operators of the outage.
-        let controller = view.controller.filter(|_| member.is_in_touch());
-        Layout {
+        let controller = view.controller.filter(|_| member.has_live_session());
+        ClusterMetadata {
             nodes: nodes.collect(),
             peer_placements: member.peer_placements(),
             controller: controller.map_or(-1, |(node, _)| node.brokerid),

@@ -18,19 +18,19 @@ use broker_protocol::{
 use super::{Context, Operation, Resource, code_of};
 use crate::{
     cluster::topics::Topic,
-    coordinator::{Caller, Committed, own},
+    coordinator::{CommittedOffset, RequestingMember, own},
 };
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let caller = Caller {
+    let caller = RequestingMember {
         member_id: request.member_id,
         instance_id: request.group_instance_id,
         generation: request.generation_id_or_member_epoch,
     };
-    let (verdicts, offsets) = Verdicts::of(
+    let (verdicts, offsets) = CommitChecks::of(
         context,
         Ok(()),
         &request.group_id,
@@ -59,22 +59,22 @@ pub(super) async fn handle(
 }
 
 /// Offsets by topic and partition.
-pub(super) type Offsets = Vec<(ByteString, i32, Committed)>;
+pub(super) type OffsetsToCommit = Vec<(ByteString, i32, CommittedOffset)>;
 
 /// A partition's index, and the result of its own checks.
-type Checked = (i32, Result<(), ErrorCode>);
+type CheckedPartition = (i32, Result<(), ErrorCode>);
 
 /// The partitions of a commit in the order of the request.
-pub(super) struct Verdicts(Vec<(ByteString, Vec<Checked>)>);
+pub(super) struct CommitChecks(Vec<(ByteString, Vec<CheckedPartition>)>);
 
-impl Verdicts {
+impl CommitChecks {
     /// Checks each partition of a commit that is `allowed` so far, and returns the valid offsets.
     pub(super) fn of(
         context: &Context<'_>,
         allowed: Result<(), ErrorCode>,
         group: &str,
         topics: impl Iterator<Item = OffsetCommitRequestTopic>,
-    ) -> (Self, Offsets) {
+    ) -> (Self, OffsetsToCommit) {
         let allowed = allowed.and_then(|()| context.check(Operation::Read, Resource::Group(group)));
         let (now_ms, mut offsets) = (context.broker.clock.now_ms(), Vec::new());
         let topics = topics.map(|topic| {
@@ -133,9 +133,9 @@ fn check(
         .ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-fn committed(partition: OffsetCommitRequestPartition, committed_ms: i64) -> Committed {
+fn committed(partition: OffsetCommitRequestPartition, committed_ms: i64) -> CommittedOffset {
     let note = partition.committed_metadata.unwrap_or_default();
-    Committed {
+    CommittedOffset {
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
         metadata: own(&note),

@@ -30,7 +30,7 @@ pub(super) fn handle(
     version: i16,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
-    let reading = Reading {
+    let reading = OffsetReader {
         context,
         is_stable: request.require_stable,
     };
@@ -71,12 +71,12 @@ fn once(group: OffsetFetchRequestGroup) -> OffsetFetchRequestGroup {
 }
 
 /// One request's terms.
-struct Reading<'a> {
+struct OffsetReader<'a> {
     context: &'a Context<'a>,
     is_stable: bool,
 }
 
-impl Reading<'_> {
+impl OffsetReader<'_> {
     fn fetch(&self, wanted: &OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
         let read = |group: &Group| {
             group.check_reader(
@@ -168,7 +168,7 @@ impl Reading<'_> {
 
 /// The form of versions 1–7. Version 1 has no error of the group, so each partition carries it.
 fn respond_to_one(
-    reading: &Reading<'_>,
+    reading: &OffsetReader<'_>,
     version: i16,
     wanted: &OffsetFetchRequestGroup,
     group: OffsetFetchResponseGroup,

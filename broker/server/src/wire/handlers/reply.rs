@@ -51,7 +51,7 @@ impl Reply {
 
 /// The reason that a request closes its connection without a response.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum FatalRequestError {
     /// The request cannot be decoded in its version.
     #[error("malformed request")]
     Malformed(#[from] DecodeError),

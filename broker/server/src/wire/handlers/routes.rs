@@ -16,15 +16,15 @@ use super::{
     leave_group, list_groups, list_offsets, list_partition_reassignments, list_transactions,
     metadata, mirror_append, mirror_begin, mirror_move_start, offset_commit, offset_delete,
     offset_fetch, offset_for_leader_epoch,
-    reply::{Refused, Reply, reply, reply_into},
+    reply::{FatalRequestError, Reply, reply, reply_into},
     sasl_authenticate, sasl_handshake, scram_users, sync_group,
     throttle::{Throttle, announce},
     txn_offset_commit, write_txn_markers,
 };
-use crate::access::quota::Measure;
+use crate::access::quota::QuotaKind;
 
 /// A request in a version that is served.
-pub(super) struct Call<'a> {
+pub(super) struct RoutedRequest<'a> {
     pub(super) context: &'a Context<'a>,
     pub(super) header: &'a RequestHeader,
     pub(super) throttle: &'a Throttle<'a>,
@@ -40,15 +40,19 @@ macro_rules! route {
     )+};
 }
 
-impl Call<'_> {
+impl RoutedRequest<'_> {
     /// Handles any request but Produce, which `dispatch` handles in batches.
-    pub(super) async fn run(&self, api: ApiKey, mut body: Bytes) -> Result<Reply, Refused> {
+    pub(super) async fn run(
+        &self,
+        api: ApiKey,
+        mut body: Bytes,
+    ) -> Result<Reply, FatalRequestError> {
         let version = self.header.api_version;
         if api == ApiKey::Fetch {
             return self.fetch(Message::decode(&mut body, version)?).await;
         }
         if api == ApiKey::MirrorAppend {
-            let bytes = Some((Measure::BytesIn, body.len()));
+            let bytes = Some((QuotaKind::BytesIn, body.len()));
             return self.answer(
                 mirror_append::handle(self.context, Message::decode(&mut body, version)?).await,
                 bytes,
@@ -58,7 +62,7 @@ impl Call<'_> {
         Box::pin(self.coordinate(api, body)).await
     }
 
-    async fn coordinate(&self, api: ApiKey, mut body: Bytes) -> Result<Reply, Refused> {
+    async fn coordinate(&self, api: ApiKey, mut body: Bytes) -> Result<Reply, FatalRequestError> {
         let (version, client_id) = (self.header.api_version, self.header.client_id.as_ref());
         route! { self, api, body;
             ListOffsets => list_offsets::handle(version).await,
@@ -84,7 +88,7 @@ impl Call<'_> {
         Box::pin(self.administer(api, body)).await
     }
 
-    async fn administer(&self, api: ApiKey, mut body: Bytes) -> Result<Reply, Refused> {
+    async fn administer(&self, api: ApiKey, mut body: Bytes) -> Result<Reply, FatalRequestError> {
         let version = self.header.api_version;
         route! { self, api, body;
             CreateTopics => create_topics::handle().await,
@@ -123,18 +127,18 @@ impl Call<'_> {
         } else if api == ApiKey::SaslAuthenticate {
             self.answer(sasl_authenticate::too_late(), None)
         } else {
-            Err(Refused::NotServed { api, version })
+            Err(FatalRequestError::NotServed { api, version })
         }
     }
 
-    async fn fetch(&self, mut request: FetchRequest) -> Result<Reply, Refused> {
+    async fn fetch(&self, mut request: FetchRequest) -> Result<Reply, FatalRequestError> {
         let version = self.header.api_version;
         request.max_bytes = self.throttle.limit_bytes_out(request.max_bytes);
         let is_throttled = self.throttle.holds_records_back();
         let mut fetched = fetch::handle(self.context, version, request, is_throttled).await;
         let pause = self
             .throttle
-            .pause(Some((Measure::BytesOut, fetched.record_bytes)));
+            .pause(Some((QuotaKind::BytesOut, fetched.record_bytes)));
         announce(&mut fetched.response, pause);
         let frame = BytesMut::with_capacity(fetch::size_of(&fetched.response));
         let mut reply = reply_into(frame, &fetched.response, version, self.header)?;
@@ -151,8 +155,8 @@ impl Call<'_> {
     fn answer(
         &self,
         mut response: impl Message,
-        bytes: Option<(Measure, usize)>,
-    ) -> Result<Reply, Refused> {
+        bytes: Option<(QuotaKind, usize)>,
+    ) -> Result<Reply, FatalRequestError> {
         let pause = self.throttle.pause(bytes);
         announce(&mut response, pause);
         Ok(Reply {

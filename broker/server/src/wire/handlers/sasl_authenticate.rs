@@ -11,12 +11,12 @@ use broker_protocol::{
 };
 
 use super::Context;
-use crate::security::Session;
+use crate::security::SaslSession;
 
 /// Before authentication.
 pub(super) fn handle(
     context: &Context<'_>,
-    session: &mut Session,
+    session: &mut SaslSession,
     request: &SaslAuthenticateRequest,
 ) -> SaslAuthenticateResponse {
     match context.broker.security.users() {

@@ -10,7 +10,7 @@ use broker_protocol::{
 };
 
 use super::Context;
-use crate::security::Session;
+use crate::security::SaslSession;
 
 /// First version after which tokens travel in `SaslAuthenticate`.
 const WITH_AUTHENTICATE: i16 = 1;
@@ -18,12 +18,12 @@ const WITH_AUTHENTICATE: i16 = 1;
 /// Before authentication.
 pub(super) fn handle(
     context: &Context<'_>,
-    session: &mut Session,
+    session: &mut SaslSession,
     version: i16,
     request: &SaslHandshakeRequest,
 ) -> SaslHandshakeResponse {
     if version < WITH_AUTHENTICATE {
-        *session = Session::Failed("SaslHandshake version 0".into());
+        *session = SaslSession::Failed("SaslHandshake version 0".into());
         return refused(ErrorCode::UnsupportedVersion);
     }
     match context.broker.security.users() {

@@ -22,7 +22,7 @@ use super::{
     refusal::{Refusal, outcome, refuse},
 };
 use crate::{
-    access::Document,
+    access::AccessDocument,
     security::{Principal, stored_user::StoredUser},
 };
 
@@ -32,7 +32,7 @@ const HASHES: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];
 const MAX_ITERATIONS: u32 = 16_384;
 
 /// The credentials of one user to set, or to delete.
-type Changes = Vec<(Hash, Option<Credential>)>;
+type CredentialChanges = Vec<(Hash, Option<Credential>)>;
 
 pub(super) fn describe(
     context: &Context<'_>,
@@ -110,11 +110,11 @@ pub(super) async fn alter(
         .upsertions
         .iter()
         .map(|upsertion| (&upsertion.name, credential(context, upsertion)));
-    let mut wanted: BTreeMap<String, Result<Changes, Refusal>> = BTreeMap::new();
+    let mut wanted: BTreeMap<String, Result<CredentialChanges, Refusal>> = BTreeMap::new();
     for (name, one) in deletions.chain(upsertions) {
         let changes = wanted
             .entry(name.to_string())
-            .or_insert_with(|| check(context, name).map(|()| Changes::new()));
+            .or_insert_with(|| check(context, name).map(|()| CredentialChanges::new()));
         match (&mut *changes, one) {
             (Err(_), _) => {}
             (Ok(earlier), Ok((hash, _))) if earlier.iter().any(|(known, _)| *known == hash) => {
@@ -133,7 +133,7 @@ pub(super) async fn alter(
         .collect();
     let mut applied = Ok(BTreeMap::new());
     if !valid.is_empty() {
-        let edit = move |document: &mut Document| {
+        let edit = move |document: &mut AccessDocument| {
             valid
                 .iter()
                 .map(|(name, changes)| (name.clone(), apply(document, name, changes)))
@@ -167,7 +167,7 @@ fn check(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
     let acls = &context.broker.config.acls;
     if !acls.enabled
         && !acls.is_super_user(context.principal.name())
-        && !context.applicant().is_local()
+        && !context.caller().is_local()
     {
         return refuse(
             ErrorCode::ClusterAuthorizationFailed,
@@ -233,7 +233,11 @@ fn credential(
     }
 }
 
-fn apply(document: &mut Document, name: &str, changes: &Changes) -> Result<(), Refusal> {
+fn apply(
+    document: &mut AccessDocument,
+    name: &str,
+    changes: &CredentialChanges,
+) -> Result<(), Refusal> {
     let mut user = document.users.get(name).cloned().unwrap_or_default();
     for (hash, credential) in changes {
         if !user.replace(*hash, credential.as_ref()) && credential.is_none() {

@@ -6,15 +6,15 @@
 use broker_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::Context;
-use crate::coordinator::{Caller, Sync, refused_sync};
+use crate::coordinator::{RequestingMember, SyncParams, refused_sync};
 
 pub(super) async fn handle(context: &Context<'_>, request: SyncGroupRequest) -> SyncGroupResponse {
     if let Err(code) = context.check_member_of(&request.group_id) {
         return refused_sync(code);
     }
     let assignments = request.assignments.into_iter();
-    let sync = Sync {
-        caller: Caller {
+    let sync = SyncParams {
+        caller: RequestingMember {
             member_id: request.member_id,
             instance_id: request.group_instance_id,
             generation: request.generation_id,

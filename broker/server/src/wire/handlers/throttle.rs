@@ -10,7 +10,7 @@ use broker_protocol::{frame::RequestHeader, messages::Message};
 
 use super::{Context, Operation, Resource};
 use crate::{
-    access::quota::{Measure, Meter},
+    access::quota::{QuotaKind, QuotaMeter},
     clock::Clock,
     config::cluster::BROKER_CLIENT_ID,
 };
@@ -18,7 +18,7 @@ use crate::{
 /// The quotas of a request's client; most have none.
 #[derive(Debug)]
 pub(super) struct Throttle<'a> {
-    meter: Option<Meter<'a>>,
+    meter: Option<QuotaMeter<'a>>,
     clock: &'a dyn Clock,
 }
 
@@ -54,7 +54,7 @@ impl<'a> Throttle<'a> {
     pub(super) fn holds_records_back(&self) -> bool {
         self.meter.as_ref().is_some_and(|meter| {
             !meter
-                .count_bytes(Measure::BytesOut, 0, self.clock.monotonic())
+                .count_bytes(QuotaKind::BytesOut, 0, self.clock.monotonic())
                 .is_zero()
         })
     }
@@ -75,7 +75,7 @@ impl<'a> Throttle<'a> {
     }
 
     /// Counts a request's records, and returns the client's pause under all its quotas.
-    pub(super) fn pause(&self, bytes: Option<(Measure, usize)>) -> Duration {
+    pub(super) fn pause(&self, bytes: Option<(QuotaKind, usize)>) -> Duration {
         let Some(meter) = &self.meter else {
             return Duration::ZERO;
         };

@@ -12,14 +12,14 @@ use broker_protocol::{
 
 use super::{
     Context, Operation, Resource,
-    offset_commit::{Offsets, Verdicts},
+    offset_commit::{CommitChecks, OffsetsToCommit},
 };
 use crate::{
     coordinator::{
-        Caller,
-        transactions::{Claim, NotEnlisted, enlist},
+        RequestingMember,
+        transactions::{TxnIdentity, VerificationError, verify_partitions},
     },
-    replica::partition::Producer,
+    replica::partition::ProducerEpoch,
 };
 
 /// First version that knows `TRANSACTION_ABORTABLE`.
@@ -54,7 +54,7 @@ pub(super) async fn handle(
         Operation::Write,
         Resource::TransactionalId(&request.transactional_id),
     );
-    let (verdicts, offsets) = Verdicts::of(context, allowed, &request.group_id, topics);
+    let (verdicts, offsets) = CommitChecks::of(context, allowed, &request.group_id, topics);
     let stored = if offsets.is_empty() {
         Ok(())
     } else {
@@ -84,30 +84,30 @@ async fn stage(
     context: &Context<'_>,
     version: i16,
     request: TxnOffsetCommitRequest,
-    offsets: Offsets,
+    offsets: OffsetsToCommit,
 ) -> Result<(), ErrorCode> {
     let groups = &context.broker.groups;
     let partition = groups.partition_of(&request.group_id).await?;
-    let claim = Claim {
+    let claim = TxnIdentity {
         transactional_id: request.transactional_id,
-        producer: Producer {
+        producer: ProducerEpoch {
             id: request.producer_id,
             epoch: request.producer_epoch,
         },
         adds: version >= ADDS,
     };
-    let pass = match enlist(&context.broker.transactions, &claim, &[&partition])
+    let pass = match verify_partitions(&context.broker.transactions, &claim, &[&partition])
         .await
         .map(|mut passes| passes.pop())
     {
         Ok(Some(pass)) => pass,
-        Err(NotEnlisted::Refused(code, _)) => return Err(code),
+        Err(VerificationError::Refused(code, _)) => return Err(code),
         // The client retries this code without looking for the group's coordinator again.
-        Ok(None) | Err(NotEnlisted::Unavailable(_)) => {
+        Ok(None) | Err(VerificationError::Unavailable(_)) => {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
     };
-    let caller = Caller {
+    let caller = RequestingMember {
         member_id: request.member_id,
         instance_id: request.group_instance_id,
         generation: request.generation_id,

@@ -31,21 +31,23 @@ use futures::future::join_all;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use self::judge::judge;
 pub(super) use self::old_versions::refuse_old;
-use super::{Context, Operation, Refused, Resource};
+use self::validate::validate;
+use super::{Context, FatalRequestError, Operation, Resource};
 use crate::{
     cluster::topics::Topic,
-    coordinator::transactions::Claim,
-    replica::partition::{Now, Partition, Pass, Placed, Precondition, Unavailable},
-    seldom::warn_seldom,
+    coordinator::transactions::TxnIdentity,
+    rate_limited::warn_rate_limited,
+    replica::partition::{
+        AppendInfo, AppendTime, Partition, PartitionError, Precondition, VerificationGuard,
+    },
 };
 
-mod judge;
+mod fix_header;
 mod old_versions;
-mod restate;
 mod timestamps;
 mod transactional;
+mod validate;
 
 /// Lowest version that appends.
 pub(super) const MIN_VERSION: i16 = 3;
@@ -56,13 +58,13 @@ const BY_ID: i16 = 13;
 
 /// The reason that a batch was refused.
 #[derive(Debug, Clone, PartialEq)]
-struct Refusal {
+struct BatchError {
     code: ErrorCode,
     message: String,
     records: Vec<BatchIndexAndErrorMessage>,
 }
 
-impl Refusal {
+impl BatchError {
     fn response(self, index: i32) -> PartitionProduceResponse {
         PartitionProduceResponse {
             index,
@@ -75,8 +77,8 @@ impl Refusal {
     }
 }
 
-fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal {
+fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, BatchError> {
+    Err(BatchError {
         code,
         message: message.into(),
         records: Vec::new(),
@@ -84,25 +86,25 @@ fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> 
 }
 
 /// A batch that is to be appended.
-struct Piece {
+struct ValidatedBatch {
     partition: Arc<Partition>,
     batch: RecordBatch,
     acks_all: bool,
     /// The transaction that the batch names, and the version of its request.
-    claim: Option<(Claim, i16)>,
+    claim: Option<(TxnIdentity, i16)>,
     /// Set once the transaction is known to include the partition.
-    pass: Option<Pass>,
+    pass: Option<VerificationGuard>,
 }
 
 /// The outcome of validating one partition's data.
-enum Outcome {
-    Refused(Refusal),
+enum Validation {
+    Refused(BatchError),
     /// The result depends on the append of the piece with this index.
     Piece(usize),
 }
 
 /// A request whose pieces are being appended.
-struct Waiting {
+struct PendingProduce {
     acks: i16,
     topics: Vec<WaitingTopic>,
 }
@@ -111,7 +113,7 @@ struct WaitingTopic {
     name: ByteString,
     topic_id: Uuid,
     /// By partition.
-    outcomes: Vec<(i32, Outcome)>,
+    outcomes: Vec<(i32, Validation)>,
 }
 
 /// Appends all batches in order, with one write per partition, and returns the responses in request order.
@@ -119,7 +121,7 @@ struct WaitingTopic {
 pub(super) async fn handle(
     context: &Context<'_>,
     requests: Vec<(i16, ProduceRequest)>,
-) -> Vec<Result<Option<ProduceResponse>, Refused>> {
+) -> Vec<Result<Option<ProduceResponse>, FatalRequestError>> {
     let now = context.broker.now();
     let timeout_ms = requests.iter().map(|(_, request)| request.timeout_ms).max();
     let mut pieces = Vec::with_capacity(requests.len());
@@ -127,7 +129,7 @@ pub(super) async fn handle(
     for (version, request) in requests {
         waiting.push(take_apart(context, version, request, now, &mut pieces).await);
     }
-    let mut appended: Appended = Vec::new();
+    let mut appended: AppendResults = Vec::new();
     appended.resize_with(pieces.len(), || None);
     if pieces.iter().any(|piece| piece.claim.is_some()) {
         Box::pin(transactional::enlist_all(
@@ -156,9 +158,9 @@ async fn take_apart(
     context: &Context<'_>,
     version: i16,
     request: ProduceRequest,
-    now: Now,
-    pieces: &mut Vec<Piece>,
-) -> Waiting {
+    now: AppendTime,
+    pieces: &mut Vec<ValidatedBatch>,
+) -> PendingProduce {
     let acks = request.acks;
     let id = request.transactional_id;
     let allowed = id.as_ref().map_or(Ok(()), |id| {
@@ -175,16 +177,16 @@ async fn take_apart(
         for data in topic_data.partition_data {
             let index = data.index;
             let piece = match &topic {
-                Ok(topic) => judge(context, version, acks, now, topic, data).await,
+                Ok(topic) => validate(context, version, acks, now, topic, data).await,
                 Err(refusal) => Err(refusal.clone()),
             };
             let outcome =
                 match piece.and_then(|piece| transactional::claim(piece, id.as_ref(), version)) {
                     Ok(piece) => {
                         pieces.push(piece);
-                        Outcome::Piece(pieces.len() - 1)
+                        Validation::Piece(pieces.len() - 1)
                     }
-                    Err(refusal) => Outcome::Refused(refusal),
+                    Err(refusal) => Validation::Refused(refusal),
                 };
             outcomes.push((index, outcome));
         }
@@ -194,7 +196,7 @@ async fn take_apart(
             outcomes,
         });
     }
-    Waiting { acks, topics }
+    PendingProduce { acks, topics }
 }
 
 fn find(
@@ -202,7 +204,7 @@ fn find(
     version: i16,
     name: &ByteString,
     topic_id: Uuid,
-) -> Result<Arc<Topic>, Refusal> {
+) -> Result<Arc<Topic>, BatchError> {
     let by_id = version >= BY_ID;
     let topic = if by_id {
         context.topic(topic_id, Operation::Write)
@@ -227,32 +229,32 @@ fn find(
 }
 
 /// A flush that must complete before some pieces are acknowledged.
-struct Owing {
+struct PendingFlush {
     partition: Arc<Partition>,
     end_offset: i64,
     pieces: Vec<usize>,
 }
 
 /// The result of each piece, by index.
-type Appended = Vec<Option<Result<Placed, Refusal>>>;
+type AppendResults = Vec<Option<Result<AppendInfo, BatchError>>>;
 
 /// Appends the pieces that have no result yet, with one write per partition.
 fn append(
     context: &Context<'_>,
-    pieces: &[Piece],
-    appended: &mut Appended,
-    now: Now,
-) -> Vec<Owing> {
-    let mut order: Vec<(usize, &Piece)> = pieces.iter().enumerate().collect();
+    pieces: &[ValidatedBatch],
+    appended: &mut AppendResults,
+    now: AppendTime,
+) -> Vec<PendingFlush> {
+    let mut order: Vec<(usize, &ValidatedBatch)> = pieces.iter().enumerate().collect();
     order.retain(|(at, _)| matches!(appended.get(*at), Some(None)));
     // The stable sort keeps each partition's pieces in order.
     order.sort_by_key(|(_, piece)| Arc::as_ptr(&piece.partition));
     let mut owing = Vec::new();
     for run in order.chunk_by(|(_, one), (_, next)| Arc::ptr_eq(&one.partition, &next.partition)) {
-        let Some((_, Piece { partition, .. })) = run.first() else {
+        let Some((_, ValidatedBatch { partition, .. })) = run.first() else {
             continue;
         };
-        let mut owes = Owing {
+        let mut owes = PendingFlush {
             partition: Arc::clone(partition),
             end_offset: -1,
             pieces: Vec::new(),
@@ -279,11 +281,11 @@ fn append(
 /// Appends pieces of one partition.
 fn append_run(
     partition: &Partition,
-    run: &[(usize, &Piece)],
-    now: Now,
-) -> Vec<Result<Placed, Refusal>> {
+    run: &[(usize, &ValidatedBatch)],
+    now: AppendTime,
+) -> Vec<Result<AppendInfo, BatchError>> {
     let batches: Vec<RecordBatch> = run.iter().map(|(_, piece)| piece.batch.clone()).collect();
-    let passes: Vec<&Pass> = run
+    let passes: Vec<&VerificationGuard> = run
         .iter()
         .filter_map(|(_, piece)| piece.pass.as_ref())
         .collect();
@@ -308,7 +310,7 @@ fn append_run(
     }
 }
 
-fn count(context: &Context<'_>, batch: &RecordBatch, placed: &Placed) {
+fn count(context: &Context<'_>, batch: &RecordBatch, placed: &AppendInfo) {
     if placed.appended.duplicate {
         return;
     }
@@ -319,13 +321,13 @@ fn count(context: &Context<'_>, batch: &RecordBatch, placed: &Placed) {
 }
 
 /// Runs all required flushes concurrently. A piece whose flush fails is refused.
-async fn flush(context: &Context<'_>, appended: &mut Appended, owing: Vec<Owing>) {
+async fn flush(context: &Context<'_>, appended: &mut AppendResults, owing: Vec<PendingFlush>) {
     if owing.is_empty() {
         return;
     }
     let monotonic = context.broker.clock.monotonic();
-    let flush = |owes: Owing| async move {
-        let Owing {
+    let flush = |owes: PendingFlush| async move {
+        let PendingFlush {
             partition,
             end_offset,
             pieces,
@@ -350,8 +352,8 @@ async fn flush(context: &Context<'_>, appended: &mut Appended, owing: Vec<Owing>
 /// Waits until the pieces with acks=all are committed. That includes duplicates, whose originals may not be.
 async fn replicate(
     context: &Context<'_>,
-    pieces: &[Piece],
-    appended: &mut Appended,
+    pieces: &[ValidatedBatch],
+    appended: &mut AppendResults,
     timeout_ms: i32,
 ) {
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
@@ -368,7 +370,7 @@ async fn replicate(
         let confirmed = tokio::select! {
             biased;
             confirmed = confirmed => confirmed,
-            () = context.stop.cancelled() => Err(Unavailable::NotLeader),
+            () = context.stop.cancelled() => Err(PartitionError::NotLeader),
         };
         if let Err(error) = confirmed {
             *slot = Some(Err(failed(&piece.partition, &error)));
@@ -377,18 +379,21 @@ async fn replicate(
 }
 
 /// Builds the response to one request.
-fn answer(request: Waiting, appended: &mut Appended) -> Result<Option<ProduceResponse>, Refused> {
+fn answer(
+    request: PendingProduce,
+    appended: &mut AppendResults,
+) -> Result<Option<ProduceResponse>, FatalRequestError> {
     let mut failure = None;
-    let mut respond = |(index, outcome): (i32, Outcome)| {
+    let mut respond = |(index, outcome): (i32, Validation)| {
         let appended = match outcome {
-            Outcome::Refused(refusal) => Err(refusal),
-            Outcome::Piece(at) => {
+            Validation::Refused(refusal) => Err(refusal),
+            Validation::Piece(at) => {
                 let slot = appended.get_mut(at).and_then(Option::take);
                 slot.unwrap_or_else(|| refuse(ErrorCode::UnknownServerError, "not appended"))
             }
         };
         match appended {
-            Ok(Placed { appended, .. }) => PartitionProduceResponse {
+            Ok(AppendInfo { appended, .. }) => PartitionProduceResponse {
                 index,
                 base_offset: appended.base_offset,
                 log_append_time_ms: appended.log_append_time_ms,
@@ -409,7 +414,7 @@ fn answer(request: Waiting, appended: &mut Appended) -> Result<Option<ProduceRes
     });
     let responses = responses.collect();
     match failure {
-        Some(reason) if request.acks == 0 => Err(Refused::Unacknowledged { reason }),
+        Some(reason) if request.acks == 0 => Err(FatalRequestError::Unacknowledged { reason }),
         None if request.acks == 0 => Ok(None),
         _ => Ok(Some(ProduceResponse {
             responses,
@@ -418,12 +423,12 @@ fn answer(request: Waiting, appended: &mut Appended) -> Result<Option<ProduceRes
     }
 }
 
-fn failed(partition: &Partition, error: &Unavailable) -> Refusal {
+fn failed(partition: &Partition, error: &PartitionError) -> BatchError {
     let (code, message) = (error.error_code(), error.message());
     if code == ErrorCode::KafkaStorageError {
-        warn_seldom!(partition = %partition.id(), error = message, "append failed");
+        warn_rate_limited!(partition = %partition.id(), error = message, "append failed");
     }
-    Refusal {
+    BatchError {
         code,
         message,
         records: Vec::new(),

@@ -7,17 +7,17 @@ use broker_protocol::{
 };
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::super::{Refused, Reply};
+use super::super::{FatalRequestError, Reply};
 
 /// Encodes the error response for versions 0–2, which the codec does not support.
 pub(in super::super) fn refuse_old(
     body: Bytes,
     header: &RequestHeader,
-) -> Result<Option<Reply>, Refused> {
+) -> Result<Option<Reply>, FatalRequestError> {
     let (acks, topics) = parse_old(body)?;
     if acks == 0 {
         let reason = format!("produce version {} is too old", header.api_version);
-        return Err(Refused::Unacknowledged { reason });
+        return Err(FatalRequestError::Unacknowledged { reason });
     }
     let refused = topics.iter().map(|(_, partitions)| partitions.len()).sum();
     let errors = vec![ErrorCode::UnsupportedVersion.code(); refused];

@@ -18,7 +18,7 @@ const LIKELY_SECONDS: std::ops::Range<i64> = 1_000_000_000..4_000_000_000;
 
 /// The inclusive range of timestamps that a topic accepts, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Window {
+pub(super) struct TimestampRange {
     from_ms: i64,
     to_ms: i64,
     keeps_from_ms: i64,
@@ -26,7 +26,7 @@ pub(super) struct Window {
     ignores: bool,
 }
 
-impl Window {
+impl TimestampRange {
     /// The window of a topic now.
     pub(super) fn new(log: &LogConfig, now_ms: i64) -> Self {
         let retention_ms = log.retention_ms.filter(|_| log.deletes);
@@ -123,7 +123,7 @@ mod tests {
         RecordBatch::parse(builder.build().unwrap()).unwrap()
     }
 
-    fn faults(window: Window, times: &[i64]) -> Vec<i32> {
+    fn faults(window: TimestampRange, times: &[i64]) -> Vec<i32> {
         let batch = batch(times);
         if !window.is_doubtful(batch.header()) {
             return Vec::new();
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn records_outside_the_window_are_named_and_those_without_a_time_pass() {
-        let window = Window::new(&LogConfig::default(), NOW_MS);
+        let window = TimestampRange::new(&LogConfig::default(), NOW_MS);
         let hour = 3_600_000;
         assert_eq!(faults(window, &[0, -1, NOW_MS + hour]), [] as [i32; 0]);
         assert_eq!(
@@ -147,7 +147,7 @@ mod tests {
             timestamp_before_max_ms: 1000,
             ..LogConfig::default()
         };
-        let window = Window::new(&both, NOW_MS);
+        let window = TimestampRange::new(&both, NOW_MS);
         assert_eq!(
             faults(window, &[-1, NOW_MS - 1000, NOW_MS - 1001, NOW_MS]),
             [2]
@@ -156,12 +156,14 @@ mod tests {
             timestamp_type: TimestampType::LogAppendTime,
             ..both
         };
-        assert!(!Window::new(&broker_time, NOW_MS).is_doubtful(batch(&[i64::MAX]).header()));
+        assert!(
+            !TimestampRange::new(&broker_time, NOW_MS).is_doubtful(batch(&[i64::MAX]).header())
+        );
     }
 
     #[test]
     fn records_that_retention_would_delete_at_once_are_detected() {
-        let window = Window::new(&LogConfig::default(), NOW_MS);
+        let window = TimestampRange::new(&LogConfig::default(), NOW_MS);
         let week = 7 * 24 * 3_600_000;
         assert!(window.is_expired(NOW_MS - week - 1) && window.is_expired(NOW_MS / 1000));
         assert!(!window.is_expired(NOW_MS - week) && !window.is_expired(-1));
@@ -171,6 +173,6 @@ mod tests {
             deletes: false,
             ..LogConfig::default()
         };
-        assert!(!Window::new(&compacted, NOW_MS).is_expired(0));
+        assert!(!TimestampRange::new(&compacted, NOW_MS).is_expired(0));
     }
 }

@@ -8,10 +8,10 @@ use std::{
 
 use broker_protocol::{ByteString, ErrorCode};
 
-use super::{super::Context, Appended, Piece, Refusal, refuse};
+use super::{super::Context, AppendResults, BatchError, ValidatedBatch, refuse};
 use crate::{
-    coordinator::transactions::{Claim, NotEnlisted, enlist},
-    replica::partition::{Partition, Producer},
+    coordinator::transactions::{TxnIdentity, VerificationError, verify_partitions},
+    replica::partition::{Partition, ProducerEpoch},
 };
 
 /// First version that knows `TRANSACTION_ABORTABLE`.
@@ -21,10 +21,10 @@ const ADDS: i16 = 12;
 
 /// Notes the transaction of a transactional batch.
 pub(super) fn claim(
-    piece: Piece,
+    piece: ValidatedBatch,
     transactional_id: Option<&ByteString>,
     version: i16,
-) -> Result<Piece, Refusal> {
+) -> Result<ValidatedBatch, BatchError> {
     let header = piece.batch.header();
     if !header.is_transactional() {
         return Ok(piece);
@@ -35,13 +35,13 @@ pub(super) fn claim(
             "a transactional batch needs a producer id, and its request a transactional id",
         );
     };
-    let producer = Producer {
+    let producer = ProducerEpoch {
         id: header.producer_id,
         epoch: header.producer_epoch,
     };
-    Ok(Piece {
+    Ok(ValidatedBatch {
         claim: Some((
-            Claim {
+            TxnIdentity {
                 transactional_id: id.clone(),
                 producer,
                 adds: version >= ADDS,
@@ -55,10 +55,10 @@ pub(super) fn claim(
 /// Gives each transactional piece its pass or its refusal, with one question for each transaction.
 pub(super) async fn enlist_all(
     context: &Context<'_>,
-    pieces: &mut [Piece],
-    appended: &mut Appended,
+    pieces: &mut [ValidatedBatch],
+    appended: &mut AppendResults,
 ) {
-    let mut claims: BTreeMap<(Claim, i16), Vec<_>> = BTreeMap::new();
+    let mut claims: BTreeMap<(TxnIdentity, i16), Vec<_>> = BTreeMap::new();
     for (piece, result) in pieces.iter_mut().zip(appended) {
         if let Some(claim) = piece.claim.take() {
             claims.entry(claim).or_default().push((piece, result));
@@ -67,20 +67,21 @@ pub(super) async fn enlist_all(
     for ((claim, version), pieces) in claims {
         let partitions: Vec<&Partition> =
             pieces.iter().map(|(piece, _)| &*piece.partition).collect();
-        let passes = match enlist(&context.broker.transactions, &claim, &partitions).await {
-            Ok(passes) => passes,
-            Err(cause) => {
-                for (piece, result) in pieces {
-                    if matches!(cause, NotEnlisted::Unavailable(_)) {
-                        piece
-                            .partition
-                            .defer(claim.producer, piece.batch.header().base_sequence);
+        let passes =
+            match verify_partitions(&context.broker.transactions, &claim, &partitions).await {
+                Ok(passes) => passes,
+                Err(cause) => {
+                    for (piece, result) in pieces {
+                        if matches!(cause, VerificationError::Unavailable(_)) {
+                            piece
+                                .partition
+                                .defer(claim.producer, piece.batch.header().base_sequence);
+                        }
+                        *result = Some(refused(cause, version));
                     }
-                    *result = Some(refused(cause, version));
+                    continue;
                 }
-                continue;
-            }
-        };
+            };
         let mut opened = HashSet::new();
         for ((piece, result), pass) in pieces.into_iter().zip(passes) {
             let place = Arc::as_ptr(&piece.partition).addr();
@@ -99,7 +100,7 @@ pub(super) async fn enlist_all(
 
 /// Returns true if a batch can be its transaction's first in the partition. The log takes any sequence from a producer
 /// that it does not know, and would then refuse the batch before for good.
-fn may_open(piece: &Piece, claim: &Claim) -> bool {
+fn may_open(piece: &ValidatedBatch, claim: &TxnIdentity) -> bool {
     let first = if claim.adds {
         Some(0)
     } else {
@@ -108,14 +109,16 @@ fn may_open(piece: &Piece, claim: &Claim) -> bool {
     first.is_none_or(|first| piece.batch.header().base_sequence <= first)
 }
 
-fn refused<T>(cause: NotEnlisted, version: i16) -> Result<T, Refusal> {
+fn refused<T>(cause: VerificationError, version: i16) -> Result<T, BatchError> {
     match cause {
-        NotEnlisted::Refused(ErrorCode::InvalidTxnState, reason) if version >= KNOWS_ABORTABLE => {
+        VerificationError::Refused(ErrorCode::InvalidTxnState, reason)
+            if version >= KNOWS_ABORTABLE =>
+        {
             refuse(ErrorCode::TransactionAbortable, reason)
         }
-        NotEnlisted::Refused(code, reason) => refuse(code, reason),
+        VerificationError::Refused(code, reason) => refuse(code, reason),
         // Producers retry this code, but not all of them retry a coordinator's.
-        NotEnlisted::Unavailable(code) => refuse(
+        VerificationError::Unavailable(code) => refuse(
             ErrorCode::NotEnoughReplicas,
             format!("cannot confirm the transaction with its coordinator: {code}"),
         ),

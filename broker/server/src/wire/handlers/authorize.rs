@@ -8,14 +8,14 @@ use uuid::Uuid;
 use super::{Context, Operation, refusal::Refusal};
 use crate::{
     access::{
-        Document,
-        acl::{CLUSTER, Kind, Subject},
+        AccessDocument,
+        acl::{AclSubject, CLUSTER, Kind},
     },
     cluster::{changes::access, topics::Topic},
     mirrored::MirrorError,
+    rate_limited::warn_rate_limited,
     replica::partition::Partition,
     security::printable,
-    seldom::warn_seldom,
 };
 
 /// The object of an operation.
@@ -79,24 +79,24 @@ impl<'a> Resource<'a> {
 
 /// A topic as a request names it.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Named<'a> {
+pub(super) enum TopicSelector<'a> {
     Name(&'a str),
     Id(Uuid),
 }
 
-impl<'a> From<&'a str> for Named<'a> {
+impl<'a> From<&'a str> for TopicSelector<'a> {
     fn from(name: &'a str) -> Self {
         Self::Name(name)
     }
 }
 
-impl<'a> From<&'a ByteString> for Named<'a> {
+impl<'a> From<&'a ByteString> for TopicSelector<'a> {
     fn from(name: &'a ByteString) -> Self {
         Self::Name(name)
     }
 }
 
-impl From<Uuid> for Named<'_> {
+impl From<Uuid> for TopicSelector<'_> {
     fn from(id: Uuid) -> Self {
         Self::Id(id)
     }
@@ -104,9 +104,9 @@ impl From<Uuid> for Named<'_> {
 
 impl Context<'_> {
     /// Returns the client as ACLs see it, or `None` if it may do everything.
-    pub(super) fn subject(&self) -> Option<Subject<'_>> {
+    pub(super) fn subject(&self) -> Option<AclSubject<'_>> {
         let (acls, user) = (&self.broker.config.acls, self.principal.name());
-        (acls.enabled && !acls.is_super_user(user)).then(|| Subject {
+        (acls.enabled && !acls.is_super_user(user)).then(|| AclSubject {
             user,
             address: self.peer.ip(),
         })
@@ -152,7 +152,7 @@ impl Context<'_> {
             return Ok(());
         }
         let (kind, name, code) = resource.parts();
-        warn_seldom!(
+        warn_rate_limited!(
             user = printable(self.principal.name()), peer = %self.peer, ?operation, ?kind, resource = printable(name),
             "request denied by the ACLs"
         );
@@ -229,7 +229,7 @@ impl Context<'_> {
     /// Stores a change of the ACLs, quotas or users.
     pub(super) async fn change_rules<T: Send + 'static>(
         &self,
-        edit: impl Fn(&mut Document) -> T + Send + Sync + 'static,
+        edit: impl Fn(&mut AccessDocument) -> T + Send + Sync + 'static,
     ) -> Result<T, Refusal> {
         let changed = access::change(&self.broker.node, edit).await;
         changed.map_err(|error| (error.error_code(), in_full(&error)))
@@ -241,7 +241,7 @@ impl Context<'_> {
     /// `TOPIC_AUTHORIZATION_FAILED`; `UNKNOWN_TOPIC_OR_PARTITION` for a name, `UNKNOWN_TOPIC_ID` for an id.
     pub(super) fn topic<'n>(
         &self,
-        named: impl Into<Named<'n>>,
+        named: impl Into<TopicSelector<'n>>,
         operation: Operation,
     ) -> Result<Arc<Topic>, ErrorCode> {
         let (topics, is_broker) = (&self.broker.topics, operation == Operation::ClusterAction);
@@ -255,9 +255,9 @@ impl Context<'_> {
                 .map_err(|_| ErrorCode::TopicAuthorizationFailed)
         };
         match named.into() {
-            Named::Name(name) => check(name)
+            TopicSelector::Name(name) => check(name)
                 .and_then(|()| topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)),
-            Named::Id(id) => {
+            TopicSelector::Id(id) => {
                 // A follower with the public id of a recreated copy holds a log of the deleted topic.
                 let topic = topics
                     .by_id(id)

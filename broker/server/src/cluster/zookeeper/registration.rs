@@ -10,16 +10,16 @@ use tracing::info;
 use uuid::Uuid;
 
 use super::{
-    BrokerNode, Session, is_conflict,
+    BrokerNode, ZkSession, is_conflict,
     nodes::{self, ClusterNode, encode},
-    view::Registered,
+    view::LiveBroker,
 };
-use crate::{error::cluster::ClusterError, seldom::warn_seldom};
+use crate::{error::cluster::ClusterError, rate_limited::warn_rate_limited};
 
 /// The time between two looks at a registration that may be a dead broker's.
 const RETRY: Duration = Duration::from_millis(100);
 
-impl Session {
+impl ZkSession {
     /// Returns the id of the cluster in the chroot, or `None` if there is none.
     ///
     /// # Errors
@@ -110,13 +110,20 @@ impl Session {
     }
 
     /// Returns the newest broker epoch that a broker with this id has recorded.
-    pub(crate) async fn last_life(&self, id: BrokerId) -> Result<Option<i64>, ClusterError> {
+    pub(crate) async fn last_broker_epoch(
+        &self,
+        id: BrokerId,
+    ) -> Result<Option<i64>, ClusterError> {
         let read = self.read(&format!("{}/{id}", nodes::LIVES)).await?;
         Ok(read.map(|(epoch, _)| epoch))
     }
 
     /// Records a broker's epoch, by which a directory from an earlier life is recognised.
-    pub(crate) async fn record_life(&self, id: BrokerId, epoch: i64) -> Result<(), api::Error> {
+    pub(crate) async fn store_broker_epoch(
+        &self,
+        id: BrokerId,
+        epoch: i64,
+    ) -> Result<(), api::Error> {
         let (path, data) = (format!("{}/{id}", nodes::LIVES), encode(&epoch));
         match self.zk.set_data(&path, &data, None).await {
             Err(api::Error::NoNode) => self
@@ -143,13 +150,13 @@ impl Session {
         let deadline = Instant::now() + self.timeout() * 2 + Duration::from_secs(1);
         loop {
             let found = self.read::<BrokerNode>(&path).await?;
-            let found = found.map(|(found, stat)| (Registered::new(found, &stat), stat.version));
+            let found = found.map(|(found, stat)| (LiveBroker::new(found, &stat), stat.version));
             let replaced = match found {
                 None => None,
                 Some((found, _)) if found.session == self.id() => return Ok(found.registration),
                 Some((found, version)) if succeeds(node, &found) => Some(version),
                 Some(_) if Instant::now() < deadline => {
-                    warn_seldom!(node_id = id, "waiting for an earlier session to expire");
+                    warn_rate_limited!(node_id = id, "waiting for an earlier session to expire");
                     sleep(RETRY).await;
                     continue;
                 }
@@ -195,7 +202,7 @@ impl Session {
 
 /// Returns true if a registration comes from an earlier process in the same directory, whose lock this process now
 /// holds, or from an earlier session of this process.
-fn succeeds(own: &BrokerNode, found: &Registered) -> bool {
+fn succeeds(own: &BrokerNode, found: &LiveBroker) -> bool {
     own.logferry.directory == found.node.logferry.directory
         && own
             .logferry

@@ -24,14 +24,14 @@ use uuid::Uuid;
 use super::{MirrorError, Mirrors};
 use crate::{
     cluster::topics::Topics, config::BrokerConfig, durable::replace_file, error::Error,
-    security::Principal, seldom::warn_seldom,
+    rate_limited::warn_rate_limited, security::Principal,
 };
 
 const FILE_NAME: &str = "mirror-owners.json";
 
 /// An action that needs permission.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Action {
+pub(crate) enum MirrorAction {
     /// Creating or writing the copy with this topic id.
     Write(Uuid),
     Promote,
@@ -40,13 +40,13 @@ pub(crate) enum Action {
 
 /// The requesting client.
 #[derive(Debug)]
-pub(crate) struct Applicant<'a> {
+pub(crate) struct Caller<'a> {
     pub(crate) principal: &'a Principal,
     pub(crate) listener: &'a str,
     pub(crate) address: IpAddr,
 }
 
-impl Applicant<'_> {
+impl Caller<'_> {
     pub(crate) fn is_local(&self) -> bool {
         self.principal.is_anonymous() && self.address.to_canonical().is_loopback()
     }
@@ -66,18 +66,18 @@ impl Applicant<'_> {
     ///
     /// # Errors
     /// [`MirrorError::NotAllowed`].
-    pub(crate) fn check(&self, mirrors: &Mirrors, action: Action) -> Result<(), MirrorError> {
+    pub(crate) fn check(&self, mirrors: &Mirrors, action: MirrorAction) -> Result<(), MirrorError> {
         let (config, user) = (&mirrors.config, self.principal.name());
         let names_some = !config.mirror_listeners.is_empty() || !config.mirror_users.is_empty();
         let allowed = match action {
             _ if names_some => self.is_named(config),
             _ if self.is_local() => true,
-            Action::Write(topic_id) => {
+            MirrorAction::Write(topic_id) => {
                 let is_taken = owner(mirrors, topic_id).is_some_and(|owner| owner != user);
                 !is_taken || !has_been_begun(&mirrors.topics, topic_id)
             }
-            Action::Promote => true,
-            Action::Demote => false,
+            MirrorAction::Promote => true,
+            MirrorAction::Demote => false,
         };
         if allowed {
             return Ok(());
@@ -86,12 +86,12 @@ impl Applicant<'_> {
             user: user.to_owned(),
             listener: self.listener.to_owned(),
             action: match action {
-                Action::Write(_) => "write this copy",
-                Action::Promote => "promote a copy",
-                Action::Demote => "turn a topic into a copy",
+                MirrorAction::Write(_) => "write this copy",
+                MirrorAction::Promote => "promote a copy",
+                MirrorAction::Demote => "turn a topic into a copy",
             },
         };
-        warn_seldom!(address = %self.address, "{error}");
+        warn_rate_limited!(address = %self.address, "{error}");
         Err(error)
     }
 
@@ -130,13 +130,13 @@ fn has_been_begun(topics: &Topics, topic_id: Uuid) -> bool {
 
 /// The owner of each copy, by topic id.
 #[derive(Debug)]
-pub(crate) struct Rights {
+pub(crate) struct CopyOwners {
     /// Locked while the file is replaced; taken before `owners`.
     path: Mutex<PathBuf>,
     owners: Mutex<BTreeMap<Uuid, String>>,
 }
 
-impl Rights {
+impl CopyOwners {
     /// Reads the owners.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use tokio::{
 
 use super::Member;
 use crate::{
-    cluster::zookeeper::{Session, View, is_conflict},
+    cluster::zookeeper::{ClusterView, ZkSession, is_conflict},
     error::change::ChangeError,
 };
 
@@ -22,13 +22,13 @@ const RETRY: Duration = Duration::from_millis(200);
 
 /// A change that is repeated on newer views until it is stored or its time is up.
 #[derive(Debug)]
-pub(crate) struct Attempts<'a> {
+pub(crate) struct CasRetries<'a> {
     member: &'a Member,
-    views: watch::Receiver<Arc<View>>,
+    views: watch::Receiver<Arc<ClusterView>>,
     deadline: Instant,
 }
 
-impl<'a> Attempts<'a> {
+impl<'a> CasRetries<'a> {
     pub(crate) fn new(member: &'a Member) -> Self {
         Self::until(member, Instant::now() + LIMIT)
     }
@@ -45,7 +45,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Returns the session and the view for the next attempt.
-    pub(crate) async fn next(&mut self) -> Result<(Arc<Session>, Arc<View>), ChangeError> {
+    pub(crate) async fn next(&mut self) -> Result<(Arc<ZkSession>, Arc<ClusterView>), ChangeError> {
         while Instant::now() < self.deadline {
             drop(timeout(RETRY, self.views.changed()).await);
             if let Some(session) = self.member.session() {
@@ -87,7 +87,7 @@ impl<'a> Attempts<'a> {
 
     /// Waits until this broker shows a stored change, so that the client's next request sees it. Returns false if the
     /// time is up first.
-    pub(crate) async fn shown(&self, holds: impl FnMut(&View) -> bool) -> bool {
+    pub(crate) async fn shown(&self, holds: impl FnMut(&ClusterView) -> bool) -> bool {
         timeout_at(self.deadline, self.member.shows(holds))
             .await
             .is_ok()

@@ -12,13 +12,13 @@ use tracing::warn;
 
 use super::{
     super::Context,
-    Piece, Refusal, refuse, restate,
-    timestamps::{self, Window},
+    BatchError, ValidatedBatch, fix_header, refuse,
+    timestamps::{self, TimestampRange},
 };
 use crate::{
     cluster::topics::Topic,
-    pool::Failed,
-    replica::partition::{Now, Partition},
+    pool::JobFailed,
+    replica::partition::{AppendTime, Partition},
 };
 
 /// First version that may carry zstd.
@@ -29,14 +29,14 @@ const MAGIC_OFFSET: usize = 16;
 pub(super) const MAX_DECOMPRESSED: usize = 128 << 20;
 
 /// Runs all checks on one partition's data.
-pub(super) async fn judge(
+pub(super) async fn validate(
     context: &Context<'_>,
     version: i16,
     acks: i16,
-    now: Now,
+    now: AppendTime,
     topic: &Arc<Topic>,
     data: PartitionProduceData,
-) -> Result<Piece, Refusal> {
+) -> Result<ValidatedBatch, BatchError> {
     if !(-1..=1).contains(&acks) {
         return refuse(
             ErrorCode::InvalidRequiredAcks,
@@ -63,8 +63,8 @@ pub(super) async fn judge(
         check_in_sync(topic, partition)?;
     }
     let mut batch = check(data.records, version, topic)?;
-    if restate::is_needed(batch.header()) {
-        batch = restate::run(context, topic, batch).await?;
+    if fix_header::is_needed(batch.header()) {
+        batch = fix_header::run(context, topic, batch).await?;
     }
     if topic.config.log.compacted {
         let keyed = batch.clone();
@@ -73,7 +73,7 @@ pub(super) async fn judge(
             .computing
             .run(context.client(), move || check_keys(&keyed))
             .await;
-        checked.unwrap_or_else(|Failed| {
+        checked.unwrap_or_else(|JobFailed| {
             refuse(ErrorCode::InvalidRecord, "cannot inspect the records")
         })?;
     }
@@ -84,7 +84,7 @@ pub(super) async fn judge(
     {
         return refuse(ErrorCode::KafkaStorageError, full.to_string());
     }
-    Ok(Piece {
+    Ok(ValidatedBatch {
         partition: Arc::clone(partition),
         batch,
         acks_all: acks == -1,
@@ -93,7 +93,7 @@ pub(super) async fn judge(
     })
 }
 
-fn check_in_sync(topic: &Topic, partition: &Partition) -> Result<(), Refusal> {
+fn check_in_sync(topic: &Topic, partition: &Partition) -> Result<(), BatchError> {
     let wanted = topic.config.min_insync_replicas;
     let in_sync = if wanted > 1 { partition.in_sync() } else { 1 };
     if usize::try_from(wanted).is_ok_and(|wanted| wanted <= in_sync) {
@@ -110,7 +110,7 @@ fn check_in_sync(topic: &Topic, partition: &Partition) -> Result<(), Refusal> {
 }
 
 /// Runs the checks that need no decompression. The log checks size and CRC when it appends.
-fn check(records: Option<Bytes>, version: i16, topic: &Topic) -> Result<RecordBatch, Refusal> {
+fn check(records: Option<Bytes>, version: i16, topic: &Topic) -> Result<RecordBatch, BatchError> {
     let records = records.unwrap_or_default();
     if records.is_empty() {
         return refuse(
@@ -131,7 +131,7 @@ fn check(records: Option<Bytes>, version: i16, topic: &Topic) -> Result<RecordBa
     let sent = records.clone();
     parse(records, version, topic).map_err(|refusal| match crc_fits(&sent) {
         true => refusal,
-        false => Refusal {
+        false => BatchError {
             code: ErrorCode::CorruptMessage,
             ..refusal
         },
@@ -150,7 +150,7 @@ fn crc_fits(records: &[u8]) -> bool {
     body.is_some_and(|body| stored == Some(crc32c::crc32c(body)))
 }
 
-fn parse(records: Bytes, version: i16, topic: &Topic) -> Result<RecordBatch, Refusal> {
+fn parse(records: Bytes, version: i16, topic: &Topic) -> Result<RecordBatch, BatchError> {
     let header = match BatchHeader::parse(&records) {
         Ok(header) => header,
         Err(error) => return refuse(ErrorCode::InvalidRecord, error.to_string()),
@@ -177,7 +177,7 @@ fn parse(records: Bytes, version: i16, topic: &Topic) -> Result<RecordBatch, Ref
     Ok(batch)
 }
 
-fn check_header(header: &BatchHeader, version: i16) -> Result<(), Refusal> {
+fn check_header(header: &BatchHeader, version: i16) -> Result<(), BatchError> {
     match header.compression() {
         Err(error) => return refuse(ErrorCode::UnsupportedCompressionType, error.to_string()),
         Ok(Compression::Zstd) if version < ZSTD => {
@@ -225,9 +225,9 @@ async fn check_times(
     batch: &RecordBatch,
     topic: &Topic,
     partition: &Partition,
-    now: Now,
-) -> Result<(), Refusal> {
-    let window = Window::new(&topic.config.log, now.wall_ms);
+    now: AppendTime,
+) -> Result<(), BatchError> {
+    let window = TimestampRange::new(&topic.config.log, now.wall_ms);
     if window.is_doubtful(batch.header()) {
         let doubtful = batch.clone();
         let look = move || {
@@ -236,14 +236,14 @@ async fn check_times(
             }
             window
                 .check(&doubtful, MAX_DECOMPRESSED)
-                .map_err(|(message, records)| Refusal {
+                .map_err(|(message, records)| BatchError {
                     code: ErrorCode::InvalidTimestamp,
                     message,
                     records,
                 })
         };
         let looked = context.broker.computing.run(context.client(), look).await;
-        looked.unwrap_or_else(|Failed| {
+        looked.unwrap_or_else(|JobFailed| {
             refuse(ErrorCode::InvalidTimestamp, "cannot inspect the records")
         })?;
     }
@@ -259,7 +259,7 @@ async fn check_times(
 }
 
 /// Compaction keeps the last record of each key, so each record needs one.
-fn check_keys(batch: &RecordBatch) -> Result<(), Refusal> {
+fn check_keys(batch: &RecordBatch) -> Result<(), BatchError> {
     let unreadable =
         |error: &dyn std::error::Error| refuse(ErrorCode::InvalidRecord, error.to_string());
     if let Err(error) = batch.check_crc() {
@@ -285,7 +285,7 @@ fn check_keys(batch: &RecordBatch) -> Result<(), Refusal> {
     if keyless.is_empty() {
         return Ok(());
     }
-    Err(Refusal {
+    Err(BatchError {
         code: ErrorCode::InvalidRecord,
         message:
             "one or more records have been refused: the topic is compacted and they have no key"

@@ -12,9 +12,9 @@ use futures::{StreamExt as _, stream};
 use tracing::{error, info, warn};
 
 use super::{
-    Cell, Inner, Phase, Transactions, duration, markers, record,
+    Transactions, TxnCell, TxnPhase, TxnSlot, duration, markers, record,
     requests::change,
-    state::{Moment, Step, Transaction},
+    state::{Transaction, Transition, TransitionContext},
 };
 use crate::{
     cluster::{changes, member::Member, topic_config::TRANSACTION_STATE},
@@ -40,7 +40,7 @@ pub(crate) async fn load(txns: &Arc<Transactions>) {
     txns.loaded.store(true, Ordering::Release);
 }
 
-fn load_all(txns: &Transactions) -> Vec<Arc<Cell>> {
+fn load_all(txns: &Transactions) -> Vec<Arc<TxnCell>> {
     let Some(topic) = txns.topic.existing() else {
         return Vec::new();
     };
@@ -68,7 +68,10 @@ fn load_all(txns: &Transactions) -> Vec<Arc<Cell>> {
 }
 
 /// Adds one partition's ids. Blocks on the disk.
-fn load_partition(txns: &Transactions, partition: &Partition) -> Result<Vec<Arc<Cell>>, LoadError> {
+fn load_partition(
+    txns: &Transactions,
+    partition: &Partition,
+) -> Result<Vec<Arc<TxnCell>>, LoadError> {
     let mut found = HashMap::new();
     read_batches(partition, |batch| {
         for read in &batch.records(MAX_DECOMPRESSED)? {
@@ -91,16 +94,16 @@ fn load_partition(txns: &Transactions, partition: &Partition) -> Result<Vec<Arc<
                 .saturating_sub(now.wall_ms)
                 .min(timeout_ms);
             let deadline =
-                (transaction.phase == Phase::Ongoing).then(|| now.monotonic + duration(left_ms));
-            let inner = Inner {
+                (transaction.phase == TxnPhase::Ongoing).then(|| now.monotonic + duration(left_ms));
+            let inner = TxnSlot {
                 transaction: Some(transaction),
                 deadline,
-                ..Inner::default()
+                ..TxnSlot::default()
             };
             let room = txns.room_for(&id);
-            Cell::new(id, inner, room)
+            TxnCell::new(id, inner, room)
         });
-    let cells: Vec<Arc<Cell>> = cells.collect();
+    let cells: Vec<Arc<TxnCell>> = cells.collect();
     txns.cells_mut()
         .extend(cells.iter().map(|cell| (cell.id.clone(), Arc::clone(cell))));
     Ok(cells)
@@ -198,7 +201,7 @@ pub(crate) async fn follow_leaderships(txns: &Arc<Transactions>, member: &Member
     let take_over = move || {
         let topic = &this.topic;
         let (loaded, pause) = topic.take_over(
-            |index| forget(&this, |id| topic.home_of(id) == index),
+            |index| forget(&this, |id| topic.partition_for(id) == index),
             |partition| load_partition(&this, partition),
         );
         loaded
@@ -220,10 +223,10 @@ pub(crate) async fn abort_overdue(txns: &Arc<Transactions>) {
             .filter(|_| inner.deadline.is_some_and(|deadline| deadline <= now))?;
         Some((Arc::clone(cell), seen.clone()))
     });
-    let abort = |(cell, seen): (Arc<Cell>, Transaction)| async move {
-        let step = |known: Option<&Transaction>, at: Moment| match known {
-            Some(known) if *known == seen => known.decide_raising(false, at).map(Step::To),
-            _ => Ok(Step::Unchanged),
+    let abort = |(cell, seen): (Arc<TxnCell>, Transaction)| async move {
+        let step = |known: Option<&Transaction>, at: TransitionContext| match known {
+            Some(known) if *known == seen => known.decide_raising(false, at).map(Transition::To),
+            _ => Ok(Transition::Unchanged),
         };
         if txns.check_served(&cell.id).is_ok()
             && change(txns, &cell, step)
@@ -241,7 +244,7 @@ pub(crate) async fn abort_overdue(txns: &Arc<Transactions>) {
 /// Forgets the ids that were idle for `transactions.id_retention`. `steady_ms` comes from the clock that does not jump.
 pub(crate) fn expire(txns: &Transactions, steady_ms: i64) {
     let since_ms = steady_ms.saturating_sub(millis(txns.node.config.transactions.id_retention));
-    let is_idle = |inner: &Inner| {
+    let is_idle = |inner: &TxnSlot| {
         inner
             .transaction
             .as_ref()

@@ -11,9 +11,9 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time of a call site's last line, and the number suppressed since.
 #[derive(Debug, Default)]
-pub(crate) struct Seldom(Mutex<(Option<Instant>, u64)>);
+pub(crate) struct RateLimiter(Mutex<(Option<Instant>, u64)>);
 
-impl Seldom {
+impl RateLimiter {
     pub(crate) const fn new() -> Self {
         Self(Mutex::new((None, 0)))
     }
@@ -32,16 +32,16 @@ impl Seldom {
 }
 
 /// Like [`tracing::warn`], but at most once per ten seconds per call site.
-macro_rules! warn_seldom {
+macro_rules! warn_rate_limited {
     ($($line:tt)*) => {{
-        static SAID: $crate::seldom::Seldom = $crate::seldom::Seldom::new();
-        if let Some(others) = SAID.due(std::time::Instant::now(), $crate::seldom::INTERVAL) {
+        static LIMITER: $crate::rate_limited::RateLimiter = $crate::rate_limited::RateLimiter::new();
+        if let Some(others) = LIMITER.due(std::time::Instant::now(), $crate::rate_limited::INTERVAL) {
             let others = (others > 0).then_some(others);
             tracing::warn!(others, $($line)*);
         }
     }};
 }
-pub(crate) use warn_seldom;
+pub(crate) use warn_rate_limited;
 
 #[cfg(test)]
 mod tests {
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn one_line_per_interval_counts_the_suppressed_ones() {
-        let (seldom, begin) = (Seldom::new(), Instant::now());
+        let (seldom, begin) = (RateLimiter::new(), Instant::now());
         assert_eq!(seldom.due(begin, INTERVAL), Some(0));
         assert_eq!(seldom.due(begin, INTERVAL), None);
         assert_eq!(seldom.due(begin + INTERVAL / 2, INTERVAL), None);

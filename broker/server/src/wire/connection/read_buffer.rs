@@ -27,8 +27,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Closed,
-    gather::{self, Gather},
+    CloseReason,
+    linger::{self, Linger},
 };
 use crate::{
     request_memory::LARGE_BUFFERS,
@@ -43,7 +43,7 @@ const SMALL_BUFFER: usize = 16 * 1024;
 const LARGE_BUFFER: usize = 256 * 1024;
 
 /// Buffer size for a producer whose requests are gathered.
-const WIDE_BUFFER: usize = gather::GOAL + LARGE_BUFFER;
+const WIDE_BUFFER: usize = linger::GOAL + LARGE_BUFFER;
 
 /// Requests up to this many bytes are read without a permit.
 const SMALL_REQUEST: usize = 64 * 1024;
@@ -61,13 +61,13 @@ const MAX_CONTROL_REQUEST: usize = 8 * 1024 * 1024;
 const UNAUTHENTICATED_REQUEST: usize = 16 * 1024;
 
 /// The time that an idle client keeps its enlarged buffer.
-const LINGER: Duration = Duration::from_millis(100);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The first bytes of a TLS handshake, as they appear in a frame's length prefix.
 const TLS_HELLO: [u8; 2] = [0x16, 0x03];
 
 /// The requests of one connection.
-pub(super) struct Inbox {
+pub(super) struct ReadBuffer {
     shared: Arc<Shared>,
     stop: CancellationToken,
     /// Bytes received and not yet taken.
@@ -77,7 +77,7 @@ pub(super) struct Inbox {
     /// Permit for the additional bytes of a buffer of [`WIDE_BUFFER`].
     wide: Option<OwnedSemaphorePermit>,
     /// Absent on a single broker, where an append is cheap.
-    gather: Option<Gather>,
+    gather: Option<Linger>,
     /// In-flight permit for a request that exceeds that size.
     in_flight: Option<OwnedSemaphorePermit>,
     /// Permit for the single-request reserve.
@@ -88,8 +88,8 @@ pub(super) struct Inbox {
     limit: usize,
 }
 
-impl Inbox {
-    /// Creates an empty inbox, which accepts only small requests until [`Inbox::trust`].
+impl ReadBuffer {
+    /// Creates an empty inbox, which accepts only small requests until [`ReadBuffer::trust`].
     pub(super) fn new(shared: &Arc<Shared>, stop: &CancellationToken) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -97,7 +97,7 @@ impl Inbox {
             buffer: BytesMut::new(),
             large: None,
             wide: None,
-            gather: shared.member.as_ref().map(|_| Gather::new(Instant::now())),
+            gather: shared.member.as_ref().map(|_| Linger::new(Instant::now())),
             in_flight: None,
             set_aside: None,
             timer: None,
@@ -130,7 +130,7 @@ impl Inbox {
         Some(self.buffer.split_to(length).freeze())
     }
 
-    /// Like [`Inbox::ready`], but only if the request matches `is`.
+    /// Like [`ReadBuffer::ready`], but only if the request matches `is`.
     pub(super) fn ready_if(&mut self, is: impl FnOnce(&[u8]) -> bool) -> Option<Bytes> {
         let length = self.peek()?;
         let request = self.buffer.get(frame::PREFIX_LEN..)?.get(..length)?;
@@ -151,7 +151,7 @@ impl Inbox {
 
     /// Reads the next request, without its length prefix. Returns `None` if the client disconnects between
     /// requests, or if the broker is stopping and no complete request is buffered.
-    pub(super) async fn next(&mut self, stream: &mut Stream) -> Result<Option<Bytes>, Closed> {
+    pub(super) async fn next(&mut self, stream: &mut Stream) -> Result<Option<Bytes>, CloseReason> {
         // The previous request is done: release its buffer together with the permit.
         if self.set_aside.is_some() {
             self.shrink();
@@ -185,7 +185,7 @@ impl Inbox {
     /// Returns true if the request that has begun to arrive should wait for more, and takes the memory for them.
     fn gathers(&mut self) -> bool {
         let is_small_produce = |(prefix, request): (&[u8; frame::PREFIX_LEN], &[u8])| {
-            let limit = gather::GOAL / gather::FEWEST;
+            let limit = linger::GOAL / linger::FEWEST;
             frame::parse_length(*prefix, frame::MIN_REQUEST_LEN, limit).is_ok()
                 && handlers::is_produce(request)
         };
@@ -203,11 +203,11 @@ impl Inbox {
 
     /// Reads on while the client keeps sending, within the limits of [`gather`].
     async fn gather(&mut self, stream: &mut Stream) {
-        let deadline = Instant::now() + gather::LONGEST_WAIT;
+        let deadline = Instant::now() + linger::LONGEST_WAIT;
         let mut fell_silent = false;
-        while self.buffer.len() < gather::GOAL {
-            let until = deadline.min(Instant::now() + gather::SILENCE);
-            match timeout_at(until, self.fill(stream, gather::GOAL)).await {
+        while self.buffer.len() < linger::GOAL {
+            let until = deadline.min(Instant::now() + linger::SILENCE);
+            match timeout_at(until, self.fill(stream, linger::GOAL)).await {
                 Ok(Ok(1..)) => {}
                 // The buffered requests still count, for acks=0. The next read finds the connection closed again.
                 Ok(Ok(0) | Err(_)) => return,
@@ -217,7 +217,7 @@ impl Inbox {
                 }
             }
         }
-        let is_hit = !fell_silent && holds_requests(&self.buffer, gather::FEWEST);
+        let is_hit = !fell_silent && holds_requests(&self.buffer, linger::FEWEST);
         match &mut self.gather {
             Some(gather) if is_hit => gather.hit(),
             Some(gather) => gather.miss(Instant::now()),
@@ -238,7 +238,7 @@ impl Inbox {
         stream: &mut Stream,
         length: usize,
         mut patience: Duration,
-    ) -> Result<Option<Bytes>, Closed> {
+    ) -> Result<Option<Bytes>, CloseReason> {
         let stop = self.stop.clone();
         let mut covered = self.covered();
         if length > covered {
@@ -255,7 +255,7 @@ impl Inbox {
             tokio::select! {
                 biased;
                 read = timeout(patience, self.read_until(stream, covered.min(length))) => {
-                    read.map_err(|_| Closed::Stalled)??;
+                    read.map_err(|_| CloseReason::Stalled)??;
                 }
                 () = stop.cancelled() => return Ok(None),
             }
@@ -265,7 +265,7 @@ impl Inbox {
         tokio::select! {
             biased;
             read = timeout(patience, self.read_until(stream, length)) => {
-                read.map_err(|_| Closed::Stalled)??;
+                read.map_err(|_| CloseReason::Stalled)??;
             }
             () = stop.cancelled() => return Ok(None),
         }
@@ -275,26 +275,29 @@ impl Inbox {
 
     /// Consumes the length prefix of a partly received request, and returns it with the time left to read the
     /// rest. Returns `None` if the broker is stopping.
-    async fn length(&mut self, stream: &mut Stream) -> Result<Option<(usize, Duration)>, Closed> {
+    async fn length(
+        &mut self,
+        stream: &mut Stream,
+    ) -> Result<Option<(usize, Duration)>, CloseReason> {
         let stop = self.stop.clone();
         let patience = self.shared.config.request_read_timeout;
         let deadline = Instant::now() + patience;
         while self.buffer.len() < frame::PREFIX_LEN {
             let read = tokio::select! {
                 read = timeout_at(deadline, self.fill(stream, frame::PREFIX_LEN)) => {
-                    read.map_err(|_| Closed::Stalled)??
+                    read.map_err(|_| CloseReason::Stalled)??
                 }
                 () = stop.cancelled() => return Ok(None),
             };
             if read == 0 {
-                return Err(Closed::ClientLeft);
+                return Err(CloseReason::ClientLeft);
             }
         }
         let prefix = self.buffer.get_i32().to_be_bytes();
         let length = frame::parse_length(prefix, frame::MIN_REQUEST_LEN, self.limit);
         match length {
             Ok(length) => Ok(Some((length, deadline - Instant::now()))),
-            Err(_) if prefix.starts_with(&TLS_HELLO) => Err(Closed::UnexpectedTls),
+            Err(_) if prefix.starts_with(&TLS_HELLO) => Err(CloseReason::UnexpectedTls),
             Err(error) => Err(error.into()),
         }
     }
@@ -338,10 +341,10 @@ impl Inbox {
     }
 
     /// Reads until `length` bytes are buffered.
-    async fn read_until(&mut self, stream: &mut Stream, length: usize) -> Result<(), Closed> {
+    async fn read_until(&mut self, stream: &mut Stream, length: usize) -> Result<(), CloseReason> {
         while self.buffer.len() < length {
             if self.fill(stream, length).await? == 0 {
-                return Err(Closed::ClientLeft);
+                return Err(CloseReason::ClientLeft);
             }
         }
         Ok(())
@@ -349,7 +352,7 @@ impl Inbox {
 
     /// Reads the first bytes of a request; returns 0 on disconnect. Releases the buffer if the client goes
     /// idle. Cancel safe.
-    async fn first(&mut self, stream: &mut Stream) -> Result<usize, Closed> {
+    async fn first(&mut self, stream: &mut Stream) -> Result<usize, CloseReason> {
         if self.in_flight.is_some() && is_exhausted(&self.shared.request_memory.in_flight) {
             self.shrink();
         }
@@ -358,7 +361,7 @@ impl Inbox {
             self.shrink();
         }
         let idle_timeout = self.shared.config.idle_timeout;
-        let linger = LINGER.min(idle_timeout);
+        let linger = IDLE_TIMEOUT.min(idle_timeout);
         let since = Instant::now();
         // All waits share one timer, which is reset when it fires rather than per request.
         let timer = self.timer.take();
@@ -384,7 +387,7 @@ impl Inbox {
             self.fill(stream, 0).await
         };
         let read = timeout(idle_timeout.saturating_sub(linger), awaken).await;
-        Ok(read.map_err(|_| Closed::Idle)??)
+        Ok(read.map_err(|_| CloseReason::Idle)??)
     }
 
     /// Releases the extra memory of an oversized request. The buffered bytes must fit the usual size.

@@ -12,14 +12,14 @@ use tokio_util::sync::CancellationToken;
 
 /// The connection slots, oldest first.
 #[derive(Debug)]
-pub(super) struct Places {
+pub(super) struct AdminSlots {
     in_all: usize,
     per_address: usize,
-    taken: Mutex<Vec<Taken>>,
+    taken: Mutex<Vec<OccupiedSlots>>,
 }
 
 #[derive(Debug)]
-struct Taken {
+struct OccupiedSlots {
     address: IpAddr,
     /// True once the request has arrived.
     has_request: bool,
@@ -29,14 +29,14 @@ struct Taken {
 
 /// One connection's slot, released on drop.
 #[derive(Debug)]
-pub(super) struct Place {
-    places: Arc<Places>,
+pub(super) struct AdminPermit {
+    slots: Arc<AdminSlots>,
     number: u64,
     /// Cancelled when the connection is evicted.
     pub(super) evicted: CancellationToken,
 }
 
-impl Places {
+impl AdminSlots {
     pub(super) fn new(in_all: usize, per_address: usize) -> Self {
         Self {
             in_all,
@@ -46,7 +46,7 @@ impl Places {
     }
 
     /// Returns a slot for a connection from this address, or `None` if none is free or can be evicted.
-    pub(super) fn enter(self: &Arc<Self>, address: IpAddr) -> Option<Place> {
+    pub(super) fn enter(self: &Arc<Self>, address: IpAddr) -> Option<AdminPermit> {
         let address = address.to_canonical();
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let of_address = taken.iter().filter(|one| one.address == address).count();
@@ -57,14 +57,14 @@ impl Places {
         }
         let number = taken.last().map_or(0, |last| last.number + 1);
         let evicted = CancellationToken::new();
-        taken.push(Taken {
+        taken.push(OccupiedSlots {
             address,
             has_request: false,
             evicted: evicted.clone(),
             number,
         });
-        Some(Place {
-            places: Arc::clone(self),
+        Some(AdminPermit {
+            slots: Arc::clone(self),
             number,
             evicted,
         })
@@ -72,16 +72,16 @@ impl Places {
 }
 
 /// Evicts the oldest connection that has no request and matches `may`. Returns `None` if there is none.
-fn evict(taken: &mut Vec<Taken>, may: impl Fn(&Taken) -> bool) -> Option<()> {
+fn evict(taken: &mut Vec<OccupiedSlots>, may: impl Fn(&OccupiedSlots) -> bool) -> Option<()> {
     let oldest = taken.iter().position(|one| !one.has_request && may(one))?;
     taken.remove(oldest).evicted.cancel();
     Some(())
 }
 
-impl Place {
+impl AdminPermit {
     /// Marks the request as received, which protects the connection from eviction.
     pub(super) fn has_request(&self) {
-        let taken = self.places.taken.lock();
+        let taken = self.slots.taken.lock();
         let mut taken = taken.unwrap_or_else(PoisonError::into_inner);
         if let Some(taken) = taken.iter_mut().find(|one| one.number == self.number) {
             taken.has_request = true;
@@ -89,9 +89,9 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for AdminPermit {
     fn drop(&mut self) {
-        let taken = self.places.taken.lock();
+        let taken = self.slots.taken.lock();
         let mut taken = taken.unwrap_or_else(PoisonError::into_inner);
         taken.retain(|one| one.number != self.number);
     }
@@ -107,35 +107,35 @@ mod tests {
 
     #[test]
     fn the_oldest_without_a_request_gives_way() {
-        let places = Arc::new(Places::new(3, 3));
-        let first = places.enter(address(1)).unwrap();
-        let second = places.enter(address(2)).unwrap();
-        let third = places.enter(address(3)).unwrap();
+        let slots = Arc::new(AdminSlots::new(3, 3));
+        let first = slots.enter(address(1)).unwrap();
+        let second = slots.enter(address(2)).unwrap();
+        let third = slots.enter(address(3)).unwrap();
         first.has_request();
-        let fourth = places.enter(address(4)).unwrap();
+        let fourth = slots.enter(address(4)).unwrap();
         assert!(second.evicted.is_cancelled() && !first.evicted.is_cancelled());
         third.has_request();
         fourth.has_request();
-        assert!(places.enter(address(5)).is_none(), "all are at work");
+        assert!(slots.enter(address(5)).is_none(), "all are at work");
         drop(third);
         // An evicted connection has no slot to release.
         drop(second);
-        assert!(places.enter(address(5)).is_some());
+        assert!(slots.enter(address(5)).is_some());
     }
 
     #[test]
     fn each_address_has_its_own_connection_limit() {
-        let places = Arc::new(Places::new(3, 2));
-        let other = places.enter(address(2)).unwrap();
-        let first = places.enter(address(1)).unwrap();
-        let second = places.enter("::ffff:10.0.0.1".parse().unwrap()).unwrap();
-        let third = places.enter(address(1)).unwrap();
+        let slots = Arc::new(AdminSlots::new(3, 2));
+        let other = slots.enter(address(2)).unwrap();
+        let first = slots.enter(address(1)).unwrap();
+        let second = slots.enter("::ffff:10.0.0.1".parse().unwrap()).unwrap();
+        let third = slots.enter(address(1)).unwrap();
         assert!(first.evicted.is_cancelled(), "the oldest of the same");
         assert!(!other.evicted.is_cancelled());
         second.has_request();
         third.has_request();
-        assert!(places.enter(address(1)).is_none());
+        assert!(slots.enter(address(1)).is_none());
         drop((first, second, third, other));
-        assert!(places.taken.lock().unwrap().is_empty());
+        assert!(slots.taken.lock().unwrap().is_empty());
     }
 }

@@ -9,8 +9,8 @@ use broker_protocol::{
     record::{self, BatchHeader, Compression, RecordBatch, TimestampType},
 };
 
-use super::{super::Context, Refusal, judge::MAX_DECOMPRESSED, refuse};
-use crate::{cluster::topics::Topic, pool::Failed};
+use super::{super::Context, BatchError, refuse, validate::MAX_DECOMPRESSED};
+use crate::{cluster::topics::Topic, pool::JobFailed};
 
 pub(super) fn is_needed(header: &BatchHeader) -> bool {
     lacks_max_timestamp(header) || header.timestamp_type() == TimestampType::LogAppendTime
@@ -21,7 +21,7 @@ pub(super) async fn run(
     context: &Context<'_>,
     topic: &Topic,
     batch: RecordBatch,
-) -> Result<RecordBatch, Refusal> {
+) -> Result<RecordBatch, BatchError> {
     let (header, log) = (batch.header(), &topic.config.log);
     let stamps = log.timestamp_type == TimestampType::LogAppendTime;
     if stamps && header.timestamp_type() == TimestampType::LogAppendTime {
@@ -42,10 +42,11 @@ pub(super) async fn run(
         .computing
         .run(context.client(), move || checked(&batch))
         .await;
-    restated.unwrap_or_else(|Failed| refuse(ErrorCode::InvalidRecord, "cannot inspect the records"))
+    restated
+        .unwrap_or_else(|JobFailed| refuse(ErrorCode::InvalidRecord, "cannot inspect the records"))
 }
 
-fn checked(batch: &RecordBatch) -> Result<RecordBatch, Refusal> {
+fn checked(batch: &RecordBatch) -> Result<RecordBatch, BatchError> {
     // A new checksum would hide damage.
     if let Err(error) = batch.check_crc() {
         return refuse(ErrorCode::CorruptMessage, error.to_string());

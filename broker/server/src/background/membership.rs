@@ -48,14 +48,14 @@ pub(crate) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: Arc<
         )
     };
     tokio::select! {
-        error = host(shared, member, me) => error,
+        error = reconcile(shared, member, me) => error,
         error = first_offline_log(shared, member) => error,
         _ = others => Error::Internal { operation: "replication" },
     }
 }
 
 /// Brings logs and roles in line with each view.
-async fn host(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Error {
+async fn reconcile(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Error {
     let mut views = member.views();
     let (mut deleted, mut strays) = (HashSet::new(), HashSet::new());
     loop {
@@ -72,7 +72,7 @@ async fn host(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Error {
                 view.access.as_ref().map(|(document, _)| document),
                 &broker.security,
             );
-            let hosted = broker.topics.host(&this, &view, me, &doomed);
+            let hosted = broker.topics.reconcile(&this, &view, me, &doomed);
             for name in &hosted.gone {
                 broker.groups.forget_topic(name.as_str());
             }

@@ -34,7 +34,7 @@ const LONGEST_REST: Duration = Duration::from_secs(10);
 
 /// One connection's recent history.
 #[derive(Debug)]
-pub(super) struct Gather {
+pub(super) struct Linger {
     /// The start of the present period, and its bytes.
     period: (Instant, usize),
     /// The moment until which the rate counts as high.
@@ -45,7 +45,7 @@ pub(super) struct Gather {
     rest: (Instant, Duration),
 }
 
-impl Gather {
+impl Linger {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             period: (now, 0),
@@ -97,9 +97,9 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     /// Feeds `bytes` each millisecond for ten seconds, and returns the number of waits, which `end` judges.
-    fn waits(bytes: usize, mut end: impl FnMut(&mut Gather, Instant)) -> usize {
+    fn waits(bytes: usize, mut end: impl FnMut(&mut Linger, Instant)) -> usize {
         let start = Instant::now();
-        let (mut gather, mut waits) = (Gather::new(start), 0);
+        let (mut gather, mut waits) = (Linger::new(start), 0);
         for now in (0..10_000).map(|step| start + step * MS) {
             if gather.is_on(now) {
                 waits += 1;
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn a_fast_client_is_gathered_although_its_bursts_end_in_misses() {
         let mut turn = 0;
-        let every_third_hits = |gather: &mut Gather, now| {
+        let every_third_hits = |gather: &mut Linger, now| {
             turn += 1;
             if turn % 3 == 0 {
                 gather.hit();
@@ -131,13 +131,13 @@ mod tests {
 
     #[test]
     fn a_fast_client_that_waits_for_responses_is_seldom_held_up() {
-        assert_eq!(waits(100_000, Gather::miss), 32);
+        assert_eq!(waits(100_000, Linger::miss), 32);
     }
 
     #[test]
     fn gathering_ends_with_the_high_rate() {
         let start = Instant::now();
-        let mut gather = Gather::new(start);
+        let mut gather = Linger::new(start);
         gather.count(HIGH_RATE, start);
         assert!(gather.is_on(start + PERIOD) && !gather.is_on(start + 2 * PERIOD));
     }

@@ -10,7 +10,7 @@ use super::topics::Topic;
 
 /// A broker's address on one listener.
 #[derive(Debug, Clone)]
-pub(crate) struct Node {
+pub(crate) struct BrokerAddress {
     pub(crate) id: BrokerId,
     pub(crate) host: String,
     pub(crate) port: i32,
@@ -19,8 +19,8 @@ pub(crate) struct Node {
 
 /// The live brokers that have the client's listener.
 #[derive(Debug)]
-pub(crate) struct Layout {
-    pub(crate) nodes: Vec<Node>,
+pub(crate) struct ClusterMetadata {
+    pub(crate) nodes: Vec<BrokerAddress>,
     /// -1 while there is none.
     pub(crate) controller: BrokerId,
     /// Newer knowledge than this broker's own, while it has no session.
@@ -64,7 +64,7 @@ impl From<MetadataResponse> for PeerPlacements {
 /// The replicas of one partition.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Placement {
-    /// `None` unless the leader is among the [`Layout::nodes`].
+    /// `None` unless the leader is among the [`ClusterMetadata::nodes`].
     pub(crate) leader: Option<BrokerId>,
     pub(crate) leader_epoch: i32,
     pub(crate) replicas: Vec<BrokerId>,
@@ -81,9 +81,9 @@ impl Placement {
     }
 }
 
-impl Layout {
+impl ClusterMetadata {
     /// Returns the broker with this id.
-    pub(crate) fn node(&self, id: BrokerId) -> Option<&Node> {
+    pub(crate) fn node(&self, id: BrokerId) -> Option<&BrokerAddress> {
         self.nodes.iter().find(|node| node.id == id)
     }
 

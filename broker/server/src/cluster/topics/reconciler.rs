@@ -22,29 +22,29 @@ use crate::{
         file_store::{MirrorOf, read_cluster_id},
         member::Member,
         topic_config::TopicConfig,
-        zookeeper::{TopicView, View},
+        zookeeper::{ClusterView, TopicView},
     },
     config::BrokerConfig,
     error::{Error, change::ChangeError},
+    rate_limited::warn_rate_limited,
     replica::{
-        damage::sound_ends,
+        damage::first_corrupt_offsets,
         high_watermarks::HighWatermarks,
-        partition::{Partition, Terms, Writer},
+        partition::{LeaderSettings, Partition, Writer},
     },
-    seldom::warn_seldom,
 };
 
 /// The most logs that one pass creates, so that changes of role do not wait for a large topic.
-const CREATED_AT_ONCE: usize = 256;
+const CREATE_BATCH_SIZE: usize = 256;
 
 /// The directories that no topic in the index owns.
 #[derive(Debug, Default)]
-pub(super) struct Loose {
+pub(super) struct UnassignedLogs {
     pub(super) logs: HashMap<TopicPartition, PartitionLog>,
     /// The directories that could not be opened.
     unusable: HashSet<TopicPartition>,
     /// The first damaged offset of the logs that have one.
-    sound_ends: HashMap<TopicPartition, i64>,
+    first_corrupt_offsets: HashMap<TopicPartition, i64>,
     /// The checkpoint from before this start.
     high_watermarks: HighWatermarks,
     /// The logs that a reassignment has taken from this broker while it ran.
@@ -57,7 +57,7 @@ pub(super) struct Loose {
 
 /// The outcome of a pass.
 #[derive(Debug, Default)]
-pub(crate) struct Hosted {
+pub(crate) struct ReconcileOutcome {
     /// The topics that have left the index.
     pub(crate) gone: Vec<TopicName>,
     /// The topic ids of logs that the view does not know.
@@ -69,11 +69,11 @@ pub(crate) struct Hosted {
 }
 
 /// One pass over a view.
-struct Pass<'a> {
+struct Reconciler<'a> {
     topics: &'a Topics,
     member: &'a Member,
     me: Life,
-    loose: MutexGuard<'a, Loose>,
+    unassigned: MutexGuard<'a, UnassignedLogs>,
 }
 
 impl Topics {
@@ -84,15 +84,15 @@ impl Topics {
         flush_seconds: Histogram,
     ) -> Result<Self, Error> {
         let cluster_id = read_cluster_id(&config.data_dir, config.node_id)?;
-        let sound_ends = sound_ends(&opened);
+        let first_corrupt_offsets = first_corrupt_offsets(&opened);
         let topics = Self::new(config, opened.dir, None, flush_seconds);
         cluster_id
             .into_iter()
             .for_each(|id| topics.adopt_cluster_id(id));
-        let mut loose = topics.loose();
-        loose.sound_ends = sound_ends;
-        loose.high_watermarks = HighWatermarks::read(&topics.config.data_dir);
-        loose.logs.extend(
+        let mut unassigned = topics.unassigned();
+        unassigned.first_corrupt_offsets = first_corrupt_offsets;
+        unassigned.high_watermarks = HighWatermarks::read(&topics.config.data_dir);
+        unassigned.logs.extend(
             opened
                 .partitions
                 .into_iter()
@@ -103,14 +103,16 @@ impl Topics {
                 %partition, error = in_full(&cause),
                 "cannot open this replica; move its directory away and restart the broker, which then copies it again"
             );
-            loose.unusable.insert(partition);
+            unassigned.unusable.insert(partition);
         }
-        drop(loose);
+        drop(unassigned);
         Ok(topics)
     }
 
-    pub(super) fn loose(&self) -> MutexGuard<'_, Loose> {
-        self.loose.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn unassigned(&self) -> MutexGuard<'_, UnassignedLogs> {
+        self.unassigned
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a partition whose log has failed since the start.
@@ -125,21 +127,21 @@ impl Topics {
 
     /// Makes one pass: takes the roles, then deletes and creates logs. `deleted` holds topic ids that are known to be
     /// deleted. Blocks on the disk.
-    pub(crate) fn host(
+    pub(crate) fn reconcile(
         &self,
         member: &Member,
-        view: &View,
+        view: &ClusterView,
         me: Life,
         deleted: &HashSet<Uuid>,
-    ) -> Hosted {
+    ) -> ReconcileOutcome {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut pass = Pass {
+        let mut pass = Reconciler {
             topics: self,
             member,
             me,
-            loose: self.loose(),
+            unassigned: self.unassigned(),
         };
-        let mut hosted = Hosted::default();
+        let mut hosted = ReconcileOutcome::default();
         for old in self.all() {
             if view
                 .topic(old.name.as_str())
@@ -159,17 +161,17 @@ impl Topics {
         for (name, topic) in view.live_topics() {
             pass.serve(name, topic);
         }
-        pass.loose
+        pass.unassigned
             .unsettled
             .retain(|name| view.topic(name.as_str()).is_some());
-        hosted.failed = !pass.loose.unsettled.is_empty();
+        hosted.failed = !pass.unassigned.unsettled.is_empty();
         let changed = pass
             .delete(view, deleted, &mut hosted.unknown)
             .and_then(|()| pass.create());
         match changed {
             Ok(created) => hosted.created = created,
             Err(error) => {
-                warn_seldom!(
+                warn_rate_limited!(
                     error = in_full(&error),
                     "cannot create or delete replicas, retrying"
                 );
@@ -180,13 +182,13 @@ impl Topics {
     }
 }
 
-fn terms(view: &TopicView) -> Terms {
+fn terms(view: &TopicView) -> LeaderSettings {
     let epoch = view
         .origin
         .mirror
         .as_ref()
         .map(|mirror| mirror.mirror_epoch);
-    Terms {
+    LeaderSettings {
         min_isr: view.min_isr(),
         writer: match epoch {
             None => Writer::Producers,
@@ -197,18 +199,18 @@ fn terms(view: &TopicView) -> Terms {
     }
 }
 
-impl Pass<'_> {
+impl Reconciler<'_> {
     fn release(&mut self, partition: &Partition) {
         match partition.close() {
-            Some(log) => drop(self.loose.logs.insert(partition.id().clone(), log)),
-            None => drop(self.loose.unusable.insert(partition.id().clone())),
+            Some(log) => drop(self.unassigned.logs.insert(partition.id().clone(), log)),
+            None => drop(self.unassigned.unusable.insert(partition.id().clone())),
         }
     }
 
     /// Serves the topic's logs that belong here under their roles, and publishes the topic.
     fn serve(&mut self, name: &TopicName, view: &Arc<TopicView>) {
         let old = self.topics.get(name.as_str());
-        let is_settled = !self.loose.unsettled.remove(name);
+        let is_settled = !self.unassigned.unsettled.remove(name);
         let old_view = old
             .as_ref()
             .and_then(|old| old.view.as_ref())
@@ -232,7 +234,7 @@ impl Pass<'_> {
             if !stored.state.replicas.contains(&self.me.broker) {
                 if let Some(partition) = slot.take() {
                     self.release(&partition);
-                    self.loose.removed.insert(partition.id().clone());
+                    self.unassigned.removed.insert(partition.id().clone());
                 }
                 continue;
             }
@@ -255,8 +257,8 @@ impl Pass<'_> {
                 partition.take_role(self.me, &stored.state, stored.version, terms(view))
             });
             if let Err(error) = taken {
-                warn_seldom!(partition = %partition.id(), error = error.message(), "cannot take the partition's role, retrying");
-                self.loose.unsettled.insert(name.clone());
+                warn_rate_limited!(partition = %partition.id(), error = error.message(), "cannot take the partition's role, retrying");
+                self.unassigned.unsettled.insert(name.clone());
             }
         }
         self.topics.publish(Topic {
@@ -273,16 +275,16 @@ impl Pass<'_> {
     }
 
     fn take_log(&mut self, id: &TopicPartition, topic_id: Uuid) -> Option<Arc<Partition>> {
-        self.loose
+        self.unassigned
             .logs
             .get(id)
             .filter(|log| log.topic_id() == Some(TopicId(topic_id)))?;
-        let log = self.loose.logs.remove(id)?;
-        self.loose.removed.remove(id);
+        let log = self.unassigned.logs.remove(id)?;
+        self.unassigned.removed.remove(id);
         let replication = Arc::clone(&self.member.replication);
         let known = (
-            self.loose.sound_ends.remove(id),
-            self.loose.high_watermarks.of(&log),
+            self.unassigned.first_corrupt_offsets.remove(id),
+            self.unassigned.high_watermarks.of(&log),
         );
         Some(Arc::new(Partition::replicated(
             log,
@@ -295,18 +297,18 @@ impl Pass<'_> {
     /// Deletes the loose logs that the cluster has given up, and collects the topic ids that the view lacks.
     fn delete(
         &mut self,
-        view: &View,
+        view: &ClusterView,
         deleted: &HashSet<Uuid>,
         unknown: &mut HashSet<Uuid>,
     ) -> Result<(), ChangeError> {
         let mut doomed = Vec::new();
-        let Loose {
+        let UnassignedLogs {
             logs,
             removed,
             reported,
-            sound_ends,
+            first_corrupt_offsets,
             ..
-        } = &mut *self.loose;
+        } = &mut *self.unassigned;
         for (id, log) in &*logs {
             let TopicId(topic_id) = log.topic_id().unwrap_or(TopicId(Uuid::nil()));
             let is_doomed = match view
@@ -349,7 +351,7 @@ impl Pass<'_> {
         })?;
         for id in &doomed {
             removed.remove(id);
-            sound_ends.remove(id);
+            first_corrupt_offsets.remove(id);
         }
         dir.delete_partitions(doomed.iter().filter_map(|id| logs.remove(id)).collect())?;
         info!(replicas = doomed.len(), "replicas deleted");
@@ -366,9 +368,9 @@ impl Pass<'_> {
                 partition,
             });
             let ids = ids.filter(|id| {
-                !self.loose.logs.contains_key(id) && !self.loose.unusable.contains(id)
+                !self.unassigned.logs.contains_key(id) && !self.unassigned.unusable.contains(id)
             });
-            let ids: Vec<_> = ids.take(CREATED_AT_ONCE - made.len()).collect();
+            let ids: Vec<_> = ids.take(CREATE_BATCH_SIZE - made.len()).collect();
             if !ids.is_empty() {
                 match dir.create_partitions(&ids, Some(TopicId(topic.topic_id)), &topic.config.log)
                 {
@@ -389,7 +391,7 @@ impl Pass<'_> {
             dir.delete_partitions(made)?;
             return Err(error.into());
         }
-        self.loose
+        self.unassigned
             .logs
             .extend(made.into_iter().map(|log| (log.id().clone(), log)));
         Ok(true)

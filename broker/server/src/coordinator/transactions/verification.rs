@@ -15,33 +15,33 @@ use super::{Partitions, Transactions, add, verify};
 use crate::{
     cluster::topic_config::TRANSACTION_STATE,
     coordinator::state_topic::COMMIT_TIMEOUT,
-    replica::partition::{Partition, Pass, Producer},
-    seldom::warn_seldom,
+    rate_limited::warn_rate_limited,
+    replica::partition::{Partition, ProducerEpoch, VerificationGuard},
 };
 
 /// The time for which a coordinator that is loading or moving is asked again, and the pause in between.
-const PATIENCE: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A producer's statement that its batches belong to a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Claim {
+pub(crate) struct TxnIdentity {
     pub(crate) transactional_id: ByteString,
-    pub(crate) producer: Producer,
+    pub(crate) producer: ProducerEpoch,
     /// True if the producer leaves adding the partitions to the broker, as in version 2 of the protocol.
     pub(crate) adds: bool,
 }
 
 /// The reason that a claim got no passes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NotEnlisted {
+pub(crate) enum VerificationError {
     /// The coordinator's last word, with its explanation.
     Refused(ErrorCode, &'static str),
     /// The coordinator or a partition is not ready. The client may try again.
     Unavailable(ErrorCode),
 }
 
-impl NotEnlisted {
+impl VerificationError {
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the client may retry after any other code"
@@ -73,11 +73,11 @@ impl NotEnlisted {
 ///
 /// # Errors
 /// The claim is false, or nobody can confirm it now.
-pub(crate) async fn enlist(
+pub(crate) async fn verify_partitions(
     txns: &Arc<Transactions>,
-    claim: &Claim,
+    claim: &TxnIdentity,
     partitions: &[&Partition],
-) -> Result<Vec<Pass>, NotEnlisted> {
+) -> Result<Vec<VerificationGuard>, VerificationError> {
     let mut deadline = None;
     loop {
         let (mut passes, mut unopened) = (Vec::with_capacity(partitions.len()), Partitions::new());
@@ -85,7 +85,7 @@ pub(crate) async fn enlist(
             let pass = partition
                 .pass(claim.producer)
                 .await
-                .map_err(|error| NotEnlisted::Unavailable(error.error_code()))?;
+                .map_err(|error| VerificationError::Unavailable(error.error_code()))?;
             if !pass.is_open {
                 let id = partition.id();
                 unopened
@@ -100,38 +100,42 @@ pub(crate) async fn enlist(
         } else {
             ask(txns, claim, &unopened)
                 .await
-                .map_err(NotEnlisted::from_coordinator)
+                .map_err(VerificationError::from_coordinator)
         };
         match asked {
-            Ok(()) if !passes.iter().any(Pass::is_revoked) => return Ok(passes),
-            Err(refused @ NotEnlisted::Refused(..)) => return Err(refused),
-            _ if Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + PATIENCE) => {
-                warn_seldom!(
+            Ok(()) if !passes.iter().any(VerificationGuard::is_revoked) => return Ok(passes),
+            Err(refused @ VerificationError::Refused(..)) => return Err(refused),
+            _ if Instant::now()
+                >= *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT) =>
+            {
+                warn_rate_limited!(
                     transactional_id = ?claim.transactional_id, ?asked,
                     "the transaction's coordinator does not confirm a partition; the producer retries"
                 );
-                return Err(NotEnlisted::Unavailable(ErrorCode::CoordinatorNotAvailable));
+                return Err(VerificationError::Unavailable(
+                    ErrorCode::CoordinatorNotAvailable,
+                ));
             }
             // The coordinator has waited for the marker of the transaction before.
             Ok(()) => {}
-            Err(_) => sleep(PAUSE).await,
+            Err(_) => sleep(RETRY_BACKOFF).await,
         }
     }
 }
 
 async fn ask(
     txns: &Arc<Transactions>,
-    claim: &Claim,
+    claim: &TxnIdentity,
     partitions: &Partitions,
 ) -> Result<(), ErrorCode> {
-    let Claim {
+    let TxnIdentity {
         transactional_id,
         producer,
         adds,
     } = claim;
     let coordinator = txns
         .node
-        .other_leader(TRANSACTION_STATE, txns.home_of(transactional_id));
+        .other_leader(TRANSACTION_STATE, txns.partition_for(transactional_id));
     let Some((member, coordinator)) = txns.node.member.as_ref().zip(coordinator) else {
         return match adds {
             true => add(txns, transactional_id, *producer, partitions).await,
