@@ -70,7 +70,7 @@ pub fn check(reader: &Schema, writer: &Schema) -> Result<(), String> {
 /// # Errors
 /// Describes the first obstacle, or the limit.
 pub fn check_within(reader: &Schema, writer: &Schema, budget: &mut Budget) -> Result<(), String> {
-    let mut comparison = Comparison {
+    let mut comparison = SchemaComparison {
         reader,
         writer,
         budget,
@@ -81,7 +81,7 @@ pub fn check_within(reader: &Schema, writer: &Schema, budget: &mut Budget) -> Re
     comparison.spend(0).and(verdict)
 }
 
-struct Comparison<'a> {
+struct SchemaComparison<'a> {
     reader: &'a Schema,
     writer: &'a Schema,
     budget: &'a mut Budget,
@@ -91,7 +91,7 @@ struct Comparison<'a> {
     unions: HashMap<TypeId, HashMap<&'a str, Vec<TypeId>>>,
 }
 
-impl Comparison<'_> {
+impl SchemaComparison<'_> {
     fn spend(&mut self, steps: usize) -> Result<(), String> {
         self.budget.spend(steps).map_err(|over| over.to_string())
     }

@@ -10,7 +10,7 @@ use crate::logical::{AnyDecimal, Logical};
 
 /// The types that a walk through a schema has met.
 #[derive(Default)]
-struct Walk {
+struct VisitedTypes {
     seen: HashSet<TypeId>,
     logical_types: Vec<(Option<Logical>, Option<Logical>, Option<AnyDecimal>)>,
 }
@@ -19,14 +19,15 @@ impl Schema {
     /// Returns the specification's Parsing Canonical Form. Schemas with the same form have the same encoding.
     #[must_use]
     pub fn canonical_form(&self) -> String {
-        self.canonical(self.root, &mut Walk::default()).to_string()
+        self.canonical(self.root, &mut VisitedTypes::default())
+            .to_string()
     }
 
     /// Returns true if both schemas give the same bytes the same values: their canonical forms and their logical
     /// types are equal.
     #[must_use]
     pub fn decodes_like(&self, other: &Self) -> bool {
-        let (mut own, mut others) = (Walk::default(), Walk::default());
+        let (mut own, mut others) = (VisitedTypes::default(), VisitedTypes::default());
         self.canonical(self.root, &mut own) == other.canonical(other.root, &mut others)
             && own.logical_types == others.logical_types
     }
@@ -40,7 +41,7 @@ impl Schema {
         self.canonical_form().bytes().fold(EMPTY, add)
     }
 
-    fn canonical(&self, id: TypeId, walk: &mut Walk) -> Value {
+    fn canonical(&self, id: TypeId, walk: &mut VisitedTypes) -> Value {
         let kind = &self.get(id).kind;
         if !walk.seen.insert(id) {
             return kind.label().into();

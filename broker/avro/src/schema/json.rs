@@ -14,7 +14,7 @@ const MAX_JSON_DEPTH: usize = 4 * MAX_DEPTH;
 /// The text is not JSON, or is nested too deeply.
 pub fn parse_json(text: &str) -> Result<Value, InvalidSchema> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut cursor = Cursor { text, rest: text };
+    let mut cursor = JsonCursor { text, rest: text };
     let value = cursor.value(0)?;
     cursor.skip_blanks()?;
     match cursor.rest {
@@ -23,12 +23,12 @@ pub fn parse_json(text: &str) -> Result<Value, InvalidSchema> {
     }
 }
 
-struct Cursor<'a> {
+struct JsonCursor<'a> {
     text: &'a str,
     rest: &'a str,
 }
 
-impl Cursor<'_> {
+impl JsonCursor<'_> {
     fn value(&mut self, depth: usize) -> Result<Value, InvalidSchema> {
         if depth > MAX_JSON_DEPTH {
             return Err(InvalidSchema(format!(
