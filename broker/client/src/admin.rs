@@ -22,12 +22,12 @@ use broker_protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, Message,
 };
 
-use crate::backoff::{Subject, retry};
-use crate::client::{Answer, Client};
+use crate::backoff::{RetryContext, retry};
+use crate::client::{Client, ItemStatus};
 use crate::connection::FrameFault;
 use crate::error::{Error, Result};
 use crate::metadata::Leader;
-use crate::pool::Purpose;
+use crate::pool::ConnectionPurpose;
 use crate::versions::ANY;
 
 /// Kafka's resource type for a topic in config requests.
@@ -73,7 +73,7 @@ pub(crate) fn check(
             topic: topic.clone(),
         });
     }
-    Answer {
+    ItemStatus {
         operation,
         code,
         topic: Some(topic),
@@ -250,7 +250,7 @@ impl Client {
             let result = only(result, "partition whose records were deleted")?;
             let (operation, code) = (DeleteRecordsRequest::NAME, result.error_code);
             let (topic, partition) = (Some(topic), Some(partition));
-            Answer {
+            ItemStatus {
                 operation,
                 code,
                 topic,
@@ -286,7 +286,7 @@ impl Client {
 
     async fn describe(&self, topic: &TopicName, key: Option<&str>) -> Result<Vec<TopicSetting>> {
         let operation = DescribeConfigsRequest::NAME;
-        let subject = Subject {
+        let subject = RetryContext {
             operation,
             topic: Some(topic),
             partition: None,
@@ -318,7 +318,7 @@ impl Client {
         &self,
         topics: &[TopicName],
     ) -> Result<BTreeMap<TopicName, Result<Vec<TopicSetting>>>> {
-        let subject = Subject {
+        let subject = RetryContext {
             operation: DescribeConfigsRequest::NAME,
             topic: None,
             partition: None,
@@ -393,7 +393,7 @@ impl Client {
     /// [`Error::Timeout`].
     pub async fn partition_sizes(&self, topic: &TopicName) -> Result<BTreeMap<i32, u64>> {
         let operation = DescribeLogDirsRequest::NAME;
-        let subject = Subject {
+        let subject = RetryContext {
             operation,
             topic: Some(topic),
             partition: None,
@@ -443,7 +443,7 @@ impl Client {
             }]),
         };
         let response = self
-            .call(&address, Purpose::Control, &ANY, |_| request)
+            .call(&address, ConnectionPurpose::Control, &ANY, |_| request)
             .await?;
         sizes_in(topic, &response)
     }

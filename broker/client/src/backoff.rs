@@ -32,13 +32,13 @@ impl RetryPolicy {
     }
 
     /// Returns an endless sequence of delays between attempts.
-    pub(crate) fn delays(&self) -> Delays {
+    pub(crate) fn delays(&self) -> RetryDelays {
         let builder = ExponentialBuilder::new()
             .with_min_delay(self.first)
             .with_max_delay(self.max.max(self.first))
             .with_jitter()
             .without_max_times();
-        Delays {
+        RetryDelays {
             builder,
             backoff: builder.build(),
             max: self.max,
@@ -48,13 +48,13 @@ impl RetryPolicy {
 
 /// An iterator over retry delays that can be reset after a success.
 #[derive(Debug)]
-pub(crate) struct Delays {
+pub(crate) struct RetryDelays {
     builder: ExponentialBuilder,
     backoff: ExponentialBackoff,
     max: Duration,
 }
 
-impl Delays {
+impl RetryDelays {
     pub(crate) fn next(&mut self) -> Duration {
         self.backoff.next().unwrap_or(self.max)
     }
@@ -99,14 +99,14 @@ impl WarnThrottle {
 
 /// The context of an operation, for its timeout error.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Subject<'a> {
+pub(crate) struct RetryContext<'a> {
     pub(crate) operation: &'static str,
     pub(crate) topic: Option<&'a TopicName>,
     pub(crate) partition: Option<i32>,
     pub(crate) offset: Option<i64>,
 }
 
-impl Subject<'_> {
+impl RetryContext<'_> {
     /// Builds the error to return at the deadline. `NoLeader` passes through; any other error becomes the
     /// cause of a timeout.
     pub(crate) fn timed_out(&self, after: Duration, last: Option<Error>) -> Error {
@@ -137,7 +137,7 @@ pub(crate) fn worth_retrying(policy: &RetryPolicy, error: &Error, elapsed: Durat
 /// the deadline, so it must be cancel safe; so is this function.
 pub(crate) async fn retry<T, F>(
     policy: &RetryPolicy,
-    subject: Subject<'_>,
+    subject: RetryContext<'_>,
     mut attempt: impl FnMut() -> F,
 ) -> Result<T>
 where
@@ -187,7 +187,7 @@ mod tests {
 
     use super::*;
 
-    const SUBJECT: Subject<'static> = Subject {
+    const SUBJECT: RetryContext<'static> = RetryContext {
         operation: "Test",
         topic: None,
         partition: None,

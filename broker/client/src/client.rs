@@ -14,34 +14,34 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use crate::backoff::{RetryPolicy, Subject, WarnThrottle, retry};
+use crate::backoff::{RetryContext, RetryPolicy, WarnThrottle, retry};
 use crate::config::ClientConfig;
-use crate::connection::Settings;
+use crate::connection::ConnectionSettings;
 use crate::error::{Error, ErrorKind, Result};
-use crate::metadata::{Leader, Metadata};
-use crate::pool::{Pool, Purpose};
-use crate::tasks::Tasks;
+use crate::metadata::{Leader, MetadataCache};
+use crate::pool::{ConnectionPool, ConnectionPurpose};
+use crate::tasks::TaskSpawner;
 
 /// A client of one cluster. Clones share connections and metadata. Everything closes once the last clone, and
 /// every range and producer created from it, has been dropped.
 #[derive(Debug, Clone)]
 pub struct Client {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) inner: Arc<ClientState>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Inner {
+pub(crate) struct ClientState {
     pub(crate) config: ClientConfig,
     bootstrap: Vec<Arc<str>>,
-    pub(crate) pool: Pool,
-    pub(crate) metadata: Metadata,
+    pub(crate) pool: ConnectionPool,
+    pub(crate) metadata: MetadataCache,
     /// Cached coordinator addresses for groups and transactional ids.
     pub(crate) coordinators: Mutex<BTreeMap<(i8, String), Arc<str>>>,
-    pub(crate) copies: crate::mirror::Routes,
-    pub(crate) tasks: Tasks,
+    pub(crate) copies: crate::mirror::CopyRoutes,
+    pub(crate) tasks: TaskSpawner,
 }
 
-impl Drop for Inner {
+impl Drop for ClientState {
     fn drop(&mut self) {
         self.tasks.stop();
     }
@@ -59,18 +59,18 @@ impl Client {
     pub fn connect(config: ClientConfig) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
             config.validate()?;
-            let settings = Settings::of(&config).await?;
-            let tasks = Tasks::new();
+            let settings = ConnectionSettings::of(&config).await?;
+            let tasks = TaskSpawner::new();
             let bootstrap = config
                 .bootstrap
                 .iter()
                 .map(|address| Arc::from(address.as_str()));
             let client = Self {
-                inner: Arc::new(Inner {
+                inner: Arc::new(ClientState {
                     bootstrap: bootstrap.collect(),
-                    pool: Pool::new(settings, tasks.clone()),
-                    metadata: Metadata::default(),
-                    copies: crate::mirror::Routes::default(),
+                    pool: ConnectionPool::new(settings, tasks.clone()),
+                    metadata: MetadataCache::default(),
+                    copies: crate::mirror::CopyRoutes::default(),
                     coordinators: Mutex::default(),
                     tasks,
                     config,
@@ -135,7 +135,7 @@ impl Client {
     pub(crate) async fn call<R: Request>(
         &self,
         address: &Arc<str>,
-        purpose: Purpose,
+        purpose: ConnectionPurpose,
         wanted: &RangeInclusive<i16>,
         request: impl FnOnce(i16) -> R,
     ) -> Result<R::Response> {
@@ -153,7 +153,8 @@ impl Client {
     ) -> Result<R::Response> {
         let request = &request;
         self.on_each(|address| async move {
-            self.call(&address, Purpose::Control, wanted, request).await
+            self.call(&address, ConnectionPurpose::Control, wanted, request)
+                .await
         })
         .await
     }
@@ -192,7 +193,7 @@ impl Client {
         request: impl Fn(&Leader) -> R + Send + Sync,
         read: impl Fn(R::Response) -> Result<T> + Send + Sync,
     ) -> Result<T> {
-        let subject = Subject {
+        let subject = RetryContext {
             operation: R::NAME,
             topic: Some(topic),
             partition: Some(partition),
@@ -201,7 +202,7 @@ impl Client {
         let (request, read) = (&request, &read);
         retry(&self.policy(), subject, || async move {
             let leader = self.leader(topic, partition).await?;
-            let call = self.call(&leader.address, Purpose::Control, wanted, |_| {
+            let call = self.call(&leader.address, ConnectionPurpose::Control, wanted, |_| {
                 request(&leader)
             });
             let outcome = call.await.and_then(read);
@@ -221,7 +222,7 @@ impl Client {
         request: impl Fn(i16) -> R + Send + Sync,
         read: impl Fn(R::Response) -> Result<()> + Send + Sync,
     ) -> Result<()> {
-        let subject = Subject {
+        let subject = RetryContext {
             operation: R::NAME,
             topic: topic.into(),
             partition: None,
@@ -231,7 +232,7 @@ impl Client {
         retry(&self.policy(), subject, || async move {
             self.ask_metadata(Some(&[])).await?;
             let address = self.controller_address()?;
-            self.call(&address, Purpose::Control, wanted, request)
+            self.call(&address, ConnectionPurpose::Control, wanted, request)
                 .await
                 .and_then(read)
         })
@@ -252,7 +253,7 @@ impl Client {
 
 /// The status of one item in a response.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct ItemStatus<'a> {
     pub(crate) operation: &'static str,
     pub(crate) code: i16,
     pub(crate) topic: Option<&'a TopicName>,
@@ -260,7 +261,7 @@ pub(crate) struct Answer<'a> {
     pub(crate) message: Option<&'a ByteString>,
 }
 
-impl Answer<'_> {
+impl ItemStatus<'_> {
     /// Converts a non-zero error code to an error.
     pub(crate) fn check(self) -> Result<()> {
         ErrorCode::from_i16(self.code)

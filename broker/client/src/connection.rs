@@ -39,9 +39,9 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{ClientConfig, split_address};
 use crate::error::{Error, Result};
 use crate::handshake;
-use crate::quota::Pauses;
+use crate::quota::ThrottleState;
 use crate::sasl::Login;
-use crate::tasks::Tasks;
+use crate::tasks::TaskSpawner;
 use crate::tls::{self, TlsFault};
 use crate::versions::{ANY, Versions};
 
@@ -56,7 +56,7 @@ const HTTP: &[u8; PREFIX_LEN] = b"HTTP";
 
 /// The client settings that a connection needs.
 #[derive(Clone)]
-pub(crate) struct Settings {
+pub(crate) struct ConnectionSettings {
     pub(crate) client_id: ByteString,
     pub(crate) tls: Option<TlsConnector>,
     pub(crate) login: Option<Arc<Login>>,
@@ -66,7 +66,7 @@ pub(crate) struct Settings {
     pub(crate) has_warned_of_quota: Arc<AtomicBool>,
 }
 
-impl Settings {
+impl ConnectionSettings {
     /// Reads the certificates and credentials that `config` names.
     pub(crate) async fn of(config: &ClientConfig) -> Result<Self> {
         let tls = match &config.tls {
@@ -88,7 +88,7 @@ impl Settings {
     }
 }
 
-impl std::fmt::Debug for Settings {
+impl std::fmt::Debug for ConnectionSettings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut debug = f.debug_struct("Settings");
         debug.field("client_id", &self.client_id);
@@ -127,11 +127,14 @@ pub(crate) struct Frame {
 }
 
 /// A detached payload and its insertion position in the encoded message.
-pub(crate) type Apart = (usize, Vec<Bytes>);
+pub(crate) type DetachedPayload = (usize, Vec<Bytes>);
 
 impl Frame {
     /// Builds a frame from the encoded message and its detached payloads, which are in position order.
-    pub(crate) fn filled(mut head: BytesMut, apart: Vec<Apart>) -> Result<Self, EncodeError> {
+    pub(crate) fn filled(
+        mut head: BytesMut,
+        apart: Vec<DetachedPayload>,
+    ) -> Result<Self, EncodeError> {
         let sizes = apart.iter().flat_map(|(_, parts)| parts).map(Bytes::len);
         frame::lengthen(&mut head, sizes.sum())?;
         let mut remainder = head.freeze();
@@ -159,7 +162,7 @@ impl Frame {
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingResponse {
     correlation_id: i32,
     operation: &'static str,
     begun: Instant,
@@ -169,7 +172,7 @@ struct Waiting {
 
 /// A request in flight.
 #[derive(Debug)]
-struct Sent {
+struct SentRequest {
     answer: oneshot::Receiver<Result<Bytes>>,
     operation: &'static str,
     begun: Instant,
@@ -177,23 +180,23 @@ struct Sent {
 }
 
 #[derive(Debug)]
-enum State {
-    Open(VecDeque<Waiting>),
+enum ConnectionState {
+    Open(VecDeque<PendingResponse>),
     Poisoned(Error),
 }
 
 #[derive(Debug)]
-struct Shared {
+struct ConnectionShared {
     address: Arc<str>,
-    state: Mutex<State>,
+    state: Mutex<ConnectionState>,
     /// The handshake is over, authentication included.
     open: AtomicBool,
     /// A response arrived after the handshake, so the broker has accepted this client.
     welcome: AtomicBool,
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl ConnectionShared {
+    fn state(&self) -> MutexGuard<'_, ConnectionState> {
         // Every state change is a single assignment or queue operation, so the state is always consistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -201,9 +204,9 @@ impl Shared {
     /// Fails all pending calls. The first error is kept.
     fn poison(&self, error: &Error) {
         let mut state = self.state();
-        if let State::Open(waiting) = &mut *state {
+        if let ConnectionState::Open(waiting) = &mut *state {
             let waiting = std::mem::take(waiting);
-            *state = State::Poisoned(error.clone());
+            *state = ConnectionState::Poisoned(error.clone());
             drop(state);
             for call in waiting {
                 // A call that was dropped no longer listens.
@@ -215,8 +218,8 @@ impl Shared {
     /// Fails only the oldest call, whose response cannot be read.
     fn fail_oldest(&self, error: Error) {
         let oldest = match &mut *self.state() {
-            State::Open(waiting) => waiting.pop_front(),
-            State::Poisoned(_) => None,
+            ConnectionState::Open(waiting) => waiting.pop_front(),
+            ConnectionState::Poisoned(_) => None,
         };
         if let Some(call) = oldest {
             let _dropped = call.answer.send(Err(error));
@@ -225,8 +228,8 @@ impl Shared {
 
     fn failure(&self) -> Option<Error> {
         match &*self.state() {
-            State::Open(_) => None,
-            State::Poisoned(error) => Some(error.clone()),
+            ConnectionState::Open(_) => None,
+            ConnectionState::Poisoned(error) => Some(error.clone()),
         }
     }
 
@@ -262,7 +265,7 @@ impl Shared {
         };
         let call = {
             let mut state = self.state();
-            let State::Open(waiting) = &mut *state else {
+            let ConnectionState::Open(waiting) = &mut *state else {
                 return Ok(());
             };
             let Some(oldest) = waiting.front() else {
@@ -291,13 +294,13 @@ impl Shared {
 /// One connection to one broker. Dropping it closes the socket.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    shared: Arc<Shared>,
+    shared: Arc<ConnectionShared>,
     frames: mpsc::Sender<Frame>,
     next_correlation_id: AtomicI32,
     client_id: ByteString,
     versions: Versions,
     closed: CancellationToken,
-    pauses: Pauses,
+    pauses: ThrottleState,
 }
 
 impl Drop for Connection {
@@ -310,8 +313,8 @@ impl Connection {
     /// Opens a connection, asks for the broker's versions and authenticates. Cancel safe.
     pub(crate) fn open<'a>(
         address: Arc<str>,
-        settings: &'a Settings,
-        tasks: &'a Tasks,
+        settings: &'a ConnectionSettings,
+        tasks: &'a TaskSpawner,
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
             let unreachable = |source: io::Error| Error::Unreachable {
@@ -328,13 +331,13 @@ impl Connection {
                 .map_err(unreachable)?;
             stream.set_nodelay(true).map_err(unreachable)?;
             let stream = match &settings.tls {
-                None => Stream::Plain(stream),
+                None => Transport::Plain(stream),
                 Some(connector) => {
                     let secured = tls::handshake(connector, &address, host, stream);
                     let secured = tokio::time::timeout_at(deadline, secured).await;
                     let secured =
                         secured.map_err(|_| unreachable(io::ErrorKind::TimedOut.into()))?;
-                    Stream::Tls(Box::new(secured?))
+                    Transport::Tls(Box::new(secured?))
                 }
             };
             let mut connection = Self::start(stream, Arc::clone(&address), settings, tasks);
@@ -348,17 +351,22 @@ impl Connection {
         })
     }
 
-    fn start(stream: Stream, address: Arc<str>, settings: &Settings, tasks: &Tasks) -> Self {
+    fn start(
+        stream: Transport,
+        address: Arc<str>,
+        settings: &ConnectionSettings,
+        tasks: &TaskSpawner,
+    ) -> Self {
         let (frames, to_write) = mpsc::channel(FRAMES_QUEUED);
         let closed = tasks.child_token();
-        let state = Mutex::new(State::Open(VecDeque::new()));
-        let shared = Arc::new(Shared {
+        let state = Mutex::new(ConnectionState::Open(VecDeque::new()));
+        let shared = Arc::new(ConnectionShared {
             address,
             state,
             open: AtomicBool::new(false),
             welcome: AtomicBool::new(false),
         });
-        let task = Task {
+        let task = SocketTask {
             shared: Arc::clone(&shared),
             closed: closed.clone(),
             max_response_bytes: settings.max_response_bytes,
@@ -371,7 +379,7 @@ impl Connection {
             client_id: settings.client_id.clone(),
             versions: Versions::default(),
             closed,
-            pauses: Pauses::new(Arc::clone(&settings.has_warned_of_quota)),
+            pauses: ThrottleState::new(Arc::clone(&settings.has_warned_of_quota)),
         }
     }
 
@@ -383,7 +391,7 @@ impl Connection {
         &self.versions
     }
 
-    pub(crate) const fn pauses(&self) -> &Pauses {
+    pub(crate) const fn pauses(&self) -> &ThrottleState {
         &self.pauses
     }
 
@@ -394,7 +402,7 @@ impl Connection {
 
     /// Returns true if no response is pending, even for a dropped call.
     pub(crate) fn is_idle(&self) -> bool {
-        matches!(&*self.shared.state(), State::Open(waiting) if waiting.is_empty())
+        matches!(&*self.shared.state(), ConnectionState::Open(waiting) if waiting.is_empty())
     }
 
     /// Sends a request in the highest common version within `wanted` and waits for its response.
@@ -419,7 +427,7 @@ impl Connection {
         &self,
         limit: Duration,
         request: &R,
-        apart: impl FnOnce(&R) -> Vec<Apart>,
+        apart: impl FnOnce(&R) -> Vec<DetachedPayload>,
     ) -> Result<R::Response> {
         let version = self.versions.choose::<R>(&ANY)?;
         let sent = self.submit_with(version, limit, request, apart).await?;
@@ -465,7 +473,12 @@ impl Connection {
         self.answer(sent).await
     }
 
-    async fn submit<R: Request>(&self, version: i16, limit: Duration, request: &R) -> Result<Sent> {
+    async fn submit<R: Request>(
+        &self,
+        version: i16,
+        limit: Duration,
+        request: &R,
+    ) -> Result<SentRequest> {
         self.submit_with(version, limit, request, |_| Vec::new())
             .await
     }
@@ -475,8 +488,8 @@ impl Connection {
         version: i16,
         limit: Duration,
         request: &R,
-        apart: impl FnOnce(&R) -> Vec<Apart>,
-    ) -> Result<Sent> {
+        apart: impl FnOnce(&R) -> Vec<DetachedPayload>,
+    ) -> Result<SentRequest> {
         let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
         let head = self.encode(version, correlation_id, request)?;
         let frame = Frame::filled(head, apart(request));
@@ -492,7 +505,7 @@ impl Connection {
             Some(Ok(room)) => {
                 let (sender, answer) = oneshot::channel();
                 let operation = R::NAME;
-                let waiting = Waiting {
+                let waiting = PendingResponse {
                     correlation_id,
                     operation,
                     begun,
@@ -500,7 +513,7 @@ impl Connection {
                     answer: sender,
                 };
                 self.enqueue(room, frame, waiting)?;
-                Ok(Sent {
+                Ok(SentRequest {
                     answer,
                     operation,
                     begun,
@@ -512,7 +525,7 @@ impl Connection {
         }
     }
 
-    async fn answer(&self, sent: Sent) -> Result<Bytes> {
+    async fn answer(&self, sent: SentRequest) -> Result<Bytes> {
         match self
             .pauses
             .timeout(sent.begun, sent.limit, sent.answer)
@@ -541,11 +554,16 @@ impl Connection {
         error
     }
 
-    fn enqueue(&self, room: mpsc::Permit<'_, Frame>, frame: Frame, call: Waiting) -> Result<()> {
+    fn enqueue(
+        &self,
+        room: mpsc::Permit<'_, Frame>,
+        frame: Frame,
+        call: PendingResponse,
+    ) -> Result<()> {
         let mut state = self.shared.state();
         let waiting = match &mut *state {
-            State::Open(waiting) => waiting,
-            State::Poisoned(error) => return Err(error.clone()),
+            ConnectionState::Open(waiting) => waiting,
+            ConnectionState::Poisoned(error) => return Err(error.clone()),
         };
         // A dropped call has no timer, so the next call checks whether it has timed out.
         if let Some(oldest) = waiting.front()
@@ -592,26 +610,26 @@ impl Connection {
 }
 
 /// The byte stream of a connection.
-enum Stream {
+enum Transport {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 /// The half of a connection that owns the socket.
-struct Task {
-    shared: Arc<Shared>,
+struct SocketTask {
+    shared: Arc<ConnectionShared>,
     closed: CancellationToken,
     max_response_bytes: usize,
 }
 
-impl Task {
-    async fn run(self, stream: Stream, frames: mpsc::Receiver<Frame>) {
+impl SocketTask {
+    async fn run(self, stream: Transport, frames: mpsc::Receiver<Frame>) {
         match stream {
-            Stream::Plain(stream) => {
+            Transport::Plain(stream) => {
                 let (read_half, write_half) = stream.into_split();
                 self.run_halves(read_half, write_half, frames).await;
             }
-            Stream::Tls(stream) => {
+            Transport::Tls(stream) => {
                 let (read_half, write_half) = tokio::io::split(*stream);
                 self.run_halves(read_half, write_half, frames).await;
             }

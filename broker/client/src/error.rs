@@ -149,7 +149,7 @@ pub enum Error {
         after: Duration,
     },
     /// An operation was retried until its deadline.
-    #[error("{operation}{} did not succeed within {after:?}", At(topic.as_ref(), *partition, *offset))]
+    #[error("{operation}{} did not succeed within {after:?}", LocationText(topic.as_ref(), *partition, *offset))]
     Timeout {
         /// The operation that failed.
         operation: &'static str,
@@ -165,7 +165,7 @@ pub enum Error {
         source: Option<Box<Self>>,
     },
     /// The broker returned an error code.
-    #[error("{operation}{} was rejected: {code}{}", At(topic.as_ref(), *partition, None), Detail(message.as_deref()))]
+    #[error("{operation}{} was rejected: {code}{}", LocationText(topic.as_ref(), *partition, None), DetailText(message.as_deref()))]
     Kafka {
         /// Kafka's name of the request.
         operation: &'static str,
@@ -251,7 +251,7 @@ pub enum Error {
         cap: usize,
     },
     /// A record to be produced is too large.
-    #[error("record of {size} bytes for topic {topic} is too large{}", Cap(*cap))]
+    #[error("record of {size} bytes for topic {topic} is too large{}", LimitText(*cap))]
     RecordTooLarge {
         /// The topic.
         topic: TopicName,
@@ -261,7 +261,7 @@ pub enum Error {
         cap: Option<usize>,
     },
     /// The broker lacks an API, or every version of it that this client can use.
-    #[error("{address} does not offer {api} in a usable version (offered: {}, usable: {}-{})", Offered(*offered), usable.0, usable.1)]
+    #[error("{address} does not offer {api} in a usable version (offered: {}, usable: {}-{})", OfferedText(*offered), usable.0, usable.1)]
     UnsupportedApi {
         /// The broker.
         address: Arc<str>,
@@ -502,9 +502,9 @@ impl Error {
 }
 
 /// " of topic-partition at offset n", as far as known.
-struct At<'a>(Option<&'a TopicName>, Option<i32>, Option<i64>);
+struct LocationText<'a>(Option<&'a TopicName>, Option<i32>, Option<i64>);
 
-impl fmt::Display for At<'_> {
+impl fmt::Display for LocationText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.0, self.1) {
             (Some(topic), Some(partition)) => write!(f, " of {topic}-{partition}")?,
@@ -518,9 +518,9 @@ impl fmt::Display for At<'_> {
     }
 }
 
-struct Detail<'a>(Option<&'a str>);
+struct DetailText<'a>(Option<&'a str>);
 
-impl fmt::Display for Detail<'_> {
+impl fmt::Display for DetailText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(text) if !text.is_empty() => write!(f, " ({text})"),
@@ -529,9 +529,9 @@ impl fmt::Display for Detail<'_> {
     }
 }
 
-struct Cap(Option<usize>);
+struct LimitText(Option<usize>);
 
-impl fmt::Display for Cap {
+impl fmt::Display for LimitText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(cap) => write!(f, ": the limit is {cap}"),
@@ -540,9 +540,9 @@ impl fmt::Display for Cap {
     }
 }
 
-struct Offered(Option<(i16, i16)>);
+struct OfferedText(Option<(i16, i16)>);
 
-impl fmt::Display for Offered {
+impl fmt::Display for OfferedText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some((min, max)) => write!(f, "{min}-{max}"),

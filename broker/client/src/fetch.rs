@@ -10,7 +10,7 @@ use broker_protocol::messages::{FetchRequest, FetchResponse, Payload};
 use broker_protocol::record::{self, Batches, RecordBatch};
 
 use crate::aborted::{AbortedTransactions, BatchKind};
-use crate::client::Answer;
+use crate::client::ItemStatus;
 use crate::connection::{Connection, FrameFault};
 use crate::error::{BatchFault, Error, Result};
 use crate::metadata::Leader;
@@ -32,7 +32,7 @@ pub struct FetchedBatch {
 
 /// The parameters of a fetch.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Question<'a> {
+pub(crate) struct FetchParams<'a> {
     pub(crate) topic: &'a TopicName,
     pub(crate) partition: i32,
     pub(crate) position: i64,
@@ -47,14 +47,14 @@ pub(crate) fn size(bytes: usize) -> i32 {
     i32::try_from(bytes).unwrap_or(i32::MAX)
 }
 
-impl Question<'_> {
+impl FetchParams<'_> {
     /// Fetches once from the leader, and waits `limit` for the response.
     pub(crate) async fn ask(
         &self,
         connection: &Connection,
         leader: &Leader,
         limit: Duration,
-    ) -> Result<Answered> {
+    ) -> Result<PartitionResponse> {
         let wanted = match connection.versions().choose::<FetchRequest>(&BY_NAME) {
             Err(_) if leader.topic_id.is_some() => BY_ID,
             _ => BY_NAME,
@@ -99,7 +99,7 @@ impl Question<'_> {
     }
 
     /// Extracts the partition's data from the response.
-    fn read(&self, response: FetchResponse, address: &Arc<str>) -> Result<Answered> {
+    fn read(&self, response: FetchResponse, address: &Arc<str>) -> Result<PartitionResponse> {
         let throttle = u64::try_from(response.throttle_time_ms).unwrap_or(0);
         self.check(response.error_code)?;
         let found = response
@@ -111,7 +111,7 @@ impl Question<'_> {
             .or_else(|| (throttle > 0).then(PartitionData::default))
             .ok_or_else(|| FrameFault::Incomplete("fetched partition").at(address))?;
         self.check(found.error_code)?;
-        Ok(Answered {
+        Ok(PartitionResponse {
             throttle: Duration::from_millis(throttle),
             partition: found,
         })
@@ -119,7 +119,7 @@ impl Question<'_> {
 
     fn check(&self, code: i16) -> Result<()> {
         let (topic, partition) = (Some(self.topic), Some(self.partition));
-        Answer {
+        ItemStatus {
             operation: "Fetch",
             code,
             topic,
@@ -132,12 +132,12 @@ impl Question<'_> {
 
 /// A partition's part of a response.
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct PartitionResponse {
     pub(crate) throttle: Duration,
     partition: PartitionData,
 }
 
-impl Answered {
+impl PartitionResponse {
     /// Returns the end (exclusive) of the offsets visible at this isolation level.
     pub(crate) fn visible_end(&self, isolation: IsolationLevel) -> i64 {
         match isolation {
@@ -151,7 +151,11 @@ impl Answered {
     }
 
     /// The batches of the response, from `position` to `end` (exclusive).
-    pub(crate) fn batches(self, place: Place, isolation: IsolationLevel) -> AnsweredBatches {
+    pub(crate) fn batches(
+        self,
+        place: FetchPosition,
+        isolation: IsolationLevel,
+    ) -> AnsweredBatches {
         let aborted = match isolation {
             IsolationLevel::ReadUncommitted => AbortedTransactions::default(),
             IsolationLevel::ReadCommitted => AbortedTransactions::new(
@@ -173,7 +177,7 @@ impl Answered {
 
 /// A reader's position and limits.
 #[derive(Debug, Clone)]
-pub(crate) struct Place {
+pub(crate) struct FetchPosition {
     pub(crate) topic: TopicName,
     pub(crate) partition: i32,
     /// Next offset to read.
@@ -184,7 +188,7 @@ pub(crate) struct Place {
     pub(crate) max_batch_bytes: usize,
 }
 
-impl Place {
+impl FetchPosition {
     fn corrupt(&self, offset: i64, fault: impl Into<BatchFault>) -> Error {
         Error::CorruptBatch {
             topic: self.topic.clone(),
@@ -208,7 +212,7 @@ impl Place {
 /// Validates and classifies each batch, and advances the position by its header.
 #[derive(Debug)]
 pub(crate) struct AnsweredBatches {
-    place: Place,
+    place: FetchPosition,
     batches: Batches,
     aborted: AbortedTransactions,
     found: bool,

@@ -11,10 +11,10 @@ use broker_protocol::topic_settings::MIRROR_LAST_EPOCH;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tracing::debug;
 
-use crate::backoff::{Subject, retry};
+use crate::backoff::{RetryContext, retry};
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::fetch::{Answered, Place, Question};
+use crate::fetch::{FetchParams, FetchPosition, PartitionResponse};
 use crate::offsets::IsolationLevel;
 
 /// Open transactions must not hide the record.
@@ -171,13 +171,13 @@ impl Client {
         offset: i64,
     ) -> Result<Option<RecordBatch>> {
         let (config, policy) = (&self.inner.config, self.policy());
-        let subject = Subject {
+        let subject = RetryContext {
             operation: "Fetch",
             topic: Some(topic),
             partition: Some(partition),
             offset: Some(offset),
         };
-        let place = Place {
+        let place = FetchPosition {
             topic: topic.clone(),
             partition,
             position: offset,
@@ -187,7 +187,7 @@ impl Client {
         // A broker sends the first batch whole, however little is asked for.
         let (mut asked, begun) = (1, tokio::time::Instant::now());
         loop {
-            let question = Question {
+            let question = FetchParams {
                 topic,
                 partition,
                 position: offset,
@@ -219,7 +219,10 @@ impl Client {
     }
 
     /// Fetches once. Returns `None` if the position is outside the log or its batch cannot be sent.
-    async fn fetch_if_readable(&self, question: Question<'_>) -> Result<Option<Answered>> {
+    async fn fetch_if_readable(
+        &self,
+        question: FetchParams<'_>,
+    ) -> Result<Option<PartitionResponse>> {
         let leader = self.leader(question.topic, question.partition).await?;
         // An oversized response closes its connection, so it must not be a shared one.
         let answered = match self.inner.pool.lease(&leader.address).await {

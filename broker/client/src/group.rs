@@ -19,13 +19,13 @@ use broker_protocol::messages::{
     OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, Request,
 };
 
-use crate::backoff::{Subject, retry};
-use crate::client::{Answer, Client};
+use crate::backoff::{RetryContext, retry};
+use crate::client::{Client, ItemStatus};
 use crate::config::join_address;
 use crate::connection::FrameFault;
 use crate::error::{Error, Result};
 use crate::offsets::IsolationLevel;
-use crate::pool::Purpose;
+use crate::pool::ConnectionPurpose;
 use crate::versions::ANY;
 
 /// First version of `FindCoordinator` that asks for several keys.
@@ -50,14 +50,14 @@ pub struct CommittedOffset {
 
 /// An entity that has a coordinator.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Coordinated<'a> {
+pub(crate) enum CoordinatorKey<'a> {
     /// A group, by its id.
     Group(&'a str),
     /// The transactions of a transactional id.
     Transaction(&'a str),
 }
 
-impl Coordinated<'_> {
+impl CoordinatorKey<'_> {
     /// Returns Kafka's key type and the id.
     fn key(self) -> (i8, String) {
         match self {
@@ -107,7 +107,7 @@ impl Client {
             Ok(partitions.iter().map(offset).collect())
         };
         self.on_coordinator(
-            Coordinated::Group(group),
+            CoordinatorKey::Group(group),
             Some(topic),
             &BY_NAME,
             request,
@@ -165,7 +165,7 @@ impl Client {
             let rows: Result<Vec<_>> = rows.collect();
             Ok(rows?.into_iter().flatten().collect())
         };
-        self.on_coordinator(Coordinated::Group(group), None, &(2..=9), request, read)
+        self.on_coordinator(CoordinatorKey::Group(group), None, &(2..=9), request, read)
             .await
     }
 
@@ -221,7 +221,7 @@ impl Client {
             for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
                 let partition = Some(result.partition_index);
                 let (operation, code) = (OffsetCommitRequest::NAME, result.error_code);
-                Answer {
+                ItemStatus {
                     operation,
                     code,
                     topic: Some(topic),
@@ -233,7 +233,7 @@ impl Client {
             Ok(())
         };
         self.on_coordinator(
-            Coordinated::Group(group),
+            CoordinatorKey::Group(group),
             Some(topic),
             &BY_NAME,
             request,
@@ -245,13 +245,13 @@ impl Client {
     /// Sends a request to a coordinator, retrying until the deadline.
     pub(crate) async fn on_coordinator<R: Request, T: Send>(
         &self,
-        of: Coordinated<'_>,
+        of: CoordinatorKey<'_>,
         topic: Option<&TopicName>,
         wanted: &RangeInclusive<i16>,
         request: impl Fn(i16) -> R + Send + Sync,
         read: impl Fn(R::Response) -> Result<T> + Send + Sync,
     ) -> Result<T> {
-        let subject = Subject {
+        let subject = RetryContext {
             operation: R::NAME,
             topic,
             partition: None,
@@ -260,7 +260,9 @@ impl Client {
         let (request, read) = (&request, &read);
         retry(&self.policy(), subject, || async move {
             let address = self.coordinator(of).await?;
-            let call = self.call(&address, Purpose::Control, wanted, request).await;
+            let call = self
+                .call(&address, ConnectionPurpose::Control, wanted, request)
+                .await;
             let outcome = call.and_then(read);
             if outcome
                 .as_ref()
@@ -280,7 +282,7 @@ impl Client {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn coordinator(&self, of: Coordinated<'_>) -> Result<Arc<str>> {
+    async fn coordinator(&self, of: CoordinatorKey<'_>) -> Result<Arc<str>> {
         let (key_type, id) = of.key();
         if let Some(address) = self.coordinators().get(&of.key()) {
             return Ok(Arc::clone(address));
@@ -330,7 +332,7 @@ fn coordinator_in(response: &FindCoordinatorResponse) -> Result<Arc<str>> {
         ),
     };
     let operation = FindCoordinatorRequest::NAME;
-    Answer {
+    ItemStatus {
         operation,
         code,
         topic: None,
@@ -383,7 +385,7 @@ fn fetch_request(
 }
 
 /// One partition of a response.
-struct Row<'a> {
+struct OffsetRow<'a> {
     topic: &'a ByteString,
     partition: i32,
     /// `None` if the group has committed nothing.
@@ -391,7 +393,7 @@ struct Row<'a> {
     code: i16,
 }
 
-impl<'a> Row<'a> {
+impl<'a> OffsetRow<'a> {
     fn new(
         topic: &'a ByteString,
         partition: i32,
@@ -418,7 +420,7 @@ impl<'a> Row<'a> {
 }
 
 fn check(code: i16, topic: Option<&TopicName>, partition: Option<i32>) -> Result<()> {
-    Answer {
+    ItemStatus {
         operation: OffsetFetchRequest::NAME,
         code,
         topic,
@@ -429,14 +431,14 @@ fn check(code: i16, topic: Option<&TopicName>, partition: Option<i32>) -> Result
 }
 
 /// The partitions in a response of either form.
-fn rows(response: &OffsetFetchResponse) -> Result<Vec<Row<'_>>> {
+fn rows(response: &OffsetFetchResponse) -> Result<Vec<OffsetRow<'_>>> {
     check(response.error_code, None, None)?;
     let mut rows = Vec::new();
     for topic in &response.topics {
         rows.extend(topic.partitions.iter().map(|found| {
             let at = (found.committed_offset, found.committed_leader_epoch);
             let note = found.metadata.as_ref();
-            Row::new(
+            OffsetRow::new(
                 &topic.name,
                 found.partition_index,
                 at,
@@ -451,7 +453,7 @@ fn rows(response: &OffsetFetchResponse) -> Result<Vec<Row<'_>>> {
             rows.extend(topic.partitions.iter().map(|found| {
                 let at = (found.committed_offset, found.committed_leader_epoch);
                 let note = found.metadata.as_ref();
-                Row::new(
+                OffsetRow::new(
                     &topic.name,
                     found.partition_index,
                     at,

@@ -10,7 +10,7 @@ use broker_protocol::ByteString;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::messages::{ApiVersionsRequest, Message};
 
-use crate::client::Answer;
+use crate::client::ItemStatus;
 use crate::connection::Connection;
 use crate::error::Result;
 use crate::versions::Versions;
@@ -36,7 +36,7 @@ pub(crate) async fn versions(connection: &Connection, limit: Duration) -> Result
     }
     let response = connection.decode::<ApiVersionsRequest>(version, answer)?;
     let (operation, code) = (ApiVersionsRequest::NAME, response.error_code);
-    Answer {
+    ItemStatus {
         operation,
         code,
         topic: None,

@@ -15,7 +15,7 @@ use broker_protocol::messages::{FetchRequest, FetchResponse};
 use bytes::Bytes;
 
 use crate::aborted::AbortedTransactions;
-use crate::client::{Answer, Client};
+use crate::client::{Client, ItemStatus};
 use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::fetch::{BY_ID, BY_NAME, size};
@@ -162,7 +162,7 @@ impl LeaderFetch {
             .connection
             .call(versions, self.limit + wait, |_| request)
             .await?;
-        Answer {
+        ItemStatus {
             operation: "Fetch",
             code: response.error_code,
             topic: None,

@@ -57,12 +57,12 @@ mod replicas;
 mod sasl;
 mod secret;
 pub mod selection;
+mod single_flight;
 mod stream;
 mod tasks;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod turns;
 mod versions;
 pub mod zookeeper;
 

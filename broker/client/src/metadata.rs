@@ -12,13 +12,13 @@ use broker_protocol::messages::{MetadataRequest, MetadataResponse};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
-use crate::backoff::{Subject, retry};
+use crate::backoff::{RetryContext, retry};
 use crate::client::Client;
 use crate::config::join_address;
 use crate::error::{Error, Result};
-use crate::turns::Turns;
+use crate::single_flight::SingleFlight;
 
-/// The first version of `Metadata` (Kafka 2.4) whose leader epochs are right during a reassignment. A leader refuses
+/// The first version of `MetadataCache` (Kafka 2.4) whose leader epochs are right during a reassignment. A leader refuses
 /// requests with an outdated one.
 const RELIABLE_EPOCHS: i16 = 9;
 
@@ -79,7 +79,7 @@ pub(crate) struct Leader {
     pub(crate) address: Arc<str>,
     pub(crate) leader_epoch: Option<i32>,
     pub(crate) topic_id: Option<TopicId>,
-    /// The metadata generation that this came from; see [`Metadata::forget`].
+    /// The metadata generation that this came from; see [`MetadataCache::forget`].
     pub(crate) generation: u64,
 }
 
@@ -91,7 +91,7 @@ pub(crate) struct CachedTopic {
 }
 
 #[derive(Debug, Default)]
-struct Cached {
+struct CachedMetadata {
     cluster: Cluster,
     topics: BTreeMap<TopicName, Arc<CachedTopic>>,
     generation: u64,
@@ -101,18 +101,18 @@ struct Cached {
 
 /// The cache.
 #[derive(Debug, Default)]
-pub(crate) struct Metadata {
-    cached: Mutex<Cached>,
+pub(crate) struct MetadataCache {
+    cached: Mutex<CachedMetadata>,
     /// Coalesces concurrent cache misses into one request. Holds one entry per topic ever requested.
-    asking: Mutex<BTreeMap<TopicName, Arc<Turns>>>,
+    asking: Mutex<BTreeMap<TopicName, Arc<SingleFlight>>>,
 }
 
-impl Metadata {
-    fn cached(&self) -> MutexGuard<'_, Cached> {
+impl MetadataCache {
+    fn cached(&self) -> MutexGuard<'_, CachedMetadata> {
         self.cached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn turns(&self, topic: &TopicName) -> Arc<Turns> {
+    fn turns(&self, topic: &TopicName) -> Arc<SingleFlight> {
         let mut asking = self.asking.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(asking.entry(topic.clone()).or_default())
     }
@@ -253,7 +253,7 @@ impl Client {
     /// # Errors
     /// [`Error::Timeout`] if no broker responds before the deadline.
     pub async fn topics(&self, names: Option<&[TopicName]>) -> Result<Vec<TopicMetadata>> {
-        let subject = Subject {
+        let subject = RetryContext {
             operation: "Metadata",
             topic: None,
             partition: None,
@@ -268,7 +268,7 @@ impl Client {
     /// # Errors
     /// [`Error::UnknownTopic`]; [`Error::Kafka`]; [`Error::Timeout`] if no broker responds before the deadline.
     pub async fn topic_id(&self, name: &TopicName) -> Result<Option<TopicId>> {
-        let subject = Subject {
+        let subject = RetryContext {
             operation: "Metadata",
             topic: Some(name),
             partition: None,
@@ -447,7 +447,7 @@ mod tests {
 
     #[tokio::test]
     async fn forgetting_an_old_reading_keeps_the_newer_one() {
-        let metadata = Metadata::default();
+        let metadata = MetadataCache::default();
         let age = Duration::from_secs(60);
         let first = metadata.store_topic(entry()).generation;
         let second = metadata.store_topic(entry()).generation;
@@ -462,7 +462,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn old_metadata_is_not_used() {
-        let metadata = Metadata::default();
+        let metadata = MetadataCache::default();
         metadata.store_topic(entry());
         tokio::time::advance(Duration::from_secs(10)).await;
         assert!(metadata.topic(&topic(), Duration::from_secs(11)).is_some());
@@ -471,7 +471,7 @@ mod tests {
 
     #[test]
     fn address_that_answered_is_asked_first_and_none_twice() {
-        let metadata = Metadata::default();
+        let metadata = MetadataCache::default();
         let bootstrap: Vec<Arc<str>> = vec![Arc::from("a:1"), Arc::from("b:1")];
         metadata.prefer(&bootstrap[1]);
         let addresses = metadata.addresses(&bootstrap);

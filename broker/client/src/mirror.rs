@@ -30,12 +30,12 @@ use broker_protocol::record::RecordBatch;
 use bytes::{Bytes, BytesMut};
 
 use crate::client::Client;
-use crate::connection::Apart;
+use crate::connection::DetachedPayload;
 use crate::error::{Error, Result};
-use crate::pool::Purpose;
+use crate::pool::ConnectionPurpose;
 use crate::versions::ANY;
 
-pub(crate) use self::routes::Routes;
+pub(crate) use self::routes::CopyRoutes;
 
 mod routes;
 
@@ -141,7 +141,7 @@ pub struct MirrorMove {
 }
 
 /// The target's result for one item.
-type Outcome<T> = std::result::Result<T, MirrorRefusal>;
+type ItemResult<T> = std::result::Result<T, MirrorRefusal>;
 
 impl Client {
     /// Checks that the cluster supports the append API. Cancel safe.
@@ -164,7 +164,7 @@ impl Client {
         &self,
         topic: &MirrorTopic,
         validate_only: bool,
-    ) -> Result<Outcome<MirrorBegun>> {
+    ) -> Result<ItemResult<MirrorBegun>> {
         let request = |_| MirrorBeginRequest {
             topic: topic.name.to_byte_string(),
             topic_id: topic.topic_id.0,
@@ -211,7 +211,7 @@ impl Client {
         lane: i32,
         appends: &[MirrorAppend],
         patience: Duration,
-    ) -> Result<Vec<Outcome<MirrorStanding>>> {
+    ) -> Result<Vec<ItemResult<MirrorStanding>>> {
         let key = |append: &MirrorAppend| (append.topic_id, append.partition);
         let ask = |address, some: Vec<MirrorAppend>| async move {
             self.append_at(address, lane, &some, patience).await
@@ -226,11 +226,11 @@ impl Client {
         lane: i32,
         appends: &[MirrorAppend],
         patience: Duration,
-    ) -> Result<Vec<Outcome<MirrorStanding>>> {
+    ) -> Result<Vec<ItemResult<MirrorStanding>>> {
         let pieces: Vec<Vec<Bytes>> = appends.iter().map(MirrorAppend::pieces).collect();
         let pieces = &pieces;
         let ask = |address| async move {
-            let purpose = Purpose::produce(lane);
+            let purpose = ConnectionPurpose::produce(lane);
             let connection = self.inner.pool.shared(&address, purpose).await?;
             // Rebuild the request for each attempt: a hole records only one position.
             let request = append_request(appends);
@@ -244,7 +244,7 @@ impl Client {
     ///
     /// # Errors
     /// Connection errors. The outcome is then unknown, and the call is safe to retry.
-    pub async fn mirror_move_start(&self, to: &MirrorMove) -> Result<Outcome<()>> {
+    pub async fn mirror_move_start(&self, to: &MirrorMove) -> Result<ItemResult<()>> {
         let request = |_| MirrorMoveStartRequest {
             topic_id: to.topic_id.0,
             mirror_epoch: to.mirror_epoch,
@@ -252,8 +252,10 @@ impl Client {
             offset: to.offset,
             begins: to.begins,
         };
-        let call =
-            |address| async move { self.call(&address, Purpose::Control, &ANY, request).await };
+        let call = |address| async move {
+            self.call(&address, ConnectionPurpose::Control, &ANY, request)
+                .await
+        };
         let ask = |address, _| async move {
             let response = self.on_one(address, call).await?;
             let refused = refusal(
@@ -289,7 +291,7 @@ fn standing(log_start_offset: i64, log_end_offset: i64, epoch: i32) -> Option<Mi
     })
 }
 
-fn begun(partition: MirrorBeginPartition) -> Outcome<MirrorStanding> {
+fn begun(partition: MirrorBeginPartition) -> ItemResult<MirrorStanding> {
     let stands = standing(
         partition.log_start_offset,
         partition.log_end_offset,
@@ -299,7 +301,7 @@ fn begun(partition: MirrorBeginPartition) -> Outcome<MirrorStanding> {
     settle(partition.error_code, message, partition.error_kind, stands)
 }
 
-fn appended(result: MirrorPartitionResult) -> Outcome<MirrorStanding> {
+fn appended(result: MirrorPartitionResult) -> ItemResult<MirrorStanding> {
     let stands = standing(
         result.log_start_offset,
         result.log_end_offset,
@@ -318,7 +320,7 @@ fn settle(
     message: Option<ByteString>,
     kind: i8,
     standing: Option<MirrorStanding>,
-) -> Outcome<MirrorStanding> {
+) -> ItemResult<MirrorStanding> {
     match (refusal(code, message, kind), standing) {
         (Some(refusal), standing) => Err(MirrorRefusal {
             standing,
@@ -360,7 +362,7 @@ fn append_request(appends: &[MirrorAppend]) -> MirrorAppendRequest {
 }
 
 /// Returns the payloads for the holes of an encoded request.
-fn filling(request: &MirrorAppendRequest, pieces: &[Vec<Bytes>]) -> Vec<Apart> {
+fn filling(request: &MirrorAppendRequest, pieces: &[Vec<Bytes>]) -> Vec<DetachedPayload> {
     let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     let holes = partitions.filter_map(|partition| partition.records.as_ref()?.hole());
     let filled =
@@ -372,7 +374,7 @@ fn filling(request: &MirrorAppendRequest, pieces: &[Vec<Bytes>]) -> Vec<Apart> {
 fn read_appended(
     appends: &[MirrorAppend],
     response: MirrorAppendResponse,
-) -> Result<Vec<Outcome<MirrorStanding>>> {
+) -> Result<Vec<ItemResult<MirrorStanding>>> {
     let asked = appends
         .iter()
         .map(|append| (append.topic_id.0, append.partition));

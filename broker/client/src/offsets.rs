@@ -20,12 +20,12 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use crate::backoff::{Subject, WarnThrottle, worth_retrying};
-use crate::client::{Answer, Client};
+use crate::backoff::{RetryContext, WarnThrottle, worth_retrying};
+use crate::client::{Client, ItemStatus};
 use crate::connection::FrameFault;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::Leader;
-use crate::pool::Purpose;
+use crate::pool::ConnectionPurpose;
 
 /// The time limit of a lookup that only serves a warning.
 const WARNING_LOOKUP: Duration = Duration::from_secs(2);
@@ -90,8 +90,8 @@ pub struct EpochEnd {
     pub end_offset: i64,
 }
 
-type Listed = BTreeMap<i32, Result<ListedOffset>>;
-type Ranges = BTreeMap<i32, Result<Range<i64>>>;
+type OffsetResults = BTreeMap<i32, Result<ListedOffset>>;
+type LogRanges = BTreeMap<i32, Result<Range<i64>>>;
 
 impl Client {
     /// Lists one offset per partition, querying the leaders concurrently. Transient errors are retried until
@@ -106,7 +106,7 @@ impl Client {
         partitions: &[i32],
         at: OffsetSpec,
         isolation: IsolationLevel,
-    ) -> Result<Listed> {
+    ) -> Result<OffsetResults> {
         let policy = self.policy();
         let started = Instant::now();
         let end = started + policy.deadline;
@@ -115,7 +115,7 @@ impl Client {
             .iter()
             .map(|partition| (*partition, None))
             .collect();
-        let mut done = Listed::new();
+        let mut done = OffsetResults::new();
         let mut warn_throttle = WarnThrottle::default();
         while !pending.is_empty() {
             let ask: Vec<i32> = pending.keys().copied().collect();
@@ -169,9 +169,9 @@ impl Client {
         topic: &TopicName,
         partitions: &[i32],
         isolation: IsolationLevel,
-    ) -> Result<Ranges> {
+    ) -> Result<LogRanges> {
         let list = |partitions, at| self.list_offsets(topic, partitions, at, isolation);
-        let mut ranges = Ranges::new();
+        let mut ranges = LogRanges::new();
         let mut starts = BTreeMap::new();
         for (partition, start) in list(partitions, OffsetSpec::Earliest).await? {
             match start {
@@ -236,8 +236,8 @@ impl Client {
         partitions: &[i32],
         at: OffsetSpec,
         isolation: IsolationLevel,
-    ) -> Listed {
-        let mut outcomes = Listed::new();
+    ) -> OffsetResults {
+        let mut outcomes = OffsetResults::new();
         let mut by_leader: BTreeMap<i32, Vec<(i32, Leader)>> = BTreeMap::new();
         for partition in partitions {
             match self.leader(topic, *partition).await {
@@ -299,9 +299,12 @@ impl Client {
             ..Default::default()
         };
         // The isolation level requires version 2.
-        let call = self.call(&leader.address, Purpose::Control, &(2..=i16::MAX), |_| {
-            request
-        });
+        let call = self.call(
+            &leader.address,
+            ConnectionPurpose::Control,
+            &(2..=i16::MAX),
+            |_| request,
+        );
         Ok((Arc::clone(&leader.address), call.await?))
     }
 
@@ -333,7 +336,7 @@ impl Client {
                 let end = match &answered {
                     Ok(Ok(response)) => epoch_end(topic, *partition, response),
                     Ok(Err(error)) => Err(error.clone()),
-                    Err(_) => Err(Subject {
+                    Err(_) => Err(RetryContext {
                         operation: OffsetForLeaderEpochRequest::NAME,
                         ..subject(topic, *partition)
                     }
@@ -373,9 +376,12 @@ impl Client {
                 partitions: partitions.collect(),
             }],
         };
-        self.call(&leader.address, Purpose::Control, &(2..=i16::MAX), |_| {
-            request
-        })
+        self.call(
+            &leader.address,
+            ConnectionPurpose::Control,
+            &(2..=i16::MAX),
+            |_| request,
+        )
         .await
     }
 
@@ -434,8 +440,8 @@ impl Client {
     }
 }
 
-fn subject(topic: &TopicName, partition: i32) -> Subject<'_> {
-    Subject {
+fn subject(topic: &TopicName, partition: i32) -> RetryContext<'_> {
+    RetryContext {
         operation: "ListOffsets",
         topic: Some(topic),
         partition: Some(partition),
@@ -457,7 +463,7 @@ fn epoch_end(
         .ok_or_else(|| {
             FrameFault::Incomplete("leader epoch end offset").at(&Arc::from("the leader"))
         })?;
-    Answer {
+    ItemStatus {
         operation: OffsetForLeaderEpochRequest::NAME,
         code: found.error_code,
         topic: Some(topic),
@@ -484,7 +490,7 @@ fn listed(
         .flat_map(|found| &found.partitions)
         .find(|found| found.partition_index == partition)
         .ok_or_else(|| FrameFault::Incomplete("partition offset").at(address))?;
-    Answer {
+    ItemStatus {
         operation: "ListOffsets",
         code: found.error_code,
         topic: Some(topic),

@@ -14,10 +14,10 @@ use broker_protocol::messages::{
 };
 
 use crate::admin::{TOPIC_RESOURCE, check, only};
-use crate::backoff::{Subject, retry};
+use crate::backoff::{RetryContext, retry};
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::pool::Purpose;
+use crate::pool::ConnectionPurpose;
 use crate::versions::ANY;
 
 /// The version of `Fetch` that came with Kafka 2.0.
@@ -36,7 +36,11 @@ impl Client {
     /// [`Error::BrokerTooOld`]; [`Error::Timeout`] if no broker responds before the deadline.
     pub async fn require_supported_version(&self) -> Result<()> {
         let versions = |address: Arc<str>| async move {
-            let connection = self.inner.pool.shared(&address, Purpose::Control).await?;
+            let connection = self
+                .inner
+                .pool
+                .shared(&address, ConnectionPurpose::Control)
+                .await?;
             let wanted = FETCH_OF_KAFKA_2..=i16::MAX;
             Ok(
                 match connection.versions().choose::<FetchRequest>(&wanted) {
@@ -75,7 +79,7 @@ impl Client {
                 }],
                 ..Default::default()
             };
-            self.call(&broker.address, Purpose::Control, &ANY, request)
+            self.call(&broker.address, ConnectionPurpose::Control, &ANY, request)
                 .await
         };
         let subject = subject(DescribeConfigsRequest::NAME);
@@ -131,8 +135,8 @@ impl Client {
     }
 }
 
-const fn subject(operation: &'static str) -> Subject<'static> {
-    Subject {
+const fn subject(operation: &'static str) -> RetryContext<'static> {
+    RetryContext {
         operation,
         topic: None,
         partition: None,

@@ -6,16 +6,16 @@ use std::time::Duration;
 use broker_protocol::messages::Request;
 
 use crate::config::ClientConfig;
-use crate::connection::{Connection, Settings};
+use crate::connection::{Connection, ConnectionSettings};
 use crate::error::Result;
-use crate::tasks::Tasks;
+use crate::tasks::TaskSpawner;
 use crate::versions::ANY;
 
 /// Opens connections with one set of settings. It needs no metadata and never retries.
 #[derive(Debug)]
 pub struct Dialer {
-    settings: Settings,
-    tasks: Tasks,
+    settings: ConnectionSettings,
+    tasks: TaskSpawner,
 }
 
 /// A connection to one broker. Dropping it closes the socket.
@@ -29,8 +29,8 @@ impl Dialer {
     /// [`Error::InvalidConfig`](crate::Error::InvalidConfig) and other security errors.
     pub async fn new(config: &ClientConfig) -> Result<Self> {
         Ok(Self {
-            settings: Settings::of(config).await?,
-            tasks: Tasks::new(),
+            settings: ConnectionSettings::of(config).await?,
+            tasks: TaskSpawner::new(),
         })
     }
 

@@ -6,10 +6,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::connection::{Connection, Settings};
+use crate::connection::{Connection, ConnectionSettings};
 use crate::error::Result;
-use crate::tasks::Tasks;
-use crate::turns::Turns;
+use crate::single_flight::SingleFlight;
+use crate::tasks::TaskSpawner;
 
 /// Idle leased connections kept per address.
 const IDLE_KEPT: usize = 8;
@@ -19,14 +19,14 @@ const PRODUCE_SHARDS: usize = 4;
 
 /// The purpose of a shared connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Purpose {
+pub(crate) enum ConnectionPurpose {
     /// Short calls.
     Control,
     /// Produce requests of the partitions of one shard.
     Produce(usize),
 }
 
-impl Purpose {
+impl ConnectionPurpose {
     pub(crate) fn produce(partition: i32) -> Self {
         Self::Produce(usize::try_from(partition).unwrap_or(0) % PRODUCE_SHARDS)
     }
@@ -34,13 +34,13 @@ impl Purpose {
 
 /// A shared connection, if there is one.
 #[derive(Debug, Default)]
-struct Slot {
+struct ConnectionSlot {
     /// Serializes the callers that try to open the connection.
-    turns: Turns,
+    turns: SingleFlight,
     connection: Mutex<Option<Arc<Connection>>>,
 }
 
-impl Slot {
+impl ConnectionSlot {
     fn healthy(&self) -> Option<Arc<Connection>> {
         let connection = self.connection.lock();
         let connection = connection.unwrap_or_else(PoisonError::into_inner).clone();
@@ -53,18 +53,18 @@ impl Slot {
     }
 }
 
-type Slots = HashMap<(Arc<str>, Purpose), Arc<Slot>>;
+type ConnectionSlots = HashMap<(Arc<str>, ConnectionPurpose), Arc<ConnectionSlot>>;
 
 #[derive(Debug)]
-pub(crate) struct Pool {
-    settings: Settings,
-    tasks: Tasks,
-    shared: Mutex<Slots>,
+pub(crate) struct ConnectionPool {
+    settings: ConnectionSettings,
+    tasks: TaskSpawner,
+    shared: Mutex<ConnectionSlots>,
     idle: Mutex<HashMap<Arc<str>, Vec<Connection>>>,
 }
 
-impl Pool {
-    pub(crate) fn new(settings: Settings, tasks: Tasks) -> Self {
+impl ConnectionPool {
+    pub(crate) fn new(settings: ConnectionSettings, tasks: TaskSpawner) -> Self {
         Self {
             settings,
             tasks,
@@ -78,7 +78,7 @@ impl Pool {
     pub(crate) async fn shared(
         &self,
         address: &Arc<str>,
-        purpose: Purpose,
+        purpose: ConnectionPurpose,
     ) -> Result<Arc<Connection>> {
         let slot = {
             let mut slots = self.shared.lock().unwrap_or_else(PoisonError::into_inner);

@@ -10,13 +10,13 @@ use tracing::warn;
 
 /// The pauses of one connection.
 #[derive(Debug)]
-pub(crate) struct Pauses {
+pub(crate) struct ThrottleState {
     last_end: Mutex<Option<Instant>>,
     /// Shared by a client's connections, so that it warns once.
     has_warned: Arc<AtomicBool>,
 }
 
-impl Pauses {
+impl ThrottleState {
     pub(crate) const fn new(has_warned: Arc<AtomicBool>) -> Self {
         Self {
             last_end: Mutex::new(None),

@@ -22,11 +22,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::backoff::{Delays, Subject, WarnThrottle, worth_retrying};
+use crate::backoff::{RetryContext, RetryDelays, WarnThrottle, worth_retrying};
 use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
-use crate::fetch::{Answered, FetchedBatch, Place, Question};
+use crate::fetch::{FetchParams, FetchPosition, FetchedBatch, PartitionResponse};
 use crate::metadata::Leader;
 use crate::offsets::IsolationLevel;
 
@@ -53,14 +53,14 @@ pub struct FetchOptions {
 pub struct RangeFetch {
     position: i64,
     end: i64,
-    chunk: Chunk,
-    chunks: mpsc::Receiver<Result<Chunk>>,
+    chunk: FetchedChunk,
+    chunks: mpsc::Receiver<Result<FetchedChunk>>,
     failed: Option<Error>,
     stop: CancellationToken,
 }
 
 #[derive(Debug)]
-struct Chunk {
+struct FetchedChunk {
     batches: VecDeque<FetchedBatch>,
     /// Position after the chunk.
     position: i64,
@@ -89,7 +89,7 @@ impl Client {
         let (sender, chunks) = mpsc::channel(CHUNKS);
         let budget = options.prefetch_bytes.unwrap_or(config.prefetch_bytes);
         let budget = budget.clamp(1, u32::MAX as usize);
-        let place = Place {
+        let place = FetchPosition {
             topic,
             partition,
             position: range.start,
@@ -97,7 +97,7 @@ impl Client {
             max_batch_bytes: config.max_batch_bytes,
         };
         if range.start < range.end {
-            let fetcher = Fetcher {
+            let fetcher = RangeFetcher {
                 client: self.clone(),
                 place,
                 isolation: options.isolation,
@@ -114,7 +114,7 @@ impl Client {
             };
             self.inner.tasks.spawn(fetcher.run(sender, stop.clone()));
         }
-        let chunk = Chunk {
+        let chunk = FetchedChunk {
             batches: VecDeque::new(),
             position: range.start,
             _held: None,
@@ -149,7 +149,7 @@ impl RangeFetch {
                 return Ok(Some(batch));
             }
             self.position = self.position.max(self.chunk.position);
-            self.chunk = Chunk {
+            self.chunk = FetchedChunk {
                 batches: VecDeque::new(),
                 position: self.position,
                 _held: None,
@@ -181,9 +181,9 @@ impl Drop for RangeFetch {
 }
 
 /// The background task of one range.
-struct Fetcher {
+struct RangeFetcher {
     client: Client,
-    place: Place,
+    place: FetchPosition,
     isolation: IsolationLevel,
     budget: Arc<Semaphore>,
     budget_bytes: usize,
@@ -193,7 +193,7 @@ struct Fetcher {
     grown: Option<usize>,
     connection: Option<Connection>,
     topic_id: Option<TopicId>,
-    delays: Delays,
+    delays: RetryDelays,
     /// The time at which fetches started failing, and the last error.
     failing: Option<(Instant, Error)>,
     warn_throttle: WarnThrottle,
@@ -201,8 +201,8 @@ struct Fetcher {
     stalled_since: Option<Instant>,
 }
 
-impl Fetcher {
-    async fn run(mut self, chunks: mpsc::Sender<Result<Chunk>>, stop: CancellationToken) {
+impl RangeFetcher {
+    async fn run(mut self, chunks: mpsc::Sender<Result<FetchedChunk>>, stop: CancellationToken) {
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
@@ -213,7 +213,7 @@ impl Fetcher {
         }
     }
 
-    async fn fetch_all(&mut self, chunks: &mpsc::Sender<Result<Chunk>>) {
+    async fn fetch_all(&mut self, chunks: &mpsc::Sender<Result<FetchedChunk>>) {
         while self.place.position < self.place.end {
             if let Err(error) = self.step(chunks).await {
                 // The receiver is only gone if the range was dropped.
@@ -224,7 +224,7 @@ impl Fetcher {
     }
 
     /// Performs one fetch and handles its result.
-    async fn step(&mut self, chunks: &mpsc::Sender<Result<Chunk>>) -> Result<()> {
+    async fn step(&mut self, chunks: &mpsc::Sender<Result<FetchedChunk>>) -> Result<()> {
         let asked = self.grown.unwrap_or(self.partition_bytes);
         let bytes = asked.min(self.budget_bytes);
         let held = Arc::clone(&self.budget)
@@ -269,7 +269,7 @@ impl Fetcher {
         Ok(())
     }
 
-    async fn fetch(&mut self, asked: usize) -> Result<Answered> {
+    async fn fetch(&mut self, asked: usize) -> Result<PartitionResponse> {
         let deadline = self.client.inner.config.retry_deadline;
         let Some((since, last)) = self.failing.clone() else {
             return self.fetch_once(asked).await;
@@ -279,7 +279,7 @@ impl Fetcher {
             .unwrap_or_else(|_| Err(self.subject().timed_out(deadline, Some(last))))
     }
 
-    async fn fetch_once(&mut self, asked: usize) -> Result<Answered> {
+    async fn fetch_once(&mut self, asked: usize) -> Result<PartitionResponse> {
         let client = self.client.clone();
         let config = &client.inner.config;
         let leader = client
@@ -287,7 +287,7 @@ impl Fetcher {
             .await?;
         self.check_topic_id(&leader)?;
         let connection = self.connect(&leader).await?;
-        let question = Question {
+        let question = FetchParams {
             topic: &self.place.topic,
             partition: self.place.partition,
             position: self.place.position,
@@ -345,10 +345,10 @@ impl Fetcher {
     /// implies.
     async fn check(
         &self,
-        answered: Answered,
+        answered: PartitionResponse,
         asked: usize,
         held: OwnedSemaphorePermit,
-    ) -> (Chunk, Result<Option<usize>>) {
+    ) -> (FetchedChunk, Result<Option<usize>>) {
         let mut batches = VecDeque::new();
         let mut answered = answered.batches(self.place.clone(), self.isolation);
         let mut outcome = Ok(None);
@@ -372,7 +372,7 @@ impl Fetcher {
         if outcome.is_ok() {
             outcome = answered.grow(asked);
         }
-        let chunk = Chunk {
+        let chunk = FetchedChunk {
             batches,
             position: answered.position(),
             _held: Some(held),
@@ -463,8 +463,8 @@ impl Fetcher {
         })
     }
 
-    fn subject(&self) -> Subject<'_> {
-        Subject {
+    fn subject(&self) -> RetryContext<'_> {
+        RetryContext {
             operation: "Fetch",
             topic: Some(&self.place.topic),
             partition: Some(self.place.partition),

@@ -13,8 +13,8 @@ use broker_protocol::messages::{
     DescribeClusterRequest, ElectLeadersRequest, ElectLeadersResponse, Message as _,
 };
 
-use crate::backoff::{Subject, retry};
-use crate::client::{Answer, Client};
+use crate::backoff::{RetryContext, retry};
+use crate::client::{Client, ItemStatus};
 use crate::error::Result;
 use crate::metadata::metadata_request;
 use crate::versions::ANY;
@@ -78,7 +78,7 @@ impl Client {
     /// # Errors
     /// [`Error::Timeout`](crate::Error::Timeout) if no broker responds before the deadline.
     pub async fn replicas(&self) -> Result<Vec<Replicas>> {
-        let subject = Subject {
+        let subject = RetryContext {
             operation: "Metadata",
             topic: None,
             partition: None,
@@ -188,7 +188,7 @@ fn checker(
 ) -> impl Fn(Option<i32>, i16, Option<&ByteString>) -> Result<()> {
     move |partition, code, message| {
         let code = if code == done.code() { 0 } else { code };
-        Answer {
+        ItemStatus {
             operation,
             code,
             topic: Some(topic),

@@ -15,7 +15,7 @@ use broker_protocol::sasl::{Fault, Secret, plain};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use self::bearer::Tokens;
+use self::bearer::TokenCache;
 pub use self::config::{SaslConfig, SaslMechanism};
 use crate::config::split_address;
 use crate::connection::Connection;
@@ -41,7 +41,7 @@ enum Credentials {
         login: broker_kerberos::Login,
         service: String,
     },
-    Bearer(Tokens),
+    Bearer(TokenCache),
 }
 
 /// Makes a Kerberos call, which may wait for the KDC, off the runtime's threads.
@@ -148,7 +148,7 @@ impl Login {
     async fn bearer(
         &self,
         connection: &Connection,
-        tokens: &Tokens,
+        tokens: &TokenCache,
         deadline: Instant,
     ) -> Result<()> {
         let token = tokens.current().await.map_err(|problem| Error::NoToken {

@@ -6,13 +6,13 @@ use tokio_util::task::TaskTracker;
 
 /// Spawns tasks on the runtime in which the client was created.
 #[derive(Debug, Clone)]
-pub(crate) struct Tasks {
+pub(crate) struct TaskSpawner {
     tracker: TaskTracker,
     handle: Handle,
     stop: CancellationToken,
 }
 
-impl Tasks {
+impl TaskSpawner {
     /// Must be called within a tokio runtime.
     pub(crate) fn new() -> Self {
         Self {

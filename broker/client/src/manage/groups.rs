@@ -15,7 +15,7 @@ use super::check;
 use crate::admin::only;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::group::Coordinated;
+use crate::group::CoordinatorKey;
 use crate::versions::ANY;
 
 /// A group as its coordinator lists it.
@@ -120,7 +120,7 @@ impl Client {
                 members: members.collect(),
             })
         };
-        self.on_coordinator(Coordinated::Group(group), None, &ANY, request, read)
+        self.on_coordinator(CoordinatorKey::Group(group), None, &ANY, request, read)
             .await
     }
 
@@ -145,7 +145,7 @@ impl Client {
                 members: members.collect(),
             })
         };
-        self.on_coordinator(Coordinated::Group(group), None, &ANY, request, read)
+        self.on_coordinator(CoordinatorKey::Group(group), None, &ANY, request, read)
             .await
     }
 
@@ -163,7 +163,7 @@ impl Client {
                 None,
             )
         };
-        self.on_coordinator(Coordinated::Group(group), None, &ANY, request, read)
+        self.on_coordinator(CoordinatorKey::Group(group), None, &ANY, request, read)
             .await
     }
 }

@@ -22,15 +22,15 @@ pub use self::quotas::{Quota, QuotaEntity};
 pub use self::transactions::{ListedTransaction, OpenTransaction, TransactionDescription};
 pub use self::users::ScramCredential;
 pub use self::visibility::{Listing, MissingRight};
-use crate::backoff::{Subject, retry};
-use crate::client::{Answer, Client};
+use crate::backoff::{RetryContext, retry};
+use crate::client::{Client, ItemStatus};
 use crate::error::{Error, Result};
-use crate::pool::Purpose;
+use crate::pool::ConnectionPurpose;
 use crate::versions::ANY;
 
 /// Converts an error code that concerns no topic to a result.
 fn check<R: Request>(code: i16, message: Option<&ByteString>) -> Result<()> {
-    Answer {
+    ItemStatus {
         operation: R::NAME,
         code,
         topic: None,
@@ -46,7 +46,7 @@ impl Client {
         &self,
         request: impl Fn(i16) -> R + Send + Sync,
     ) -> Result<R::Response> {
-        let subject = Subject {
+        let subject = RetryContext {
             operation: R::NAME,
             topic: None,
             partition: None,
@@ -64,7 +64,7 @@ impl Client {
         read: impl Fn(R::Response) -> Result<Vec<T>> + Send + Sync,
     ) -> Result<(Vec<T>, Vec<Error>)> {
         let ask = |address: Arc<str>| async move {
-            self.call(&address, Purpose::Control, &ANY, |_| R::default())
+            self.call(&address, ConnectionPurpose::Control, &ANY, |_| R::default())
                 .await
         };
         let mut calls = Vec::new();

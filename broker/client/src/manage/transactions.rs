@@ -15,9 +15,9 @@ use serde::Serialize;
 
 use super::check;
 use crate::admin::only;
-use crate::client::{Answer, Client};
+use crate::client::{Client, ItemStatus};
 use crate::error::{Error, Result};
-use crate::group::Coordinated;
+use crate::group::CoordinatorKey;
 use crate::metadata::Leader;
 use crate::versions::ANY;
 
@@ -127,7 +127,7 @@ impl Client {
                 partitions: partitions.collect(),
             }))
         };
-        self.on_coordinator(Coordinated::Transaction(id), None, &ANY, request, read)
+        self.on_coordinator(CoordinatorKey::Transaction(id), None, &ANY, request, read)
             .await
     }
 
@@ -152,7 +152,7 @@ impl Client {
                 .first()
                 .and_then(|topic| topic.partitions.first());
             let found = only(found, "partition's producers")?;
-            Answer {
+            ItemStatus {
                 operation: DescribeProducersRequest::NAME,
                 code: found.error_code,
                 topic: Some(topic),

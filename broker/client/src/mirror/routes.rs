@@ -10,26 +10,26 @@ use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::{TopicId, TopicName};
 use futures::future::join_all;
 
-use super::{MirrorRefusal, Outcome};
+use super::{ItemResult, MirrorRefusal};
 use crate::client::Client;
 use crate::error::{Error, Result};
 
 /// A topic id and a partition index.
-type Key = (TopicId, i32);
+type PartitionKey = (TopicId, i32);
 
 /// The copies that this client has begun, by id.
 #[derive(Debug, Default)]
-pub(crate) struct Routes(Mutex<BTreeMap<TopicId, Route>>);
+pub(crate) struct CopyRoutes(Mutex<BTreeMap<TopicId, CopyRoute>>);
 
 #[derive(Debug)]
-struct Route {
+struct CopyRoute {
     name: TopicName,
     /// The leaders' addresses by partition, as of the last refusal.
     leaders: BTreeMap<i32, Arc<str>>,
 }
 
-impl Routes {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicId, Route>> {
+impl CopyRoutes {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicId, CopyRoute>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -37,13 +37,13 @@ impl Routes {
     pub(super) fn name(&self, topic_id: TopicId, name: &TopicName) {
         let mut copies = self.lock();
         copies.retain(|id, copy| (*id == topic_id) == (copy.name == *name));
-        copies.entry(topic_id).or_insert_with(|| Route {
+        copies.entry(topic_id).or_insert_with(|| CopyRoute {
             name: name.clone(),
             leaders: BTreeMap::new(),
         });
     }
 
-    fn leader(&self, (topic_id, partition): Key) -> Option<Arc<str>> {
+    fn leader(&self, (topic_id, partition): PartitionKey) -> Option<Arc<str>> {
         self.lock().get(&topic_id)?.leaders.get(&partition).cloned()
     }
 
@@ -72,13 +72,13 @@ impl Client {
     pub(super) async fn on_leaders<
         I: Clone + Send + Sync,
         T: Send,
-        F: Future<Output = Result<Vec<Outcome<T>>>> + Send,
+        F: Future<Output = Result<Vec<ItemResult<T>>>> + Send,
     >(
         &self,
         items: &[I],
-        key: fn(&I) -> Key,
+        key: fn(&I) -> PartitionKey,
         ask: impl Fn(Option<Arc<str>>, Vec<I>) -> F + Send + Sync,
-    ) -> Result<Vec<Outcome<T>>> {
+    ) -> Result<Vec<ItemResult<T>>> {
         let all = items.iter().enumerate().collect();
         let mut outcomes = self.send_routed(all, key, &ask).await?;
         let is_astray = |(place, _): &(usize, &I)| matches!(outcomes.get(place), Some(Err(refusal)) if refusal.code == ErrorCode::NotLeaderOrFollower);
@@ -96,13 +96,13 @@ impl Client {
     async fn send_routed<
         I: Clone + Send + Sync,
         T: Send,
-        F: Future<Output = Result<Vec<Outcome<T>>>> + Send,
+        F: Future<Output = Result<Vec<ItemResult<T>>>> + Send,
     >(
         &self,
         items: Vec<(usize, &I)>,
-        key: fn(&I) -> Key,
+        key: fn(&I) -> PartitionKey,
         ask: &(impl Fn(Option<Arc<str>>, Vec<I>) -> F + Sync),
-    ) -> Result<BTreeMap<usize, Outcome<T>>> {
+    ) -> Result<BTreeMap<usize, ItemResult<T>>> {
         let routes = &self.inner.copies;
         let mut requests: BTreeMap<_, (Vec<usize>, Vec<I>)> = BTreeMap::new();
         for (place, item) in items {

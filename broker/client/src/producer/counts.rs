@@ -10,23 +10,23 @@ use futures::future::join_all;
 use tokio::sync::{Mutex, Notify};
 use tracing::warn;
 
-use super::tally::{Counted, window_start};
-use super::{Inner, Producer, ProducerRecord};
+use super::window_counts::{WindowCount, window_start};
+use super::{Producer, ProducerRecord, ProducerShared};
 use crate::audit::{self, AuditOptions, Count, MAX_SERVER_BYTES};
 use crate::client::Client;
 use crate::config::ProducerConfig;
 use crate::error::{Error, Result};
 
 /// The open windows of a topic at which the counts are published early.
-pub(super) const MOST_OPEN_WINDOWS: usize = 4096;
+pub(super) const MAX_OPEN_WINDOWS: usize = 4096;
 /// The counts that are kept through an outage. The audit notices the sequences of older ones.
-const MOST_UNSENT: usize = 100_000;
+const MAX_UNSENT: usize = 100_000;
 /// The longest time between two looks at the clock, which may be set, and between two attempts.
 const TICK: Duration = Duration::from_secs(1);
 
 /// The state of a producer's audit.
 #[derive(Debug)]
-pub(super) struct Counts {
+pub(super) struct AuditState {
     pub(super) server: Arc<str>,
     pub(super) window_ms: i64,
     /// Asks for an early publication.
@@ -50,7 +50,7 @@ impl Client {
         config: ProducerConfig,
         options: AuditOptions,
     ) -> Result<Producer> {
-        let counts = Counts::new(self, &config, options)?;
+        let counts = AuditState::new(self, &config, options)?;
         self.require_counts_topic(&counts.topic).await?;
         let crowded = Arc::clone(&counts.crowded);
         let producer = self.producer_with(config, Some(counts), None)?;
@@ -63,7 +63,7 @@ impl Client {
     }
 }
 
-impl Counts {
+impl AuditState {
     fn new(client: &Client, config: &ProducerConfig, options: AuditOptions) -> Result<Self> {
         let invalid = |field, problem: String| Error::InvalidConfig { field, problem };
         let (instance, ..) = uuid::Uuid::new_v4().as_fields();
@@ -97,9 +97,9 @@ impl Counts {
     }
 
     /// Closes the open windows of all topics, and sends their counts after any that failed before.
-    pub(super) async fn publish(&self, producer: &Inner, closing: bool) -> Result<()> {
+    pub(super) async fn publish(&self, producer: &ProducerShared, closing: bool) -> Result<()> {
         let mut unsent = self.unsent.lock().await;
-        let excess = unsent.len().saturating_sub(MOST_UNSENT);
+        let excess = unsent.len().saturating_sub(MAX_UNSENT);
         if excess > 0 {
             warn!(
                 excess,
@@ -119,7 +119,7 @@ impl Counts {
         self.send(&mut unsent).await
     }
 
-    fn count(&self, topic: &TopicName, counted: Counted, now_ms: i64, closing: bool) -> Count {
+    fn count(&self, topic: &TopicName, counted: WindowCount, now_ms: i64, closing: bool) -> Count {
         Count {
             version: audit::version(),
             topic: topic.to_string(),
@@ -156,7 +156,7 @@ impl Counts {
 }
 
 /// Runs until the producer is closed or dropped.
-async fn publish_each_window(producer: Weak<Inner>, crowded: Arc<Notify>) {
+async fn publish_each_window(producer: Weak<ProducerShared>, crowded: Arc<Notify>) {
     let (mut window, mut is_crowded, mut is_failing) = (None, false, false);
     while let Some(inner) = producer.upgrade()
         && let Some(counts) = &inner.counts

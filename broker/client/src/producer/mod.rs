@@ -6,18 +6,18 @@
 //!    ▼                                                ▼
 //!  DeliveryHandle ◄───────────────────────────── confirmation, permit released
 //! ```
-//! An audited producer also numbers each record (`tally`), adds two headers (`marks`) and publishes `counts`.
+//! An audited producer also numbers each record (`window_counts`), adds two headers (`audit_headers`) and publishes `counts`.
 
+mod audit_headers;
 mod counts;
-mod holder;
-mod marks;
+mod in_flight;
 mod partitioner;
 mod queue;
 mod record;
 mod sender;
-mod tally;
 mod transaction;
-mod window;
+mod transaction_manager;
+mod window_counts;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -28,14 +28,14 @@ use broker_protocol::partitioning::partition_for_key;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use self::counts::{Counts, MOST_OPEN_WINDOWS};
-use self::marks::Marks;
+use self::audit_headers::AuditHeaders;
+use self::counts::{AuditState, MAX_OPEN_WINDOWS};
 use self::partitioner::StickyPartitioner;
-use self::queue::{BatchLimits, PartitionQueue, RecordData, Reply};
-use self::sender::{Identities, Sender};
-use self::tally::Tally;
-use self::transaction::Progress;
-use crate::backoff::{Subject, retry};
+use self::queue::{BatchLimits, DeliverySender, PartitionQueue, RecordData};
+use self::sender::{ProducerIds, Sender};
+use self::transaction::TransactionProgress;
+use self::window_counts::TopicCounts;
+use crate::backoff::{RetryContext, retry};
 use crate::client::Client;
 use crate::config::ProducerConfig;
 use crate::error::{Error, Result};
@@ -49,23 +49,23 @@ pub use self::writer::{TransactionalWriter, Written};
 /// [`flush`](Self::flush) first.
 #[derive(Debug, Clone)]
 pub struct Producer {
-    inner: Arc<Inner>,
+    inner: Arc<ProducerShared>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct ProducerShared {
     client: Client,
     config: Arc<ProducerConfig>,
-    identities: Arc<Identities>,
+    identities: Arc<ProducerIds>,
     buffer: Arc<Semaphore>,
-    state: Mutex<State>,
+    state: Mutex<ProducerState>,
     /// Set if the producer is audited.
-    counts: Option<Counts>,
+    counts: Option<AuditState>,
     stop: CancellationToken,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ProducerState {
     topics: BTreeMap<TopicName, TopicState>,
 }
 
@@ -73,16 +73,16 @@ struct State {
 struct TopicState {
     queues: BTreeMap<i32, Arc<PartitionQueue>>,
     sticky: Option<StickyPartitioner>,
-    tally: Tally,
+    tally: TopicCounts,
 }
 
-impl Inner {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl ProducerShared {
+    fn state(&self) -> MutexGuard<'_, ProducerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Inner {
+impl Drop for ProducerShared {
     fn drop(&mut self) {
         self.stop.cancel();
     }
@@ -100,13 +100,13 @@ impl Client {
     fn producer_with(
         &self,
         config: ProducerConfig,
-        counts: Option<Counts>,
-        transaction: Option<Arc<Progress>>,
+        counts: Option<AuditState>,
+        transaction: Option<Arc<TransactionProgress>>,
     ) -> Result<Producer> {
         config.validate()?;
-        let inner = Inner {
+        let inner = ProducerShared {
             client: self.clone(),
-            identities: Arc::new(Identities::new(self.clone(), transaction)),
+            identities: Arc::new(ProducerIds::new(self.clone(), transaction)),
             buffer: Arc::new(Semaphore::new(config.buffer_bytes)),
             config: Arc::new(config),
             state: Mutex::default(),
@@ -133,8 +133,8 @@ impl Producer {
     /// [`Error::RecordTooLarge`] from the broker, [`Error::Timeout`] after the delivery timeout, and
     /// [`Error::OutcomeUnknown`] if the broker no longer knows whether it has the record.
     pub async fn send(&self, record: ProducerRecord) -> Result<DeliveryHandle> {
-        let Inner { config, buffer, .. } = &*self.inner;
-        let size = record.size() + self.server().map_or(0, Marks::size);
+        let ProducerShared { config, buffer, .. } = &*self.inner;
+        let size = record.size() + self.server().map_or(0, AuditHeaders::size);
         if size > config.max_record_bytes {
             let cap = Some(config.max_record_bytes);
             return Err(Error::RecordTooLarge {
@@ -155,7 +155,7 @@ impl Producer {
             }
         };
         let (confirmed, receiver) = oneshot::channel();
-        let reply = Reply {
+        let reply = DeliverySender {
             confirmed,
             _buffer: Some(permit),
         };
@@ -221,7 +221,7 @@ impl Producer {
 
     /// Returns the record's topic, refreshing the metadata if it lacks the requested partition.
     async fn topic(&self, record: &ProducerRecord) -> Result<Arc<CachedTopic>> {
-        let Inner { client, .. } = &*self.inner;
+        let ProducerShared { client, .. } = &*self.inner;
         let name = &record.topic;
         let has = |topic: &CachedTopic| {
             let named = record.partition.is_none_or(|named| {
@@ -238,7 +238,7 @@ impl Producer {
         {
             return Ok(topic);
         }
-        let subject = Subject {
+        let subject = RetryContext {
             operation: "Metadata",
             topic: Some(name),
             partition: record.partition,
@@ -289,14 +289,14 @@ impl Producer {
         };
         let bytes = record.payload_bytes();
         let sequence = state.tally.add(timestamp_ms, bytes, counts.window_ms);
-        if state.tally.other_windows() >= MOST_OPEN_WINDOWS {
+        if state.tally.other_windows() >= MAX_OPEN_WINDOWS {
             counts.crowded.notify_one();
         }
         Ok((queue, sequence))
     }
 
     fn start_sender(&self, topic: &TopicName, partition: i32) -> Arc<PartitionQueue> {
-        let Inner {
+        let ProducerShared {
             client,
             config,
             identities,

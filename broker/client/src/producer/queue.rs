@@ -24,7 +24,7 @@ pub(crate) struct RecordData {
 
 /// A record's reply channel and its share of the buffer.
 #[derive(Debug)]
-pub(crate) struct Reply {
+pub(crate) struct DeliverySender {
     pub(crate) confirmed: oneshot::Sender<Result<Delivery>>,
     pub(crate) _buffer: Option<OwnedSemaphorePermit>,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Reply {
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) records: Vec<RecordData>,
-    pub(crate) replies: Vec<Reply>,
+    pub(crate) replies: Vec<DeliverySender>,
     pub(crate) size: usize,
     pub(crate) created: Instant,
 }
@@ -54,7 +54,7 @@ enum Readiness {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct QueueState {
     batches: VecDeque<Batch>,
     /// The total number of records enqueued.
     enqueued: u64,
@@ -68,12 +68,12 @@ struct State {
     closed: bool,
 }
 
-impl State {
+impl QueueState {
     /// Returns true if the sender must be woken.
     fn push(
         &mut self,
         record: RecordData,
-        reply: Reply,
+        reply: DeliverySender,
         size: usize,
         limits: BatchLimits,
         now: Instant,
@@ -126,7 +126,7 @@ impl State {
 #[derive(Debug)]
 pub(crate) struct PartitionQueue {
     limits: BatchLimits,
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     wake: Notify,
     completed: watch::Sender<u64>,
 }
@@ -142,12 +142,17 @@ impl PartitionQueue {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Fails once the queue is [closed](Self::close).
-    pub(crate) fn push(&self, record: RecordData, reply: Reply, size: usize) -> Result<()> {
+    pub(crate) fn push(
+        &self,
+        record: RecordData,
+        reply: DeliverySender,
+        size: usize,
+    ) -> Result<()> {
         let mut state = self.state();
         if state.closed {
             return Err(Error::Closed);
@@ -235,7 +240,7 @@ mod tests {
         linger: Duration::from_millis(5),
     };
 
-    fn push(state: &mut State, size: usize, now: Instant) -> bool {
+    fn push(state: &mut QueueState, size: usize, now: Instant) -> bool {
         let record = RecordData {
             timestamp_ms: 0,
             key: None,
@@ -243,20 +248,20 @@ mod tests {
             headers: Vec::new(),
             sequence: 0,
         };
-        let reply = Reply {
+        let reply = DeliverySender {
             confirmed: oneshot::channel().0,
             _buffer: None,
         };
         state.push(record, reply, size, LIMITS, now)
     }
 
-    fn taken(state: &mut State, now: Instant) -> Option<usize> {
+    fn taken(state: &mut QueueState, now: Instant) -> Option<usize> {
         state.take(LIMITS, now).map(|batch| batch.records.len())
     }
 
     #[test]
     fn batch_leaves_when_full_or_when_it_has_lingered() {
-        let (mut state, now) = (State::default(), Instant::now());
+        let (mut state, now) = (QueueState::default(), Instant::now());
         assert!(push(&mut state, 40, now));
         assert!(!push(&mut state, 40, now));
         assert_eq!(
@@ -276,7 +281,7 @@ mod tests {
 
     #[test]
     fn record_larger_than_a_batch_is_a_batch() {
-        let (mut state, now) = (State::default(), Instant::now());
+        let (mut state, now) = (QueueState::default(), Instant::now());
         push(&mut state, 10, now);
         push(&mut state, 1000, now);
         push(&mut state, 10, now);
@@ -303,7 +308,7 @@ mod tests {
                 headers: Vec::new(),
                 sequence: 0,
             };
-            let reply = Reply {
+            let reply = DeliverySender {
                 confirmed: oneshot::channel().0,
                 _buffer: None,
             };

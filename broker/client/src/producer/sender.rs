@@ -21,20 +21,20 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::holder;
+use super::in_flight::{AppendInfo, BatchTimeouts, CompletedBatch, InFlightBatches, ProducerEpoch};
 use super::queue::PartitionQueue;
 use super::record::Delivery;
-use super::transaction::Progress;
-use super::window::{Appended, Identity, Patience, Settled, Window};
-use crate::backoff::{Delays, Subject, WarnThrottle, retry};
-use crate::client::{Answer, Client};
+use super::transaction::TransactionProgress;
+use super::transaction_manager;
+use crate::backoff::{RetryContext, RetryDelays, WarnThrottle, retry};
+use crate::client::{Client, ItemStatus};
 use crate::config::{Acks, ProducerConfig};
 use crate::connection::{Connection, FrameFault};
 use crate::error::{Error, Result};
 use crate::metadata::Leader;
 use crate::old_brokers::PRODUCE_WITH_ZSTD;
-use crate::pool::Purpose;
-use crate::turns::Turns;
+use crate::pool::ConnectionPurpose;
+use crate::single_flight::SingleFlight;
 
 /// Extra time to wait beyond the broker's timeout for replica acknowledgements.
 pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(5);
@@ -42,30 +42,30 @@ pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(5);
 /// Batches above this size are encoded off the runtime's threads.
 const ENCODE_INLINE_BYTES: usize = 64 << 10;
 
-type Outcome = Result<Appended>;
+type SendOutcome = Result<AppendInfo>;
 
 /// The producer id that partitions start with.
 #[derive(Debug)]
-pub(crate) struct Identities {
+pub(crate) struct ProducerIds {
     client: Client,
-    first: OnceLock<Identity>,
+    first: OnceLock<ProducerEpoch>,
     /// Serializes the partitions that request the initial id.
-    turns: Turns,
+    turns: SingleFlight,
     /// Set if the records belong to a transaction, whose producer id is the only one.
-    transaction: Option<Arc<Progress>>,
+    transaction: Option<Arc<TransactionProgress>>,
 }
 
-impl Identities {
-    pub(super) fn new(client: Client, transaction: Option<Arc<Progress>>) -> Self {
+impl ProducerIds {
+    pub(super) fn new(client: Client, transaction: Option<Arc<TransactionProgress>>) -> Self {
         Self {
             client,
             transaction,
             first: OnceLock::new(),
-            turns: Turns::default(),
+            turns: SingleFlight::default(),
         }
     }
 
-    async fn first(&self, topic: &TopicName, partition: i32) -> Result<Identity> {
+    async fn first(&self, topic: &TopicName, partition: i32) -> Result<ProducerEpoch> {
         if let Some(transaction) = &self.transaction {
             transaction.has_begun.store(true, Ordering::Release);
             Box::pin(transaction.holder.add_partition(topic, partition)).await?;
@@ -84,13 +84,13 @@ impl Identities {
         self.turns.take(Box::pin(ask)).await
     }
 
-    async fn fresh(&self) -> Result<Identity> {
+    async fn fresh(&self) -> Result<ProducerEpoch> {
         if self.transaction.is_some() {
             let (code, message) = (
                 ErrorCode::ProducerFenced.code(),
                 "the broker takes no more records of this transaction".into(),
             );
-            Answer {
+            ItemStatus {
                 operation: ProduceRequest::NAME,
                 code,
                 topic: None,
@@ -100,7 +100,7 @@ impl Identities {
             .check()?;
         }
         let operation = "InitProducerId";
-        let subject = Subject {
+        let subject = RetryContext {
             operation,
             topic: None,
             partition: None,
@@ -114,7 +114,7 @@ impl Identities {
             };
             let response = self.client.on_any(&(0..=i16::MAX), request).await?;
             let code = response.error_code;
-            Answer {
+            ItemStatus {
                 operation,
                 code,
                 topic: None,
@@ -127,7 +127,7 @@ impl Identities {
                 producer_epoch,
                 ..
             } = response;
-            Ok(Identity {
+            Ok(ProducerEpoch {
                 producer_id,
                 producer_epoch,
             })
@@ -137,7 +137,7 @@ impl Identities {
 }
 
 /// The destination of this round's batches. A single connection keeps them in order.
-struct Route {
+struct SendRoute {
     connection: Arc<Connection>,
     leader: Leader,
 }
@@ -147,18 +147,18 @@ pub(crate) struct Sender {
     topic: TopicName,
     partition: i32,
     config: Arc<ProducerConfig>,
-    identities: Arc<Identities>,
+    identities: Arc<ProducerIds>,
     queue: Arc<PartitionQueue>,
     /// The name that an audited producer's records carry.
     server: Option<Arc<str>>,
-    window: Window,
-    in_flight: FuturesOrdered<BoxFuture<'static, Outcome>>,
+    window: InFlightBatches,
+    in_flight: FuturesOrdered<BoxFuture<'static, SendOutcome>>,
     /// A batch of this round could not be sent, so no later batch may be sent.
     blocked: bool,
     /// Outcomes of this round from the first failure on.
-    outcomes: Vec<Outcome>,
-    route: Option<Route>,
-    delays: Delays,
+    outcomes: Vec<SendOutcome>,
+    route: Option<SendRoute>,
+    delays: RetryDelays,
     warn_throttle: WarnThrottle,
 }
 
@@ -174,17 +174,17 @@ impl Sender {
         client: Client,
         (topic, partition): (TopicName, i32),
         config: Arc<ProducerConfig>,
-        identities: Arc<Identities>,
+        identities: Arc<ProducerIds>,
         queue: Arc<PartitionQueue>,
         server: Option<Arc<str>>,
     ) -> Self {
         let policy = client.policy();
-        let patience = Patience {
+        let patience = BatchTimeouts {
             delivery_timeout: config.delivery_timeout,
             unknown_topic_grace: policy.unknown_topic_grace,
         };
         Self {
-            window: Window::new(topic.clone(), partition, patience),
+            window: InFlightBatches::new(topic.clone(), partition, patience),
             client,
             topic,
             partition,
@@ -271,7 +271,7 @@ impl Sender {
         // Keep the connection while batches are in flight; if it is broken, the round fails.
         if self.route.is_none() || (self.in_flight.is_empty() && !healthy) {
             let leader = self.client.leader(&self.topic, self.partition).await?;
-            let purpose = Purpose::produce(self.partition);
+            let purpose = ConnectionPurpose::produce(self.partition);
             let opened = self
                 .client
                 .inner
@@ -284,19 +284,19 @@ impl Sender {
                     .metadata
                     .forget(&self.topic, leader.generation);
             }
-            self.route = Some(Route {
+            self.route = Some(SendRoute {
                 connection: opened?,
                 leader,
             });
         }
-        let Some(Route { connection, leader }) = &self.route else {
+        let Some(SendRoute { connection, leader }) = &self.route else {
             return Err(Error::Closed);
         };
         let limit = self.client.inner.config.request_timeout;
         let request = self.request(encoded, limit);
         // Version 13 requires topic ids.
         let versions = if self.identities.transaction.is_some() {
-            &holder::PRODUCE
+            &transaction_manager::PRODUCE
         } else {
             &(3..=12)
         };
@@ -373,7 +373,7 @@ impl Sender {
         Ok(encoded)
     }
 
-    fn answered(&mut self, outcome: Outcome) {
+    fn answered(&mut self, outcome: SendOutcome) {
         if let (Ok(_), Some(route)) = (&outcome, &self.route) {
             self.window.note_pause(route.connection.pauses().last_end());
         }
@@ -426,8 +426,8 @@ impl Sender {
     }
 
     /// Delivers a batch's outcome to the handles of its records.
-    fn report_settled(&self, settled: Settled) {
-        let Settled {
+    fn report_settled(&self, settled: CompletedBatch) {
+        let CompletedBatch {
             records,
             replies,
             outcome,
@@ -463,7 +463,7 @@ pub(super) fn appended(
     partition: i32,
     address: &Arc<str>,
     response: &ProduceResponse,
-) -> Outcome {
+) -> SendOutcome {
     let found = response
         .responses
         .iter()
@@ -476,9 +476,9 @@ pub(super) fn appended(
     let code = ErrorCode::from_i16(found.error_code);
     if code == ErrorCode::DuplicateSequenceNumber {
         // Appended by an earlier attempt, too long ago for the broker to know the offset.
-        return Ok(Appended::SOMEWHERE);
+        return Ok(AppendInfo::SOMEWHERE);
     }
-    Answer {
+    ItemStatus {
         operation: ProduceRequest::NAME,
         code: found.error_code,
         topic: Some(topic),
@@ -486,7 +486,7 @@ pub(super) fn appended(
         message: message.or(found.error_message.as_ref()),
     }
     .check()?;
-    Ok(Appended {
+    Ok(AppendInfo {
         base_offset: found.base_offset,
         log_append_time_ms: found.log_append_time_ms,
     })

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use super::Producer;
-use super::holder::Holder;
+use super::transaction_manager::TransactionManager;
 use crate::client::Client;
 use crate::config::{Acks, ProducerConfig};
 use crate::error::{Error, Result};
@@ -15,13 +15,13 @@ use crate::error::{Error, Result};
 #[derive(Debug)]
 pub struct Transaction {
     producer: Producer,
-    progress: Arc<Progress>,
+    progress: Arc<TransactionProgress>,
 }
 
 /// The knowledge that a transaction shares with its partitions' senders.
 #[derive(Debug)]
-pub(super) struct Progress {
-    pub(super) holder: Holder,
+pub(super) struct TransactionProgress {
+    pub(super) holder: TransactionManager,
     /// True once the coordinator may know a partition.
     pub(super) has_begun: AtomicBool,
     /// The first failure of a record.
@@ -48,8 +48,8 @@ impl Client {
             ..config
         };
         config.validate()?;
-        let holder = Holder::take(self, transactional_id, timeout).await?;
-        let progress = Arc::new(Progress {
+        let holder = TransactionManager::take(self, transactional_id, timeout).await?;
+        let progress = Arc::new(TransactionProgress {
             holder,
             has_begun: AtomicBool::new(false),
             failure: OnceLock::new(),

@@ -24,14 +24,14 @@ use broker_protocol::record::{self, RecordBatch, SentBy, resend};
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 
-use super::holder::{Holder, PRODUCE};
+use super::in_flight::{ProducerEpoch, advance};
 use super::sender::{ANSWER_GRACE, appended};
-use super::window::{Identity, advance};
+use super::transaction_manager::{PRODUCE, TransactionManager};
 use crate::client::Client;
 use crate::error::{BatchFault, Error, Result};
-use crate::group::{CommittedOffset, Coordinated};
+use crate::group::{CommittedOffset, CoordinatorKey};
 use crate::metadata::Leader;
-use crate::pool::Purpose;
+use crate::pool::ConnectionPurpose;
 
 /// The number of batches per producer for which brokers track order and sequences.
 const IN_FLIGHT: usize = 5;
@@ -50,7 +50,7 @@ pub struct Written {
 /// Writes transactions into one partition. Not to be used after an error.
 #[derive(Debug)]
 pub struct TransactionalWriter {
-    holder: Holder,
+    holder: TransactionManager,
     topic: TopicName,
     partition: i32,
     next_sequence: i32,
@@ -72,7 +72,7 @@ impl Client {
         partition: i32,
     ) -> Result<TransactionalWriter> {
         Ok(TransactionalWriter {
-            holder: Holder::take(self, transactional_id, TRANSACTION_TIMEOUT).await?,
+            holder: TransactionManager::take(self, transactional_id, TRANSACTION_TIMEOUT).await?,
             topic: topic.clone(),
             partition,
             next_sequence: 0,
@@ -127,7 +127,7 @@ impl TransactionalWriter {
         from: i64,
     ) -> Result<Vec<Written>> {
         let inner = Arc::clone(&self.holder.client.inner);
-        let purpose = Purpose::produce(self.partition);
+        let purpose = ConnectionPurpose::produce(self.partition);
         let connection = inner.pool.shared(&leader.address, purpose).await?;
         let limit = inner.config.request_timeout;
         let mut answers = FuturesOrdered::new();
@@ -205,7 +205,7 @@ impl TransactionalWriter {
 
     async fn add_offset(&self, group: &str, committed: &CommittedOffset) -> Result<()> {
         let (id, group_id) = (&self.holder.id, ByteString::from(group));
-        let Identity {
+        let ProducerEpoch {
             producer_id,
             producer_epoch,
         } = self.holder.identity;
@@ -215,7 +215,7 @@ impl TransactionalWriter {
             producer_epoch,
             group_id: group_id.clone(),
         };
-        let of = Coordinated::Transaction(id);
+        let of = CoordinatorKey::Transaction(id);
         let about = Some((&self.topic, self.partition));
         self.holder
             .ask(of, about, add, |response| response.error_code)
@@ -237,7 +237,7 @@ impl TransactionalWriter {
             ..Default::default()
         };
         self.holder
-            .ask(Coordinated::Group(group), about, commit, |response| {
+            .ask(CoordinatorKey::Group(group), about, commit, |response| {
                 let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
                 let first = partitions.next();
                 first.map_or(ErrorCode::UnknownServerError.code(), |result| {

@@ -14,11 +14,11 @@ use crate::secret::read_file;
 /// The time for which new connections share one token.
 const REUSE: Duration = Duration::from_secs(5);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 /// The place that has the current token.
 #[derive(Debug)]
-pub(super) enum Source {
+pub(super) enum TokenSource {
     File(PathBuf),
     /// A program and its arguments, which may hold a client secret.
     Command(Vec<Secret>),
@@ -26,13 +26,13 @@ pub(super) enum Source {
 
 /// A source and its last token.
 #[derive(Debug)]
-pub(super) struct Tokens {
-    source: Source,
+pub(super) struct TokenCache {
+    source: TokenSource,
     last: Mutex<Option<(Instant, Secret)>>,
 }
 
-impl Tokens {
-    pub(super) fn new(source: Source) -> Self {
+impl TokenCache {
+    pub(super) fn new(source: TokenSource) -> Self {
         Self {
             source,
             last: Mutex::default(),
@@ -42,8 +42,8 @@ impl Tokens {
     /// The setting that names the source.
     pub(super) const fn key(&self) -> &'static str {
         match self.source {
-            Source::File(_) => "sasl.token_file",
-            Source::Command(_) => "sasl.token_command",
+            TokenSource::File(_) => "sasl.token_file",
+            TokenSource::Command(_) => "sasl.token_command",
         }
     }
 
@@ -54,10 +54,10 @@ impl Tokens {
             return Ok(token.clone());
         }
         let text = match &self.source {
-            Source::File(path) => read_file(path).await.map_err(|why| {
+            TokenSource::File(path) => read_file(path).await.map_err(|why| {
                 format!("refers to {}, which cannot be read: {why}", path.display())
             })?,
-            Source::Command(command) => tokio::time::timeout(COMMAND_TIMEOUT, run(command))
+            TokenSource::Command(command) => tokio::time::timeout(COMMAND_TIMEOUT, run(command))
                 .await
                 .map_err(|_| format!("did not end within {COMMAND_TIMEOUT:?}"))??,
         };
@@ -84,7 +84,7 @@ async fn run(command: &[Secret]) -> Result<Secret, String> {
         .map_err(|error| format!("cannot be started; its first item must be a program: {error}"))?;
     let mut text = String::new();
     if let Some(output) = child.stdout.take() {
-        let read = output.take(MOST_BYTES).read_to_string(&mut text).await;
+        let read = output.take(MAX_BYTES).read_to_string(&mut text).await;
         read.map_err(|error| format!("has unreadable output: {error}"))?;
     }
     match child.wait().await {
@@ -113,7 +113,7 @@ mod tests {
             ("true s3cret", "only the token"),
             ("yes s3cret", "failed"),
         ] {
-            let tokens = Tokens::new(Source::Command(
+            let tokens = TokenCache::new(TokenSource::Command(
                 ["sh", "-c", script].map(Secret::new).into(),
             ));
             let shown = format!("{} {tokens:?}", tokens.current().await.unwrap_err());
@@ -127,7 +127,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_replaced_file_is_read_again() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let tokens = Tokens::new(Source::File(file.path().to_owned()));
+        let tokens = TokenCache::new(TokenSource::File(file.path().to_owned()));
         for token in ["first", "second"] {
             std::fs::write(&file, format!("{token}\n")).unwrap();
             assert_eq!(tokens.current().await.unwrap().expose(), token);

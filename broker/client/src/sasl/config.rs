@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use broker_protocol::sasl::{Mechanism, Secret};
 use serde::{Deserialize, Serialize};
 
-use super::bearer::{Source, Tokens};
+use super::bearer::{TokenCache, TokenSource};
 use super::{Credentials, Login, blocking};
 use crate::error::{Error, Result};
 use crate::secret::SecretSource;
@@ -211,9 +211,9 @@ impl SaslConfig {
     }
 
     async fn with_token(&self) -> Result<(String, Credentials)> {
-        let tokens = Tokens::new(match (&self.token_file, &self.token_command) {
-            (Some(file), None) => Source::File(file.clone()),
-            (None, Some(command)) => Source::Command(command.clone()),
+        let tokens = TokenCache::new(match (&self.token_file, &self.token_command) {
+            (Some(file), None) => TokenSource::File(file.clone()),
+            (None, Some(command)) => TokenSource::Command(command.clone()),
             _ => {
                 let problem = "or token_command must be set, but not both. A stored plan never contains the command";
                 return Err(invalid("sasl.token_file", problem.to_owned()));

@@ -16,16 +16,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::peer::{Incoming, Peer, Reaction};
-use crate::connection::{Connection, Settings};
+use crate::connection::{Connection, ConnectionSettings};
 use crate::error::{Error, Result};
-use crate::tasks::Tasks;
+use crate::tasks::TaskSpawner;
 use crate::versions::ANY;
 
 const LIMIT: Duration = Duration::from_secs(5);
 const CAP: usize = 1 << 20;
 
 async fn open_at(address: &str) -> Result<Connection> {
-    let settings = Settings {
+    let settings = ConnectionSettings {
         client_id: ByteString::from_static("test"),
         tls: None,
         login: None,
@@ -33,7 +33,7 @@ async fn open_at(address: &str) -> Result<Connection> {
         max_response_bytes: CAP,
         has_warned_of_quota: Arc::default(),
     };
-    Connection::open(Arc::from(address), &settings, &Tasks::new()).await
+    Connection::open(Arc::from(address), &settings, &TaskSpawner::new()).await
 }
 
 /// A connection to a peer that reacts to Metadata requests in this way.

@@ -7,7 +7,7 @@ use broker_protocol::messages::{ApiKey, MetadataRequest};
 use futures::future::join_all;
 
 use super::peer::{Peer, Reaction, topic};
-use crate::pool::Purpose;
+use crate::pool::ConnectionPurpose;
 use crate::{Client, ClientConfig};
 
 /// The timeout of one caller.
@@ -24,7 +24,12 @@ async fn callers_of_a_broker_that_does_not_answer_fail_together() {
     };
     let client = Client::connect(settings).await.unwrap();
     let address = Arc::from(silent.address.as_str());
-    let connect = || client.inner.pool.shared(&address, Purpose::Control);
+    let connect = || {
+        client
+            .inner
+            .pool
+            .shared(&address, ConnectionPurpose::Control)
+    };
     let started = Instant::now();
     let outcomes = join_all((0..CALLERS).map(|_| connect())).await;
     assert!(outcomes.iter().all(Result::is_err));

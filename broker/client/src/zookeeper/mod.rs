@@ -79,7 +79,7 @@ impl Ensemble {
         let address = format!("{servers}{chroot}");
         let (opening, tls) = match &self.tls {
             Some(config) => {
-                let read = tls::Credentials::read(config, &servers).await?;
+                let read = tls::TlsMaterial::read(config, &servers).await?;
                 let opening = connector.with_tls(read.options).secure_connect(&address);
                 (opening.boxed(), Some(read.connector))
             }

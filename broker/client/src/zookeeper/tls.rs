@@ -97,12 +97,12 @@ impl TlsError {
 }
 
 /// The content of the files, in the forms that the library and the probe take.
-pub(super) struct Credentials {
+pub(super) struct TlsMaterial {
     pub(super) options: TlsOptions,
     pub(super) connector: TlsConnector,
 }
 
-impl Credentials {
+impl TlsMaterial {
     /// Reads the files, and checks the host names, because the library panics on one that no certificate can have.
     pub(super) async fn read(config: &TlsConfig, servers: &str) -> Result<Self, TlsError> {
         for server in servers.split(',') {

@@ -14,11 +14,11 @@
 //! All of this happens inside [`Consumer::next`], so a partition never moves while the caller processes a batch,
 //! unless the session expires.
 
+mod assignment;
 mod config;
 mod error;
 mod nodes;
 mod registry;
-mod share;
 mod split;
 mod takeover;
 
@@ -29,21 +29,21 @@ use broker_protocol::causes::in_full;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
+use self::assignment::Assignment;
+pub use self::assignment::Batch;
 pub use self::config::{ConsumerConfig, Position};
 pub use self::error::Error;
 use self::error::Result;
-use self::nodes::Origin;
-use self::registry::{Registry, Watch, each};
-pub use self::share::Batch;
-use self::share::Share;
-use crate::backoff::{Subject, retry};
+use self::nodes::TopicOrigin;
+use self::registry::{GroupRegistry, MembersWatch, each};
+use crate::backoff::{RetryContext, retry};
 use crate::client::Client;
 use crate::config::{Clock as _, SystemClock};
 use crate::metadata::TopicMetadata;
 
 /// The bounds of the pause between attempts. Between them, it is an eighth of the time spent so far.
-const MIN_PAUSE: Duration = Duration::from_millis(10);
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// The time between warnings about a failure that lasts.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
@@ -67,9 +67,9 @@ pub struct Consumer {
     client: Client,
     config: ConsumerConfig,
     id: String,
-    registry: Registry,
-    watch: Option<Watch>,
-    share: Share,
+    registry: GroupRegistry,
+    watch: Option<MembersWatch>,
+    share: Assignment,
     has_begun: bool,
     refresh_at: Instant,
     commit_at: Instant,
@@ -77,7 +77,7 @@ pub struct Consumer {
 
 /// A series of failed attempts.
 #[derive(Debug)]
-struct Trouble {
+struct RetryState {
     since: Instant,
     warned: Instant,
 }
@@ -100,11 +100,11 @@ impl Consumer {
         );
         Ok(Self {
             client: client.clone(),
-            registry: Registry::open(&config, &id).await?,
+            registry: GroupRegistry::open(&config, &id).await?,
             config,
             id,
             watch: None,
-            share: Share::default(),
+            share: Assignment::default(),
             has_begun: false,
             refresh_at: Instant::now(),
             commit_at: Instant::now(),
@@ -134,7 +134,7 @@ impl Consumer {
                 match Box::pin(self.do_chores()).await {
                     Ok(()) => break,
                     Err(error) => {
-                        Trouble::endure(&mut trouble, error, self.config.patience).await?;
+                        RetryState::endure(&mut trouble, error, self.config.patience).await?;
                     }
                 }
             }
@@ -173,7 +173,7 @@ impl Consumer {
         loop {
             match self.commit_once().await {
                 Err(error @ Error::Request { .. }) => {
-                    Trouble::endure(&mut trouble, error, self.config.ensemble.session_timeout)
+                    RetryState::endure(&mut trouble, error, self.config.ensemble.session_timeout)
                         .await?;
                 }
                 committed => return committed,
@@ -203,7 +203,7 @@ impl Consumer {
         if self.registry.has_ended() {
             self.share.clear();
             self.watch = None;
-            self.registry = Registry::open(&self.config, &self.id).await?;
+            self.registry = GroupRegistry::open(&self.config, &self.id).await?;
             warn!(
                 consumer = self.id,
                 "the ZooKeeper session has ended, joining again; records since the last commit will be repeated"
@@ -240,7 +240,7 @@ impl Consumer {
             self.registry.release().await?;
             return Err(error);
         }
-        let present = Origin {
+        let present = TopicOrigin {
             // If the offsets vanish under a running group, `start` must not skip records: all partitions count as new.
             partitions: if self.has_begun { 0 } else { partitions.len() },
             topic_id: topic.topic_id.map(|id| id.to_string()),
@@ -283,7 +283,7 @@ impl fmt::Debug for Consumer {
     }
 }
 
-impl Trouble {
+impl RetryState {
     /// Pauses before the next attempt, or returns the error if there will be none.
     async fn endure(trouble: &mut Option<Self>, error: Error, patience: Duration) -> Result<()> {
         let now = Instant::now();
@@ -299,13 +299,13 @@ impl Trouble {
             trouble.warned = now;
             warn!(error = in_full(&error), "the consumer is paused, retrying");
         }
-        sleep((spent / 8).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+        sleep((spent / 8).clamp(MIN_BACKOFF, MAX_BACKOFF)).await;
         Ok(())
     }
 }
 
 /// Waits for the watch and removes it. Cancel safe.
-async fn fired(watch: &mut Option<Watch>) {
+async fn fired(watch: &mut Option<MembersWatch>) {
     match watch {
         Some(pending) => pending.await,
         None => std::future::pending().await,
@@ -315,7 +315,7 @@ async fn fired(watch: &mut Option<Watch>) {
 
 /// Asks the brokers for the topic's partitions, bypassing the cache.
 async fn describe(client: &Client, config: &ConsumerConfig) -> Result<TopicMetadata> {
-    let subject = Subject {
+    let subject = RetryContext {
         operation: "Metadata",
         topic: Some(&config.topic),
         partition: None,

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::config::ConsumerConfig;
 use super::error::{Error, Result};
-use super::nodes::{self, Origin};
+use super::nodes::{self, TopicOrigin};
 use crate::config::{Clock as _, SystemClock};
 use crate::zookeeper::api::{self, CreateMode, MultiWriteError, Stat};
 use crate::zookeeper::{ConnectError, Ensemble};
@@ -20,17 +20,17 @@ use crate::zookeeper::{ConnectError, Ensemble};
 const IN_FLIGHT: usize = 64;
 
 /// Completes when the group's members change or the session ends.
-pub(super) type Watch = BoxFuture<'static, ()>;
+pub(super) type MembersWatch = BoxFuture<'static, ()>;
 
 /// The content of a partition's node in the registry of offsets.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Stored {
+pub(super) struct StoredOffset {
     pub(super) offset: i64,
     pub(super) version: i32,
 }
 
 #[derive(Debug)]
-pub(super) struct Registry {
+pub(super) struct GroupRegistry {
     session: api::Client,
     ensemble: Ensemble,
     consumer: String,
@@ -47,7 +47,7 @@ pub(super) struct Registry {
     confirmed: Option<Instant>,
 }
 
-impl Registry {
+impl GroupRegistry {
     pub(super) async fn open(config: &ConsumerConfig, consumer: &str) -> Result<Self> {
         let ConsumerConfig {
             ensemble,
@@ -125,7 +125,7 @@ impl Registry {
     /// Registers the consumer if need be, and returns the group's members. Sets `watch` if it is empty.
     pub(super) async fn members(
         &mut self,
-        watch: &mut Option<Watch>,
+        watch: &mut Option<MembersWatch>,
     ) -> Result<&BTreeMap<String, u32>> {
         if !self.is_registered {
             self.register().await?;
@@ -223,7 +223,7 @@ impl Registry {
     }
 
     /// Returns the topic as the group first found it, or `None` if that is unknown. A new group stores `present`.
-    pub(super) async fn origin(&self, present: Origin) -> Result<Option<Origin>> {
+    pub(super) async fn origin(&self, present: TopicOrigin) -> Result<Option<TopicOrigin>> {
         let path = &self.offsets;
         let origin = match self.read(path).await? {
             Some((data, _)) => nodes::origin(&data).map_err(|e| self.junk(path, e))?,
@@ -248,13 +248,13 @@ impl Registry {
         }
     }
 
-    pub(super) async fn stored(&self, partition: i32) -> Result<Option<Stored>> {
+    pub(super) async fn stored(&self, partition: i32) -> Result<Option<StoredOffset>> {
         let path = self.offset_path(partition);
         let Some((data, Stat { version, .. })) = self.read(&path).await? else {
             return Ok(None);
         };
         let offset = nodes::offset(&data).map_err(|e| self.junk(&path, e))?;
-        Ok(Some(Stored { offset, version }))
+        Ok(Some(StoredOffset { offset, version }))
     }
 
     /// Stores an offset, unless the partition has another owner.
@@ -368,7 +368,7 @@ impl Registry {
     async fn ask<T>(
         &self,
         path: &str,
-        answer: impl Future<Output = Answer<T>> + Send,
+        answer: impl Future<Output = ZkResult<T>> + Send,
     ) -> Result<T> {
         let answer = timeout(2 * self.session.session_timeout(), Box::pin(answer)).await;
         let answer = answer.unwrap_or(Err(api::Error::Timeout));
@@ -386,7 +386,7 @@ impl Registry {
     }
 }
 
-type Answer<T> = std::result::Result<T, api::Error>;
+type ZkResult<T> = std::result::Result<T, api::Error>;
 
 /// Opens a session that sends only the requests of ZooKeeper 3.4. [`Ensemble::connect`] assumes 3.5, whose answer to
 /// a creation has the node's [`Stat`].
@@ -396,7 +396,7 @@ async fn connect(ensemble: &Ensemble) -> std::result::Result<api::Client, Connec
 }
 
 /// Turns a missing node into `None`.
-fn found<T>(answer: Answer<T>) -> Answer<Option<T>> {
+fn found<T>(answer: ZkResult<T>) -> ZkResult<Option<T>> {
     match answer {
         Err(api::Error::NoNode) => Ok(None),
         answer => answer.map(Some),

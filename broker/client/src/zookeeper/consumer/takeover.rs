@@ -7,7 +7,7 @@ use tracing::warn;
 
 use super::config::{ConsumerConfig, Position};
 use super::error::{Error, Result};
-use super::registry::{Registry, each};
+use super::registry::{GroupRegistry, each};
 use crate::client::Client;
 use crate::offsets::{IsolationLevel, OffsetSpec};
 
@@ -18,7 +18,7 @@ use crate::offsets::{IsolationLevel, OffsetSpec};
 pub(super) async fn ranges(
     client: &Client,
     config: &ConsumerConfig,
-    registry: &Registry,
+    registry: &GroupRegistry,
     partitions: &[i32],
     first_partitions: usize,
 ) -> Result<BTreeMap<i32, Range<i64>>> {
@@ -65,7 +65,7 @@ pub(super) async fn ranges(
 /// Returns a stored offset if it is in the log, or else the oldest one if gaps are accepted.
 fn within(
     config: &ConsumerConfig,
-    registry: &Registry,
+    registry: &GroupRegistry,
     partition: i32,
     offset: i64,
     log: &Range<i64>,

@@ -37,25 +37,25 @@ pub struct Batch {
 
 /// Three ends (exclusive) in a partition, and the end of its range.
 #[derive(Debug)]
-struct Progress {
+struct PartitionProgress {
     delivered: i64,
     processed: i64,
     committed: i64,
     end: i64,
 }
 
-type Fetched = (i32, RangeFetch, Result<Option<FetchedBatch>>);
+type FetchResult = (i32, RangeFetch, Result<Option<FetchedBatch>>);
 
 #[derive(Debug, Default)]
-pub(super) struct Share {
-    partitions: BTreeMap<i32, Progress>,
-    fetches: FuturesUnordered<BoxFuture<'static, Fetched>>,
+pub(super) struct Assignment {
+    partitions: BTreeMap<i32, PartitionProgress>,
+    fetches: FuturesUnordered<BoxFuture<'static, FetchResult>>,
     ready: Option<Batch>,
     is_reading: bool,
     generation: u64,
 }
 
-impl Share {
+impl Assignment {
     pub(super) fn begin(
         &mut self,
         client: &Client,
@@ -63,7 +63,7 @@ impl Share {
         ranges: BTreeMap<i32, Range<i64>>,
     ) {
         for (partition, Range { start, end }) in ranges {
-            let progress = Progress {
+            let progress = PartitionProgress {
                 delivered: start,
                 processed: start,
                 committed: start,
@@ -168,7 +168,7 @@ impl Share {
     }
 }
 
-async fn next(partition: i32, mut fetch: RangeFetch) -> Fetched {
+async fn next(partition: i32, mut fetch: RangeFetch) -> FetchResult {
     let fetched = fetch.next().await;
     (partition, fetch, fetched)
 }

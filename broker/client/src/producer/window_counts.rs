@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The records of one window that are not published yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Counted {
+pub(super) struct WindowCount {
     pub(super) window_start_ms: i64,
     pub(super) records: u64,
     pub(super) bytes: u64,
@@ -14,15 +14,15 @@ pub(super) struct Counted {
 
 /// The sequence of a topic, and its open windows.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct TopicCounts {
     /// The sequence of the latest record.
     sequence: i64,
     /// The window of the latest record, which nearly always is the next one's too.
-    current: Option<Counted>,
-    others: BTreeMap<i64, Counted>,
+    current: Option<WindowCount>,
+    others: BTreeMap<i64, WindowCount>,
 }
 
-impl Tally {
+impl TopicCounts {
     /// Counts a record and returns its sequence.
     #[inline]
     pub(super) fn add(&mut self, timestamp_ms: i64, bytes: usize, window_ms: i64) -> i64 {
@@ -38,7 +38,7 @@ impl Tally {
                 let earlier = self.others.remove(&start);
                 self.others
                     .extend(current.map(|left| (left.window_start_ms, left)));
-                current.insert(earlier.unwrap_or_else(|| Counted::empty(start, self.sequence)))
+                current.insert(earlier.unwrap_or_else(|| WindowCount::empty(start, self.sequence)))
             }
         };
         self.sequence += 1;
@@ -55,17 +55,17 @@ impl Tally {
 
     /// Closes all windows. Without records, it returns an empty count for the window at `idle_start_ms`, which tells
     /// the audit that the server is alive.
-    pub(super) fn take(&mut self, idle_start_ms: i64) -> Vec<Counted> {
+    pub(super) fn take(&mut self, idle_start_ms: i64) -> Vec<WindowCount> {
         let others = std::mem::take(&mut self.others).into_values();
-        let mut counts: Vec<Counted> = others.chain(self.current.take()).collect();
+        let mut counts: Vec<WindowCount> = others.chain(self.current.take()).collect();
         if counts.is_empty() {
-            counts.push(Counted::empty(idle_start_ms, self.sequence));
+            counts.push(WindowCount::empty(idle_start_ms, self.sequence));
         }
         counts
     }
 }
 
-impl Counted {
+impl WindowCount {
     const fn empty(window_start_ms: i64, last: i64) -> Self {
         Self {
             window_start_ms,
@@ -85,7 +85,7 @@ pub(super) const fn window_start(ms: i64, window_ms: i64) -> i64 {
 mod tests {
     use super::*;
 
-    fn taken(tally: &mut Tally) -> Vec<(i64, u64, u64, i64, i64)> {
+    fn taken(tally: &mut TopicCounts) -> Vec<(i64, u64, u64, i64, i64)> {
         let counts = tally.take(9000).into_iter();
         counts
             .map(|c| (c.window_start_ms, c.records, c.bytes, c.first, c.last))
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn records_are_numbered_across_windows_and_counted_in_their_own() {
-        let mut tally = Tally::default();
+        let mut tally = TopicCounts::default();
         let sequences = [1000, 1999, 2000, 1500, 999].map(|ms| tally.add(ms, 10, 1000));
         assert_eq!(sequences, [1, 2, 3, 4, 5]);
         assert_eq!(

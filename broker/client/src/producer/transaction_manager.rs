@@ -14,10 +14,10 @@ use broker_protocol::messages::{
 };
 use tokio::time::Instant;
 
-use super::window::Identity;
-use crate::client::{Answer, Client};
+use super::in_flight::ProducerEpoch;
+use crate::client::{Client, ItemStatus};
 use crate::error::{Error, Result};
-use crate::group::Coordinated;
+use crate::group::CoordinatorKey;
 
 /// Produce versions that use topic names and expect the partition to have been added to the transaction.
 pub(super) const PRODUCE: RangeInclusive<i16> = 3..=11;
@@ -28,19 +28,19 @@ const MARKERS: Duration = Duration::from_millis(5);
 
 /// The present holder of a transactional id.
 #[derive(Debug)]
-pub(super) struct Holder {
+pub(super) struct TransactionManager {
     pub(super) client: Client,
     pub(super) id: ByteString,
-    pub(super) identity: Identity,
+    pub(super) identity: ProducerEpoch,
 }
 
-impl Holder {
+impl TransactionManager {
     /// Takes an id over, which fences its previous holder and aborts that one's open transaction.
     pub(super) async fn take(client: &Client, id: &str, timeout: Duration) -> Result<Self> {
         let holder = Self {
             client: client.clone(),
             id: id.into(),
-            identity: Identity {
+            identity: ProducerEpoch {
                 producer_id: -1,
                 producer_epoch: -1,
             },
@@ -51,11 +51,11 @@ impl Holder {
             ..Default::default()
         };
         let response = holder
-            .ask(Coordinated::Transaction(id), None, request, |response| {
+            .ask(CoordinatorKey::Transaction(id), None, request, |response| {
                 response.error_code
             })
             .await?;
-        let identity = Identity {
+        let identity = ProducerEpoch {
             producer_id: response.producer_id,
             producer_epoch: response.producer_epoch,
         };
@@ -74,7 +74,7 @@ impl Holder {
             ..Default::default()
         };
         let added = self.ask(
-            Coordinated::Transaction(&self.id),
+            CoordinatorKey::Transaction(&self.id),
             Some((topic, partition)),
             add,
             |response| {
@@ -103,16 +103,19 @@ impl Holder {
                 committed,
             }
         };
-        let ended = self.ask(Coordinated::Transaction(&self.id), None, end, |response| {
-            response.error_code
-        });
+        let ended = self.ask(
+            CoordinatorKey::Transaction(&self.id),
+            None,
+            end,
+            |response| response.error_code,
+        );
         ended.await.map(drop)
     }
 
     /// Sends a request `about` a partition to a coordinator, retrying while the previous transaction completes.
     pub(super) async fn ask<R: Request>(
         &self,
-        of: Coordinated<'_>,
+        of: CoordinatorKey<'_>,
         about: Option<(&TopicName, i32)>,
         request: impl Fn(i16) -> R + Send + Sync,
         code: impl Fn(&R::Response) -> i16 + Send + Sync,
@@ -128,7 +131,7 @@ impl Holder {
                     topic: topic.clone(),
                 });
             }
-            Answer {
+            ItemStatus {
                 operation: R::NAME,
                 code,
                 topic,

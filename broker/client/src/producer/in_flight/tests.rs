@@ -5,27 +5,27 @@ use tokio::sync::oneshot;
 
 use super::*;
 
-const PATIENCE: Patience = Patience {
+const PATIENCE: BatchTimeouts = BatchTimeouts {
     delivery_timeout: Duration::from_secs(120),
     unknown_topic_grace: Duration::from_secs(3),
 };
-const FIRST: Identity = Identity {
+const FIRST: ProducerEpoch = ProducerEpoch {
     producer_id: 7,
     producer_epoch: 0,
 };
-const SECOND: Identity = Identity {
+const SECOND: ProducerEpoch = ProducerEpoch {
     producer_id: 8,
     producer_epoch: 0,
 };
 
-fn appended(base_offset: i64) -> Result<Appended, Error> {
-    Ok(Appended {
+fn appended(base_offset: i64) -> Result<AppendInfo, Error> {
+    Ok(AppendInfo {
         base_offset,
         log_append_time_ms: -1,
     })
 }
 
-fn refused(code: ErrorCode) -> Result<Appended, Error> {
+fn refused(code: ErrorCode) -> Result<AppendInfo, Error> {
     let topic = Some(TopicName::new("t").unwrap());
     let operation = "Produce";
     Err(Error::Kafka {
@@ -37,19 +37,19 @@ fn refused(code: ErrorCode) -> Result<Appended, Error> {
     })
 }
 
-fn cut() -> Result<Appended, Error> {
+fn cut() -> Result<AppendInfo, Error> {
     Err(Error::Disconnected {
         address: Arc::from("a:1"),
         source: None,
     })
 }
 
-fn new_window() -> Window {
-    Window::new(TopicName::new("t").unwrap(), 0, PATIENCE)
+fn new_window() -> InFlightBatches {
+    InFlightBatches::new(TopicName::new("t").unwrap(), 0, PATIENCE)
 }
 
 /// A window of an identity that the broker knows, with batches of these record counts.
-fn window(counts: &[usize]) -> Window {
+fn window(counts: &[usize]) -> InFlightBatches {
     let mut window = new_window();
     window.renew(FIRST);
     window.confirmed = true;
@@ -61,7 +61,7 @@ fn window(counts: &[usize]) -> Window {
             headers: Vec::new(),
             sequence: 0,
         };
-        let reply = || Reply {
+        let reply = || DeliverySender {
             confirmed: oneshot::channel().0,
             _buffer: None,
         };
@@ -77,7 +77,7 @@ fn window(counts: &[usize]) -> Window {
 }
 
 /// Producer id, first sequence number and count of each batch, as they would be sent.
-fn sent(window: &Window) -> Vec<(i64, i32, i32)> {
+fn sent(window: &InFlightBatches) -> Vec<(i64, i32, i32)> {
     (0..window.len())
         .map(|index| {
             let encoded = window
@@ -96,8 +96,8 @@ fn sent(window: &Window) -> Vec<(i64, i32, i32)> {
         .collect()
 }
 
-fn outcomes(settlement: &Settlement) -> Vec<Result<i64, Option<ErrorCode>>> {
-    let outcome = |settled: &Settled| {
+fn outcomes(settlement: &CompletionActions) -> Vec<Result<i64, Option<ErrorCode>>> {
+    let outcome = |settled: &CompletedBatch| {
         let outcome = settled.outcome.as_ref();
         outcome
             .map(|appended| appended.base_offset)
@@ -106,7 +106,7 @@ fn outcomes(settlement: &Settlement) -> Vec<Result<i64, Option<ErrorCode>>> {
     settlement.done.iter().map(outcome).collect()
 }
 
-fn is_unknown(settled: &Settled) -> bool {
+fn is_unknown(settled: &CompletedBatch) -> bool {
     matches!(settled.outcome, Err(Error::OutcomeUnknown { .. }))
 }
 

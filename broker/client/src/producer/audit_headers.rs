@@ -6,13 +6,13 @@ use broker_protocol::record::EncodedHeaders;
 use crate::audit::{SEQUENCE_HEADER, SERVER_HEADER};
 
 /// The headers of the latest record.
-pub(super) struct Marks {
+pub(super) struct AuditHeaders {
     bytes: Vec<u8>,
     /// The length of the part that all records share.
     shared: usize,
 }
 
-impl Marks {
+impl AuditHeaders {
     pub(super) fn new(server: &str) -> Self {
         let mut bytes = Vec::with_capacity(Self::size(server));
         for text in [SERVER_HEADER, server, SEQUENCE_HEADER] {

@@ -2,7 +2,7 @@
 //! how to handle each response. No I/O.
 //!
 //! Batches are sent in order, several at a time. When one fails, sending stops until all batches in flight
-//! have an outcome. [`Window::settle`] then decides on each, and the remaining batches are resent in order
+//! have an outcome. [`InFlightBatches::settle`] then decides on each, and the remaining batches are resent in order
 //! with the same sequence numbers, so that the broker can detect duplicates.
 //!
 //! `OUT_OF_ORDER_SEQUENCE_NUMBER` does not prove that a batch is absent: across a clean restart, Apache Kafka
@@ -20,13 +20,13 @@ use broker_protocol::record::{self, BatchBuilder, Compression};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::marks::Marks;
-use super::queue::{Batch, RecordData, Reply};
+use super::audit_headers::AuditHeaders;
+use super::queue::{Batch, DeliverySender, RecordData};
 use crate::error::{Error, ErrorKind};
 
 /// The id and epoch of an idempotent producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct ProducerEpoch {
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
 }
@@ -39,14 +39,14 @@ pub(crate) fn advance(sequence: i32, records: usize) -> i32 {
 
 /// The position of an appended batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Appended {
+pub(crate) struct AppendInfo {
     /// -1 if the broker has it but no longer knows where.
     pub(crate) base_offset: i64,
     /// -1 if the records keep their own timestamps.
     pub(crate) log_append_time_ms: i64,
 }
 
-impl Appended {
+impl AppendInfo {
     /// A batch that is in the log at an unknown offset.
     pub(crate) const SOMEWHERE: Self = Self {
         base_offset: -1,
@@ -67,7 +67,7 @@ enum InLog {
 #[derive(Debug)]
 pub(crate) struct OpenBatch {
     pub(crate) records: Arc<Vec<RecordData>>,
-    replies: Vec<Reply>,
+    replies: Vec<DeliverySender>,
     size: usize,
     created: Instant,
     base_sequence: i32,
@@ -80,8 +80,8 @@ pub(crate) struct OpenBatch {
 }
 
 impl OpenBatch {
-    fn settled(self, outcome: Result<Appended, Error>) -> Settled {
-        Settled {
+    fn settled(self, outcome: Result<AppendInfo, Error>) -> CompletedBatch {
+        CompletedBatch {
             records: self.records,
             replies: self.replies,
             outcome,
@@ -120,16 +120,16 @@ impl OpenBatch {
 
 /// A completed batch and the outcome for its records.
 #[derive(Debug)]
-pub(crate) struct Settled {
+pub(crate) struct CompletedBatch {
     pub(crate) records: Arc<Vec<RecordData>>,
-    pub(crate) replies: Vec<Reply>,
-    pub(crate) outcome: Result<Appended, Error>,
+    pub(crate) replies: Vec<DeliverySender>,
+    pub(crate) outcome: Result<AppendInfo, Error>,
 }
 
 /// The actions to take after settling.
 #[derive(Debug, Default)]
-pub(crate) struct Settlement {
-    pub(crate) done: Vec<Settled>,
+pub(crate) struct CompletionActions {
+    pub(crate) done: Vec<CompletedBatch>,
     /// The remaining batches are not in the log and need a new producer id.
     pub(crate) renew: bool,
     /// The error that caused a retry.
@@ -138,18 +138,18 @@ pub(crate) struct Settlement {
 
 /// The timeouts after which a batch fails.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct BatchTimeouts {
     pub(crate) delivery_timeout: std::time::Duration,
     pub(crate) unknown_topic_grace: std::time::Duration,
 }
 
 /// The unacknowledged batches of one partition; see the module documentation.
 #[derive(Debug)]
-pub(crate) struct Window {
+pub(crate) struct InFlightBatches {
     topic: TopicName,
     partition: i32,
     batches: VecDeque<OpenBatch>,
-    identity: Option<Identity>,
+    identity: Option<ProducerEpoch>,
     next_sequence: i32,
     /// The broker has confirmed a batch of this identity.
     confirmed: bool,
@@ -159,18 +159,18 @@ pub(crate) struct Window {
     trouble: Option<Error>,
     /// The end of the last pause that a quota has imposed.
     paused_until: Option<Instant>,
-    patience: Patience,
+    patience: BatchTimeouts,
 }
 
-enum Verdict {
-    Done(Result<Appended, Error>),
+enum BatchVerdict {
+    Done(Result<AppendInfo, Error>),
     Again(Error),
     Split(Error),
     Renew(Error),
 }
 
-impl Window {
-    pub(crate) fn new(topic: TopicName, partition: i32, patience: Patience) -> Self {
+impl InFlightBatches {
+    pub(crate) fn new(topic: TopicName, partition: i32, patience: BatchTimeouts) -> Self {
         Self {
             topic,
             partition,
@@ -189,7 +189,7 @@ impl Window {
         self.batches.len()
     }
 
-    pub(crate) fn identity(&self) -> Option<Identity> {
+    pub(crate) fn identity(&self) -> Option<ProducerEpoch> {
         self.identity
     }
 
@@ -209,7 +209,7 @@ impl Window {
     }
 
     /// Restarts the sequence under a new identity and renumbers all open batches.
-    pub(crate) fn renew(&mut self, identity: Identity) {
+    pub(crate) fn renew(&mut self, identity: ProducerEpoch) {
         self.identity = Some(identity);
         self.confirmed = false;
         self.has_gap = false;
@@ -224,7 +224,7 @@ impl Window {
     }
 
     /// Adds a batch, or returns it as failed if it has expired.
-    pub(crate) fn push(&mut self, batch: Batch, now: Instant) -> Option<Settled> {
+    pub(crate) fn push(&mut self, batch: Batch, now: Instant) -> Option<CompletedBatch> {
         let batch = OpenBatch {
             records: Arc::new(batch.records),
             replies: batch.replies,
@@ -256,10 +256,10 @@ impl Window {
     }
 
     /// Returns an encoder for a batch that can run on another thread.
-    pub(crate) fn encoder(&self, index: usize, compression: Compression) -> Option<Encoder> {
+    pub(crate) fn encoder(&self, index: usize, compression: Compression) -> Option<BatchEncoder> {
         let batch = self.batches.get(index)?;
         let records = Arc::clone(&batch.records);
-        Some(Encoder {
+        Some(BatchEncoder {
             records,
             compression,
             identity: self.identity,
@@ -270,7 +270,7 @@ impl Window {
     }
 
     /// Removes the oldest batch as acknowledged.
-    pub(crate) fn confirm_oldest(&mut self, appended: Appended) -> Option<Settled> {
+    pub(crate) fn confirm_oldest(&mut self, appended: AppendInfo) -> Option<CompletedBatch> {
         self.found();
         let oldest = self.batches.pop_front()?;
         Some(oldest.settled(Ok(appended)))
@@ -284,7 +284,7 @@ impl Window {
     }
 
     /// Fails all batches.
-    pub(crate) fn fail_all(&mut self, error: &Error) -> Vec<Settled> {
+    pub(crate) fn fail_all(&mut self, error: &Error) -> Vec<CompletedBatch> {
         self.has_gap = true;
         let failed = |batch: OpenBatch| batch.settled(Err(error.clone()));
         self.batches.drain(..).map(failed).collect()
@@ -293,12 +293,12 @@ impl Window {
     /// Resolves the first batches of the window, given their send outcomes in order.
     pub(crate) fn settle(
         &mut self,
-        outcomes: Vec<Result<Appended, Error>>,
+        outcomes: Vec<Result<AppendInfo, Error>>,
         now: Instant,
-    ) -> Settlement {
+    ) -> CompletionActions {
         self.learn(&outcomes);
         let undecided = self.undecided(&outcomes);
-        let mut settlement = Settlement::default();
+        let mut settlement = CompletionActions::default();
         let mut remaining = VecDeque::new();
         for (index, outcome) in outcomes.into_iter().enumerate() {
             let Some(batch) = self.batches.pop_front() else {
@@ -307,15 +307,15 @@ impl Window {
             let is_early = index < undecided || !remaining.is_empty();
             let verdict = self.judge(&batch, outcome, is_early, now);
             let (again, error) = match verdict {
-                Verdict::Done(outcome) => {
+                BatchVerdict::Done(outcome) => {
                     let is_gap = |error: &Error| !matches!(error, Error::OutcomeUnknown { .. });
                     self.has_gap |= outcome.as_ref().is_err_and(is_gap);
                     settlement.done.push(batch.settled(outcome));
                     continue;
                 }
-                Verdict::Again(error) => (vec![batch], error),
-                Verdict::Split(error) => (batch.halves().into(), error),
-                Verdict::Renew(error) => {
+                BatchVerdict::Again(error) => (vec![batch], error),
+                BatchVerdict::Split(error) => (batch.halves().into(), error),
+                BatchVerdict::Renew(error) => {
                     settlement.renew = true;
                     (vec![batch], error)
                 }
@@ -329,7 +329,7 @@ impl Window {
     }
 
     /// Updates each batch's `in_log` state from the outcomes of a round.
-    fn learn(&mut self, outcomes: &[Result<Appended, Error>]) {
+    fn learn(&mut self, outcomes: &[Result<AppendInfo, Error>]) {
         let found = outcomes.iter().rposition(Result::is_ok);
         let open = self.batches.iter_mut().zip(outcomes);
         for (index, (batch, outcome)) in open.enumerate() {
@@ -353,7 +353,7 @@ impl Window {
 
     /// Counts the batches before the last one that may be in the log and was not rejected in this round. The
     /// broker may still recognise that one.
-    fn undecided(&self, outcomes: &[Result<Appended, Error>]) -> usize {
+    fn undecided(&self, outcomes: &[Result<AppendInfo, Error>]) -> usize {
         let is_refused = |index: usize| {
             let outcome = outcomes.get(index);
             let error = outcome.and_then(|outcome| outcome.as_ref().err());
@@ -369,27 +369,27 @@ impl Window {
     fn judge(
         &self,
         batch: &OpenBatch,
-        outcome: Result<Appended, Error>,
+        outcome: Result<AppendInfo, Error>,
         is_early: bool,
         now: Instant,
-    ) -> Verdict {
+    ) -> BatchVerdict {
         let error = match outcome {
-            Ok(appended) => return Verdict::Done(Ok(appended)),
+            Ok(appended) => return BatchVerdict::Done(Ok(appended)),
             Err(error) => error,
         };
         if self.has_expired(batch, now) {
-            return Verdict::Done(match batch.in_log {
-                InLog::Yes => Ok(Appended::SOMEWHERE),
+            return BatchVerdict::Done(match batch.in_log {
+                InLog::Yes => Ok(AppendInfo::SOMEWHERE),
                 InLog::No | InLog::Maybe => Err(self.expired(Some(error))),
             });
         }
         match error.code() {
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
                 if batch.records.len() > 1 {
-                    return Verdict::Split(error);
+                    return BatchVerdict::Split(error);
                 }
                 let (topic, size) = (self.topic.clone(), batch.size);
-                return Verdict::Done(Err(Error::RecordTooLarge {
+                return BatchVerdict::Done(Err(Error::RecordTooLarge {
                     topic,
                     size,
                     cap: None,
@@ -398,21 +398,21 @@ impl Window {
             Some(code) if self.identity.is_some() && is_about_identity(code) => {
                 let is_after_gap = self.has_gap && code == ErrorCode::OutOfOrderSequenceNumber;
                 return match batch.in_log {
-                    InLog::Yes => Verdict::Done(Ok(Appended::SOMEWHERE)),
-                    InLog::No | InLog::Maybe if is_early => Verdict::Again(error),
-                    InLog::Maybe if !is_after_gap => Verdict::Done(Err(self.unknown(error))),
-                    InLog::No | InLog::Maybe => Verdict::Renew(error),
+                    InLog::Yes => BatchVerdict::Done(Ok(AppendInfo::SOMEWHERE)),
+                    InLog::No | InLog::Maybe if is_early => BatchVerdict::Again(error),
+                    InLog::Maybe if !is_after_gap => BatchVerdict::Done(Err(self.unknown(error))),
+                    InLog::No | InLog::Maybe => BatchVerdict::Renew(error),
                 };
             }
             _ => {}
         }
         let age = now.saturating_duration_since(batch.created);
         match error.kind() {
-            ErrorKind::Retriable => Verdict::Again(error),
+            ErrorKind::Retriable => BatchVerdict::Again(error),
             ErrorKind::Caller if error.may_lag() && age < self.patience.unknown_topic_grace => {
-                Verdict::Again(error)
+                BatchVerdict::Again(error)
             }
-            ErrorKind::Caller | ErrorKind::Fatal => Verdict::Done(Err(error)),
+            ErrorKind::Caller | ErrorKind::Fatal => BatchVerdict::Done(Err(error)),
         }
     }
 
@@ -492,16 +492,16 @@ fn is_outcome_unknown(error: &Error) -> bool {
 
 /// Everything needed to encode one batch on another thread.
 #[derive(Debug)]
-pub(crate) struct Encoder {
+pub(crate) struct BatchEncoder {
     records: Arc<Vec<RecordData>>,
     compression: Compression,
     pub(crate) is_transactional: bool,
-    identity: Option<Identity>,
+    identity: Option<ProducerEpoch>,
     base_sequence: i32,
     size: usize,
 }
 
-impl Encoder {
+impl BatchEncoder {
     /// An upper bound of the batch's size before compression.
     pub(crate) fn size(&self) -> usize {
         self.size
@@ -510,7 +510,7 @@ impl Encoder {
     /// Encodes the batch. With a `server`, each record gets the headers of the audit.
     pub(crate) fn encode(&self, server: Option<&str>) -> record::Result<Bytes> {
         let mut builder = BatchBuilder::new(self.compression);
-        if let Some(Identity {
+        if let Some(ProducerEpoch {
             producer_id,
             producer_epoch,
         }) = self.identity
@@ -519,7 +519,7 @@ impl Encoder {
                 .with_producer(producer_id, producer_epoch, self.base_sequence)
                 .transactional(self.is_transactional);
         }
-        let mut marks = server.map(Marks::new);
+        let mut marks = server.map(AuditHeaders::new);
         let mut headers = Vec::new();
         for record in self.records.iter() {
             headers.clear();

@@ -9,13 +9,13 @@ use crate::error::{Error, Result};
 /// Lets one caller at a time make a request, and shares a failure with all callers that waited for it. With a
 /// plain lock, each would try the same dead broker in turn, and the last would wait one timeout per caller.
 #[derive(Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct SingleFlight {
     failures: AtomicU64,
     /// The error of the last attempt.
     failed: Mutex<Option<Error>>,
 }
 
-impl Turns {
+impl SingleFlight {
     /// Runs `ask` in this caller's turn, unless another caller failed in the meantime. `ask` should first
     /// check whether another caller has succeeded. Cancel safe if `ask` is: on drop, the next caller
     /// proceeds.
@@ -48,7 +48,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn failure_reaches_all_current_waiters_and_no_later_caller() {
-        let (turns, asked) = (Turns::default(), Cell::new(0));
+        let (turns, asked) = (SingleFlight::default(), Cell::new(0));
         let ask = || async {
             asked.set(asked.get() + 1);
             sleep(Duration::from_secs(10)).await;
@@ -65,7 +65,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn cancelled_caller_yields_to_the_next() {
-        let turns = Turns::default();
+        let turns = SingleFlight::default();
         let never = turns.take(std::future::pending::<Result<()>>());
         let (given_up, asked) = tokio::join!(
             tokio::time::timeout(Duration::from_secs(1), never),
