@@ -18,12 +18,12 @@ use broker_protocol::record::{
 
 use crate::disk::write_all_vectored;
 use crate::error::{Error, Rejected, Result};
+use crate::missing_timestamps::lacks_max_timestamp;
 use crate::partition_log::PartitionLog;
-use crate::producer_state::{Judgement, SavedProducer};
+use crate::producer_state::{SavedProducer, SequenceCheck};
 use crate::scan::{end_offset_of, size_of};
 use crate::segment::{NewEntries, Segment, SegmentState};
-use crate::transactions::Ended;
-use crate::unstated_times::lacks_max_timestamp;
+use crate::transactions::CompletedTxn;
 
 /// The position of a batch in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,19 +45,19 @@ const LOG_APPEND_TIME: i16 = 0x08;
 
 /// A batch about to be written: its own header, then the rest of its bytes.
 #[derive(Debug)]
-pub(crate) struct Staged<'a> {
+pub(crate) struct StagedBatch<'a> {
     pub(crate) header: BatchHeader,
     pub(crate) head: [u8; BatchHeader::LEN],
     pub(crate) body: &'a [u8],
     /// The control record, for a control batch.
     pub(crate) control: Option<ControlRecord>,
     /// The transaction that it ends.
-    pub(crate) ended: Option<Ended>,
+    pub(crate) ended: Option<CompletedTxn>,
 }
 
 /// The state needed to roll back an append if a write fails.
 #[derive(Debug)]
-pub(crate) struct Undo {
+pub(crate) struct AppendRollback {
     segments: usize,
     active: SegmentState,
     log_end: i64,
@@ -89,7 +89,7 @@ impl PartitionLog {
         let mut next_offset = self.log_end;
         for batch in batches {
             let outcome = match self.judge(batch, next_offset) {
-                Ok(Judgement::Append) => {
+                Ok(SequenceCheck::Append) => {
                     let appended = self.appended(batch.header(), next_offset, now_ms);
                     let stage = self.stage(batch, next_offset, leader_epoch, now_ms);
                     undo.producers
@@ -100,7 +100,7 @@ impl PartitionLog {
                     staged.push(stage);
                     Ok(appended)
                 }
-                Ok(Judgement::Duplicate {
+                Ok(SequenceCheck::Duplicate {
                     base_offset,
                     end_offset,
                     timestamp_ms,
@@ -161,7 +161,7 @@ impl PartitionLog {
     }
 
     /// Validates a producer's batch, cheapest checks first.
-    fn judge(&self, batch: &RecordBatch, next_offset: i64) -> Result<Judgement, Rejected> {
+    fn judge(&self, batch: &RecordBatch, next_offset: i64) -> Result<SequenceCheck, Rejected> {
         let header = batch.header();
         if header.magic != 2 {
             return Err(Rejected::UnsupportedMagic {
@@ -218,7 +218,7 @@ impl PartitionLog {
         base_offset: i64,
         leader_epoch: i32,
         now_ms: i64,
-    ) -> Staged<'a> {
+    ) -> StagedBatch<'a> {
         let mut header = batch.header().clone();
         let (mut head, body) = split(batch);
         header.base_offset = base_offset;
@@ -234,7 +234,7 @@ impl PartitionLog {
             header.crc = crc32c::crc32c_append(crc32c::crc32c(&head[21..]), body);
             head[17..21].copy_from_slice(&header.crc.to_be_bytes());
         }
-        Staged {
+        StagedBatch {
             header,
             head,
             body,
@@ -243,8 +243,8 @@ impl PartitionLog {
         }
     }
 
-    pub(crate) fn begin(&self) -> Result<Undo> {
-        Ok(Undo {
+    pub(crate) fn begin(&self) -> Result<AppendRollback> {
+        Ok(AppendRollback {
             segments: self.segments.len(),
             active: self.active()?.state(),
             log_end: self.log_end,
@@ -253,7 +253,12 @@ impl PartitionLog {
     }
 
     /// Writes and publishes, or undoes everything.
-    pub(crate) fn commit(&mut self, staged: &[Staged<'_>], undo: Undo, now_ms: i64) -> Result<()> {
+    pub(crate) fn commit(
+        &mut self,
+        staged: &[StagedBatch<'_>],
+        undo: AppendRollback,
+        now_ms: i64,
+    ) -> Result<()> {
         if staged.is_empty() {
             return Ok(());
         }
@@ -287,7 +292,12 @@ impl PartitionLog {
     }
 
     /// `saved` are the producers' states before each of the batches.
-    fn write(&mut self, staged: &[Staged<'_>], saved: &[SavedProducer], now_ms: i64) -> Result<()> {
+    fn write(
+        &mut self,
+        staged: &[StagedBatch<'_>],
+        saved: &[SavedProducer],
+        now_ms: i64,
+    ) -> Result<()> {
         for stage in staged {
             let header = &stage.header;
             if lacks_max_timestamp(header) {
@@ -321,7 +331,7 @@ impl PartitionLog {
     fn fitting(
         &self,
         mut state: SegmentState,
-        staged: &[Staged<'_>],
+        staged: &[StagedBatch<'_>],
         now_ms: i64,
     ) -> Result<usize> {
         let mut count = 0;
@@ -345,7 +355,7 @@ impl PartitionLog {
 
     fn write_run(
         &mut self,
-        run: &[Staged<'_>],
+        run: &[StagedBatch<'_>],
         mut state: SegmentState,
         now_ms: i64,
     ) -> Result<()> {
@@ -379,7 +389,7 @@ impl PartitionLog {
     }
 
     /// Rolls back the writes of a failed append.
-    fn undo(&mut self, undo: Undo) -> Result<()> {
+    fn undo(&mut self, undo: AppendRollback) -> Result<()> {
         for saved in undo.producers.into_iter().rev() {
             self.producers.restore(saved);
         }

@@ -27,24 +27,24 @@ use crate::topic_partition::TopicPartition;
 pub(crate) struct Checkpoints {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    tables: Mutex<Tables>,
+    tables: Mutex<OffsetTables>,
     /// Held while a file is replaced, so that an older state never replaces a newer one.
     writing: Mutex<Reserve>,
 }
 
 #[derive(Debug)]
-struct Tables {
-    recovery: Table,
+struct OffsetTables {
+    recovery: OffsetTable,
     /// Written before any data below it is removed, so a first segment that begins above it indicates data
     /// loss.
-    log_start: Table,
-    cleaned: Table,
-    stated: Table,
+    log_start: OffsetTable,
+    cleaned: OffsetTable,
+    stated: OffsetTable,
 }
 
 /// Offsets by partition.
 #[derive(Debug)]
-struct Table {
+struct OffsetTable {
     offsets: Offsets,
     /// The file's contents. `None` if it is unreadable or the last write failed.
     written: Option<Offsets>,
@@ -52,29 +52,29 @@ struct Table {
 
 /// One of the tables, and its file.
 #[derive(Clone, Copy)]
-struct Which {
+struct CheckpointKind {
     file: &'static str,
-    of: fn(&mut Tables) -> &mut Table,
+    of: fn(&mut OffsetTables) -> &mut OffsetTable,
 }
 
-const RECOVERY: Which = Which {
+const RECOVERY: CheckpointKind = CheckpointKind {
     file: RECOVERY_POINTS,
     of: |tables| &mut tables.recovery,
 };
-const LOG_START: Which = Which {
+const LOG_START: CheckpointKind = CheckpointKind {
     file: LOG_STARTS,
     of: |tables| &mut tables.log_start,
 };
-const CLEANED: Which = Which {
+const CLEANED: CheckpointKind = CheckpointKind {
     file: CLEANED_TO,
     of: |tables| &mut tables.cleaned,
 };
-const STATED: Which = Which {
+const STATED: CheckpointKind = CheckpointKind {
     file: "max-timestamp-offset-checkpoint",
     of: |tables| &mut tables.stated,
 };
 
-impl Table {
+impl OffsetTable {
     fn is_written(&self) -> bool {
         self.written.as_ref() == Some(&self.offsets)
     }
@@ -97,8 +97,8 @@ impl Checkpoints {
         dir: &Path,
         warnings: &mut Vec<String>,
     ) -> Result<Self> {
-        let mut read = |which: Which| read(&*disk, &dir.join(which.file), warnings);
-        let tables = Tables {
+        let mut read = |which: CheckpointKind| read(&*disk, &dir.join(which.file), warnings);
+        let tables = OffsetTables {
             recovery: read(RECOVERY)?,
             log_start: read(LOG_START)?,
             cleaned: read(CLEANED)?,
@@ -112,7 +112,7 @@ impl Checkpoints {
         })
     }
 
-    fn tables(&self) -> MutexGuard<'_, Tables> {
+    fn tables(&self) -> MutexGuard<'_, OffsetTables> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -216,7 +216,11 @@ impl Checkpoints {
         self.write_if(STATED, |table| !table.is_written())
     }
 
-    fn write_if(&self, which: Which, is_due: impl FnOnce(&Table) -> bool) -> Result<()> {
+    fn write_if(
+        &self,
+        which: CheckpointKind,
+        is_due: impl FnOnce(&OffsetTable) -> bool,
+    ) -> Result<()> {
         let mut reserve = self.writing();
         let mut tables = self.tables();
         let table = (which.of)(&mut tables);
@@ -280,9 +284,9 @@ fn is_full(error: &Error) -> bool {
     matches!(error, Error::DiskFull { .. })
 }
 
-fn read(disk: &dyn Disk, path: &Path, warnings: &mut Vec<String>) -> Result<Table> {
+fn read(disk: &dyn Disk, path: &Path, warnings: &mut Vec<String>) -> Result<OffsetTable> {
     match checkpoint::read_offsets(disk, path) {
-        Ok(offsets) => Ok(Table {
+        Ok(offsets) => Ok(OffsetTable {
             written: Some(offsets.clone()),
             offsets,
         }),
@@ -292,7 +296,7 @@ fn read(disk: &dyn Disk, path: &Path, warnings: &mut Vec<String>) -> Result<Tabl
                 "ignoring a malformed checkpoint"
             );
             warnings.push(format!("{error}; ignoring it"));
-            Ok(Table {
+            Ok(OffsetTable {
                 offsets: Offsets::new(),
                 written: None,
             })

@@ -21,12 +21,12 @@ use crate::error::{Error, Result};
 use crate::file_pool::PooledFile;
 
 /// An entry of one of the two kinds of index.
-pub(crate) trait Entry: Copy + std::fmt::Debug + PartialEq {
+pub(crate) trait IndexEntry: Copy + std::fmt::Debug + PartialEq {
     /// Bytes on disk.
     const SIZE: usize;
     /// `None` if a field does not fit.
     fn encode(self, base_offset: i64, out: &mut Vec<u8>) -> Option<()>;
-    /// Returns `None` unless `bytes` is [`Entry::SIZE`] long.
+    /// Returns `None` unless `bytes` is [`IndexEntry::SIZE`] long.
     fn decode(base_offset: i64, bytes: &[u8]) -> Option<Self>;
     /// Returns true if `self` may directly follow `previous`.
     fn follows(self, previous: Self) -> bool;
@@ -56,7 +56,7 @@ fn i32_at(bytes: &[u8], at: usize) -> Option<i32> {
     Some(i32::from_be_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
 }
 
-impl Entry for OffsetEntry {
+impl IndexEntry for OffsetEntry {
     const SIZE: usize = 8;
 
     fn encode(self, base_offset: i64, out: &mut Vec<u8>) -> Option<()> {
@@ -86,7 +86,7 @@ impl Entry for OffsetEntry {
     }
 }
 
-impl Entry for TimeEntry {
+impl IndexEntry for TimeEntry {
     const SIZE: usize = 12;
 
     fn encode(self, base_offset: i64, out: &mut Vec<u8>) -> Option<()> {
@@ -119,14 +119,14 @@ pub(crate) struct Index<E> {
     base_offset: i64,
     file: PooledFile,
     /// The readable entries. The lock is a leaf and is never held across I/O.
-    published: Mutex<Published<E>>,
+    published: Mutex<VisibleEntries<E>>,
     /// Held while entries are written: by the owner, or by a flush of a segment that is closed.
     writing: Mutex<()>,
 }
 
 /// The entries of an index: the ones in the file, followed by the pending ones.
 #[derive(Debug, Clone)]
-struct Published<E> {
+struct VisibleEntries<E> {
     in_file: u64,
     waiting: Vec<E>,
     last: Option<E>,
@@ -134,7 +134,7 @@ struct Published<E> {
 
 /// Derives the entry count from a file's length. Returns `None` if the file ends in a partial entry or is too
 /// long for a segment of `size` bytes (a batch is at least 61 bytes).
-fn plausible_entries<E: Entry>(len: u64, size: u64) -> Option<u64> {
+fn plausible_entries<E: IndexEntry>(len: u64, size: u64) -> Option<u64> {
     let entries = len / E::SIZE as u64;
     let plausible = len.is_multiple_of(E::SIZE as u64) && entries <= size / 61 + 1;
     plausible.then_some(entries)
@@ -149,13 +149,13 @@ const WORTH_A_WRITE: usize = 64;
 /// The limit on pending entries while writes fail. Beyond it, the index becomes sparser.
 const MAX_WAITING: usize = 4096;
 
-impl<E: Entry> Index<E> {
+impl<E: IndexEntry> Index<E> {
     /// Creates an index without reading its file; see [`Index::load`] and [`Index::replace`].
     pub(crate) fn new(base_offset: i64, file: PooledFile) -> Self {
         Self {
             base_offset,
             file,
-            published: Mutex::new(Published {
+            published: Mutex::new(VisibleEntries {
                 in_file: 0,
                 waiting: Vec::new(),
                 last: None,
@@ -169,7 +169,7 @@ impl<E: Entry> Index<E> {
         self.file.path()
     }
 
-    fn published(&self) -> MutexGuard<'_, Published<E>> {
+    fn published(&self) -> MutexGuard<'_, VisibleEntries<E>> {
         self.published
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -177,7 +177,7 @@ impl<E: Entry> Index<E> {
 
     /// Publishes all entries in the file.
     fn publish(&self, in_file: u64, last: Option<E>) {
-        *self.published() = Published {
+        *self.published() = VisibleEntries {
             in_file,
             waiting: Vec::new(),
             last,

@@ -30,6 +30,7 @@ mod flush_policy;
 mod index;
 mod leader_epochs;
 mod log_dir;
+mod missing_timestamps;
 mod partition_log;
 mod producer_state;
 mod reader;
@@ -43,7 +44,6 @@ mod segment;
 mod snapshots;
 mod topic_partition;
 mod transactions;
-mod unstated_times;
 
 pub use append::Appended;
 pub use broker_protocol::record::TimestampType;
@@ -52,6 +52,7 @@ pub use config::{CompactionConfig, LogConfig, LogDirConfig, Visibility};
 pub use error::{Error, ErrorKind, Rejected, Result};
 pub use leader_epochs::EpochEnd;
 pub use log_dir::{LogDir, Opened};
+pub use missing_timestamps::lacks_max_timestamp;
 pub use partition_log::{Flush, Flushed, PartitionLog};
 pub use producer_state::ActiveProducer;
 pub use reader::{LogSlice, Offsets, PartitionReader, ReadLimits, TimestampedOffset};
@@ -59,7 +60,6 @@ pub use recovery::{Cut, RecoveryReport};
 pub use retention::{DeletedSegment, Expiry};
 pub use topic_partition::TopicPartition;
 pub use transactions::{AbortedTransaction, Marker};
-pub use unstated_times::lacks_max_timestamp;
 
 #[cfg(test)]
 mod tests;

@@ -41,7 +41,7 @@ use crate::error::{Error, Result};
 use crate::file_pool::FilePool;
 use crate::leader_epochs::{EpochEnd, LeaderEpochs, write_or_warn};
 use crate::producer_state::{ActiveProducer, ProducerStates, SavedProducer};
-use crate::reader::{Offsets, PartitionReader, Shared};
+use crate::reader::{Offsets, PartitionReader, SharedLog};
 use crate::recovery::walk_headers;
 use crate::segment::{MAX_SEGMENT_BYTES, Segment};
 use crate::snapshots::{self, Snapshots};
@@ -68,7 +68,7 @@ pub struct PartitionLog {
     pub(crate) pool: Arc<FilePool>,
     pub(crate) config: LogConfig,
     pub(crate) checkpoints: Arc<Checkpoints>,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedLog>,
     /// Never empty; the last one is active.
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) epochs: LeaderEpochs,
@@ -724,7 +724,7 @@ pub struct Flush {
     snapshot: Option<PathBuf>,
     dir: Option<PathBuf>,
     pool: Arc<FilePool>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedLog>,
     flushed: Flushed,
 }
 

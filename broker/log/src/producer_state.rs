@@ -12,7 +12,7 @@ use broker_protocol::record::{BatchHeader, ControlRecord, ControlType};
 
 use crate::error::Rejected;
 use crate::scan::end_offset_of;
-use crate::transactions::{Ended, Marker};
+use crate::transactions::{CompletedTxn, Marker};
 
 mod snapshot;
 
@@ -30,7 +30,7 @@ struct SentBatch {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Producer {
+struct ProducerEntry {
     epoch: i16,
     batches: VecDeque<SentBatch>,
     /// The broker's time of the last append; an estimate if the state was rebuilt.
@@ -43,7 +43,7 @@ struct Producer {
 
 /// The decision on an idempotent batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Judgement {
+pub(crate) enum SequenceCheck {
     /// It is new.
     Append,
     /// It is in the log already, at these offsets.
@@ -59,7 +59,7 @@ pub(crate) enum Judgement {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerStates {
-    producers: HashMap<i64, Producer>,
+    producers: HashMap<i64, ProducerEntry>,
     /// First offsets of their open transactions.
     open: BTreeSet<i64>,
 }
@@ -88,7 +88,7 @@ fn add_sequence(sequence: i32, records: i32) -> i32 {
     i32::try_from(sum).unwrap_or(0)
 }
 
-impl Producer {
+impl ProducerEntry {
     /// Checks that a batch is not fenced, and belongs to the open transaction if there is one.
     fn judge_epoch(&self, header: &BatchHeader) -> Result<(), Rejected> {
         if header.producer_epoch < self.epoch {
@@ -110,9 +110,9 @@ impl Producer {
 
 impl ProducerStates {
     /// Checks a batch against the recorded state. Batches without a producer id are always new.
-    pub(crate) fn judge(&self, header: &BatchHeader) -> Result<Judgement, Rejected> {
+    pub(crate) fn judge(&self, header: &BatchHeader) -> Result<SequenceCheck, Rejected> {
         let Some(producer) = self.producers.get(&header.producer_id) else {
-            return Ok(Judgement::Append);
+            return Ok(SequenceCheck::Append);
         };
         producer.judge_epoch(header)?;
         let first = header.base_sequence;
@@ -129,7 +129,7 @@ impl ProducerStates {
                     timestamp_ms,
                     ..
                 } = *sent;
-                return Ok(Judgement::Duplicate {
+                return Ok(SequenceCheck::Duplicate {
                     base_offset,
                     end_offset,
                     timestamp_ms,
@@ -137,11 +137,11 @@ impl ProducerStates {
             }
             match producer.batches.back() {
                 Some(sent) => add_sequence(sent.last_sequence, 1),
-                None => return Ok(Judgement::Append),
+                None => return Ok(SequenceCheck::Append),
             }
         };
         if first == expected {
-            Ok(Judgement::Append)
+            Ok(SequenceCheck::Append)
         } else {
             Err(Rejected::OutOfOrderSequence {
                 producer_id: header.producer_id,
@@ -195,7 +195,7 @@ impl ProducerStates {
         header: &BatchHeader,
         control: Option<ControlRecord>,
         seen_ms: i64,
-    ) -> Option<Ended> {
+    ) -> Option<CompletedTxn> {
         if header.producer_id < 0 {
             return None;
         }
@@ -203,7 +203,7 @@ impl ProducerStates {
         let producer = self
             .producers
             .entry(header.producer_id)
-            .or_insert_with(|| Producer {
+            .or_insert_with(|| ProducerEntry {
                 epoch,
                 batches: VecDeque::new(),
                 seen_ms,
@@ -239,7 +239,11 @@ impl ProducerStates {
         None
     }
 
-    fn end_transaction(&mut self, header: &BatchHeader, control: ControlRecord) -> Option<Ended> {
+    fn end_transaction(
+        &mut self,
+        header: &BatchHeader,
+        control: ControlRecord,
+    ) -> Option<CompletedTxn> {
         let is_aborted = match control.control_type {
             ControlType::Abort => true,
             ControlType::Commit => false,
@@ -251,7 +255,7 @@ impl ProducerStates {
         self.open.remove(&first_offset);
         let last_offset = header.last_offset();
         let last_stable_offset = self.first_open().unwrap_or(last_offset + 1);
-        Some(Ended {
+        Some(CompletedTxn {
             producer_id: header.producer_id,
             first_offset,
             last_offset,
@@ -342,7 +346,7 @@ impl ProducerStates {
 #[derive(Debug, Clone)]
 pub(crate) struct SavedProducer {
     producer_id: i64,
-    producer: Option<Producer>,
+    producer: Option<ProducerEntry>,
 }
 
 #[cfg(test)]
@@ -370,7 +374,7 @@ mod tests {
     fn sent(batches: &[BatchHeader]) -> ProducerStates {
         let mut states = ProducerStates::default();
         for batch in batches {
-            assert_eq!(states.judge(batch).unwrap(), Judgement::Append);
+            assert_eq!(states.judge(batch).unwrap(), SequenceCheck::Append);
             states.record(batch, None, 5);
         }
         states
@@ -384,7 +388,7 @@ mod tests {
         let states = sent(&batches);
         for (i, repeated) in batches.iter().enumerate().skip(1) {
             let base_offset = 100 + i64::try_from(i).unwrap() * 10;
-            let expected = Judgement::Duplicate {
+            let expected = SequenceCheck::Duplicate {
                 base_offset,
                 end_offset: base_offset + 10,
                 timestamp_ms: 5,
@@ -414,7 +418,7 @@ mod tests {
     fn gaps_and_old_epochs_are_refused_and_new_epochs_start_at_zero() {
         let states = sent(&[batch(3, 0, 2, 0)]);
         let judged = |epoch, sequence| states.judge(&batch(epoch, sequence, 1, 0));
-        assert_eq!(judged(3, 2).unwrap(), Judgement::Append);
+        assert_eq!(judged(3, 2).unwrap(), SequenceCheck::Append);
         assert!(matches!(
             judged(3, 3),
             Err(Rejected::OutOfOrderSequence {
@@ -430,7 +434,7 @@ mod tests {
                 ..
             })
         ));
-        assert_eq!(judged(4, 0).unwrap(), Judgement::Append);
+        assert_eq!(judged(4, 0).unwrap(), SequenceCheck::Append);
         assert!(matches!(
             judged(4, 2),
             Err(Rejected::OutOfOrderSequence { expected: 0, .. })
@@ -444,14 +448,17 @@ mod tests {
         states.expire(6);
         assert_eq!(
             states.judge(&batch(0, 1234, 1, 0)).unwrap(),
-            Judgement::Append
+            SequenceCheck::Append
         );
     }
 
     #[test]
     fn sequences_wrap_to_zero() {
         let states = sent(&[batch(0, i32::MAX - 1, 3, 0)]);
-        assert_eq!(states.judge(&batch(0, 1, 1, 0)).unwrap(), Judgement::Append);
+        assert_eq!(
+            states.judge(&batch(0, 1, 1, 0)).unwrap(),
+            SequenceCheck::Append
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Reading, concurrently with the owner's appends.
 //!
-//! The owner publishes a [`View`] after each change. A reader works on a copy, which costs a few words and
+//! The owner publishes a [`LogView`] after each change. A reader works on a copy, which costs a few words and
 //! two reference counts under a lock that is never held across I/O. A reader therefore sees only complete
 //! appends, and the bytes in its view never change unless the owner truncates: as in Kafka, data above the
 //! high watermark may be overwritten.
@@ -16,11 +16,11 @@ use tracing::debug;
 use crate::disk::{DiskFile, read_exact_at};
 use crate::error::{Error, Result};
 use crate::leader_epochs::{EpochEnd, LeaderEpochs};
+use crate::missing_timestamps::{SegmentTimestamps, UncheckedOffsets};
 use crate::scan::{BadBatch, end_offset_of, size_of};
-use crate::segment::{Found, Segment};
+use crate::segment::{LocatedBatch, Segment};
 use crate::topic_partition::TopicPartition;
 use crate::transactions::{AbortedTransaction, overlapping};
-use crate::unstated_times::{Survey, Suspect};
 
 /// The read size for warming the page cache.
 const WARM_STEP: usize = 64 << 10;
@@ -168,7 +168,7 @@ impl LogSlice {
 
 /// The state that readers see.
 #[derive(Debug, Clone)]
-pub(crate) struct View {
+pub(crate) struct LogView {
     pub(crate) segments: Arc<Vec<Arc<Segment>>>,
     /// Bytes of the last segment that may be read.
     pub(crate) active_size: u64,
@@ -180,7 +180,7 @@ pub(crate) struct View {
     pub(crate) deleted: bool,
 }
 
-impl View {
+impl LogView {
     /// Index of the segment that holds `offset` or the gap before it.
     fn segment_index(&self, offset: i64) -> usize {
         self.segments
@@ -208,32 +208,32 @@ impl View {
 
 /// The state shared by a partition's owner and readers.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct SharedLog {
     pub(crate) id: Arc<TopicPartition>,
-    pub(crate) view: RwLock<View>,
+    pub(crate) view: RwLock<LogView>,
     /// Set permanently once the on-disk state is unknown.
     pub(crate) offline: AtomicBool,
     pub(crate) max_decompressed_bytes: usize,
-    pub(crate) suspect: Suspect,
+    pub(crate) suspect: UncheckedOffsets,
 }
 
-impl Shared {
+impl SharedLog {
     /// The unstated times in the first `size` bytes of a segment. The first call may read all of them.
-    pub(crate) fn survey(&self, segment: &Segment, size: u64) -> Result<Survey> {
+    pub(crate) fn survey(&self, segment: &Segment, size: u64) -> Result<SegmentTimestamps> {
         if !self.suspect.touches(segment) {
-            return Ok(Survey::default());
+            return Ok(SegmentTimestamps::default());
         }
         segment.survey(size, self.max_decompressed_bytes)
     }
 
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> LogView {
         self.view
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
 
-    pub(crate) fn publish(&self, change: impl FnOnce(&mut View)) {
+    pub(crate) fn publish(&self, change: impl FnOnce(&mut LogView)) {
         change(&mut self.view.write().unwrap_or_else(PoisonError::into_inner));
     }
 
@@ -252,11 +252,11 @@ impl Shared {
 /// block on the file system (briefly, if the pages are cached).
 #[derive(Debug, Clone)]
 pub struct PartitionReader {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLog>,
 }
 
 impl PartitionReader {
-    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: &Arc<SharedLog>) -> Self {
         Self {
             shared: Arc::clone(shared),
         }
@@ -364,7 +364,7 @@ impl PartitionReader {
     }
 
     /// Runs `read` on the current view, and once more on a newer one if a segment was removed under it.
-    fn with_view<T>(&self, read: impl Fn(&View) -> Result<T>) -> Result<T> {
+    fn with_view<T>(&self, read: impl Fn(&LogView) -> Result<T>) -> Result<T> {
         let deleted = || Error::Deleted {
             topic: self.shared.id.topic.clone(),
             partition: self.shared.id.partition,
@@ -386,7 +386,7 @@ impl PartitionReader {
         }
     }
 
-    fn slice_in(&self, view: &View, offset: i64, limits: ReadLimits) -> Result<LogSlice> {
+    fn slice_in(&self, view: &LogView, offset: i64, limits: ReadLimits) -> Result<LogSlice> {
         if offset < view.log_start || offset > view.log_end {
             return Err(self
                 .shared
@@ -429,10 +429,10 @@ impl PartitionReader {
     }
 
     fn slice_of(
-        view: &View,
+        view: &LogView,
         segment: &Arc<Segment>,
         size: u64,
-        found: &Found,
+        found: &LocatedBatch,
         limits: ReadLimits,
     ) -> Result<Option<LogSlice>> {
         let max_bytes = limits.max_bytes as u64;
@@ -509,7 +509,7 @@ impl PartitionReader {
 
     fn offset_for_timestamp_in(
         &self,
-        view: &View,
+        view: &LogView,
         timestamp_ms: i64,
     ) -> Result<Option<TimestampedOffset>> {
         for (index, segment) in view.segments.iter().enumerate() {
@@ -552,7 +552,7 @@ impl PartitionReader {
     fn record_at(
         &self,
         segment: &Arc<Segment>,
-        found: &Found,
+        found: &LocatedBatch,
         timestamp_ms: i64,
         log_start: i64,
     ) -> Result<Option<TimestampedOffset>> {
@@ -613,7 +613,7 @@ impl PartitionReader {
 
 /// Rejects a batch that ends past the log end. The checksum does not cover the base offset, and a consumer
 /// given a corrupt offset would wait there forever.
-fn check_end(view: &View, segment: &Segment, found: &Found) -> Result<()> {
+fn check_end(view: &LogView, segment: &Segment, found: &LocatedBatch) -> Result<()> {
     let (end, log_end) = (end_offset_of(&found.header), view.log_end);
     if end <= log_end {
         return Ok(());

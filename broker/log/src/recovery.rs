@@ -35,9 +35,9 @@ mod load;
 mod report;
 mod transactions;
 
-use damage::End;
+use damage::TailState;
 pub(crate) use headers::walk_headers;
-use load::{Belief, FoundSegment, Loading};
+use load::{FoundSegment, SegmentLoader, TrustedPrefix};
 pub use report::{Cut, RecoveryReport};
 
 use std::collections::BTreeMap;
@@ -57,18 +57,18 @@ use crate::disk::FileInfo;
 use crate::error::{Error, Result};
 use crate::file_pool::{FilePool, remove_if_there};
 use crate::leader_epochs::{LeaderEpochs, write_or_warn};
+use crate::missing_timestamps::UncheckedOffsets;
 use crate::partition_log::{PartitionLog, snapshot_due_bytes};
 use crate::producer_state::ProducerStates;
-use crate::reader::{Shared, View};
-use crate::scan::{BadBatch, CheckedWalk, Stop};
+use crate::reader::{LogView, SharedLog};
+use crate::scan::{BadBatch, CheckedWalk, StopReason};
 use crate::segment::{
     LOG_SUFFIX, OFFSET_INDEX_SUFFIX, Segment, SegmentState, TIME_INDEX_SUFFIX, base_offset_of,
     file_name,
 };
 use crate::snapshots::Snapshots;
 use crate::topic_partition::TopicPartition;
-use crate::transactions::{Ended, TXN_INDEX_SUFFIX};
-use crate::unstated_times::Suspect;
+use crate::transactions::{CompletedTxn, TXN_INDEX_SUFFIX};
 
 /// The number of segments per partition that are scanned in parallel.
 const PARALLEL_SEGMENTS: usize = 4;
@@ -243,12 +243,12 @@ impl<'a> Recovery<'a> {
         found: FoundSegment,
         next_base: Option<&i64>,
         indexed: i64,
-    ) -> Result<Loading> {
+    ) -> Result<SegmentLoader> {
         let OpenPartition { pool, dir, .. } = self.params;
         let belief = if self.is_believed(next_base) {
-            Belief::Whole
+            TrustedPrefix::Whole
         } else {
-            Belief::Below {
+            TrustedPrefix::Below {
                 recovery_point: self.params.recovery_point,
                 indexed,
             }
@@ -257,15 +257,15 @@ impl<'a> Recovery<'a> {
         let interval = self.params.config.index_interval_bytes;
         let recovery_point = self.params.recovery_point;
         let next_base = next_base.copied();
-        Loading::new(segment, found, next_base, belief, recovery_point, interval)
+        SegmentLoader::new(segment, found, next_base, belief, recovery_point, interval)
     }
 
     /// Adds a loaded segment to the log. Returns the truncation point, if any.
-    fn settle(&mut self, mut loading: Loading) -> Result<Option<BadBatch>> {
+    fn settle(&mut self, mut loading: SegmentLoader) -> Result<Option<BadBatch>> {
         if let Some(next) = loading.next_base.filter(|_| loading.bad.is_none()) {
             // A hole that begins below the recovery point is data loss, not a torn write.
             let torn = loading.is_checked() && loading.state.end_offset >= loading.synced_to;
-            if torn && loading.end == End::WithABatch {
+            if torn && loading.end == TailState::WithABatch {
                 loading.bad = hole_before(next, &loading.state);
             } else {
                 // The tail may be corrupt or compacted, so the next segment's base offset defines the end.
@@ -276,7 +276,7 @@ impl<'a> Recovery<'a> {
             }
         }
         loading.set_aside(&self.params.dir, &mut self.report);
-        self.ends_damaged = loading.end == End::Damaged;
+        self.ends_damaged = loading.end == TailState::Damaged;
         let bad = loading.bad.clone();
         self.segments.push(loading.settle(&mut self.report)?);
         Ok(bad)
@@ -316,7 +316,7 @@ impl<'a> Recovery<'a> {
         let sound = CheckedWalk::new(&*file, 0, found.len).next();
         drop(file);
         match sound {
-            Err(Stop::Io(source)) => return Err(segment.io("read", source)),
+            Err(StopReason::Io(source)) => return Err(segment.io("read", source)),
             Ok(Some(_)) => {
                 let unique = Uuid::new_v4();
                 let name = format!("{}.{unique}.cut", file_name(found.base_offset, LOG_SUFFIX));
@@ -326,7 +326,7 @@ impl<'a> Recovery<'a> {
                     .map_err(|source| segment.io("rename", source))?;
                 self.report.set_aside.push(aside);
             }
-            Ok(None) | Err(Stop::Bad(_)) => self.report.removed_segments += 1,
+            Ok(None) | Err(StopReason::Bad(_)) => self.report.removed_segments += 1,
         }
         segment.remove()
     }
@@ -403,7 +403,7 @@ impl<'a> Recovery<'a> {
                 if header.base_offset >= snapshot {
                     let seen_ms = written_ms.unwrap_or(header.max_timestamp);
                     let ended = producers.record(header, control, seen_ms);
-                    aborted.extend(ended.and_then(Ended::aborted));
+                    aborted.extend(ended.and_then(CompletedTxn::aborted));
                 }
                 // A corrupt batch may have any base offset.
                 if header.base_offset < log_end {
@@ -534,7 +534,7 @@ impl<'a> Recovery<'a> {
         self.report.log_start_offset = log_start;
         self.report.log_end_offset = log_end;
         let decided_end = producers.first_open().unwrap_or(log_end);
-        let view = View {
+        let view = LogView {
             segments: Arc::new(self.segments.clone()),
             active_size: active.map_or(0, |state| state.size),
             log_start,
@@ -544,12 +544,12 @@ impl<'a> Recovery<'a> {
             epochs: Arc::new(epochs.clone()),
             deleted: false,
         };
-        let shared = Shared {
+        let shared = SharedLog {
             id: Arc::clone(&self.id),
             view: RwLock::new(view),
             offline: AtomicBool::new(false),
             max_decompressed_bytes: self.params.config.max_decompressed_bytes,
-            suspect: Suspect::new(self.params.checkpoints.stated_to(&self.id)..log_end),
+            suspect: UncheckedOffsets::new(self.params.checkpoints.stated_to(&self.id)..log_end),
         };
         let log = PartitionLog {
             cleaned_to: self.params.checkpoints.cleaned_to(&self.id, log_end),
@@ -581,7 +581,7 @@ impl<'a> Recovery<'a> {
 }
 
 /// Loads the segments, one thread each.
-fn run_all(loadings: &mut [Loading]) -> Result<()> {
+fn run_all(loadings: &mut [SegmentLoader]) -> Result<()> {
     if let [loading] = loadings {
         return loading.run();
     }

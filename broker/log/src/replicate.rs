@@ -10,7 +10,7 @@
 
 use broker_protocol::record::{RecordBatch, stamp};
 
-use crate::append::{Appended, Staged, split};
+use crate::append::{Appended, StagedBatch, split};
 use crate::error::{Rejected, Result};
 use crate::partition_log::PartitionLog;
 use crate::scan::end_offset_of;
@@ -135,7 +135,7 @@ impl PartitionLog {
         self.producers.forget_before(offset);
     }
 
-    fn write_replicated(&mut self, staged: &mut [Staged<'_>], now_ms: i64) -> Result<()> {
+    fn write_replicated(&mut self, staged: &mut [StagedBatch<'_>], now_ms: i64) -> Result<()> {
         let mut undo = self.begin()?;
         for stage in &mut *staged {
             undo.producers
@@ -156,7 +156,11 @@ impl PartitionLog {
     }
 }
 
-fn stage<'a>(batch: &'a RecordBatch, log_end: i64, epoch: i32) -> Result<Staged<'a>, Rejected> {
+fn stage<'a>(
+    batch: &'a RecordBatch,
+    log_end: i64,
+    epoch: i32,
+) -> Result<StagedBatch<'a>, Rejected> {
     let mut header = batch.header().clone();
     if header.base_offset < log_end {
         return Err(Rejected::OffsetBehindLogEnd {
@@ -180,7 +184,7 @@ fn stage<'a>(batch: &'a RecordBatch, log_end: i64, epoch: i32) -> Result<Staged<
         let stamped = stamp(&mut head, header.base_offset, epoch);
         debug_assert!(stamped.is_ok(), "a header can always be stamped");
     }
-    Ok(Staged {
+    Ok(StagedBatch {
         header,
         head,
         body,
@@ -190,12 +194,12 @@ fn stage<'a>(batch: &'a RecordBatch, log_end: i64, epoch: i32) -> Result<Staged<
 }
 
 /// Returns true if a batch ends too far past the log end for a segment based there to index it.
-fn is_leap(log_end: i64, stage: &Staged<'_>) -> bool {
+fn is_leap(log_end: i64, stage: &StagedBatch<'_>) -> bool {
     stage.header.last_offset() - log_end > i64::from(i32::MAX)
 }
 
 /// Returns the number of leading batches before the next leap.
-fn before_leap(staged: &[Staged<'_>]) -> usize {
+fn before_leap(staged: &[StagedBatch<'_>]) -> usize {
     let pairs = staged.iter().zip(staged.iter().skip(1));
     let near = pairs.take_while(|(last, next)| !is_leap(end_offset_of(&last.header), next));
     1 + near.count()

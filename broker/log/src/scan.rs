@@ -17,7 +17,7 @@ const MAGIC_AT: usize = 16;
 
 /// The reason that a walk stopped early.
 #[derive(Debug)]
-pub(crate) enum Stop {
+pub(crate) enum StopReason {
     /// Reading failed.
     Io(io::Error),
     /// There is no whole, plausible batch here.
@@ -66,7 +66,7 @@ pub(crate) fn end_offset_of(header: &BatchHeader) -> i64 {
 
 /// Reads a file forward through a window of fixed size.
 #[derive(Debug)]
-struct Window<'a> {
+struct ReadWindow<'a> {
     file: &'a dyn DiskFile,
     end: u64,
     buffer: Vec<u8>,
@@ -74,7 +74,7 @@ struct Window<'a> {
     filled: usize,
 }
 
-impl<'a> Window<'a> {
+impl<'a> ReadWindow<'a> {
     fn new(file: &'a dyn DiskFile, end: u64, size: usize) -> Self {
         Self {
             file,
@@ -104,7 +104,7 @@ impl<'a> Window<'a> {
 /// Walks headers from a position where a batch begins up to `end`.
 #[derive(Debug)]
 pub(crate) struct HeaderWalk<'a> {
-    window: Window<'a>,
+    window: ReadWindow<'a>,
     position: u64,
 }
 
@@ -112,7 +112,7 @@ impl<'a> HeaderWalk<'a> {
     /// `window` is the number of bytes read at once (at least one header's).
     pub(crate) fn new(file: &'a dyn DiskFile, position: u64, end: u64, window: usize) -> Self {
         Self {
-            window: Window::new(file, end, window.max(BatchHeader::LEN)),
+            window: ReadWindow::new(file, end, window.max(BatchHeader::LEN)),
             position,
         }
     }
@@ -123,7 +123,7 @@ impl<'a> HeaderWalk<'a> {
     }
 
     /// The next batch's position and header, `None` at the end.
-    pub(crate) fn next(&mut self) -> Result<Option<(u64, BatchHeader)>, Stop> {
+    pub(crate) fn next(&mut self) -> Result<Option<(u64, BatchHeader)>, StopReason> {
         let position = self.position;
         let available = self.window.end.saturating_sub(position);
         if available == 0 {
@@ -132,9 +132,9 @@ impl<'a> HeaderWalk<'a> {
         let bytes = self
             .window
             .at(position, BatchHeader::LEN)
-            .map_err(Stop::Io)?;
+            .map_err(StopReason::Io)?;
         let header = plausible(bytes, available)
-            .map_err(|reason| Stop::Bad(BadBatch { position, reason }))?;
+            .map_err(|reason| StopReason::Bad(BadBatch { position, reason }))?;
         self.position += size_of(&header);
         Ok(Some((position, header)))
     }
@@ -148,7 +148,7 @@ pub(crate) fn find_sound(
     end: u64,
     accept: impl Fn(&BatchHeader) -> bool,
 ) -> io::Result<Option<u64>> {
-    let mut window = Window::new(file, end, CHECK_WINDOW);
+    let mut window = ReadWindow::new(file, end, CHECK_WINDOW);
     let mut at = from;
     loop {
         let bytes = window.at(at, BatchHeader::LEN)?;
@@ -179,8 +179,8 @@ pub(crate) fn is_sound(
 ) -> io::Result<bool> {
     match CheckedWalk::new(file, position, end).next() {
         Ok(batch) => Ok(batch.is_some_and(|(_, header)| accept(&header))),
-        Err(Stop::Bad(_)) => Ok(false),
-        Err(Stop::Io(error)) => Err(error),
+        Err(StopReason::Bad(_)) => Ok(false),
+        Err(StopReason::Io(error)) => Err(error),
     }
 }
 
@@ -190,36 +190,36 @@ const CHECK_WINDOW: usize = 256 << 10;
 /// Walks batches and checks every CRC; for recovery.
 #[derive(Debug)]
 pub(crate) struct CheckedWalk<'a> {
-    window: Window<'a>,
+    window: ReadWindow<'a>,
     position: u64,
 }
 
 impl<'a> CheckedWalk<'a> {
     pub(crate) fn new(file: &'a dyn DiskFile, position: u64, end: u64) -> Self {
         Self {
-            window: Window::new(file, end, CHECK_WINDOW),
+            window: ReadWindow::new(file, end, CHECK_WINDOW),
             position,
         }
     }
 
     /// The next batch whose CRC is right, `None` at the end.
-    pub(crate) fn next(&mut self) -> Result<Option<(u64, BatchHeader)>, Stop> {
+    pub(crate) fn next(&mut self) -> Result<Option<(u64, BatchHeader)>, StopReason> {
         let position = self.position;
         let available = self.window.end.saturating_sub(position);
         if available == 0 {
             return Ok(None);
         }
-        let bad = |reason| Stop::Bad(BadBatch { position, reason });
+        let bad = |reason| StopReason::Bad(BadBatch { position, reason });
         let bytes = self
             .window
             .at(position, BatchHeader::LEN)
-            .map_err(Stop::Io)?;
+            .map_err(StopReason::Io)?;
         let header = plausible(bytes, available).map_err(bad)?;
         let end = position + size_of(&header);
         let mut crc = 0;
         let mut at = position + CRC_FROM;
         while at < end {
-            let bytes = self.window.at(at, 1).map_err(Stop::Io)?;
+            let bytes = self.window.at(at, 1).map_err(StopReason::Io)?;
             let left = usize::try_from(end - at).unwrap_or(usize::MAX);
             let bytes = bytes.get(..left).unwrap_or(bytes);
             if bytes.is_empty() {

@@ -13,11 +13,11 @@ use tracing::warn;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Error, Result};
 use crate::file_pool::{FilePool, PooledFile};
-use crate::index::{Entry, Index, OffsetEntry, TimeEntry};
-use crate::scan::{BadBatch, HeaderWalk, Stop, end_offset_of, size_of};
+use crate::index::{Index, IndexEntry, OffsetEntry, TimeEntry};
+use crate::missing_timestamps::{SegmentTimestamps, lacks_max_timestamp};
+use crate::scan::{BadBatch, HeaderWalk, StopReason, end_offset_of, size_of};
 use crate::topic_partition::TopicPartition;
 use crate::transactions::{AbortedTransaction, TXN_INDEX_SUFFIX, TransactionIndex};
-use crate::unstated_times::{Survey, lacks_max_timestamp};
 
 /// Largest segment the index format can address, in bytes.
 pub(crate) const MAX_SEGMENT_BYTES: u64 = 0x7fff_ffff;
@@ -52,7 +52,7 @@ pub(crate) struct Segment {
     /// A leaf lock, never held over I/O.
     state: Mutex<SegmentState>,
     /// Held while the survey reads the file; appends never take it.
-    survey: Mutex<Survey>,
+    survey: Mutex<SegmentTimestamps>,
     removed: AtomicBool,
     /// True if the indexes may hold entries that have not been synced.
     indexes_unsynced: AtomicBool,
@@ -146,7 +146,7 @@ impl SegmentState {
 
 /// A batch found by a lookup.
 #[derive(Debug, Clone)]
-pub(crate) struct Found {
+pub(crate) struct LocatedBatch {
     pub(crate) position: u64,
     pub(crate) header: BatchHeader,
 }
@@ -277,10 +277,10 @@ impl Segment {
         }
     }
 
-    pub(crate) fn stopped(&self, offset: i64, stop: Stop) -> Error {
+    pub(crate) fn stopped(&self, offset: i64, stop: StopReason) -> Error {
         match stop {
-            Stop::Io(source) => self.io("read", source),
-            Stop::Bad(bad) => self.corrupt(offset, bad),
+            StopReason::Io(source) => self.io("read", source),
+            StopReason::Bad(bad) => self.corrupt(offset, bad),
         }
     }
 
@@ -393,7 +393,7 @@ impl Segment {
 
     /// Finds the first batch within `size` bytes that ends after `offset`. Uses the index to skip earlier
     /// corruption, but never to a batch past `offset`.
-    pub(crate) fn find(&self, offset: i64, size: u64) -> Result<Option<Found>> {
+    pub(crate) fn find(&self, offset: i64, size: u64) -> Result<Option<LocatedBatch>> {
         let entry = self
             .offset_index
             .last_where(|entry| entry.offset <= offset)?;
@@ -406,11 +406,11 @@ impl Segment {
                     if header.base_offset > offset {
                         self.check_gap(offset, position, &header, size)?;
                     }
-                    return Ok(Some(Found { position, header }));
+                    return Ok(Some(LocatedBatch { position, header }));
                 }
                 Ok(Some(_)) => {}
-                Err(Stop::Io(source)) => return Err(self.io("read", source)),
-                Err(Stop::Bad(bad)) => {
+                Err(StopReason::Io(source)) => return Err(self.io("read", source)),
+                Err(StopReason::Bad(bad)) => {
                     let resynced = self.resync(bad.position, size)?;
                     let Some((position, _)) =
                         resynced.filter(|(_, next)| next.base_offset <= offset)
@@ -461,7 +461,7 @@ impl Segment {
     /// `limit` and `up_to_offset`. Always includes `first`.
     pub(crate) fn end_of_batches(
         &self,
-        first: &Found,
+        first: &LocatedBatch,
         limit: u64,
         size: u64,
         up_to_offset: i64,
@@ -493,8 +493,8 @@ impl Segment {
             let header = match walk.next() {
                 Ok(Some((_, header))) => header,
                 // The next read will report the corruption.
-                Ok(None) | Err(Stop::Bad(_)) => break,
-                Err(Stop::Io(source)) => return Err(self.io("read", source)),
+                Ok(None) | Err(StopReason::Bad(_)) => break,
+                Err(StopReason::Io(source)) => return Err(self.io("read", source)),
             };
             if walk.position() > limit || end_offset_of(&header) > up_to_offset {
                 break;
@@ -535,7 +535,7 @@ impl Segment {
     }
 
     /// The survey of at least the first `size` bytes.
-    pub(crate) fn survey(&self, size: u64, max_decompressed: usize) -> Result<Survey> {
+    pub(crate) fn survey(&self, size: u64, max_decompressed: usize) -> Result<SegmentTimestamps> {
         let mut survey = self.survey.lock().unwrap_or_else(PoisonError::into_inner);
         survey.extend(self, size, max_decompressed)?;
         Ok(survey.clone())
@@ -549,7 +549,7 @@ impl Segment {
         from: Option<u64>,
         with_unstated: bool,
         size: u64,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<LocatedBatch>> {
         let file = self.file()?;
         let mut walk = match from {
             Some(position) => HeaderWalk::new(&*file, position, size, LOOKUP_WINDOW),
@@ -577,7 +577,7 @@ impl Segment {
             if header.max_timestamp >= timestamp_ms
                 || (with_unstated && lacks_max_timestamp(&header))
             {
-                return Ok(Some(Found { position, header }));
+                return Ok(Some(LocatedBatch { position, header }));
             }
         }
         Ok(None)
@@ -589,7 +589,7 @@ impl Segment {
             Err(Error::Corrupt { .. }) => None,
             found => found?,
         };
-        let is_true = found.is_some_and(|Found { header, .. }| {
+        let is_true = found.is_some_and(|LocatedBatch { header, .. }| {
             end_offset_of(&header) - 1 == time.offset && header.max_timestamp == time.timestamp_ms
         });
         if !is_true {
@@ -606,8 +606,8 @@ impl Segment {
         let file = self.file()?;
         match HeaderWalk::new(&*file, 0, size, BatchHeader::LEN).next() {
             Ok(first) => Ok(first.map(|(_, header)| header.max_timestamp)),
-            Err(Stop::Bad(_)) => Ok(None),
-            Err(Stop::Io(source)) => Err(self.io("read", source)),
+            Err(StopReason::Bad(_)) => Ok(None),
+            Err(StopReason::Io(source)) => Err(self.io("read", source)),
         }
     }
 
@@ -634,7 +634,7 @@ impl Segment {
         file.truncate(size)
             .map_err(|source| self.io("truncate", source))?;
         file.sync().map_err(|source| self.io("sync", source))?;
-        *self.survey.lock().unwrap_or_else(PoisonError::into_inner) = Survey::default();
+        *self.survey.lock().unwrap_or_else(PoisonError::into_inner) = SegmentTimestamps::default();
         self.truncate_indexes(size, end_offset);
         self.truncate_aborted(end_offset)?;
         let from = match self.time_index.last() {

@@ -97,7 +97,7 @@ impl Marker {
 
 /// A transaction that ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub(crate) struct CompletedTxn {
     pub(crate) producer_id: i64,
     pub(crate) first_offset: i64,
     /// The marker's offset.
@@ -106,7 +106,7 @@ pub(crate) struct Ended {
     pub(crate) is_aborted: bool,
 }
 
-impl Ended {
+impl CompletedTxn {
     /// Returns the index entry, if the transaction was aborted.
     pub(crate) fn aborted(self) -> Option<AbortedTransaction> {
         self.is_aborted.then_some(AbortedTransaction {

@@ -37,7 +37,7 @@ mod swap;
 use std::sync::Arc;
 
 use offset_map::OffsetMap;
-use output::Output;
+use output::CleanedSegment;
 pub use pass::Compaction;
 pub(crate) use swap::finish_swaps;
 use swap::{CLEANED, SUFFIXES, SWAP, put_in_place, rename_all};
@@ -95,14 +95,14 @@ pub struct CompactionReport {
 }
 
 /// A closed, cleanable segment and its state.
-type Source = (Arc<Segment>, SegmentState);
+type CleanableSegment = (Arc<Segment>, SegmentState);
 
 /// A compacted segment, ready for [`PartitionLog::swap_in`]. Dropping it removes its files.
 #[derive(Debug)]
 pub struct CompactedSegment {
     sources: Vec<Arc<Segment>>,
     truncations: u64,
-    output: Output,
+    output: CleanedSegment,
 }
 
 impl PartitionLog {
@@ -160,7 +160,7 @@ impl PartitionLog {
     }
 
     /// Returns the first dirty offset and the cleanable segments: flushed, committed and old enough.
-    fn cleanable(&self, now_ms: i64) -> Result<(i64, Vec<Source>)> {
+    fn cleanable(&self, now_ms: i64) -> Result<(i64, Vec<CleanableSegment>)> {
         let min_lag_ms = self.config.compaction.min_lag_ms;
         let active = self.segments.len().saturating_sub(1);
         // A record that supersedes an older one must survive a crash, and so must the marker that commits it.
@@ -251,7 +251,7 @@ impl PartitionLog {
     }
 
     /// Commits the swap by durably renaming the output files.
-    fn decide(&mut self, output: &mut Output) -> Result<()> {
+    fn decide(&mut self, output: &mut CleanedSegment) -> Result<()> {
         let disk = self.pool.disk();
         let base_offset = output.base_offset();
         let swap = |suffix: &str| self.dir.join(file_name(base_offset, suffix) + SWAP);

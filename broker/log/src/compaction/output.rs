@@ -13,7 +13,7 @@ use super::swap::{CLEANED, SUFFIXES};
 use crate::disk::{DiskFile, OpenMode, read_exact_at, write_all_vectored};
 use crate::error::{Error, Result};
 use crate::file_pool::{FilePool, remove_if_there};
-use crate::index::{Entry, OffsetEntry, TimeEntry};
+use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::scan::size_of;
 use crate::segment::{
     LOG_SUFFIX, NewEntries, OFFSET_INDEX_SUFFIX, SegmentState, TIME_INDEX_SUFFIX, file_name,
@@ -25,7 +25,7 @@ const BUFFER: usize = 1 << 20;
 
 /// Removes its files when it is dropped, unless they have been [renamed](Output::keep).
 #[derive(Debug)]
-pub(super) struct Output {
+pub(super) struct CleanedSegment {
     pool: Arc<FilePool>,
     dir: PathBuf,
     base_offset: i64,
@@ -45,7 +45,7 @@ pub(super) struct Output {
     is_kept: bool,
 }
 
-impl Output {
+impl CleanedSegment {
     pub(super) fn create(
         pool: &Arc<FilePool>,
         dir: &Path,
@@ -220,7 +220,11 @@ impl Output {
 }
 
 /// Writes and returns the entries that the format can represent.
-fn write_index<E: Entry>(output: &Output, suffix: &str, entries: &[E]) -> Result<Vec<E>> {
+fn write_index<E: IndexEntry>(
+    output: &CleanedSegment,
+    suffix: &str,
+    entries: &[E],
+) -> Result<Vec<E>> {
     let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
     let mut fitting = Vec::with_capacity(entries.len());
     for entry in entries {
@@ -232,7 +236,7 @@ fn write_index<E: Entry>(output: &Output, suffix: &str, entries: &[E]) -> Result
     Ok(fitting)
 }
 
-fn write_synced(output: &Output, suffix: &str, bytes: &[u8]) -> Result<()> {
+fn write_synced(output: &CleanedSegment, suffix: &str, bytes: &[u8]) -> Result<()> {
     let path = output.path(suffix);
     let io = |source| Error::io("write", &path, source);
     let disk = output.pool.disk();
@@ -241,7 +245,7 @@ fn write_synced(output: &Output, suffix: &str, bytes: &[u8]) -> Result<()> {
     file.sync().map_err(io)
 }
 
-impl Drop for Output {
+impl Drop for CleanedSegment {
     fn drop(&mut self) {
         if self.is_kept {
             return;

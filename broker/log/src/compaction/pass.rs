@@ -10,9 +10,9 @@ use broker_protocol::record::{
 use tracing::warn;
 
 use super::offset_map::OffsetMap;
-use super::output::Output;
-use super::source::{Batches, Item};
-use super::{CompactedSegment, CompactionLimits, CompactionReport, Source};
+use super::output::CleanedSegment;
+use super::source::{Batches, SourceBatch};
+use super::{CleanableSegment, CompactedSegment, CompactionLimits, CompactionReport};
 use crate::config::LogConfig;
 use crate::error::{Error, Result};
 use crate::file_pool::FilePool;
@@ -33,7 +33,7 @@ pub struct Compaction {
     pub(super) limits: CompactionLimits,
     pub(super) now_ms: i64,
     /// The cleanable segments, starting with the log's first.
-    pub(super) sources: Vec<Source>,
+    pub(super) sources: Vec<CleanableSegment>,
     /// All segments of the log, because a transaction's marker may be in a later segment than its records.
     pub(super) segments: Vec<Arc<Segment>>,
     /// The index of the next source to rewrite.
@@ -48,12 +48,12 @@ pub struct Compaction {
     pub(super) map_end: i64,
     pub(super) report: CompactionReport,
     /// `None` while every marker is kept.
-    pub(super) markers: Option<Markers>,
+    pub(super) markers: Option<MarkerState>,
 }
 
 /// The knowledge by which a pass removes transaction markers.
 #[derive(Debug, Default)]
-pub(super) struct Markers {
+pub(super) struct MarkerState {
     /// The offset from which all markers are kept.
     end: i64,
     /// The producers that had a transactional batch since their last marker.
@@ -63,7 +63,7 @@ pub(super) struct Markers {
 }
 
 /// The part of a batch that compaction retains.
-enum Left {
+enum RetainedPart {
     All,
     Some {
         keep: Vec<bool>,
@@ -78,9 +78,9 @@ impl Compaction {
     /// `delete.retention.ms`. Every replica must have the log up to `end`: one that holds a transaction's records and
     /// never gets its marker would misjudge them.
     pub fn remove_markers_below(&mut self, end: i64) {
-        self.markers = Some(Markers {
+        self.markers = Some(MarkerState {
             end,
-            ..Markers::default()
+            ..MarkerState::default()
         });
     }
 
@@ -125,7 +125,7 @@ impl Compaction {
             if next_offset <= self.first_dirty {
                 continue;
             }
-            if let Item::Batch(batch) = item
+            if let SourceBatch::Batch(batch) = item
                 && !batch.header().is_control()
                 && !aborted.holds(batch.header())
                 && let Some(records) = self.decode(&batch)
@@ -175,7 +175,8 @@ impl Compaction {
         while let Some((first, _)) = self.source(self.next) {
             let begin = self.next;
             let interval = self.config.index_interval_bytes;
-            let mut output = Output::create(&self.pool, &self.dir, first.base_offset(), interval)?;
+            let mut output =
+                CleanedSegment::create(&self.pool, &self.dir, first.base_offset(), interval)?;
             let mut kept_whole = true;
             loop {
                 let Some((segment, state)) = self.source(self.next) else {
@@ -218,13 +219,13 @@ impl Compaction {
     }
 
     /// Returns the source at an index, if it begins below the end of the mapped range.
-    fn source(&self, at: usize) -> Option<Source> {
+    fn source(&self, at: usize) -> Option<CleanableSegment> {
         let (segment, state) = self.sources.get(at)?;
         (segment.base_offset() < self.map_end).then(|| (Arc::clone(segment), *state))
     }
 
     /// Returns true if the next source goes into the same output.
-    fn fits(&self, output: &Output) -> bool {
+    fn fits(&self, output: &CleanedSegment) -> bool {
         let Some((_, next)) = self.source(self.next) else {
             return false;
         };
@@ -233,7 +234,7 @@ impl Compaction {
             && next.end_offset - output.base_offset() <= i64::from(i32::MAX)
     }
 
-    fn modified_ms(&self, sources: &[Source]) -> Result<Option<i64>> {
+    fn modified_ms(&self, sources: &[CleanableSegment]) -> Result<Option<i64>> {
         let Some((last, _)) = sources.last() else {
             return Ok(None);
         };
@@ -243,7 +244,7 @@ impl Compaction {
     }
 
     /// Writes the retained data of a segment. Returns true if every batch is unchanged.
-    fn rewrite(&mut self, segment: &Arc<Segment>, output: &mut Output) -> Result<bool> {
+    fn rewrite(&mut self, segment: &Arc<Segment>, output: &mut CleanedSegment) -> Result<bool> {
         let aborted = self.aborted_in(segment)?;
         let mut batches = Batches::new(segment, self.config.max_decompressed_bytes)?;
         let mut as_it_was = true;
@@ -256,20 +257,20 @@ impl Compaction {
                 markers.with_records.insert(header.producer_id);
             }
             match item {
-                Item::Large { header, .. } if aborted.holds(&header) => {
+                SourceBatch::Large { header, .. } if aborted.holds(&header) => {
                     as_it_was &= self.drop_aborted(&header, output)?;
                 }
-                Item::Large { header, position } => {
+                SourceBatch::Large { header, position } => {
                     self.keep_whole(header.base_offset);
                     output.copy(&header, batches.file(), position)?;
                 }
-                Item::Batch(batch) if aborted.holds(batch.header()) => {
+                SourceBatch::Batch(batch) if aborted.holds(batch.header()) => {
                     as_it_was &= self.drop_aborted(batch.header(), output)?;
                 }
-                Item::Batch(batch) if batch.header().is_control() => {
+                SourceBatch::Batch(batch) if batch.header().is_control() => {
                     as_it_was &= self.rewrite_marker(&batch, output)?;
                 }
-                Item::Batch(batch) => {
+                SourceBatch::Batch(batch) => {
                     as_it_was &= self.rewrite_batch(&batch, output, batches.bytes_left())?;
                 }
             }
@@ -278,7 +279,7 @@ impl Compaction {
     }
 
     /// Treats a marker whose transaction has no batch left like a tombstone. Returns true if it is unchanged.
-    fn rewrite_marker(&mut self, batch: &RecordBatch, output: &mut Output) -> Result<bool> {
+    fn rewrite_marker(&mut self, batch: &RecordBatch, output: &mut CleanedSegment) -> Result<bool> {
         let (header, records) = (batch.header(), self.decode(batch));
         let horizon = header.delete_horizon_ms();
         if let (Some(markers), Some(records)) = (&mut self.markers, records)
@@ -315,7 +316,7 @@ impl Compaction {
     fn rewrite_batch(
         &mut self,
         batch: &RecordBatch,
-        output: &mut Output,
+        output: &mut CleanedSegment,
         bytes_left: u64,
     ) -> Result<bool> {
         let header = batch.header();
@@ -327,12 +328,12 @@ impl Compaction {
         let path = output.path(LOG_SUFFIX);
         let malformed = |error| malformed(path.clone(), error);
         let (keep, tombstones) = match self.judge(batch, &records) {
-            Left::All => {
+            RetainedPart::All => {
                 output.append(header, batch.bytes())?;
                 return Ok(true);
             }
-            Left::Some { keep, tombstones } => (keep, tombstones),
-            Left::None => return self.leave_out(header, output),
+            RetainedPart::Some { keep, tombstones } => (keep, tombstones),
+            RetainedPart::None => return self.leave_out(header, output),
         };
         let horizon = self
             .now_ms
@@ -351,14 +352,14 @@ impl Compaction {
     }
 
     /// Drops the records of an aborted transaction.
-    fn drop_aborted(&mut self, header: &BatchHeader, output: &mut Output) -> Result<bool> {
+    fn drop_aborted(&mut self, header: &BatchHeader, output: &mut CleanedSegment) -> Result<bool> {
         self.report.records_removed += u64::try_from(header.records_count).unwrap_or(0);
         self.leave_out(header, output)
     }
 
     /// Drops a batch, except that a producer's last batch is kept empty. Returns true if it was already
     /// empty.
-    fn leave_out(&self, header: &BatchHeader, output: &mut Output) -> Result<bool> {
+    fn leave_out(&self, header: &BatchHeader, output: &mut CleanedSegment) -> Result<bool> {
         let is_last = self.producer_ends.get(&header.producer_id) == Some(&header.next_offset());
         if is_last && header.has_producer_id() {
             let path = output.path(LOG_SUFFIX);
@@ -372,7 +373,7 @@ impl Compaction {
     }
 
     /// Selects the records to retain, by Kafka's rules (`Cleaner.shouldRetainRecord`).
-    fn judge(&mut self, batch: &RecordBatch, records: &Records) -> Left {
+    fn judge(&mut self, batch: &RecordBatch, records: &Records) -> RetainedPart {
         let horizon = batch.header().delete_horizon_ms();
         // An undecodable batch may hold an older record of the key, so the tombstone must stay.
         let keeps_tombstones = self.report.batches_kept_whole > 0
@@ -395,11 +396,11 @@ impl Compaction {
         }
         self.report.records_removed += (keep.len() - kept) as u64;
         if kept == 0 {
-            Left::None
+            RetainedPart::None
         } else if kept == keep.len() && (!tombstones || horizon.is_some()) {
-            Left::All
+            RetainedPart::All
         } else {
-            Left::Some { keep, tombstones }
+            RetainedPart::Some { keep, tombstones }
         }
     }
 

@@ -15,14 +15,14 @@ const CHUNK: usize = 1 << 20;
 
 /// One batch of a segment.
 #[derive(Debug)]
-pub(super) enum Item {
+pub(super) enum SourceBatch {
     /// A batch in memory.
     Batch(RecordBatch),
     /// The position of a batch that is too large to load.
     Large { header: BatchHeader, position: u64 },
 }
 
-impl Item {
+impl SourceBatch {
     pub(super) fn header(&self) -> &BatchHeader {
         match self {
             Self::Batch(batch) => batch.header(),
@@ -78,7 +78,7 @@ impl Batches {
             .corrupt(base_offset, BadBatch { position, reason })
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<Item>> {
+    pub(super) fn next(&mut self) -> Result<Option<SourceBatch>> {
         let left = self.bytes_left();
         if left == 0 {
             return Ok(None);
@@ -92,7 +92,7 @@ impl Batches {
             let position = self.position;
             self.position += size;
             self.ahead = Bytes::new();
-            return Ok(Some(Item::Large { header, position }));
+            return Ok(Some(SourceBatch::Large { header, position }));
         }
         if (self.ahead.len() as u64) < size {
             self.ahead = self.read(size.max(left.min(CHUNK as u64)))?;
@@ -108,6 +108,6 @@ impl Batches {
             .map_err(|error| self.bad(error.to_string()))?;
         self.ahead = self.ahead.slice(batch.bytes().len()..);
         self.position += size;
-        Ok(Some(Item::Batch(batch)))
+        Ok(Some(SourceBatch::Batch(batch)))
     }
 }

@@ -20,7 +20,7 @@ use crate::disk::{Disk, FileInfo};
 use crate::error::{Error, Result};
 use crate::file_pool::remove_if_there;
 use crate::partition_log::WALK_WINDOW;
-use crate::scan::{HeaderWalk, Stop, end_offset_of};
+use crate::scan::{HeaderWalk, StopReason, end_offset_of};
 use crate::segment::{
     LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, base_offset_of, file_name,
 };
@@ -86,8 +86,8 @@ fn end_of(disk: &dyn Disk, path: &Path) -> Result<i64> {
     loop {
         match walk.next() {
             Ok(Some((_, header))) => end_offset = end_offset_of(&header),
-            Ok(None) | Err(Stop::Bad(_)) => return Ok(end_offset),
-            Err(Stop::Io(source)) => return Err(io(source)),
+            Ok(None) | Err(StopReason::Bad(_)) => return Ok(end_offset),
+            Err(StopReason::Io(source)) => return Err(io(source)),
         }
     }
 }

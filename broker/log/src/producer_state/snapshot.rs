@@ -18,7 +18,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Producer, ProducerStates, SentBatch, WINDOW, add_sequence};
+use super::{ProducerEntry, ProducerStates, SentBatch, WINDOW, add_sequence};
 
 const VERSION: i16 = 1;
 /// The position of the first byte that the CRC covers.
@@ -30,7 +30,7 @@ const MAGIC: &[u8] = b"LFWINDOW";
 impl ProducerStates {
     /// The snapshot of these producers. About 220 bytes each.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut producers: Vec<(&i64, &Producer)> = self.producers.iter().collect();
+        let mut producers: Vec<(&i64, &ProducerEntry)> = self.producers.iter().collect();
         producers.sort_unstable_by_key(|(id, _)| **id);
         // More than two billion producers would not fit in memory.
         let count = i32::try_from(producers.len()).unwrap_or(i32::MAX);
@@ -67,7 +67,7 @@ impl ProducerStates {
 
     /// Decodes a snapshot written by logferry or Kafka, or returns the reason that it is invalid.
     pub(crate) fn decode(snapshot: &[u8]) -> Result<Self, String> {
-        let mut fields = Fields(snapshot);
+        let mut fields = FieldReader(snapshot);
         let version = fields.i16().ok_or("it is too short")?;
         if version != VERSION {
             return Err(format!("its version {version} is not {VERSION}"));
@@ -80,7 +80,7 @@ impl ProducerStates {
         Self::decode_body(&mut fields).ok_or_else(|| "its content is invalid".to_owned())
     }
 
-    fn decode_body(fields: &mut Fields<'_>) -> Option<Self> {
+    fn decode_body(fields: &mut FieldReader<'_>) -> Option<Self> {
         let count = usize::try_from(fields.i32()?).ok()?;
         if count > fields.0.len() / ENTRY_LEN {
             return None;
@@ -118,9 +118,9 @@ impl SentBatch {
 }
 
 /// Reads fields from the front; `None` where the bytes end.
-struct Fields<'a>(&'a [u8]);
+struct FieldReader<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     fn take(&mut self, len: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(len)?;
         self.0 = rest;
@@ -147,7 +147,7 @@ impl<'a> Fields<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
-    fn kafkas_producer(&mut self) -> Option<(i64, Producer)> {
+    fn kafkas_producer(&mut self) -> Option<(i64, ProducerEntry)> {
         let id = self.i64().filter(|id| *id >= 0)?;
         let epoch = self.i16()?;
         let last_sequence = self.i32()?;
@@ -171,7 +171,7 @@ impl<'a> Fields<'a> {
             };
             batches.push_back(last.possible()?);
         }
-        let producer = Producer {
+        let producer = ProducerEntry {
             epoch,
             batches,
             seen_ms: timestamp_ms,
@@ -214,14 +214,14 @@ mod tests {
             end_offset: i64::from(n) * 100 + 10,
             timestamp_ms: 1_000 + i64::from(n),
         };
-        let full = Producer {
+        let full = ProducerEntry {
             epoch: 3,
             batches: (4..9).map(sent).collect(),
             seen_ms: 77,
             transaction: Some(640),
             coordinator_epoch: 12,
         };
-        let fenced = Producer {
+        let fenced = ProducerEntry {
             epoch: 9,
             batches: VecDeque::new(),
             seen_ms: 78,

@@ -24,8 +24,8 @@ use uuid::Uuid;
 use crate::disk::{OpenMode, write_all_vectored};
 use crate::error::Result;
 use crate::recovery::RecoveryReport;
-use crate::recovery::load::Loading;
-use crate::scan::{BadBatch, CheckedWalk, Stop, end_offset_of, find_sound, is_sound};
+use crate::recovery::load::SegmentLoader;
+use crate::scan::{BadBatch, CheckedWalk, StopReason, end_offset_of, find_sound, is_sound};
 use crate::segment::{LOG_SUFFIX, SegmentState, file_name};
 
 /// Bytes copied at once.
@@ -36,7 +36,7 @@ const LENGTH_FROM: u64 = 12;
 
 /// The state of a segment's tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum TailState {
     /// A complete batch, or a torn write that is truncated.
     WithABatch,
     /// Corrupt bytes that are set aside and then truncated.
@@ -47,7 +47,7 @@ pub(super) enum End {
 
 /// The reason that a walk cannot continue.
 #[derive(Debug)]
-pub(super) enum Trouble {
+pub(super) enum ScanFault {
     /// No batch begins here.
     NoBatch(BadBatch),
     /// The batch here begins at this offset, below the end of the one before.
@@ -56,34 +56,34 @@ pub(super) enum Trouble {
 
 /// The state from before the most recently accepted batch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Newest {
+pub(super) struct LastBatchRollback {
     pub(super) before: SegmentState,
     pub(super) made: (usize, usize),
     pub(super) confirmed: (usize, usize),
     pub(super) after_gap: bool,
 }
 
-impl Loading {
+impl SegmentLoader {
     /// Returns true if the log may end in this segment, so that its end must be certain.
     pub(super) fn may_end_here(&self) -> bool {
         self.is_checked() || self.next_base.is_none()
     }
 
     /// Detects a batch that begins below the end of the previous one.
-    pub(super) fn goes_back(&self, position: u64, header: &BatchHeader) -> Option<Trouble> {
+    pub(super) fn goes_back(&self, position: u64, header: &BatchHeader) -> Option<ScanFault> {
         let (base_offset, end_offset) = (header.base_offset, self.state.end_offset);
         (base_offset < end_offset && self.may_end_here()).then(|| {
             let reason = format!("offset {base_offset} follows {}", end_offset - 1);
-            Trouble::GoesBack(BadBatch { position, reason }, base_offset)
+            ScanFault::GoesBack(BadBatch { position, reason }, base_offset)
         })
     }
 
     /// Resumes after a corrupt region. Returns false if the segment ends here.
-    pub(super) fn step_over(&mut self, trouble: Trouble) -> Result<bool> {
+    pub(super) fn step_over(&mut self, trouble: ScanFault) -> Result<bool> {
         let bad = self.blame(trouble)?;
         if self.is_torn() {
             if self.next_sound(bad.position, i64::MAX)?.is_some() {
-                self.end = End::SetAside;
+                self.end = TailState::SetAside;
             }
             self.bad = Some(bad);
             return Ok(false);
@@ -98,10 +98,10 @@ impl Loading {
         if self.next_base.is_some() {
             self.damaged.push(bad);
             self.state.size = self.found.len;
-            self.end = End::Damaged;
+            self.end = TailState::Damaged;
         } else {
             self.bad = Some(bad);
-            self.end = End::SetAside;
+            self.end = TailState::SetAside;
         }
         Ok(false)
     }
@@ -112,10 +112,10 @@ impl Loading {
     }
 
     /// Locates the corruption: either here or in the previous batch, which is then discarded.
-    fn blame(&mut self, trouble: Trouble) -> Result<BadBatch> {
+    fn blame(&mut self, trouble: ScanFault) -> Result<BadBatch> {
         let (bad, base_offset) = match trouble {
-            Trouble::NoBatch(bad) => (bad, None),
-            Trouble::GoesBack(bad, base_offset) => (bad, Some(base_offset)),
+            ScanFault::NoBatch(bad) => (bad, None),
+            ScanFault::GoesBack(bad, base_offset) => (bad, Some(base_offset)),
         };
         let Some(newest) = self.newest else {
             return Ok(bad);
@@ -127,8 +127,8 @@ impl Loading {
         let leapt = newest.after_gap && base_offset.is_some_and(|at| at >= before.end_offset);
         let position = before.size;
         let bad = match CheckedWalk::new(&*self.file, position, self.found.len).next() {
-            Err(Stop::Io(source)) => return Err(self.segment.io("read", source)),
-            Err(Stop::Bad(newest)) => newest,
+            Err(StopReason::Io(source)) => return Err(self.segment.io("read", source)),
+            Err(StopReason::Bad(newest)) => newest,
             Ok(_) if leapt => BadBatch {
                 position,
                 reason: bad.reason,
@@ -171,7 +171,7 @@ impl Loading {
     /// Durably copies the bytes to be truncated to a separate file. If that fails, corrupt fsynced data stays
     /// in place.
     pub(super) fn set_aside(&mut self, dir: &Path, report: &mut RecoveryReport) {
-        if self.end != End::SetAside {
+        if self.end != TailState::SetAside {
             return;
         }
         let unique = Uuid::new_v4();
@@ -191,7 +191,7 @@ impl Loading {
                 }
                 self.damaged.extend(self.bad.take());
                 self.state.size = self.found.len;
-                self.end = End::Damaged;
+                self.end = TailState::Damaged;
             }
         }
     }

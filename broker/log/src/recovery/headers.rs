@@ -8,13 +8,13 @@ use tracing::warn;
 
 use crate::error::{Error, Result};
 use crate::partition_log::WALK_WINDOW;
-use crate::scan::{HeaderWalk, Stop, end_offset_of};
+use crate::scan::{HeaderWalk, StopReason, end_offset_of};
 use crate::segment::Segment;
 use crate::transactions::control_at;
 
 /// The result of walking a segment's headers.
 #[derive(Debug, Default)]
-pub(crate) struct Walked {
+pub(crate) struct HeaderScan {
     /// Bytes walked over.
     pub(crate) bytes: u64,
     /// Corrupt regions: segment, byte position, reason.
@@ -27,8 +27,8 @@ pub(crate) fn walk_headers(
     segment: &Arc<Segment>,
     from: i64,
     mut take: impl FnMut(&BatchHeader, Option<ControlRecord>),
-) -> Result<Walked> {
-    let mut walked = Walked::default();
+) -> Result<HeaderScan> {
+    let mut walked = HeaderScan::default();
     let state = segment.state();
     if state.end_offset <= from {
         return Ok(walked);
@@ -59,8 +59,8 @@ pub(crate) fn walk_headers(
                 }
             }
             Ok(None) => break,
-            Err(Stop::Io(source)) => return Err(segment.io("read", source)),
-            Err(Stop::Bad(bad)) => {
+            Err(StopReason::Io(source)) => return Err(segment.io("read", source)),
+            Err(StopReason::Bad(bad)) => {
                 let path = segment.path().to_owned();
                 warn!(
                     path = %path.display(), position = bad.position, reason = %bad.reason,

@@ -1,6 +1,6 @@
 //! Loads one segment, from its indexes where they are trusted and from its batches otherwise.
 //!
-//! [`Loading::run`] only reads, so segments may be loaded in any order. [`Loading::settle`] then writes the
+//! [`SegmentLoader::run`] only reads, so segments may be loaded in any order. [`SegmentLoader::settle`] then writes the
 //! repairs.
 
 use std::io::{self, IoSlice};
@@ -15,8 +15,8 @@ use crate::error::{Result, has_no_room};
 use crate::index::{OffsetEntry, TimeEntry};
 use crate::partition_log::WALK_WINDOW;
 use crate::recovery::RecoveryReport;
-use crate::recovery::damage::{COPY_WINDOW, End, Newest, Trouble};
-use crate::scan::{BadBatch, CheckedWalk, HeaderWalk, Stop, end_offset_of};
+use crate::recovery::damage::{COPY_WINDOW, LastBatchRollback, ScanFault, TailState};
+use crate::scan::{BadBatch, CheckedWalk, HeaderWalk, StopReason, end_offset_of};
 use crate::segment::{NewEntries, Segment, SegmentState, batch_at};
 
 /// A segment file in the directory.
@@ -40,7 +40,7 @@ impl FoundSegment {
 
 /// The trusted part of a segment.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Belief {
+pub(super) enum TrustedPrefix {
     /// All of it: it has been synced, with its indexes.
     Whole,
     /// Batches that end at or below `recovery_point`, and index entries below `indexed`, which is not above it.
@@ -49,12 +49,12 @@ pub(super) enum Belief {
 
 /// A segment being loaded.
 #[derive(Debug)]
-pub(super) struct Loading {
+pub(super) struct SegmentLoader {
     pub(super) segment: Arc<Segment>,
     pub(super) found: FoundSegment,
     /// The next segment's base offset; `None` for the last segment.
     pub(super) next_base: Option<i64>,
-    belief: Belief,
+    belief: TrustedPrefix,
     /// Offsets below have been synced.
     pub(super) synced_to: i64,
     index_interval: u64,
@@ -63,15 +63,15 @@ pub(super) struct Loading {
     /// The point at which the log must be truncated.
     pub(super) bad: Option<BadBatch>,
     /// The state of the segment's tail.
-    pub(super) end: End,
+    pub(super) end: TailState,
     /// The corrupt regions in trusted data.
     pub(super) damaged: Vec<BadBatch>,
     /// The last accepted batch, which is discarded if the next one shows it to be corrupt.
-    pub(super) newest: Option<Newest>,
+    pub(super) newest: Option<LastBatchRollback>,
     /// The correct index entries for the batches examined so far.
     pub(super) made: NewEntries,
-    pub(super) offsets: Claims<OffsetEntry>,
-    pub(super) times: Claims<TimeEntry>,
+    pub(super) offsets: IndexChecker<OffsetEntry>,
+    pub(super) times: IndexChecker<TimeEntry>,
     /// The position from which data may not have been fsynced.
     unsynced_from: Option<u64>,
     bytes_scanned: u64,
@@ -82,14 +82,14 @@ pub(super) struct Loading {
 
 /// Entries of an index file, ticked off while walking over the batches they should point to.
 #[derive(Debug)]
-pub(super) struct Claims<E> {
+pub(super) struct IndexChecker<E> {
     entries: Vec<E>,
     pub(super) confirmed: usize,
     /// True if the file must be rebuilt.
     needs_rebuild: bool,
 }
 
-impl<E: Copy> Claims<E> {
+impl<E: Copy> IndexChecker<E> {
     fn none() -> Self {
         Self {
             entries: Vec::new(),
@@ -110,19 +110,19 @@ impl<E: Copy> Claims<E> {
     }
 }
 
-impl Loading {
+impl SegmentLoader {
     pub(super) fn new(
         segment: Arc<Segment>,
         found: FoundSegment,
         next_base: Option<i64>,
-        belief: Belief,
+        belief: TrustedPrefix,
         recovery_point: i64,
         index_interval: u64,
     ) -> Result<Self> {
         let synced_to = match belief {
-            Belief::Below { .. } => recovery_point,
+            TrustedPrefix::Below { .. } => recovery_point,
             // After a clean shutdown without a recovery point, the fsynced extent is unknown.
-            Belief::Whole => next_base.unwrap_or(if recovery_point > 0 {
+            TrustedPrefix::Whole => next_base.unwrap_or(if recovery_point > 0 {
                 recovery_point
             } else {
                 i64::MAX
@@ -130,7 +130,7 @@ impl Loading {
         };
         Ok(Self {
             synced_to,
-            end: End::WithABatch,
+            end: TailState::WithABatch,
             newest: None,
             file: segment.file()?,
             segment,
@@ -142,8 +142,8 @@ impl Loading {
             bad: None,
             damaged: Vec::new(),
             made: NewEntries::default(),
-            offsets: Claims::none(),
-            times: Claims::none(),
+            offsets: IndexChecker::none(),
+            times: IndexChecker::none(),
             unsynced_from: None,
             bytes_scanned: 0,
             batches_scanned: 0,
@@ -155,8 +155,8 @@ impl Loading {
     /// Reads the segment's state. Writes nothing.
     pub(super) fn run(&mut self) -> Result<()> {
         match self.belief {
-            Belief::Whole => self.believe()?,
-            Belief::Below {
+            TrustedPrefix::Whole => self.believe()?,
+            TrustedPrefix::Below {
                 recovery_point,
                 indexed,
             } => self.check(recovery_point, indexed)?,
@@ -169,7 +169,7 @@ impl Loading {
 
     /// Returns true if part of the segment is untrusted.
     pub(super) fn is_checked(&self) -> bool {
-        matches!(self.belief, Belief::Below { .. })
+        matches!(self.belief, TrustedPrefix::Below { .. })
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -227,7 +227,7 @@ impl Loading {
         self.made = NewEntries::default();
         self.damaged.clear();
         self.bad = None;
-        self.end = End::WithABatch;
+        self.end = TailState::WithABatch;
         self.newest = None;
         self.walk(i64::MAX, None)?;
         Ok(())
@@ -303,7 +303,7 @@ impl Loading {
         loop {
             let trouble = match walk.next().and_then(|next| self.within_reach(next)) {
                 Ok(None) => break,
-                Err(Stop::Bad(_)) if first.is_some() => return Ok(false),
+                Err(StopReason::Bad(_)) if first.is_some() => return Ok(false),
                 Ok(Some((position, header))) => {
                     if first.is_some_and(|first| first.offset + 1 != end_offset_of(&header)) {
                         return Ok(false);
@@ -320,8 +320,8 @@ impl Loading {
                         Some(trouble) => trouble,
                     }
                 }
-                Err(Stop::Io(source)) => return Err(self.segment.io("read", source)),
-                Err(Stop::Bad(bad)) => Trouble::NoBatch(bad),
+                Err(StopReason::Io(source)) => return Err(self.segment.io("read", source)),
+                Err(StopReason::Bad(bad)) => ScanFault::NoBatch(bad),
             };
             if !self.step_over(trouble)? {
                 break;
@@ -337,7 +337,7 @@ impl Loading {
     fn within_reach(
         &self,
         next: Option<(u64, BatchHeader)>,
-    ) -> Result<Option<(u64, BatchHeader)>, Stop> {
+    ) -> Result<Option<(u64, BatchHeader)>, StopReason> {
         if let Some((position, header)) = &next {
             let (first, last) = (self.found.base_offset, header.last_offset());
             if last.saturating_sub(first) > i64::from(i32::MAX) {
@@ -345,7 +345,7 @@ impl Loading {
                 let reason = format!(
                     "the batch ends at offset {last}, too far from the segment's base offset {first}"
                 );
-                return Err(Stop::Bad(BadBatch { position, reason }));
+                return Err(StopReason::Bad(BadBatch { position, reason }));
             }
         }
         Ok(next)
@@ -368,8 +368,8 @@ impl Loading {
                     }
                     Some(trouble) => trouble,
                 },
-                Err(Stop::Io(source)) => return Err(self.segment.io("read", source)),
-                Err(Stop::Bad(bad)) => Trouble::NoBatch(bad),
+                Err(StopReason::Io(source)) => return Err(self.segment.io("read", source)),
+                Err(StopReason::Bad(bad)) => ScanFault::NoBatch(bad),
             };
             if !self.step_over(trouble)? {
                 break;
@@ -387,7 +387,7 @@ impl Loading {
             offset: end_offset_of(header) - 1,
             position: self.state.size,
         };
-        self.newest = Some(Newest {
+        self.newest = Some(LastBatchRollback {
             before: self.state,
             made: (self.made.offsets.len(), self.made.times.len()),
             confirmed: (self.offsets.confirmed, self.times.confirmed),
@@ -412,7 +412,7 @@ impl Loading {
                 .truncate(self.state.size)
                 .map_err(|source| segment.io("truncate", source))?;
         }
-        let checked = matches!(self.belief, Belief::Below { .. });
+        let checked = matches!(self.belief, TrustedPrefix::Below { .. });
         if checked {
             self.offsets.needs_rebuild |= !self.offsets.hold();
             self.times.needs_rebuild |= !self.times.hold();

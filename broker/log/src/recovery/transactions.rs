@@ -14,7 +14,7 @@ use tracing::warn;
 
 use super::{Recovery, walk_headers};
 use crate::error::Result;
-use crate::transactions::Ended;
+use crate::transactions::CompletedTxn;
 
 impl Recovery<'_> {
     /// Adopts the entries for markers below the snapshot that recovery starts from.
@@ -48,7 +48,7 @@ impl Recovery<'_> {
             let walked = walk_headers(before, from, |header, control| {
                 let ended = producers.record(header, control, header.max_timestamp);
                 let ended = ended.filter(|ended| here.contains(&ended.last_offset));
-                aborted.extend(ended.and_then(Ended::aborted));
+                aborted.extend(ended.and_then(CompletedTxn::aborted));
             })?;
             self.report.bytes_walked += walked.bytes;
         }

@@ -4,7 +4,7 @@
 //! batches, and a mirror copies them unchanged. The time index misses their records, so lookups by time and retention
 //! also consult a survey of the segment, which is kept in memory.
 //!
-//! A survey reads every header of its segment. [`Suspect`] limits it to the offsets that may hold such a batch, and a
+//! A survey reads every header of its segment. [`UncheckedOffsets`] limits it to the offsets that may hold such a batch, and a
 //! checkpoint carries the start of that range over restarts: a log without such batches is surveyed once.
 
 use std::ops::Range;
@@ -14,7 +14,7 @@ use broker_protocol::record::{BatchHeader, RecordBatch, TimestampType};
 
 use crate::disk::{DiskFile, read_exact_at};
 use crate::error::Result;
-use crate::scan::{HeaderWalk, Stop};
+use crate::scan::{HeaderWalk, StopReason};
 use crate::segment::Segment;
 
 /// Bytes of log that one entry of a survey covers.
@@ -33,9 +33,9 @@ pub fn lacks_max_timestamp(header: &BatchHeader) -> bool {
 
 /// The offsets of a log that may hold a batch without a max timestamp.
 #[derive(Debug)]
-pub(crate) struct Suspect(Mutex<Range<i64>>);
+pub(crate) struct UncheckedOffsets(Mutex<Range<i64>>);
 
-impl Suspect {
+impl UncheckedOffsets {
     pub(crate) fn new(offsets: Range<i64>) -> Self {
         Self(Mutex::new(offsets))
     }
@@ -70,14 +70,14 @@ impl Suspect {
 
 /// The unstated times of one segment.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Survey {
+pub(crate) struct SegmentTimestamps {
     /// Bytes that have been surveyed.
     size: u64,
     /// The position of a batch, and the largest unstated time from there to the next entry.
     steps: Vec<(u64, i64)>,
 }
 
-impl Survey {
+impl SegmentTimestamps {
     pub(crate) fn largest_ms(&self) -> Option<i64> {
         self.steps.iter().map(|(_, time_ms)| *time_ms).max()
     }
@@ -113,8 +113,8 @@ impl Survey {
                     );
                 }
                 Ok(_) => {}
-                Err(Stop::Io(source)) => return Err(segment.io("read", source)),
-                Err(Stop::Bad(bad)) => {
+                Err(StopReason::Io(source)) => return Err(segment.io("read", source)),
+                Err(StopReason::Bad(bad)) => {
                     let next = segment.resync(bad.position, size)?;
                     let position = next.map_or(size, |(position, _)| position);
                     walk = HeaderWalk::new(&*file, position, size, WINDOW);
