@@ -9,7 +9,7 @@ use std::fmt;
 
 /// The retry class of a code.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Class {
+enum RetryClass {
     /// The same request will fail again.
     Fatal,
     /// The same request may succeed later.
@@ -60,10 +60,10 @@ macro_rules! error_codes {
                 }
             }
 
-            const fn class(self) -> Class {
+            const fn class(self) -> RetryClass {
                 match self {
-                    $(Self::$variant => Class::$class,)+
-                    Self::Unknown(_) => Class::Fatal,
+                    $(Self::$variant => RetryClass::$class,)+
+                    Self::Unknown(_) => RetryClass::Fatal,
                 }
             }
         }
@@ -224,12 +224,12 @@ impl ErrorCode {
 
     /// Returns true if the same request may succeed later. False for success and for unknown codes.
     pub const fn retriable(self) -> bool {
-        matches!(self.class(), Class::Retry | Class::Refresh)
+        matches!(self.class(), RetryClass::Retry | RetryClass::Refresh)
     }
 
     /// Returns true if the client's metadata is out of date and must be fetched before the retry.
     pub const fn refreshes_metadata(self) -> bool {
-        matches!(self.class(), Class::Refresh)
+        matches!(self.class(), RetryClass::Refresh)
     }
 }
 

@@ -56,9 +56,9 @@ pub(super) const MAGIC_AT: usize = 16;
 pub(super) const CRC_FROM: usize = 21;
 
 /// Reads big-endian fields one after the other.
-struct Fields<'a>(&'a [u8]);
+struct FieldReader<'a>(&'a [u8]);
 
-impl Fields<'_> {
+impl FieldReader<'_> {
     #[inline]
     fn next<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (field, rest) = self.0.split_first_chunk::<N>()?;
@@ -98,7 +98,7 @@ impl BatchHeader {
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
-        let mut fields = Fields(bytes);
+        let mut fields = FieldReader(bytes);
         Some(Self {
             base_offset: i64::from_be_bytes(fields.next()?),
             batch_length: i32::from_be_bytes(fields.next()?),
