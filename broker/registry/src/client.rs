@@ -64,7 +64,7 @@ pub struct RegistryClient {
 /// A schema as Confluent's interface returns it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Stored {
+struct ConfluentSchema {
     schema: String,
     subject: Option<String>,
     schema_type: Option<String>,
@@ -76,23 +76,23 @@ struct Stored {
 /// A reference as Apicurio's interface returns it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Artifact {
+struct ApicurioReference {
     group_id: Option<String>,
     artifact_id: String,
     version: String,
 }
 
 /// One schema and its references. They are reversed, so that `pop` yields them in order.
-struct Part {
+struct FetchedSchema {
     text: String,
-    references: Vec<Link>,
+    references: Vec<PendingReference>,
 }
 
 /// A schema, the reason that it is unusable, or `None` if the registry lacks it.
-type FoundPart = Result<Option<Result<Part, String>>, Error>;
+type FoundPart = Result<Option<Result<FetchedSchema, String>>, Error>;
 
 /// A reference that is still to be fetched.
-struct Link {
+struct PendingReference {
     /// Of all references with one name, only the first counts.
     name: String,
     path: String,
@@ -224,12 +224,12 @@ impl RegistryClient {
         Ok(stored.map(|stored| stored.into_part(context)))
     }
 
-    async fn under(&self, id: i64, subject: &str) -> Result<Option<Stored>, Error> {
+    async fn under(&self, id: i64, subject: &str) -> Result<Option<ConfluentSchema>, Error> {
         let path = match subject {
             "" => format!("/schemas/ids/{id}"),
             _ => format!("/schemas/ids/{id}?subject={}", escaped(subject)),
         };
-        let stored: Option<Stored> = self.http().json(&path, None).await?;
+        let stored: Option<ConfluentSchema> = self.http().json(&path, None).await?;
         let context = context_of(subject);
         match stored.as_ref().and_then(|stored| stored.subject.as_deref()) {
             Some(found) if !context.is_empty() && context_of(found) != context => {
@@ -263,7 +263,7 @@ impl RegistryClient {
                 problem,
             };
             let path = format!("/subjects/{}/versions/{wanted}", escaped(subject));
-            let stored: Option<Stored> = self.http().json(&path, None).await?;
+            let stored: Option<ConfluentSchema> = self.http().json(&path, None).await?;
             let stored = stored
                 .ok_or_else(|| unusable(format!("the registry has no version `{wanted}` of it")))?;
             // For a subject of the default context, Confluent's registry also answers with a namesake in another one.
@@ -336,7 +336,7 @@ impl RegistryClient {
     }
 
     /// Fetches the references of `root`, each after its own, in the order of Confluent's resolver.
-    async fn resolve_references(&self, root: Part) -> Result<Lookup, Error> {
+    async fn resolve_references(&self, root: FetchedSchema) -> Result<Lookup, Error> {
         let (mut seen, mut bytes) = (HashSet::new(), root.text.len());
         let (mut open, mut done) = (vec![root], Vec::new());
         while let Some(part) = open.last_mut() {
@@ -348,7 +348,7 @@ impl RegistryClient {
             }
             match part.references.pop() {
                 None => done.extend(open.pop().map(|part| part.text)),
-                Some(Link {
+                Some(PendingReference {
                     name,
                     path,
                     context,
@@ -376,11 +376,11 @@ impl RegistryClient {
         if self.settings.kind != RegistryKind::Confluent {
             return Ok(self.artifact(path).await?.map(Ok));
         }
-        let stored = self.http().json::<Stored>(path, None).await?;
+        let stored = self.http().json::<ConfluentSchema>(path, None).await?;
         Ok(stored.map(|stored| stored.into_part(context)))
     }
 
-    async fn artifact(&self, path: &str) -> Result<Option<Part>, Error> {
+    async fn artifact(&self, path: &str) -> Result<Option<FetchedSchema>, Error> {
         let is_version =
             path.starts_with("/groups/") && self.settings.kind == RegistryKind::Apicurio3;
         let content = format!("{path}{}", if is_version { "/content" } else { "" });
@@ -388,7 +388,7 @@ impl RegistryClient {
             return Ok(None);
         };
         // A complete schema needs no second request.
-        let references: Vec<Artifact> = match SchemaText::new(text.clone()).parse() {
+        let references: Vec<ApicurioReference> = match SchemaText::new(text.clone()).parse() {
             Ok(_) => Vec::new(),
             Err(_) => self
                 .http()
@@ -396,31 +396,31 @@ impl RegistryClient {
                 .await?
                 .unwrap_or_default(),
         };
-        let link = |artifact: &Artifact| {
+        let link = |artifact: &ApicurioReference| {
             let group = escaped(artifact.group_id.as_deref().unwrap_or("default"));
             let (name, version) = (escaped(&artifact.artifact_id), escaped(&artifact.version));
             let path = format!("/groups/{group}/artifacts/{name}/versions/{version}");
-            Link {
+            PendingReference {
                 name: path.clone(),
                 path,
                 context: String::new(),
             }
         };
         let references = references.iter().rev().map(link).collect();
-        Ok(Some(Part { text, references }))
+        Ok(Some(FetchedSchema { text, references }))
     }
 }
 
-impl Stored {
+impl ConfluentSchema {
     /// `context` is the schema's own, unless the answer names its subject.
-    fn into_part(self, context: &str) -> Result<Part, String> {
+    fn into_part(self, context: &str) -> Result<FetchedSchema, String> {
         if let Some(other) = self.schema_type.filter(|found| found != "AVRO") {
             return Err(format!("it is a {other} schema, not Avro"));
         }
         let context = self.subject.as_deref().map_or(context, context_of);
         let link = |reference: &Reference| {
             let subject = qualified(&reference.subject, context);
-            Link {
+            PendingReference {
                 name: reference.name.clone(),
                 path: format!(
                     "/subjects/{}/versions/{}?deleted=true",
@@ -430,7 +430,7 @@ impl Stored {
                 context: context_of(&subject).to_owned(),
             }
         };
-        Ok(Part {
+        Ok(FetchedSchema {
             text: self.schema,
             references: self.references.iter().flatten().rev().map(link).collect(),
         })

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use super::{Error, RegistryClient, Stored, escaped};
+use super::{ConfluentSchema, Error, RegistryClient, escaped};
 use crate::Reference;
 use crate::subject::context_of;
 
@@ -80,7 +80,7 @@ impl RegistryClient {
         let versions = self.versions(&subject, version).await?;
         let wanted = version.map_or_else(|| "latest".to_owned(), |number| number.to_string());
         let path = format!("/subjects/{}/versions/{wanted}", escaped(&subject));
-        let stored: Stored = self.about(&subject, &path, None).await?;
+        let stored: ConfluentSchema = self.about(&subject, &path, None).await?;
         let path = format!("/config/{}?defaultToGlobal=true", escaped(&subject));
         let config: Value = self.http().json(&path, None).await?.unwrap_or_default();
         Ok(SubjectDescription {

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use self::settings::Setting;
 use super::catalog::{Catalog, OnConflict, Version};
-use super::records::Change;
+use super::records::CatalogChange;
 use crate::subject::{context_named, context_of, join, qualified};
 
 /// A request with its path and query decoded.
@@ -31,9 +31,9 @@ pub(super) struct Request {
 
 /// The body of a response, and the records that must be stored before it is sent.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct ApiResponse {
     pub(super) body: Value,
-    pub(super) changes: Vec<Change>,
+    pub(super) changes: Vec<CatalogChange>,
     pub(super) on_conflict: OnConflict,
     /// True if the subject lacks the schema and another one has supplied it. A newer catalog may answer differently.
     pub(super) is_fallback: bool,
@@ -41,37 +41,37 @@ pub(super) struct Answer {
 
 /// An error response. The code is Confluent's, and begins with the HTTP status.
 #[derive(Debug, Clone)]
-pub(super) struct Refusal {
+pub(super) struct ApiError {
     pub(super) code: u32,
     pub(super) message: String,
 }
 
-type Answered = Result<Answer, Refusal>;
+type ApiResult = Result<ApiResponse, ApiError>;
 
 /// A request in front of the catalog.
 #[derive(Clone, Copy)]
-struct Call<'a> {
+struct ApiCall<'a> {
     catalog: &'a Catalog,
     request: &'a Request,
     budget: &'a RefCell<Budget>,
 }
 
-pub(super) fn answer(catalog: &Catalog, request: &Request) -> Answered {
+pub(super) fn answer(catalog: &Catalog, request: &Request) -> ApiResult {
     let budget = &RefCell::default();
-    let answered = route(Call {
+    let answered = route(ApiCall {
         catalog,
         request,
         budget,
     });
     // If the budget ran out, the answer is unreliable.
     let within = budget.borrow().check();
-    within.map_err(|over| Refusal::new(42201, format!(
+    within.map_err(|over| ApiError::new(42201, format!(
         "Invalid schema: {over}; simplify its defaults and unions, or choose a level that compares fewer versions"
     )))?;
     answered
 }
 
-fn route(call: Call<'_>) -> Answered {
+fn route(call: ApiCall<'_>) -> ApiResult {
     let request = call.request;
     let path: Vec<_> = request.path.iter().map(String::as_str).collect();
     match (request.method.as_str(), path.as_slice()) {
@@ -80,9 +80,9 @@ fn route(call: Call<'_>) -> Answered {
         ("GET", ["schemas"]) => Ok(call.schemas().into()),
         ("GET", ["schemas", "types"]) => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
         ("GET", ["schemas", "ids", id, part @ ..]) => call.by_id(id, part),
-        ("GET", ["schemas", "guids", guid]) => call.by_guid(guid).map(Answer::from),
+        ("GET", ["schemas", "guids", guid]) => call.by_guid(guid).map(ApiResponse::from),
         ("GET", ["subjects"]) => Ok(call.subjects().into()),
-        ("GET", ["subjects", subject, "versions"]) => call.numbers(subject).map(Answer::from),
+        ("GET", ["subjects", subject, "versions"]) => call.numbers(subject).map(ApiResponse::from),
         ("GET", ["subjects", subject, "versions", version, part @ ..]) => {
             call.by_version(subject, version, part)
         }
@@ -99,7 +99,7 @@ fn route(call: Call<'_>) -> Answered {
             ],
         ) if version.len() < 2 => call
             .test(subject, version.first().copied())
-            .map(Answer::from),
+            .map(ApiResponse::from),
         ("DELETE", ["subjects", subject]) => call.delete_subject(subject),
         ("DELETE", ["subjects", subject, "versions", version]) => {
             call.delete_version(subject, version)
@@ -108,15 +108,15 @@ fn route(call: Call<'_>) -> Answered {
         (_, ["config", subject]) => call.setting(Setting::Config, Some(subject)),
         (_, ["mode"]) => call.setting(Setting::Mode, None),
         (_, ["mode", subject]) => call.setting(Setting::Mode, Some(subject)),
-        _ => Err(Refusal::no_page()),
+        _ => Err(ApiError::no_page()),
     }
 }
 
 impl Request {
-    pub(super) fn new(method: Method, uri: &Uri) -> Result<Self, Refusal> {
+    pub(super) fn new(method: Method, uri: &Uri) -> Result<Self, ApiError> {
         let decode = |text: &str| match percent_decode_str(text).decode_utf8() {
             Ok(text) => Ok(text.into_owned()),
-            Err(_) => Err(Refusal::new(400, "the URL is not UTF-8")),
+            Err(_) => Err(ApiError::new(400, "the URL is not UTF-8")),
         };
         let pair = |pair: &str| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -150,7 +150,7 @@ impl Request {
                 .unwrap_or_default()
                 .split('&')
                 .map(pair)
-                .collect::<Result<_, Refusal>>()?,
+                .collect::<Result<_, ApiError>>()?,
             body: Bytes::new(),
         })
     }
@@ -188,19 +188,19 @@ impl Request {
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    fn json(&self) -> Result<Value, Refusal> {
+    fn json(&self) -> Result<Value, ApiError> {
         let body = broker_client::protocol::saved_text::bytes_without_bom(&self.body);
         serde_json::from_slice(body)
-            .map_err(|error| Refusal::new(400, format!("the body is not JSON: {error}")))
+            .map_err(|error| ApiError::new(400, format!("the body is not JSON: {error}")))
     }
 }
 
-impl<'a> Call<'a> {
+impl<'a> ApiCall<'a> {
     /// The versions of a subject that has some.
-    fn versions(self, subject: &str, with_deleted: bool) -> Result<Vec<&'a Version>, Refusal> {
+    fn versions(self, subject: &str, with_deleted: bool) -> Result<Vec<&'a Version>, ApiError> {
         let versions = self.catalog.versions(subject, with_deleted);
         if versions.is_empty() {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 40401,
                 format!("Subject '{subject}' not found."),
             ));
@@ -213,8 +213,8 @@ impl<'a> Call<'a> {
     fn in_any_context(
         self,
         subject: &str,
-        search: impl Fn(&str) -> Result<&'a Version, Refusal>,
-    ) -> Result<&'a Version, Refusal> {
+        search: impl Fn(&str) -> Result<&'a Version, ApiError>,
+    ) -> Result<&'a Version, ApiError> {
         let found = search(subject);
         if found.is_ok() || !context_of(subject).is_empty() {
             return found;
@@ -231,13 +231,13 @@ impl<'a> Call<'a> {
         subject: &str,
         wanted: &str,
         with_deleted: bool,
-    ) -> Result<&'a Version, Refusal> {
+    ) -> Result<&'a Version, ApiError> {
         let number = match wanted.trim().parse::<i32>() {
             Ok(number @ 1..) => Some(number),
             Ok(-1) => None,
             _ if wanted.eq_ignore_ascii_case("latest") => None,
             _ => {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     42202,
                     format!("`{wanted}` is not a version: use 1 or more, or latest"),
                 ));
@@ -246,18 +246,18 @@ impl<'a> Call<'a> {
         let mut versions = self.versions(subject, with_deleted)?.into_iter();
         versions
             .rfind(|version| number.is_none_or(|number| number == version.number))
-            .ok_or_else(|| Refusal::new(40402, format!("Version {wanted} not found.")))
+            .ok_or_else(|| ApiError::new(40402, format!("Version {wanted} not found.")))
     }
 }
 
-impl From<Value> for Answer {
+impl From<Value> for ApiResponse {
     fn from(body: Value) -> Self {
         Self::new(body, Vec::new())
     }
 }
 
-impl Answer {
-    const fn new(body: Value, changes: Vec<Change>) -> Self {
+impl ApiResponse {
+    const fn new(body: Value, changes: Vec<CatalogChange>) -> Self {
         Self {
             body,
             changes,
@@ -275,7 +275,7 @@ impl Answer {
     }
 }
 
-impl Refusal {
+impl ApiError {
     pub(super) fn new(code: u32, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { code, message }

@@ -9,8 +9,8 @@ use broker_avro::schema::{MAX_SCHEMA_BYTES, SchemaText};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::content::Content;
-use super::records::Key;
+use super::content::SchemaContent;
+use super::records::RecordKey;
 use crate::MAX_REFERENCES;
 use crate::subject::{context_of, qualified, split};
 
@@ -20,7 +20,7 @@ pub(super) struct Version {
     pub(super) subject: String,
     pub(super) number: i32,
     pub(super) id: i32,
-    pub(super) content: Arc<Content>,
+    pub(super) content: Arc<SchemaContent>,
     /// True after a soft delete. The id still resolves.
     pub(super) is_deleted: bool,
 }
@@ -39,11 +39,11 @@ pub(super) struct Catalog {
     subjects: BTreeMap<String, BTreeMap<i32, Version>>,
     /// The ids of each context.
     contexts: BTreeMap<String, Ids>,
-    /// The subject and number of each version, under the hash of each of its [`Term`]s.
+    /// The subject and number of each version, under the hash of each of its [`LookupKey`]s.
     index: BTreeSet<(u64, String, i32)>,
     hasher: RandomState,
     /// The newest value of each key, with the fields that this registry does not know.
-    values: HashMap<Key, Arc<Value>>,
+    values: HashMap<RecordKey, Arc<Value>>,
     /// The number of records that were applied.
     pub(super) generation: u64,
 }
@@ -58,7 +58,7 @@ struct Ids {
 
 /// A property by which versions are looked up.
 #[derive(Debug, Hash)]
-pub(super) enum Term<'a> {
+pub(super) enum LookupKey<'a> {
     /// The normal form of the schema.
     Text(&'a str),
     /// The GUID, with or without the contract.
@@ -71,32 +71,32 @@ impl Catalog {
     /// Applies a record, or returns the reason for ignoring it.
     pub(super) fn apply(
         &mut self,
-        key: Key,
+        key: RecordKey,
         value: Option<Value>,
         on_conflict: OnConflict,
     ) -> Result<(), String> {
         self.generation += 1;
         let number = |name: &str| value.as_ref()?.get(name)?.as_i64()?.try_into().ok();
         match (&key, &value) {
-            (Key::Schema { subject, version }, Some(value)) => {
+            (RecordKey::Schema { subject, version }, Some(value)) => {
                 let version = Version {
                     subject: subject.clone(),
                     number: *version,
                     id: number("id").ok_or("the schema has no id")?,
-                    content: Arc::new(Content::of(value)?),
+                    content: Arc::new(SchemaContent::of(value)?),
                     is_deleted: value.get("deleted") == Some(&Value::Bool(true)),
                 };
                 self.add(version, on_conflict)?;
             }
-            (Key::Schema { subject, version }, None) => self.remove(subject, *version),
-            (Key::DeleteSubject { subject }, Some(_)) => {
+            (RecordKey::Schema { subject, version }, None) => self.remove(subject, *version),
+            (RecordKey::DeleteSubject { subject }, Some(_)) => {
                 let last = number("version").ok_or("the deletion has no version")?;
                 let versions = self.subjects.get_mut(subject).into_iter();
                 for (_, version) in versions.flat_map(|versions| versions.range_mut(..=last)) {
                     version.is_deleted = true;
                 }
             }
-            (Key::ClearSubject { subject }, Some(_)) => {
+            (RecordKey::ClearSubject { subject }, Some(_)) => {
                 let is_cleared = |version: &&Version| {
                     version.is_deleted && version.is_within(subject.as_deref())
                 };
@@ -104,7 +104,7 @@ impl Catalog {
                     self.remove(&version.subject, version.number);
                 }
             }
-            (Key::Noop { subject }, _) => {
+            (RecordKey::Noop { subject }, _) => {
                 if let Some(highest) = number("highestId") {
                     self.raise_highest_id(
                         context_of(subject.as_deref().unwrap_or_default()),
@@ -181,14 +181,14 @@ impl Catalog {
     fn index_entries(&self, version: &Version) -> Vec<(u64, String, i32)> {
         let (content, context) = (&version.content, context_of(&version.subject));
         let own = [
-            Term::Text(&content.normal),
-            Term::Guid(content.guid),
-            Term::Guid(content.plain_guid),
+            LookupKey::Text(&content.normal),
+            LookupKey::Guid(content.guid),
+            LookupKey::Guid(content.plain_guid),
         ];
         let references = content
             .references
             .iter()
-            .map(|to| Term::Reference(qualified(&to.subject, context), to.version));
+            .map(|to| LookupKey::Reference(qualified(&to.subject, context), to.version));
         references
             .chain(own)
             .map(|term| {
@@ -204,7 +204,7 @@ impl Catalog {
     /// The part of [`Self::all`] that may have a property. Hashes can collide, so the caller checks each version.
     pub(super) fn candidates<'a>(
         &'a self,
-        term: &Term<'_>,
+        term: &LookupKey<'_>,
     ) -> impl Iterator<Item = &'a Version> + use<'a> {
         let wanted = self.hasher.hash_one(term);
         self.index
@@ -213,7 +213,7 @@ impl Catalog {
             .filter_map(|(_, subject, number)| self.version(subject, *number))
     }
 
-    pub(super) fn value(&self, key: &Key) -> Option<&Value> {
+    pub(super) fn value(&self, key: &RecordKey) -> Option<&Value> {
         self.values.get(key).map(Arc::as_ref)
     }
 
@@ -261,7 +261,7 @@ impl Catalog {
     /// Collects a schema of `context` and everything that it refers to. Of all references with one name, the first counts.
     pub(super) fn text(
         &self,
-        content: &Content,
+        content: &SchemaContent,
         context: &str,
         budget: &mut Budget,
     ) -> Result<SchemaText, String> {

@@ -18,17 +18,17 @@ const SMALL_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(super) struct Connections {
-    table: Mutex<Table>,
+    table: Mutex<ConnectionTable>,
 }
 
 #[derive(Default)]
-struct Table {
-    open: HashMap<u64, Entry>,
+struct ConnectionTable {
+    open: HashMap<u64, ConnectionEntry>,
     next_number: u64,
     held_bytes: usize,
 }
 
-struct Entry {
+struct ConnectionEntry {
     /// The time since which it is the client's turn; `None` while the registry works on its request.
     waiting_since: Option<Instant>,
     held_bytes: usize,
@@ -59,7 +59,7 @@ impl Connections {
         }
         let (number, closed) = (table.next_number, CancellationToken::new());
         table.next_number += 1;
-        let entry = Entry {
+        let entry = ConnectionEntry {
             waiting_since: Some(Instant::now()),
             held_bytes: 0,
             closed: closed.clone(),
@@ -72,14 +72,14 @@ impl Connections {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Table> {
+    fn lock(&self) -> MutexGuard<'_, ConnectionTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Table {
+impl ConnectionTable {
     /// Returns false if no candidate is waiting for its client.
-    fn close_slowest(&mut self, is_candidate: impl Fn(u64, &Entry) -> bool) -> bool {
+    fn close_slowest(&mut self, is_candidate: impl Fn(u64, &ConnectionEntry) -> bool) -> bool {
         let candidates = self
             .open
             .iter()
@@ -128,8 +128,9 @@ impl AccountedBody {
         if size > SMALL_BYTES {
             let (mut table, own) = (self.permit.connections.lock(), self.permit.number);
             let added = size - self.counted;
-            let is_full =
-                |table: &Table| table.held_bytes > 0 && table.held_bytes + added > MAX_HELD_BYTES;
+            let is_full = |table: &ConnectionTable| {
+                table.held_bytes > 0 && table.held_bytes + added > MAX_HELD_BYTES
+            };
             while is_full(&table) {
                 if !table.close_slowest(|number, entry| number != own && entry.held_bytes > 0) {
                     return false;

@@ -23,7 +23,7 @@ pub(super) enum Language {
 
 /// The things that an id stands for.
 #[derive(Debug, Clone)]
-pub(super) struct Content {
+pub(super) struct SchemaContent {
     pub(super) language: Language,
     pub(super) schema: String,
     pub(super) references: Vec<Reference>,
@@ -38,16 +38,16 @@ pub(super) struct Content {
 /// The fields that a request and a stored record have in common.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Fields {
+struct SchemaFields {
     schema: String,
     schema_type: Option<Language>,
     references: Option<Vec<Reference>>,
 }
 
-impl Content {
+impl SchemaContent {
     /// Reads a request or a stored record, ignoring unknown fields.
     pub(super) fn of(value: &Value) -> Result<Self, String> {
-        let fields = Fields::deserialize(value).map_err(|error| error.to_string())?;
+        let fields = SchemaFields::deserialize(value).map_err(|error| error.to_string())?;
         let language = fields.schema_type.unwrap_or_default();
         let normal = match language {
             Language::Avro => normalised(&fields.schema).ok(),

@@ -12,18 +12,18 @@ const VERSION_PROPERTY: &str = "confluent:version";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Contract {
-    metadata: Option<Written<Metadata>>,
-    rules: Option<Written<RuleSet>>,
+    metadata: Option<VerbatimJson<Metadata>>,
+    rules: Option<VerbatimJson<RuleSet>>,
 }
 
 /// JSON as it was sent, with the parts of it that are compared.
 #[derive(Debug, Clone, Eq)]
-struct Written<T: Eq> {
+struct VerbatimJson<T: Eq> {
     json: Value,
     known: T,
 }
 
-impl<T: Eq> PartialEq for Written<T> {
+impl<T: Eq> PartialEq for VerbatimJson<T> {
     fn eq(&self, other: &Self) -> bool {
         self.known == other.known
     }
@@ -94,7 +94,7 @@ impl Contract {
 
     /// Updates the number of the version, if the metadata repeats it.
     pub(super) fn renumber(&mut self, number: i32) {
-        if let Some(Written { json, known }) = &mut self.metadata
+        if let Some(VerbatimJson { json, known }) = &mut self.metadata
             && let Some(stated) = json.pointer_mut(&format!("/properties/{VERSION_PROPERTY}"))
         {
             *stated = number.to_string().into();
@@ -133,7 +133,7 @@ impl Contract {
 
     /// Feeds the digest in Confluent's order, so that both registries give a schema the same GUID.
     pub(super) fn add_to_digest(&self, digest: &mut Md5) {
-        if let Some(Written { known, .. }) = &self.metadata {
+        if let Some(VerbatimJson { known, .. }) = &self.metadata {
             digest.update([1]);
             let tags = known
                 .tags
@@ -144,7 +144,7 @@ impl Contract {
                 .chain(&known.sensitive);
             texts.for_each(|text| digest.update(text));
         }
-        if let Some(Written { known, .. }) = &self.rules {
+        if let Some(VerbatimJson { known, .. }) = &self.rules {
             digest.update([1]);
             for rule in known
                 .migration_rules
@@ -182,13 +182,13 @@ fn flattened(map: &BTreeMap<String, String>) -> impl Iterator<Item = &String> {
 fn written<T: Eq + for<'a> Deserialize<'a>>(
     value: &Value,
     key: &str,
-) -> Result<Option<Written<T>>, String> {
+) -> Result<Option<VerbatimJson<T>>, String> {
     let Some(json) = value.get(key).filter(|json| !json.is_null()) else {
         return Ok(None);
     };
     let known = T::deserialize(as_java_reads(json)).map_err(|error| format!("`{key}`: {error}"))?;
     let json = json.clone();
-    Ok(Some(Written { json, known }))
+    Ok(Some(VerbatimJson { json, known }))
 }
 
 /// Drops nulls, and turns numbers and booleans into text, except for the one boolean field.

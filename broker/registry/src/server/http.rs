@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::access::{AccessControl, Caller, Denial, basic_credentials};
-use super::api::{Refusal, Request};
+use super::api::{ApiError, Request};
 use super::connections::{ConnectionPermit, Connections};
 use super::journal::Journal;
 use crate::{MAX_BODY_BYTES, MEDIA_TYPE};
@@ -108,11 +108,11 @@ impl Connection {
         drop(served.await);
     }
 
-    async fn answer(&self, request: hyper::Request<Incoming>) -> Result<Bytes, Refusal> {
+    async fn answer(&self, request: hyper::Request<Incoming>) -> Result<Bytes, ApiError> {
         let (head, body) = request.into_parts();
         // Only browsers send an origin. Any web page could otherwise change a registry on the visitor's own machine.
         if head.method != Method::GET && head.headers.contains_key(header::ORIGIN) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 403,
                 "the registry accepts no changes from web pages",
             ));
@@ -128,7 +128,7 @@ impl Connection {
         self.permit.set_working(false);
         let body = timeout(READ_TIMEOUT, self.read(body)).await;
         let body =
-            body.map_err(|_| Refusal::new(408, "the request's body did not arrive in time"))??;
+            body.map_err(|_| ApiError::new(408, "the request's body did not arrive in time"))??;
         self.permit.set_working(true);
         let text = self
             .journal
@@ -142,16 +142,16 @@ impl Connection {
     }
 
     /// Takes memory for the bytes that have arrived, never for the ones that are announced.
-    async fn read(&self, mut body: Incoming) -> Result<Bytes, Refusal> {
+    async fn read(&self, mut body: Incoming) -> Result<Bytes, ApiError> {
         let too_large =
-            || Refusal::new(413, "the request is too large; a schema has at most 4 MiB");
+            || ApiError::new(413, "the request is too large; a schema has at most 4 MiB");
         if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
             return Err(too_large());
         }
         let mut held = self.permit.empty_body();
         while let Some(frame) = body.frame().await {
-            let frame =
-                frame.map_err(|error| Refusal::new(400, format!("the body is broken: {error}")))?;
+            let frame = frame
+                .map_err(|error| ApiError::new(400, format!("the body is broken: {error}")))?;
             let data = frame.into_data().unwrap_or_default();
             if held.as_ref().len() + data.len() > MAX_BODY_BYTES {
                 return Err(too_large());
@@ -164,14 +164,14 @@ impl Connection {
     }
 }
 
-fn busy() -> Refusal {
-    Refusal::new(
+fn busy() -> ApiError {
+    ApiError::new(
         503,
         "the registry is working on too many large requests; try again",
     )
 }
 
-impl From<Denial> for Refusal {
+impl From<Denial> for ApiError {
     fn from(denial: Denial) -> Self {
         match denial {
             Denial::Unauthenticated => Self::new(
@@ -183,7 +183,7 @@ impl From<Denial> for Refusal {
     }
 }
 
-fn respond(answer: Result<Bytes, Refusal>) -> Response<Full<Bytes>> {
+fn respond(answer: Result<Bytes, ApiError>) -> Response<Full<Bytes>> {
     let (status, body) = match answer {
         Ok(body) => (StatusCode::OK, body),
         Err(refusal) => {

@@ -17,9 +17,9 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 
 use super::Error;
-use super::api::{self, Answer, Refusal, Request};
+use super::api::{self, ApiError, ApiResponse, Request};
 use super::catalog::{Catalog, OnConflict};
-use super::records::{Change, Key};
+use super::records::{CatalogChange, RecordKey};
 
 /// The time that a request may wait for the brokers.
 const STORE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -55,9 +55,9 @@ struct Tail {
     /// The next offset to read.
     position: i64,
     /// The bytes of each key that was read. A change reuses them, so that compaction removes the old record.
-    spellings: HashMap<Key, Bytes>,
+    spellings: HashMap<RecordKey, Bytes>,
     /// The keys whose last record the catalog has ignored.
-    overruled: HashSet<Key>,
+    overruled: HashSet<RecordKey>,
 }
 
 impl Journal {
@@ -95,7 +95,7 @@ impl Journal {
     }
 
     /// Answers a request.
-    pub(super) async fn answer(&self, request: Request) -> Result<Value, Refusal> {
+    pub(super) async fn answer(&self, request: Request) -> Result<Value, ApiError> {
         let request = Arc::new(request);
         if request.only_reads() {
             return Ok(self.read(&request).await?.body);
@@ -107,9 +107,9 @@ impl Journal {
 
     /// Most reads need no brokers. A "not found" makes a load reject records, and a test guards a change, so neither
     /// may come from a stale catalog.
-    async fn read(&self, request: &Arc<Request>) -> Result<Answer, Refusal> {
+    async fn read(&self, request: &Arc<Request>) -> Result<ApiResponse, ApiError> {
         let catch_up = |limit| async move {
-            Ok::<_, Refusal>(
+            Ok::<_, ApiError>(
                 timeout(limit, self.catch_up())
                     .await
                     .map_err(|_| too_late())??,
@@ -137,7 +137,7 @@ impl Journal {
         self.decide(request).await
     }
 
-    async fn change(&self, request: &Arc<Request>) -> Result<Value, Refusal> {
+    async fn change(&self, request: &Arc<Request>) -> Result<Value, ApiError> {
         let _writer = self.writer.lock().await;
         for _ in 0..ATTEMPTS {
             self.settle().await?;
@@ -147,7 +147,9 @@ impl Journal {
                 return Ok(answer.body);
             }
         }
-        Err(Refusal::store("other registries keep writing to the topic"))
+        Err(ApiError::store(
+            "other registries keep writing to the topic",
+        ))
     }
 
     fn snapshot(&self) -> Arc<Catalog> {
@@ -155,7 +157,7 @@ impl Journal {
     }
 
     /// Runs the request's logic, which may parse megabytes, off the runtime's threads.
-    async fn decide(&self, request: &Arc<Request>) -> Result<Answer, Refusal> {
+    async fn decide(&self, request: &Arc<Request>) -> Result<ApiResponse, ApiError> {
         let [changes, searches, others] = &self.workers;
         let workers = match (request.only_reads(), request.has_schema_body()) {
             (false, _) => changes,
@@ -170,15 +172,15 @@ impl Journal {
         };
         let decided = tokio::task::spawn_blocking(decide).await;
         decided.unwrap_or_else(|_| {
-            Err(Refusal::store(
+            Err(ApiError::store(
                 "the request failed; this is a bug in logferry",
             ))
         })
     }
 
     /// Returns true for a schema record that the catalog ignored.
-    fn is_lost(&self, (key, written): &Change) -> bool {
-        matches!(key, Key::Schema { .. })
+    fn is_lost(&self, (key, written): &CatalogChange) -> bool {
+        matches!(key, RecordKey::Schema { .. })
             && written.is_some()
             && written.as_ref() != self.snapshot().value(key)
     }
@@ -187,7 +189,8 @@ impl Journal {
     /// It never writes a tombstone for that, which could hit a version that another registry has just added.
     async fn settle(&self) -> Result<(), Error> {
         self.catch_up().await?;
-        let winner = |key: &Key| Some((key.clone(), Some(self.snapshot().value(key)?.clone())));
+        let winner =
+            |key: &RecordKey| Some((key.clone(), Some(self.snapshot().value(key)?.clone())));
         let winners: Vec<_> = self
             .tail
             .lock()
@@ -200,7 +203,11 @@ impl Journal {
     }
 
     /// Appends records and reads them back.
-    async fn append(&self, changes: &[Change], on_conflict: OnConflict) -> Result<(), Error> {
+    async fn append(
+        &self,
+        changes: &[CatalogChange],
+        on_conflict: OnConflict,
+    ) -> Result<(), Error> {
         if changes.is_empty() {
             return Ok(());
         }
@@ -216,7 +223,7 @@ impl Journal {
             let mut record = ProducerRecord::tombstone(self.topic.clone()).with_partition(0);
             record.key = spelling.or_else(|| Some(key.to_json().to_string().into()));
             record.value = value.as_ref().map(|value| value.to_string().into());
-            if on_conflict == OnConflict::Ignore && matches!(key, Key::Schema { .. }) {
+            if on_conflict == OnConflict::Ignore && matches!(key, RecordKey::Schema { .. }) {
                 record = record.with_header(IF_ABSENT, Bytes::new());
             }
             producer.send(record).await?.await?;
@@ -265,7 +272,7 @@ impl Journal {
 
     fn apply(&self, record: &Record<'_>, tail: &mut Tail) -> Result<(), String> {
         let spelling = record.key.unwrap_or_default();
-        let key: Key =
+        let key: RecordKey =
             serde_json::from_slice(spelling).map_err(|error| format!("its key: {error}"))?;
         tail.spellings
             .insert(key.clone(), Bytes::copy_from_slice(spelling));
@@ -305,8 +312,8 @@ impl Journal {
     }
 }
 
-fn too_late() -> Refusal {
-    Refusal::store("the brokers did not answer in time, or earlier changes took too long")
+fn too_late() -> ApiError {
+    ApiError::store("the brokers did not answer in time, or earlier changes took too long")
 }
 
 fn unusable(topic: &TopicName, problem: &str) -> Error {
@@ -347,7 +354,7 @@ async fn prepare(client: &Client, topic: &TopicName) -> Result<(), Error> {
     }
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         match &error {
             Error::Brokers(

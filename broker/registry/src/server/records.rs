@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 /// The thing that a record is about. `None` stands for all subjects.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Deserialize)]
 #[serde(tag = "keytype", rename_all = "SCREAMING_SNAKE_CASE")]
-pub(super) enum Key {
+pub(super) enum RecordKey {
     Schema {
         subject: String,
         version: i32,
@@ -38,9 +38,9 @@ pub(super) enum Key {
 }
 
 /// A record; a value of `None` is a tombstone.
-pub(super) type Change = (Key, Option<Value>);
+pub(super) type CatalogChange = (RecordKey, Option<Value>);
 
-impl Key {
+impl RecordKey {
     pub(super) fn schema(subject: &str, version: i32) -> Self {
         let subject = subject.to_owned();
         Self::Schema { subject, version }

@@ -4,12 +4,12 @@ use serde_json::{Value, json};
 
 use super::api::{self, Request};
 use super::catalog::{Catalog, OnConflict};
-use super::records::Change;
+use super::records::CatalogChange;
 
 #[derive(Default)]
 struct Registry {
     catalog: Catalog,
-    log: Vec<Change>,
+    log: Vec<CatalogChange>,
 }
 
 impl Registry {

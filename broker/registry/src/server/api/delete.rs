@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{Answer, Answered, Call, Refusal};
+use super::{ApiCall, ApiError, ApiResponse, ApiResult};
 use crate::server::catalog::Version;
-use crate::server::records::{Change, Key};
+use crate::server::records::{CatalogChange, RecordKey};
 use crate::subject::{context_of, join};
 
-impl Call<'_> {
-    pub(super) fn delete_version(self, subject: &str, wanted: &str) -> Answered {
+impl ApiCall<'_> {
+    pub(super) fn delete_version(self, subject: &str, wanted: &str) -> ApiResult {
         let is_permanent = self.request.flag("permanent");
         let version = self.version(
             subject,
@@ -20,7 +20,7 @@ impl Call<'_> {
         let name = format!("Subject '{subject}' Version {}", version.number);
         check_order(&name, version.is_deleted, is_permanent, [40406, 40407])?;
         let changes = self.deletion(subject, &[version], || {
-            let key = Key::schema(subject, version.number);
+            let key = RecordKey::schema(subject, version.number);
             let mut value = self.catalog.value(&key).cloned();
             if let Some(fields) = value.as_mut().and_then(Value::as_object_mut) {
                 fields.insert("deleted".to_owned(), true.into());
@@ -28,10 +28,10 @@ impl Call<'_> {
             (key, value)
         })?;
         let body = version.number.into();
-        Ok(Answer::new(body, changes))
+        Ok(ApiResponse::new(body, changes))
     }
 
-    pub(super) fn delete_subject(self, subject: &str) -> Answered {
+    pub(super) fn delete_subject(self, subject: &str) -> ApiResult {
         let is_permanent = self.request.flag("permanent");
         let is_deleted = self
             .versions(subject, true)?
@@ -48,10 +48,10 @@ impl Call<'_> {
             let last = versions.last().map(|version| version.number);
             let value = json!({ "subject": subject, "version": last });
             let subject = subject.to_owned();
-            (Key::DeleteSubject { subject }, Some(value))
+            (RecordKey::DeleteSubject { subject }, Some(value))
         })?;
         let body = versions.iter().map(|version| version.number).collect();
-        Ok(Answer::new(body, changes))
+        Ok(ApiResponse::new(body, changes))
     }
 
     /// Refuses if a schema refers to `version`, other than the ones that are `leaving` with it.
@@ -60,7 +60,7 @@ impl Call<'_> {
         version: &Version,
         with_deleted: bool,
         leaving: &[&Version],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let stays = |user: &&Version| !leaving.iter().any(|other| std::ptr::eq(*other, *user));
         let users = self.referring(version, with_deleted).filter(stays);
         let ids: BTreeSet<_> = users.map(|user| user.id).collect();
@@ -71,18 +71,18 @@ impl Call<'_> {
             subject, number, ..
         } = version;
         let ids = Vec::from_iter(ids);
-        Err(Refusal::new(
+        Err(ApiError::new(
             42206,
             format!("the schemas {ids:?} refer to version {number} of '{subject}'"),
         ))
     }
 
     /// The record that keeps the ids of a subject's context used after compaction has removed their versions.
-    pub(super) fn highest_id_record(self, subject: &str) -> Change {
+    pub(super) fn highest_id_record(self, subject: &str) -> CatalogChange {
         let context = context_of(subject);
         let subject = (!context.is_empty()).then(|| join(context, ""));
         let value = json!({ "highestId": self.catalog.highest_id(context) });
-        (Key::Noop { subject }, Some(value))
+        (RecordKey::Noop { subject }, Some(value))
     }
 
     /// Returns the records that delete `versions`; `soft` gives the one for a soft delete.
@@ -90,8 +90,8 @@ impl Call<'_> {
         self,
         subject: &str,
         versions: &[&Version],
-        soft: impl FnOnce() -> Change,
-    ) -> Result<Vec<Change>, Refusal> {
+        soft: impl FnOnce() -> CatalogChange,
+    ) -> Result<Vec<CatalogChange>, ApiError> {
         self.writable(subject)?;
         let is_permanent = self.request.flag("permanent");
         for version in versions {
@@ -104,7 +104,7 @@ impl Call<'_> {
             changes.extend(
                 versions
                     .iter()
-                    .map(|version| (Key::schema(subject, version.number), None)),
+                    .map(|version| (RecordKey::schema(subject, version.number), None)),
             );
         } else {
             changes.push(soft());
@@ -112,10 +112,10 @@ impl Call<'_> {
         if !is_permanent && versions.len() == self.catalog.versions(subject, false).len() {
             let subject = Some(subject.to_owned());
             let settings = [
-                Key::Config {
+                RecordKey::Config {
                     subject: subject.clone(),
                 },
-                Key::Mode { subject },
+                RecordKey::Mode { subject },
             ];
             let set = settings
                 .into_iter()
@@ -131,13 +131,13 @@ fn check_order(
     is_deleted: bool,
     is_permanent: bool,
     [twice, early]: [u32; 2],
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     match (is_deleted, is_permanent) {
-        (true, false) => Err(Refusal::new(
+        (true, false) => Err(ApiError::new(
             twice,
             format!("{name} was soft deleted. Set permanent=true to delete permanently"),
         )),
-        (false, true) => Err(Refusal::new(
+        (false, true) => Err(ApiError::new(
             early,
             format!("{name} was not deleted first before being permanently deleted"),
         )),

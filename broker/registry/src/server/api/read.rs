@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use broker_avro::schema::parse_json;
 use serde_json::{Map, Value, json};
 
-use super::{Answer, Answered, Call, Refusal};
-use crate::server::catalog::{Term, Version};
-use crate::server::content::{Content, Language};
+use super::{ApiCall, ApiError, ApiResponse, ApiResult};
+use crate::server::catalog::{LookupKey, Version};
+use crate::server::content::{Language, SchemaContent};
 use crate::subject::{context_of, qualified, split};
 
-impl<'a> Call<'a> {
+impl<'a> ApiCall<'a> {
     /// The versions that the parameters `deleted` and `subjectPrefix` select.
     fn selected(self) -> impl Iterator<Item = &'a Version> {
         let with_deleted = self.request.flag("deleted") || self.request.flag("deletedOnly");
@@ -66,7 +66,7 @@ impl<'a> Call<'a> {
         self.page(names)
     }
 
-    pub(super) fn numbers(self, subject: &str) -> Result<Value, Refusal> {
+    pub(super) fn numbers(self, subject: &str) -> Result<Value, ApiError> {
         let deleted_only = self.request.flag("deletedOnly");
         let mut versions = self.versions(subject, deleted_only || self.request.flag("deleted"))?;
         versions.retain(|version| version.is_deleted || !deleted_only);
@@ -75,7 +75,7 @@ impl<'a> Call<'a> {
 
     /// The parameter `subject` decides the context: the one that it names, or else the first in which the subject
     /// has this id, or else the default one.
-    pub(super) fn by_id(self, wanted: &str, part: &[&str]) -> Answered {
+    pub(super) fn by_id(self, wanted: &str, part: &[&str]) -> ApiResult {
         let id = wanted.parse().map_err(|_| no_schema(wanted))?;
         let subject = qualified(
             self.request.parameter("subject").unwrap_or_default(),
@@ -106,20 +106,20 @@ impl<'a> Call<'a> {
                     .collect::<BTreeSet<_>>(),
             ),
             ["versions"] => self.page(uses.map(place)),
-            _ => return Err(Refusal::no_page()),
+            _ => return Err(ApiError::no_page()),
         };
         Ok(if name.is_empty() {
             body.into()
         } else {
-            Answer::about(found, &subject, body)
+            ApiResponse::about(found, &subject, body)
         })
     }
 
-    pub(super) fn by_guid(self, guid: &str) -> Result<Value, Refusal> {
+    pub(super) fn by_guid(self, guid: &str) -> Result<Value, ApiError> {
         let wanted: uuid::Uuid = guid.parse().map_err(|_| no_schema(guid))?;
         let contents = || {
             self.catalog
-                .candidates(&Term::Guid(wanted))
+                .candidates(&LookupKey::Guid(wanted))
                 .map(|version| &version.content)
         };
         let found = contents().find(|content| content.guid == wanted);
@@ -127,7 +127,7 @@ impl<'a> Call<'a> {
         Ok(with_guid(found.ok_or_else(|| no_schema(guid))?, Map::new()))
     }
 
-    pub(super) fn by_version(self, subject: &str, wanted: &str, part: &[&str]) -> Answered {
+    pub(super) fn by_version(self, subject: &str, wanted: &str, part: &[&str]) -> ApiResult {
         let with_deleted = self.request.flag("deleted");
         let version = self.in_any_context(subject, |subject| {
             self.version(subject, wanted, with_deleted)
@@ -140,12 +140,12 @@ impl<'a> Call<'a> {
                     .map(|user| user.id)
                     .collect::<BTreeSet<_>>(),
             ),
-            _ => return Err(Refusal::no_page()),
+            _ => return Err(ApiError::no_page()),
         };
-        Ok(Answer::about(version, subject, body))
+        Ok(ApiResponse::about(version, subject, body))
     }
 
-    pub(super) fn look_up(self, subject: &str) -> Answered {
+    pub(super) fn look_up(self, subject: &str) -> ApiResult {
         let sent = self.sent_content(&self.request.json()?);
         let found = self.in_any_context(subject, |subject| {
             let versions = self.versions(subject, self.request.flag("deleted"))?;
@@ -160,16 +160,16 @@ impl<'a> Call<'a> {
             let found = exact.or_else(|| same_schema.last().filter(|_| wanted.contract.is_empty()));
             found
                 .copied()
-                .ok_or_else(|| Refusal::new(40403, "Schema not found"))
+                .ok_or_else(|| ApiError::new(40403, "Schema not found"))
         })?;
-        Ok(Answer::about(found, subject, described(found)))
+        Ok(ApiResponse::about(found, subject, described(found)))
     }
 
     /// Returns the versions that have the wanted schema. It may have the types of their references in its own text,
     /// which is how generated Java classes send it.
     pub(super) fn with_same_schema(
         self,
-        wanted: &Content,
+        wanted: &SchemaContent,
         versions: &[&'a Version],
     ) -> Vec<&'a Version> {
         let may_be_inlined = wanted.language == Language::Avro && wanted.references.is_empty();
@@ -203,7 +203,7 @@ impl<'a> Call<'a> {
         target: &Version,
         with_deleted: bool,
     ) -> impl Iterator<Item = &'a Version> {
-        let term = Term::Reference(target.subject.clone(), target.number);
+        let term = LookupKey::Reference(target.subject.clone(), target.number);
         self.catalog.candidates(&term).filter(move |version| {
             let (mut references, context) = (
                 version.content.references.iter(),
@@ -217,8 +217,8 @@ impl<'a> Call<'a> {
     }
 }
 
-fn no_schema(id: &str) -> Refusal {
-    Refusal::new(40403, format!("Schema {id} not found"))
+fn no_schema(id: &str) -> ApiError {
+    ApiError::new(40403, format!("Schema {id} not found"))
 }
 
 /// The fields that identify a version, in Confluent's order.
@@ -241,11 +241,11 @@ pub(super) fn described(version: &Version) -> Value {
     )
 }
 
-fn with_guid(content: &Content, mut object: Map<String, Value>) -> Value {
+fn with_guid(content: &SchemaContent, mut object: Map<String, Value>) -> Value {
     object.insert("guid".to_owned(), content.guid.to_string().into());
     content.added_to(object)
 }
 
-fn bare(content: &Content) -> Value {
+fn bare(content: &SchemaContent) -> Value {
     parse_json(&content.schema).unwrap_or_else(|_| content.schema.as_str().into())
 }

@@ -8,27 +8,27 @@ use serde_json::{Value, json};
 
 use super::read::{described, identity};
 use super::settings::{Level, Mode};
-use super::{Answer, Answered, Call, Refusal};
-use crate::server::catalog::{GLOBAL_CONTEXT, OnConflict, Term, Version};
-use crate::server::content::{Content, Language};
-use crate::server::records::Key;
+use super::{ApiCall, ApiError, ApiResponse, ApiResult};
+use crate::server::catalog::{GLOBAL_CONTEXT, LookupKey, OnConflict, Version};
+use crate::server::content::{Language, SchemaContent};
+use crate::server::records::RecordKey;
 use crate::subject::{context_of, qualified, split};
 use crate::{MAX_REFERENCES, defined_twice};
 
-impl Call<'_> {
+impl ApiCall<'_> {
     /// Reads the schema of a request.
-    pub(super) fn sent_content(self, body: &Value) -> Result<Content, Refusal> {
+    pub(super) fn sent_content(self, body: &Value) -> Result<SchemaContent, ApiError> {
         let text = body
             .get("schema")
             .and_then(Value::as_str)
             .unwrap_or_default();
         if text.len() > MAX_SCHEMA_BYTES {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 42209,
                 "the schema is larger than the limit of 4 MiB",
             ));
         }
-        let content = Content::of(body).map_err(invalid)?;
+        let content = SchemaContent::of(body).map_err(invalid)?;
         if content.references.len() > MAX_REFERENCES {
             return Err(invalid(format!(
                 "it exceeds the limit of {MAX_REFERENCES} references"
@@ -44,13 +44,13 @@ impl Call<'_> {
     /// Checks that the references of a subject's schema exist, and replaces the latest version by its number.
     pub(super) fn with_pinned_references(
         self,
-        mut content: Content,
+        mut content: SchemaContent,
         subject: &str,
-    ) -> Result<Content, Refusal> {
+    ) -> Result<SchemaContent, ApiError> {
         for reference in &mut content.references {
             let target = qualified(&reference.subject, context_of(subject));
             let found = self.version(&target, &reference.version.to_string(), false);
-            let problem = |refusal: Refusal| {
+            let problem = |refusal: ApiError| {
                 invalid(format!(
                     "the reference `{}`: {}",
                     reference.name, refusal.message
@@ -61,7 +61,7 @@ impl Call<'_> {
         Ok(content)
     }
 
-    fn parse(self, content: &Content, subject: &str) -> Result<Schema, String> {
+    fn parse(self, content: &SchemaContent, subject: &str) -> Result<Schema, String> {
         let text =
             self.catalog
                 .text(content, context_of(subject), &mut self.budget.borrow_mut())?;
@@ -75,10 +75,10 @@ impl Call<'_> {
     /// Returns the parsed schema if it is Avro. Like Confluent, it checks defaults only for normalising.
     fn validate(
         self,
-        content: &Content,
+        content: &SchemaContent,
         subject: &str,
         is_import: bool,
-    ) -> Result<Option<Schema>, Refusal> {
+    ) -> Result<Option<Schema>, ApiError> {
         match content.language {
             Language::Avro => {}
             Language::Json => {
@@ -104,10 +104,10 @@ impl Call<'_> {
         Ok(Some(schema))
     }
 
-    pub(super) fn register(self, subject: &str) -> Answered {
+    pub(super) fn register(self, subject: &str) -> ApiResult {
         let (context, name) = split(subject);
         if name.is_empty() || context == GLOBAL_CONTEXT || subject.contains(char::is_control) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 42208,
                 "a subject has a name without control characters, and is not in the context .__GLOBAL",
             ));
@@ -146,7 +146,7 @@ impl Call<'_> {
         let is_import = self.writable(subject)? == Mode::Import;
         if is_import != wanted_id.is_some() {
             let problem = "a request has an id in the mode IMPORT, and only in that mode";
-            return Err(Refusal::new(42205, problem));
+            return Err(ApiError::new(42205, problem));
         }
         let parsed = self.validate(&content, subject, is_import)?;
         if !is_import
@@ -154,7 +154,7 @@ impl Call<'_> {
                 .conflicts(subject, &content, parsed.as_ref(), &live)
                 .next()
         {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 409,
                 format!(
                     "Schema being registered is incompatible with an earlier schema for subject \"{subject}\": {problem}"
@@ -182,7 +182,7 @@ impl Call<'_> {
     }
 
     /// The answer and the records for a new version, which may replace an old one.
-    fn addition(self, version: &Version) -> Answered {
+    fn addition(self, version: &Version) -> ApiResult {
         let Version {
             subject,
             number,
@@ -198,7 +198,7 @@ impl Call<'_> {
             self.refuse_if_referenced(replaced, true, &[])?;
             changes.push(self.highest_id_record(subject));
         }
-        let context_key = Key::Context {
+        let context_key = RecordKey::Context {
             context: context.to_owned(),
         };
         if !context.is_empty() && self.catalog.value(&context_key).is_none() {
@@ -211,17 +211,17 @@ impl Call<'_> {
         if let Some(fields) = stored.as_object_mut() {
             fields.insert("deleted".to_owned(), false.into());
         }
-        changes.push((Key::schema(subject, *number), Some(stored)));
-        Ok(Answer::new(described(version), changes))
+        changes.push((RecordKey::schema(subject, *number), Some(stored)));
+        Ok(ApiResponse::new(described(version), changes))
     }
 
     /// The same schema has the same id in every subject of a context.
     fn id_for(
         self,
-        content: Content,
+        content: SchemaContent,
         context: &str,
         wanted: Option<i32>,
-    ) -> Result<(i32, Arc<Content>), Refusal> {
+    ) -> Result<(i32, Arc<SchemaContent>), ApiError> {
         let has_same_content = |known: &&Version| {
             context_of(&known.subject) == context
                 && known.content.is_same(&content)
@@ -229,7 +229,7 @@ impl Call<'_> {
         };
         if let Some(version) = self
             .catalog
-            .candidates(&Term::Text(&content.normal))
+            .candidates(&LookupKey::Text(&content.normal))
             .find(has_same_content)
         {
             return Ok((version.id, Arc::clone(&version.content)));
@@ -238,11 +238,11 @@ impl Call<'_> {
             Some(id) if self.catalog.uses(context, id).next().is_none() => {
                 Ok((id, Arc::new(content)))
             }
-            Some(id) => Err(Refusal::new(
+            Some(id) => Err(ApiError::new(
                 42205,
                 format!("id {id} belongs to another schema"),
             )),
-            None => Err(Refusal::new(42205, "the registry has no id left")),
+            None => Err(ApiError::new(42205, "the registry has no id left")),
         }
     }
 
@@ -251,7 +251,7 @@ impl Call<'_> {
         subject: &str,
         wanted: Option<i32>,
         is_import: bool,
-    ) -> Result<i32, Refusal> {
+    ) -> Result<i32, ApiError> {
         let last = self
             .catalog
             .versions(subject, true)
@@ -262,7 +262,7 @@ impl Call<'_> {
             .or(next)
             .filter(|number| is_import || Some(*number) == next);
         number.ok_or_else(|| {
-            Refusal::new(
+            ApiError::new(
                 42201,
                 format!("the version is not free; the subject's last is {last}"),
             )
@@ -270,7 +270,7 @@ impl Call<'_> {
     }
 
     /// Tests a schema against one version, or against the ones that the subject's level names.
-    pub(super) fn test(self, subject: &str, version: Option<&str>) -> Result<Value, Refusal> {
+    pub(super) fn test(self, subject: &str, version: Option<&str>) -> Result<Value, ApiError> {
         let content =
             self.with_pinned_references(self.sent_content(&self.request.json()?)?, subject)?;
         let parsed = self.validate(&content, subject, false)?;
@@ -293,7 +293,7 @@ impl Call<'_> {
     fn conflicts(
         self,
         subject: &str,
-        new: &Content,
+        new: &SchemaContent,
         parsed: Option<&Schema>,
         earlier: &[&Version],
     ) -> impl Iterator<Item = String> {
@@ -316,7 +316,7 @@ impl Call<'_> {
     fn compare(
         self,
         level: Level,
-        new: &Content,
+        new: &SchemaContent,
         parsed: Option<&Schema>,
         old: &Version,
     ) -> Result<(), String> {
@@ -342,6 +342,6 @@ impl Call<'_> {
     }
 }
 
-fn invalid(problem: impl std::fmt::Display) -> Refusal {
-    Refusal::new(42201, format!("Invalid schema: {problem}"))
+fn invalid(problem: impl std::fmt::Display) -> ApiError {
+    ApiError::new(42201, format!("Invalid schema: {problem}"))
 }

@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Answer, Answered, Call, Refusal};
+use super::{ApiCall, ApiError, ApiResponse, ApiResult};
 use crate::server::catalog::GLOBAL_CONTEXT;
-use crate::server::records::Key;
+use crate::server::records::RecordKey;
 use crate::subject::{context_of, join};
 
 const LEVEL_FIELD: &str = "compatibilityLevel";
@@ -60,16 +60,16 @@ const OVERRIDE: &str = "READONLY_OVERRIDE";
 const MODES: [&str; 4] = ["READWRITE", "READONLY", OVERRIDE, "IMPORT"];
 
 impl Setting {
-    fn key(self, subject: Option<&str>) -> Key {
+    fn key(self, subject: Option<&str>) -> RecordKey {
         let subject = subject.map(str::to_owned);
         match self {
-            Self::Config => Key::Config { subject },
-            Self::Mode => Key::Mode { subject },
+            Self::Config => RecordKey::Config { subject },
+            Self::Mode => RecordKey::Mode { subject },
         }
     }
 }
 
-impl<'a> Call<'a> {
+impl<'a> ApiCall<'a> {
     /// Returns a field of the settings of the subject, of its context and of all contexts, in that order. The
     /// settings without a subject are those of the default context.
     fn inherited(
@@ -124,18 +124,18 @@ impl<'a> Call<'a> {
         self.effective(Setting::Config, Some(subject), "normalize") == Some(&Value::Bool(true))
     }
 
-    pub(super) fn writable(self, subject: &str) -> Result<Mode, Refusal> {
+    pub(super) fn writable(self, subject: &str) -> Result<Mode, ApiError> {
         match self.mode_of(Some(subject)) {
             "READWRITE" => Ok(Mode::ReadWrite),
             "IMPORT" => Ok(Mode::Import),
-            _ => Err(Refusal::new(
+            _ => Err(ApiError::new(
                 42205,
                 format!("Subject {subject} is in read-only mode"),
             )),
         }
     }
 
-    pub(super) fn setting(self, setting: Setting, subject: Option<&str>) -> Answered {
+    pub(super) fn setting(self, setting: Setting, subject: Option<&str>) -> ApiResult {
         let of_context = join(&self.request.context, "");
         let subject = Some(subject.unwrap_or(&of_context)).filter(|subject| !subject.is_empty());
         let is_global = |subject: &&str| *subject == join(GLOBAL_CONTEXT, "");
@@ -152,14 +152,14 @@ impl<'a> Call<'a> {
                 } else {
                     40409
                 };
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     code,
                     format!("Subject '{subject}' does not have a setting of its own"),
                 ));
             }
             ("GET", _) => return Ok(self.shown(setting, subject).into()),
             ("DELETE", Some(subject)) => {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     40401,
                     format!("Subject '{subject}' not found."),
                 ));
@@ -179,10 +179,10 @@ impl<'a> Call<'a> {
                 };
                 (body, Some(stored.into()))
             }
-            _ => return Err(Refusal::new(405, "HTTP 405 Method Not Allowed")),
+            _ => return Err(ApiError::new(405, "HTTP 405 Method Not Allowed")),
         };
         let changes = vec![(key, stored)];
-        Ok(Answer::new(body, changes))
+        Ok(ApiResponse::new(body, changes))
     }
 
     fn shown(self, setting: Setting, subject: Option<&str>) -> Value {
@@ -195,7 +195,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn put_config(self, stored: &mut Map<String, Value>) -> Result<Value, Refusal> {
+    fn put_config(self, stored: &mut Map<String, Value>) -> Result<Value, ApiError> {
         let (body, mut echo) = (self.request.json()?, Map::new());
         if let Some(wanted) = body.get("compatibility").filter(|wanted| !wanted.is_null()) {
             let name = one_of(&LEVELS.map(|level| level.name), wanted, 42203)?;
@@ -210,7 +210,7 @@ impl<'a> Call<'a> {
             echo.insert("normalize".to_owned(), normalize.clone());
         }
         if echo.is_empty() {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 42203,
                 "the request sets neither `compatibility` nor `normalize`",
             ));
@@ -222,7 +222,7 @@ impl<'a> Call<'a> {
         self,
         subject: Option<&str>,
         stored: &mut Map<String, Value>,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<Value, ApiError> {
         let mode = one_of(
             &MODES,
             self.request.json()?.get("mode").unwrap_or(&Value::Null),
@@ -232,7 +232,7 @@ impl<'a> Call<'a> {
         let is_entering =
             mode == "IMPORT" && self.mode_of(subject) != mode && !self.request.flag("force");
         if is_entering && live.any(|version| version.is_within(subject)) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 42205,
                 "Cannot import since found existing subjects; add force=true",
             ));
@@ -242,14 +242,14 @@ impl<'a> Call<'a> {
     }
 }
 
-fn one_of(names: &[&'static str], wanted: &Value, code: u32) -> Result<&'static str, Refusal> {
+fn one_of(names: &[&'static str], wanted: &Value, code: u32) -> Result<&'static str, ApiError> {
     let found = names.iter().find(|name| {
         wanted
             .as_str()
             .is_some_and(|wanted| wanted.eq_ignore_ascii_case(name))
     });
     found.copied().ok_or_else(|| {
-        Refusal::new(
+        ApiError::new(
             code,
             format!("the value must be one of {}", names.join(", ")),
         )
