@@ -29,7 +29,7 @@ pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) isolation: IsolationLevel,
     /// The counts, and the audited topics by their names in the source.
-    pub(crate) topics: BTreeMap<TopicName, Listed>,
+    pub(crate) topics: BTreeMap<TopicName, ListedTopic>,
     rename: Option<Rename>,
     /// True for logferry.
     takes_mirrors: bool,
@@ -39,7 +39,7 @@ pub(crate) struct Cluster {
 
 /// A topic in a cluster.
 #[derive(Debug)]
-pub(crate) struct Listed {
+pub(crate) struct ListedTopic {
     /// Its name in this cluster.
     name: TopicName,
     pub(crate) id: Option<Uuid>,
@@ -67,7 +67,7 @@ impl Cluster {
         let topics = listed.filter(|topic| !topic.internal).filter_map(|topic| {
             let name = cluster.listed_name(&topic.name, scope)?;
             let derived_id = TopicId::derived(id.as_deref().unwrap_or_default(), &topic.name).0;
-            let listed = Listed {
+            let listed = ListedTopic {
                 name: topic.name,
                 derived_id,
                 error: topic.error,

@@ -14,36 +14,36 @@ use tokio::sync::OnceCell;
 
 use crate::clusters::Cluster;
 use crate::error::Error;
-use crate::ledger::{Ledger, Unread};
-use crate::rules::{Question, Rules};
-use crate::runs::{Digest, Loads};
+use crate::ledger::{Ledger, UnreadSpan};
+use crate::runs::{DatasetDigest, DatasetRuns};
 use crate::scope::Scope;
-use crate::state::{Name, State};
+use crate::settings::{AuditSettings, Question};
+use crate::state::{StateDirectory, StateFile};
 
-pub(crate) struct Context {
+pub(crate) struct AuditContext {
     pub(crate) scope: Scope,
     pub(crate) question: Question,
-    pub(crate) rules: Rules,
-    pub(crate) state: Arc<State>,
+    pub(crate) settings: AuditSettings,
+    pub(crate) state: Arc<StateDirectory>,
     /// One for each cluster of the scope; `None` if it cannot be read.
     pub(crate) clusters: Vec<Option<Cluster>>,
     /// The counts that were deleted unread, with their cluster.
-    pub(crate) unread: Vec<(String, Unread)>,
+    pub(crate) unread: Vec<(String, UnreadSpan)>,
     /// The time since which an open transaction hides counts.
     pub(crate) counts_open_transaction_ms: Option<i64>,
     pub(crate) session: Option<Session>,
     /// The dataset that all topics share.
-    pub(crate) shared: OnceCell<Arc<Loads>>,
+    pub(crate) shared: OnceCell<Arc<DatasetRuns>>,
 }
 
-impl Context {
+impl AuditContext {
     /// The cluster id of the source.
     pub(crate) fn source_id(&self) -> Option<&str> {
         self.clusters.last()?.as_ref()?.id.as_deref()
     }
 
     /// Returns the counts that a topic's clusters deleted unread.
-    pub(crate) fn unread_counts(&self, ledger: &Ledger, former_tiers: &[&str]) -> Vec<Unread> {
+    pub(crate) fn unread_counts(&self, ledger: &Ledger, former_tiers: &[&str]) -> Vec<UnreadSpan> {
         let is_tier = |name: &str| {
             former_tiers.contains(&name) || ledger.tiers.iter().any(|tier| tier.name == name)
         };
@@ -55,7 +55,10 @@ impl Context {
     }
 
     /// Returns a topic's dataset, if the scope has datasets. Only the first topic of a dataset gets its error.
-    pub(crate) async fn loads(&self, topic: &TopicName) -> (Option<Arc<Loads>>, Option<Error>) {
+    pub(crate) async fn loads(
+        &self,
+        topic: &TopicName,
+    ) -> (Option<Arc<DatasetRuns>>, Option<Error>) {
         let Some(session) = &self.session else {
             return (None, None);
         };
@@ -72,7 +75,7 @@ impl Context {
                     self.digest(
                         session,
                         &location,
-                        Name::Runs((!is_shared).then_some(topic)),
+                        StateFile::Runs((!is_shared).then_some(topic)),
                     )
                     .await
                 }
@@ -82,7 +85,7 @@ impl Context {
                 .map_err(|error| failure = Some(error))
                 .unwrap_or_default();
             let problem = failure.as_ref().map(|error| in_full(error));
-            Arc::new(Loads {
+            Arc::new(DatasetRuns {
                 location,
                 names_by_id: digest.names_by_id(),
                 digest,
@@ -132,13 +135,13 @@ impl Context {
         &self,
         session: &Session,
         location: &str,
-        file: Name<'_>,
-    ) -> Result<Digest, Error> {
+        file: StateFile<'_>,
+    ) -> Result<DatasetDigest, Error> {
         let failed = |error: loader_pipeline::error::Error| Error::dataset(location, error);
         let place = session.locate(location).await.map_err(failed)?;
-        let mut digest: Digest = self.state.read(file)?;
+        let mut digest: DatasetDigest = self.state.read(file)?;
         if digest
-            .update(&place, &self.rules)
+            .update(&place, &self.settings)
             .await
             .map_err(|error| failed(error.into()))?
         {

@@ -12,14 +12,14 @@ use broker_client::{BatchKind, FetchedBatch};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::parse::{Affected, InvalidCount, parse};
+use self::parse::{AffectedRecords, InvalidCount, parse};
 use crate::clusters::Cluster;
 use crate::error::Error;
-use crate::ledger::{Arrival, Ledger, Unread};
+use crate::ledger::{Ledger, ReceivedCount, UnreadSpan};
 use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, last_record};
-use crate::rules::Rules;
 use crate::scope::{ClusterScope, Scope};
-use crate::state::{Name, State};
+use crate::settings::AuditSettings;
+use crate::state::{StateDirectory, StateFile};
 use crate::{DAY_MS, HOUR_MS, unsigned};
 
 /// The counts that are held in memory before they go into the ledgers.
@@ -27,7 +27,7 @@ const MAX_PENDING_COUNTS: usize = 500_000;
 
 /// Counts on their way into a ledger.
 #[derive(Debug, Default)]
-pub(crate) struct Delivery {
+pub(crate) struct CountBatch {
     /// The generation that the ledger has unless it lost an earlier delivery.
     generation: u64,
     counts: Vec<PendingCount>,
@@ -36,23 +36,23 @@ pub(crate) struct Delivery {
 /// A count of one topic.
 #[derive(Debug)]
 enum PendingCount {
-    Valid(Arrival),
+    Valid(ReceivedCount),
     /// The time that it may be about.
     Invalid(Range<i64>),
 }
 
 /// The state that belongs to no single topic.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Head {
+pub(crate) struct GlobalState {
     /// See [`Scope::fingerprint`].
     fingerprint: u32,
     /// By cluster.
     positions: BTreeMap<String, CountsPosition>,
     /// The counts that were deleted before a pass read them, or were unreadable, with their cluster.
-    pub(crate) unread: Vec<(String, Unread)>,
+    pub(crate) unread: Vec<(String, UnreadSpan)>,
     /// The topics that have a ledger, with its generation.
     pub(crate) generations: BTreeMap<String, u64>,
-    ignored: Option<Ignored>,
+    ignored: Option<InvalidCounts>,
     /// The last record before each position, by cluster and partition. It shows whether the log was rewritten.
     #[serde(deserialize_with = "crate::state::appended")]
     last_records: BTreeMap<String, BTreeMap<i32, RecordFingerprint>>,
@@ -69,7 +69,7 @@ struct CountsPosition {
 
 /// The records of the counts topics that were no valid counts.
 #[derive(Debug, Serialize, Deserialize)]
-struct Ignored {
+struct InvalidCounts {
     records: u64,
     /// The place and the fault of the last one.
     last: String,
@@ -78,18 +78,18 @@ struct Ignored {
 
 /// The counts that this pass has read.
 #[derive(Debug)]
-pub(crate) struct Inbox<'a> {
+pub(crate) struct NewCounts<'a> {
     scope: &'a Scope,
-    rules: &'a Rules,
-    state: &'a State,
-    pub(crate) head: Head,
+    settings: &'a AuditSettings,
+    state: &'a StateDirectory,
+    pub(crate) head: GlobalState,
     /// The time since which an open transaction hides counts.
     pub(crate) open_transaction_ms: Option<i64>,
     held: BTreeMap<TopicName, Vec<PendingCount>>,
     size: usize,
 }
 
-impl Head {
+impl GlobalState {
     /// Makes the next pass read all counts again.
     pub(crate) fn start_over(&mut self) {
         self.positions.clear();
@@ -101,69 +101,69 @@ impl Head {
     }
 
     pub(crate) fn warning(&self) -> Option<String> {
-        let Ignored { records, last, .. } = self.ignored.as_ref()?;
+        let InvalidCounts { records, last, .. } = self.ignored.as_ref()?;
         Some(format!(
             "invalid counts were ignored ({records}); the last is {last}"
         ))
     }
 }
 
-impl Delivery {
+impl CountBatch {
     /// Reads a topic's ledger and adds the counts to it. A ledger that is too large loses them, and says so.
     pub(crate) fn into_ledger(
         self,
         topic: &TopicName,
-        state: &State,
-        rules: &Rules,
+        state: &StateDirectory,
+        settings: &AuditSettings,
     ) -> Result<Ledger, Error> {
-        let mut ledger: Ledger = state.read(Name::Ledger(topic))?;
+        let mut ledger: Ledger = state.read(StateFile::Ledger(topic))?;
         if ledger.generation < self.generation {
             let topic = topic.to_string();
             return Err(Error::Stale { topic });
         }
         ledger.generation = self.generation + u64::from(!self.counts.is_empty());
-        ledger.check_clock(rules);
-        ledger.expire(rules.since_ms);
-        ledger.event_times.retain(rules);
+        ledger.check_clock(settings);
+        ledger.expire(settings.since_ms);
+        ledger.event_times.retain(settings);
         for count in self.counts {
             if ledger.make_room(topic).is_err() {
-                ledger.unread = vec![Unread {
-                    from_ms: Some(rules.since_ms),
-                    to_ms: rules.now_ms,
+                ledger.unread = vec![UnreadSpan {
+                    from_ms: Some(settings.since_ms),
+                    to_ms: settings.now_ms,
                 }];
                 break;
             }
             match count {
-                PendingCount::Valid(arrival) => ledger.add_count(&arrival, rules),
-                PendingCount::Invalid(time) => ledger.add_invalid(time, rules),
+                PendingCount::Valid(arrival) => ledger.add_count(&arrival, settings),
+                PendingCount::Invalid(time) => ledger.add_invalid(time, settings),
             }
         }
         Ok(ledger)
     }
 }
 
-impl<'a> Inbox<'a> {
+impl<'a> NewCounts<'a> {
     pub(crate) fn open(
         scope: &'a Scope,
-        rules: &'a Rules,
-        state: &'a State,
+        settings: &'a AuditSettings,
+        state: &'a StateDirectory,
     ) -> Result<Self, Error> {
-        let mut head: Head = state.read(Name::Head)?;
+        let mut head: GlobalState = state.read(StateFile::Head)?;
         let mut passes = head.positions.values().map(|position| position.read_ms);
         let had_wrong_clock =
-            passes.any(|read_ms| rules.distrusts(read_ms, || head.ignored.is_some()));
+            passes.any(|read_ms| settings.distrusts(read_ms, || head.ignored.is_some()));
         if had_wrong_clock || head.fingerprint != scope.fingerprint {
             head.start_over();
             head.fingerprint = scope.fingerprint;
         }
         head.ignored
-            .take_if(|ignored| ignored.read_ms < rules.since_ms);
+            .take_if(|ignored| ignored.read_ms < settings.since_ms);
         head.unread.retain(|(_, unread)| {
-            (rules.since_ms..=rules.now_ms + HOUR_MS).contains(&unread.to_ms)
+            (settings.since_ms..=settings.now_ms + HOUR_MS).contains(&unread.to_ms)
         });
         Ok(Self {
             scope,
-            rules,
+            settings,
             state,
             head,
             open_transaction_ms: None,
@@ -183,12 +183,12 @@ impl<'a> Inbox<'a> {
     }
 
     /// Hands over the counts of a topic.
-    pub(crate) fn take(&mut self, topic: &TopicName) -> Delivery {
+    pub(crate) fn take(&mut self, topic: &TopicName) -> CountBatch {
         let counts = self.held.remove(topic).unwrap_or_default();
         let next = self.head.generations.entry(topic.to_string()).or_default();
         let generation = *next;
         *next += u64::from(!counts.is_empty());
-        Delivery { generation, counts }
+        CountBatch { generation, counts }
     }
 
     /// Reads a cluster's counts topic to its end.
@@ -237,7 +237,7 @@ impl<'a> Inbox<'a> {
             last_records.extend(last.map(|last| (partition, last)));
             position.offsets.insert(partition, log.end);
         }
-        (position.topic_id, position.read_ms) = (listed.id, self.rules.now_ms);
+        (position.topic_id, position.read_ms) = (listed.id, self.settings.now_ms);
         self.head.positions.insert(cluster.name.clone(), position);
         self.head
             .last_records
@@ -254,9 +254,9 @@ impl<'a> Inbox<'a> {
         position: &CountsPosition,
         last: Option<RecordFingerprint>,
     ) -> Result<(u64, Option<RecordFingerprint>), Error> {
-        let rules = self.rules;
+        let settings = self.settings;
         // The counts of a clock that is ahead arrive before their window.
-        let begin = source.begin(rules.since_ms - DAY_MS, log, rules);
+        let begin = source.begin(settings.since_ms - DAY_MS, log, settings);
         let next = position.offsets.get(&source.partition).copied();
         if let Some(next) = next.filter(|next| *next >= log.start) {
             match last {
@@ -313,20 +313,20 @@ impl<'a> Inbox<'a> {
             }
         }
         if next < offsets.end {
-            self.note_unreadable(source.cluster, self.rules.now_ms);
+            self.note_unreadable(source.cluster, self.settings.now_ms);
         }
         Ok(last)
     }
 
     /// Returns the windows whose counts may have arrived since the last pass.
-    fn since(&self, position: &CountsPosition) -> Unread {
-        Unread {
-            from_ms: Some(self.rules.due_before(position.read_ms)),
-            to_ms: self.rules.now_ms,
+    fn since(&self, position: &CountsPosition) -> UnreadSpan {
+        UnreadSpan {
+            from_ms: Some(self.settings.due_before(position.read_ms)),
+            to_ms: self.settings.now_ms,
         }
     }
 
-    fn note_unread(&mut self, cluster: &Cluster, new: Unread) {
+    fn note_unread(&mut self, cluster: &Cluster, new: UnreadSpan) {
         let mut known = self.head.unread.iter_mut();
         match known.find(|(name, known)| *name == cluster.name && known.from_ms == new.from_ms) {
             Some((_, known)) => known.to_ms = known.to_ms.max(new.to_ms),
@@ -337,14 +337,14 @@ impl<'a> Inbox<'a> {
     /// Notes a count that may be about any topic, and any window up to its timestamp.
     fn note_unreadable(&mut self, cluster: &Cluster, timestamp_ms: i64) {
         let (from_ms, to_ms) = (None, self.arrived_by(timestamp_ms));
-        self.note_unread(cluster, Unread { from_ms, to_ms });
+        self.note_unread(cluster, UnreadSpan { from_ms, to_ms });
     }
 
     /// Returns the time by which a record had arrived. It may have no timestamp, or one in the future.
     fn arrived_by(&self, timestamp_ms: i64) -> i64 {
         match timestamp_ms {
-            ..0 => self.rules.now_ms,
-            _ => timestamp_ms.min(self.rules.now_ms),
+            ..0 => self.settings.now_ms,
+            _ => timestamp_ms.min(self.settings.now_ms),
         }
     }
 
@@ -377,11 +377,14 @@ impl<'a> Inbox<'a> {
     ) {
         let scope = self.scope;
         let audited_name = |topic: TopicName| chosen.audited_name(&topic, scope);
-        let (topic, held) = match parse(record.value.unwrap_or_default(), audited_name, self.rules)
-        {
+        let (topic, held) = match parse(
+            record.value.unwrap_or_default(),
+            audited_name,
+            self.settings,
+        ) {
             Ok(None) => return,
             Ok(Some((topic, count))) => {
-                let arrival = Arrival {
+                let arrival = ReceivedCount {
                     count,
                     timestamp_ms: record.timestamp,
                     is_stamped_by_broker: stamped == TimestampType::LogAppendTime,
@@ -392,11 +395,11 @@ impl<'a> Inbox<'a> {
                 self.ignore(source, record.offset, &fault);
                 let earlier = 0..self.arrived_by(record.timestamp) + 1;
                 match affected {
-                    Affected::NoAuditedTopic => return,
-                    Affected::AnyTopic => {
+                    AffectedRecords::NoAuditedTopic => return,
+                    AffectedRecords::AnyTopic => {
                         return self.note_unreadable(source.cluster, record.timestamp);
                     }
-                    Affected::Topic(topic, window) => {
+                    AffectedRecords::Topic(topic, window) => {
                         (topic, PendingCount::Invalid(window.unwrap_or(earlier)))
                     }
                 }
@@ -413,13 +416,13 @@ impl<'a> Inbox<'a> {
             partition,
         } = source;
         let fault: String = fault.chars().take(400).collect();
-        self.head.ignored = Some(Ignored {
+        self.head.ignored = Some(InvalidCounts {
             records: self.head.ignored.as_ref().map_or(0, |known| known.records) + 1,
             last: format!(
                 "at offset {offset} of {topic}-{partition} in {}: {fault}",
                 cluster.name
             ),
-            read_ms: self.rules.now_ms,
+            read_ms: self.settings.now_ms,
         });
     }
 
@@ -429,9 +432,9 @@ impl<'a> Inbox<'a> {
             // After a failure the ledger's generation is too low, which the audit of the topic reports.
             if let Ok(ledger) = self
                 .take(&topic)
-                .into_ledger(&topic, self.state, self.rules)
+                .into_ledger(&topic, self.state, self.settings)
             {
-                drop(self.state.write(Name::Ledger(&topic), &ledger));
+                drop(self.state.write(StateFile::Ledger(&topic), &ledger));
             }
         }
         self.size = 0;

@@ -17,19 +17,19 @@ use uuid::Uuid;
 
 pub(crate) use self::delays::{Delays, Histogram};
 use self::event_times::EventTimes;
-pub(crate) use self::tier::{Looks, Tier};
-pub(crate) use self::window::{Counted, Part, Share, Window};
+pub(crate) use self::tier::{EndOffsetHistory, Tier};
+pub(crate) use self::window::{PartitionWindow, ProducerWindow, Window, WindowCount};
 use crate::error::Error;
-use crate::marks::Marks;
-use crate::numbers::Numbers;
-use crate::ranges::Ranges;
-use crate::rules::Rules;
+use crate::headers::AuditMarks;
+use crate::ranges::RangeSet;
+use crate::sequence_set::SequenceSet;
+use crate::settings::AuditSettings;
 use crate::{ceil, floor, unsigned};
 
 /// The size above which the oldest windows keep only the lowest and highest sequence of each server.
 const DETAIL_BYTES: usize = 16 << 20;
 /// The size above which a topic is refused.
-const MOST_BYTES: usize = 256 << 20;
+const MAX_BYTES: usize = 256 << 20;
 /// The approximate size of a server, a count or a server's share of a window.
 const ENTRY_BYTES: usize = 160;
 /// The growth after which the ledger is compacted and measured.
@@ -39,7 +39,7 @@ const GROWTH_BYTES: usize = 8 << 20;
 const FAR: u64 = 1 << 16;
 
 /// A server's key in its ledger.
-pub(crate) type ServerId = u32;
+pub(crate) type ProducerKey = u32;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Ledger {
@@ -49,24 +49,24 @@ pub(crate) struct Ledger {
     pub(crate) scope: u32,
     pub(crate) topic_id: Option<Uuid>,
     /// The start of the last pass that saw all counts and all logs.
-    pub(crate) looked_ms: Option<i64>,
-    pub(crate) servers: BTreeMap<ServerId, Server>,
+    pub(crate) observed_ms: Option<i64>,
+    pub(crate) servers: BTreeMap<ProducerKey, ProducerInstance>,
     /// The windows that have counts or records, by their start.
     pub(crate) windows: BTreeMap<i64, Box<Window>>,
-    pub(crate) cursors: BTreeMap<i32, Cursor>,
+    pub(crate) cursors: BTreeMap<i32, PartitionCursor>,
     /// The clusters, starting with the one that producers write to.
     pub(crate) tiers: Vec<Tier>,
     pub(crate) dataset_delays: Delays,
-    pub(crate) unread: Vec<Unread>,
+    pub(crate) unread: Vec<UnreadSpan>,
     /// The times of the windows that an invalid count named.
-    pub(crate) invalid: Ranges,
+    pub(crate) invalid: RangeSet,
     /// True if a mirror writes the first tier.
     pub(crate) begins_with_copy: bool,
     #[serde(skip)]
-    ids: HashMap<String, ServerId>,
+    ids: HashMap<String, ProducerKey>,
     /// The server of the previous record.
     #[serde(skip)]
-    recent: Option<ServerId>,
+    recent: Option<ProducerKey>,
     /// The estimated growth since the ledger was last found to fit.
     growth: usize,
     /// The last record before each cursor, which shows whether the log was rewritten.
@@ -81,10 +81,10 @@ pub(crate) struct Ledger {
 
 /// One process that writes to the topic. Times are by its own clock, except `heard_ms`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Server {
+pub(crate) struct ProducerInstance {
     pub(crate) name: String,
     /// The sequences of its records that were read.
-    pub(crate) seen: Numbers,
+    pub(crate) seen: SequenceSet,
     /// The times of its first and its last record or count.
     pub(crate) first_ms: i64,
     pub(crate) last_ms: i64,
@@ -102,7 +102,7 @@ pub(crate) struct Server {
 
 /// The audit's position in a partition.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Cursor {
+pub(crate) struct PartitionCursor {
     /// The records below this offset are in the windows.
     pub(crate) next: u64,
     /// The CRC of the batch that ends at `next`, which earlier builds store in place of a fingerprint.
@@ -115,7 +115,7 @@ pub(crate) struct Cursor {
 
 /// The time span of records that were deleted or skipped before the audit read them.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Unread {
+pub(crate) struct UnreadSpan {
     /// `None` before a partition's first record: those records may be of any age.
     pub(crate) from_ms: Option<i64>,
     pub(crate) to_ms: i64,
@@ -123,13 +123,13 @@ pub(crate) struct Unread {
 
 /// A count with the timestamp of its record.
 #[derive(Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct ReceivedCount {
     pub(crate) count: Count,
     pub(crate) timestamp_ms: i64,
     pub(crate) is_stamped_by_broker: bool,
 }
 
-impl Arrival {
+impl ReceivedCount {
     pub(crate) fn sequences(&self) -> Range<u64> {
         let first = unsigned(self.count.first_sequence);
         let is_empty = self.count.count == 0;
@@ -143,19 +143,19 @@ impl Arrival {
 
 impl Ledger {
     /// Adds a count, unless it is known or its window is not kept.
-    pub(crate) fn add_count(&mut self, arrival: &Arrival, rules: &Rules) {
+    pub(crate) fn add_count(&mut self, arrival: &ReceivedCount, settings: &AuditSettings) {
         let count = &arrival.count;
         let sent_ms = count.sent_ms.unwrap_or(count.window_end_ms);
         let id = self.server_id(&count.server, sent_ms);
-        let counted = Counted {
+        let counted = WindowCount {
             sequences: arrival.sequences(),
             records: count.count,
             bytes: count.bytes,
-            arrived_ms: self.arrival_ms(arrival.timestamp_ms, rules),
+            arrived_ms: self.arrival_ms(arrival.timestamp_ms, settings),
         };
         let (end, arrived_ms) = (counted.sequences.end, counted.arrived_ms);
         let mut is_new = false;
-        if let Some(start) = rules.window_of(count.window_start_ms) {
+        if let Some(start) = settings.window_of(count.window_start_ms) {
             let share = self.windows.entry(start).or_default().share(id);
             is_new = share.add_count(counted);
             if is_new && count.sent_ms.is_some() && arrival.is_stamped_by_broker {
@@ -174,9 +174,9 @@ impl Ledger {
     }
 
     /// Notes the time that an invalid count may be about.
-    pub(crate) fn add_invalid(&mut self, time: Range<i64>, rules: &Rules) {
-        let from = floor(time.start.max(rules.since_ms), rules.window_ms);
-        let to = ceil(time.end.min(rules.until_ms()), rules.window_ms);
+    pub(crate) fn add_invalid(&mut self, time: Range<i64>, settings: &AuditSettings) {
+        let from = floor(time.start.max(settings.since_ms), settings.window_ms);
+        let to = ceil(time.end.min(settings.until_ms()), settings.window_ms);
         self.invalid.add(unsigned(from)..unsigned(to));
     }
 
@@ -184,26 +184,27 @@ impl Ledger {
     pub(crate) fn add_record(
         &mut self,
         (partition, offset): (i32, u64),
-        marks: &Marks<'_>,
-        rules: &Rules,
+        marks: &AuditMarks<'_>,
+        settings: &AuditSettings,
     ) {
         self.growth += 8;
-        let start = rules.window_of(marks.time_ms);
+        let start = settings.window_of(marks.time_ms);
         let origin = marks.origin.as_ref();
-        let origin = origin.map(|origin| self.add_sequence(origin, marks.time_ms, rules));
+        let origin = origin.map(|origin| self.add_sequence(origin, marks.time_ms, settings));
         let Some(start) = start else {
-            let now = floor(rules.now_ms, rules.window_ms);
+            let now = floor(settings.now_ms, settings.window_ms);
             self.windows.entry(now).or_default().outside += 1;
             return;
         };
-        if !rules.fields.event_time.is_window_time() && origin.is_none_or(|(.., is_new)| is_new) {
-            self.event_times.add(start, marks.event_ms, rules);
+        if !settings.fields.event_time.is_window_time() && origin.is_none_or(|(.., is_new)| is_new)
+        {
+            self.event_times.add(start, marks.event_ms, settings);
         }
         let window = self.windows.entry(start).or_default();
         let entries = window.entries();
         match origin {
             Some((id, sequence, true)) => window.add_first((partition, offset), id, sequence),
-            Some((id, sequence, false)) => window.add_double((partition, offset), id, sequence),
+            Some((id, sequence, false)) => window.add_duplicate((partition, offset), id, sequence),
             None => window.add_unmarked(partition, offset),
         }
         self.growth += (window.entries() - entries) * 3 * ENTRY_BYTES;
@@ -214,16 +215,16 @@ impl Ledger {
         &mut self,
         (name, sequence): &(Cow<'_, str>, u64),
         time_ms: i64,
-        rules: &Rules,
-    ) -> (ServerId, u64, bool) {
-        let time_ms = if time_ms < rules.until_ms() {
+        settings: &AuditSettings,
+    ) -> (ProducerKey, u64, bool) {
+        let time_ms = if time_ms < settings.until_ms() {
             time_ms
         } else {
-            rules.now_ms
+            settings.now_ms
         };
         let (id, heard_ms) = (
             self.server_id(name, time_ms),
-            self.arrival_ms(time_ms, rules),
+            self.arrival_ms(time_ms, settings),
         );
         let server = self.servers.entry(id).or_default();
         server.sign(time_ms, heard_ms);
@@ -234,13 +235,14 @@ impl Ledger {
     }
 
     /// Estimates the arrival of something that the previous pass did not see.
-    fn arrival_ms(&self, timestamp_ms: i64, rules: &Rules) -> i64 {
-        let previous = self.looked_ms.unwrap_or(0);
-        timestamp_ms.max(previous).min(rules.now_ms)
+    fn arrival_ms(&self, timestamp_ms: i64, settings: &AuditSettings) -> i64 {
+        let previous = self.observed_ms.unwrap_or(0);
+        timestamp_ms.max(previous).min(settings.now_ms)
     }
 
-    fn server_id(&mut self, name: &str, time_ms: i64) -> ServerId {
-        let is_named = |id: &ServerId| self.servers.get(id).is_some_and(|known| known.name == name);
+    fn server_id(&mut self, name: &str, time_ms: i64) -> ProducerKey {
+        let is_named =
+            |id: &ProducerKey| self.servers.get(id).is_some_and(|known| known.name == name);
         if let Some(id) = self.recent.filter(is_named) {
             return id;
         }
@@ -252,11 +254,11 @@ impl Ledger {
         }
         let id = self.ids.get(name).copied().unwrap_or_else(|| {
             let id = self.servers.last_key_value().map_or(0, |(id, _)| id + 1);
-            let server = Server {
+            let server = ProducerInstance {
                 name: name.to_owned(),
                 first_ms: time_ms,
                 last_ms: time_ms,
-                ..Server::default()
+                ..ProducerInstance::default()
             };
             self.servers.insert(id, server);
             self.ids.insert(name.to_owned(), id);
@@ -272,13 +274,13 @@ impl Ledger {
             .values_mut()
             .for_each(|window| window.forget_records());
         for server in self.servers.values_mut() {
-            server.seen = Numbers::default();
+            server.seen = SequenceSet::default();
         }
         self.tiers.iter_mut().for_each(|tier| tier.logs.clear());
         self.cursors.clear();
         self.last_records.clear();
         self.event_times.clear();
-        self.looked_ms = None;
+        self.observed_ms = None;
     }
 
     /// Notes records that are gone unread. All spans without a start become one.
@@ -289,19 +291,19 @@ impl Ledger {
             .find(|known| known.from_ms == from_ms)
         {
             Some(known) => known.to_ms = known.to_ms.max(to_ms),
-            None => self.unread.push(Unread { from_ms, to_ms }),
+            None => self.unread.push(UnreadSpan { from_ms, to_ms }),
         }
     }
 
     /// Reads the records again if the previous pass had a wrong clock, and so may have put them into no window.
-    pub(crate) fn check_clock(&mut self, rules: &Rules) {
+    pub(crate) fn check_clock(&mut self, settings: &AuditSettings) {
         let has_undated = || self.windows.values().any(|window| window.outside > 0);
         if self
-            .looked_ms
-            .is_some_and(|looked_ms| rules.distrusts(looked_ms, has_undated))
+            .observed_ms
+            .is_some_and(|observed_ms| settings.distrusts(observed_ms, has_undated))
         {
             self.forget_records();
-            self.unread.retain(|unread| unread.to_ms <= rules.now_ms);
+            self.unread.retain(|unread| unread.to_ms <= settings.now_ms);
         }
     }
 
@@ -313,7 +315,7 @@ impl Ledger {
         self.dataset_delays.expire(since_ms);
         self.invalid.remove(0..unsigned(since_ms));
         // A wrong count can put an old server into a kept window, so servers with a share stay.
-        let is_old = |server: &Server| server.last_ms.max(server.heard_ms) < since_ms;
+        let is_old = |server: &ProducerInstance| server.last_ms.max(server.heard_ms) < since_ms;
         if self.servers.values().any(is_old) {
             let shares = self.windows.values().flat_map(|window| &window.shares);
             let used: BTreeSet<_> = shares.map(|share| share.server).collect();
@@ -333,7 +335,7 @@ impl Ledger {
         }
     }
 
-    /// Compresses the sets and blurs the oldest trails. Fails if the ledger still exceeds [`MOST_BYTES`].
+    /// Compresses the sets and blurs the oldest trails. Fails if the ledger still exceeds [`MAX_BYTES`].
     pub(crate) fn compact(&mut self, topic: &TopicName) -> Result<(), Error> {
         if self.growth == 0 {
             return Ok(());
@@ -345,16 +347,16 @@ impl Ledger {
         let mut detail = 0;
         for window in self.windows.values_mut().rev() {
             if detail > DETAIL_BYTES {
-                window.blur();
+                window.coarsen();
             }
             detail += window.compact_trails();
             bytes += window.compact() + window.entries() * ENTRY_BYTES;
         }
-        if bytes > MOST_BYTES {
+        if bytes > MAX_BYTES {
             self.growth = GROWTH_BYTES;
             return Err(Error::TooLarge {
                 topic: topic.to_string(),
-                limit_mib: MOST_BYTES >> 20,
+                limit_mib: MAX_BYTES >> 20,
                 servers: self.servers.len(),
             });
         }
@@ -367,13 +369,13 @@ impl Ledger {
         &mut self,
         names: impl Iterator<Item = &'a str>,
         topic_id: Option<Uuid>,
-        rules: &Rules,
+        settings: &AuditSettings,
     ) {
         if topic_id != self.topic_id && !self.cursors.is_empty() {
             self.forget_records();
             // Counts reveal the marked records that went with the topic, to a fresh audit as well.
-            if rules.allow_unmarked {
-                self.note_unread(None, rules.now_ms);
+            if settings.allow_unmarked {
+                self.note_unread(None, settings.now_ms);
             }
         }
         self.topic_id = topic_id;
@@ -381,11 +383,11 @@ impl Ledger {
         for name in names {
             let same = known.extract_if(.., |tier| tier.name == name).next();
             // A new tier has no previous look, against which records could be late.
-            self.looked_ms = self.looked_ms.filter(|_| same.is_some());
+            self.observed_ms = self.observed_ms.filter(|_| same.is_some());
             self.tiers.push(same.unwrap_or_else(|| Tier::new(name)));
         }
         // Records that only a former tier had say nothing of their offsets in the others.
-        let is_ahead = |(partition, cursor): (&i32, &Cursor)| {
+        let is_ahead = |(partition, cursor): (&i32, &PartitionCursor)| {
             let mut logs = self
                 .tiers
                 .iter()
@@ -398,14 +400,14 @@ impl Ledger {
     }
 }
 
-impl Unread {
+impl UnreadSpan {
     /// Returns the windows that it overlaps.
     pub(crate) fn windows(&self, window_ms: i64) -> Range<i64> {
         floor(self.from_ms.unwrap_or(0), window_ms)..floor(self.to_ms, window_ms) + window_ms
     }
 }
 
-impl Server {
+impl ProducerInstance {
     fn sign(&mut self, own_ms: i64, heard_ms: i64) {
         self.first_ms = self.first_ms.min(own_ms);
         self.last_ms = self.last_ms.max(own_ms);

@@ -10,7 +10,7 @@
 //! - the `ledger` maps each window to its servers' counts, and to the offsets of its records. Copies have the offsets
 //!   of their originals, so the numbers of every tier follow from the offsets that it holds;
 //! - `partition` reads one log, and `rewrites` compares a dataset's newest positions with the logs;
-//! - `judge` is a pure function. It gives a reason for everything that is not complete, and verdicts come only from
+//! - `reconcile` is a pure function. It gives a reason for everything that is not complete, and verdicts come only from
 //!   these findings.
 //!
 //! A pass reads the counts first, then looks at the tiers from the last to the first. Everything that a count or a tier
@@ -21,21 +21,21 @@ mod context;
 mod counts;
 mod error;
 mod finding;
+mod headers;
 mod hour;
-mod judge;
 mod ledger;
-mod marks;
-mod numbers;
 mod partition;
 mod pass;
 mod ranges;
 mod read;
+mod reconcile;
 mod released;
 mod report;
 mod rewrites;
-mod rules;
 mod runs;
 mod scope;
+mod sequence_set;
+mod settings;
 mod state;
 mod topic;
 
@@ -44,8 +44,8 @@ pub use finding::{Cause, Finding, Kind, Named, Offsets, Verdict};
 pub use hour::hour_of;
 pub use pass::audit;
 pub use report::{Delay, Run, ServerNumbers, Span, Summary, TierNumbers, TopicReport, Verdicts};
-pub use rules::Question;
 pub use scope::Scope;
+pub use settings::Question;
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;

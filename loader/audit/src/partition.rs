@@ -8,8 +8,8 @@ use broker_client::{BatchKind, FetchOptions, FetchedBatch, OffsetSpec, RangeFetc
 
 use crate::clusters::Cluster;
 use crate::error::Error;
-use crate::ledger::Unread;
-use crate::rules::Rules;
+use crate::ledger::UnreadSpan;
+use crate::settings::AuditSettings;
 use crate::unsigned;
 
 /// The size limit of a decompressed batch.
@@ -120,8 +120,8 @@ impl PartitionLog<'_> {
         &self,
         time_ms: i64,
         log: &Range<u64>,
-        rules: &Rules,
-    ) -> Result<(u64, Option<Unread>), Error> {
+        settings: &AuditSettings,
+    ) -> Result<(u64, Option<UnreadSpan>), Error> {
         let first = self.offset_at(time_ms, log).await?;
         let has_lost_earlier = match first > log.start {
             true => self.is_hole(first - 1).await?,
@@ -136,12 +136,12 @@ impl PartitionLog<'_> {
             .await
             .ok()
             .flatten();
-        let to_ms = batch.map_or(rules.now_ms, |first| {
-            first.batch.header().max_timestamp.min(rules.now_ms)
+        let to_ms = batch.map_or(settings.now_ms, |first| {
+            first.batch.header().max_timestamp.min(settings.now_ms)
         });
         Ok((
             first,
-            Some(Unread {
+            Some(UnreadSpan {
                 from_ms: None,
                 to_ms,
             }),

@@ -14,16 +14,16 @@ use tokio::sync::OnceCell;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::clusters::Cluster;
-use crate::context::Context;
-use crate::counts::{Delivery, Inbox};
+use crate::context::AuditContext;
+use crate::counts::{CountBatch, NewCounts};
 use crate::error::Error;
 use crate::report::{Summary, TopicReport};
-use crate::rules::Question;
 use crate::scope::Scope;
-use crate::state::{Name, State};
-use crate::topic::{Audited, audit_topic};
+use crate::settings::Question;
+use crate::state::{StateDirectory, StateFile};
+use crate::topic::{TopicOutcome, audit_topic};
 
-const TOPICS_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_TOPICS: usize = 16;
 
 const OTHER_WINDOWS: &str = "the directories go by another time than the counts, so the report also covers the other windows \
                              that may hold records of this hour; to narrow it, set `audit.time_field` and let the \
@@ -42,12 +42,13 @@ pub fn audit<'a>(
     each: &'a mut (dyn FnMut(TopicReport) -> io::Result<()> + Send),
 ) -> BoxFuture<'a, Result<Summary, Error>> {
     Box::pin(async move {
-        let state =
-            Arc::new(State::open(scope.state_directory()?, scope.ledger_fingerprint()).await?);
-        let rules = scope.rules(SystemClock.now_ms());
-        let mut summary = Summary::new(&scope.name, &question, &rules);
-        let mut inbox = Inbox::open(scope, &rules, &state)?;
-        let context = Arc::new(Context {
+        let state = Arc::new(
+            StateDirectory::open(scope.state_directory()?, scope.ledger_fingerprint()).await?,
+        );
+        let settings = scope.settings(SystemClock.now_ms());
+        let mut summary = Summary::new(&scope.name, &question, &settings);
+        let mut inbox = NewCounts::open(scope, &settings, &state)?;
+        let context = Arc::new(AuditContext {
             clusters: read_counts(scope, &mut inbox, &mut summary).await,
             unread: inbox.head.unread.clone(),
             counts_open_transaction_ms: inbox.open_transaction_ms,
@@ -57,11 +58,11 @@ pub fn audit<'a>(
                 .map(|job| Session::new(job, Patience::default())),
             scope: scope.clone(),
             question,
-            rules: rules.clone(),
+            settings: settings.clone(),
             state: Arc::clone(&state),
             shared: OnceCell::new(),
         });
-        let mut audits = side_by_side(&context, deliveries(&context, &mut inbox));
+        let mut audits = concurrently(&context, deliveries(&context, &mut inbox));
         while let Some(audited) = audits.next().await {
             if let Some(report) = settle(audited?, &context, &mut inbox, &mut summary)? {
                 summary.add(&report);
@@ -71,14 +72,14 @@ pub fn audit<'a>(
         if summary.errors.is_empty() && summary.verdicts.total() == 0 {
             summary.fail(no_topic("no topic matches".to_owned()));
         }
-        if rules.directory_asked_ms.is_some()
-            && question.range(&rules, 0) != (summary.from_ms..summary.to_ms)
+        if settings.directory_asked_ms.is_some()
+            && question.range(&settings, 0) != (summary.from_ms..summary.to_ms)
         {
             summary.warnings.push(OTHER_WINDOWS.to_owned());
         }
         summary.warnings.extend(inbox.head.warning());
         summary.warnings.extend(upstream_warnings(&context));
-        state.write(Name::Head, &inbox.head)?;
+        state.write(StateFile::Head, &inbox.head)?;
         for cluster in context.clusters.iter().flatten() {
             cluster.client.close().await;
         }
@@ -89,7 +90,7 @@ pub fn audit<'a>(
 /// Connects to the clusters, and reads their counts.
 async fn read_counts(
     scope: &Scope,
-    inbox: &mut Inbox<'_>,
+    inbox: &mut NewCounts<'_>,
     summary: &mut Summary,
 ) -> Vec<Option<Cluster>> {
     let connected = join_all(
@@ -110,7 +111,7 @@ async fn read_counts(
 }
 
 /// Returns each topic that a cluster, the scope, a count or a ledger names, with its new counts.
-fn deliveries(context: &Context, inbox: &mut Inbox<'_>) -> Vec<(Delivery, TopicName)> {
+fn deliveries(context: &AuditContext, inbox: &mut NewCounts<'_>) -> Vec<(CountBatch, TopicName)> {
     let listed = context
         .clusters
         .iter()
@@ -128,10 +129,10 @@ fn deliveries(context: &Context, inbox: &mut Inbox<'_>) -> Vec<(Delivery, TopicN
 }
 
 /// Audits the topics on all threads, and yields the results in order.
-fn side_by_side(
-    context: &Arc<Context>,
-    work: Vec<(Delivery, TopicName)>,
-) -> impl Stream<Item = Result<(TopicName, Audited), Error>> + Unpin {
+fn concurrently(
+    context: &Arc<AuditContext>,
+    work: Vec<(CountBatch, TopicName)>,
+) -> impl Stream<Item = Result<(TopicName, TopicOutcome), Error>> + Unpin {
     let audits = stream::iter(work).map(|(delivery, topic)| {
         let (context, own) = (Arc::clone(context), topic.clone());
         #[expect(clippy::disallowed_methods, reason = "the handle aborts it on drop")]
@@ -149,14 +150,14 @@ fn side_by_side(
             }
         }
     });
-    audits.buffered(TOPICS_AT_ONCE)
+    audits.buffered(MAX_CONCURRENT_TOPICS)
 }
 
 /// Notes a topic's errors. Returns its report, unless the topic is forgotten.
 fn settle(
-    (topic, audited): (TopicName, Audited),
-    context: &Context,
-    inbox: &mut Inbox<'_>,
+    (topic, audited): (TopicName, TopicOutcome),
+    context: &AuditContext,
+    inbox: &mut NewCounts<'_>,
     summary: &mut Summary,
 ) -> Result<Option<TopicReport>, Error> {
     for error in audited.errors {
@@ -169,8 +170,8 @@ fn settle(
         return Ok(Some(audited.report));
     }
     inbox.head.generations.remove(topic.as_str());
-    context.state.remove(Name::Ledger(&topic))?;
-    context.state.remove(Name::Runs(Some(&topic)))?;
+    context.state.remove(StateFile::Ledger(&topic))?;
+    context.state.remove(StateFile::Runs(Some(&topic)))?;
     if context.scope.named.contains(&topic) {
         summary.fail(no_topic(format!("no such topic: {topic}")));
     }
@@ -178,7 +179,7 @@ fn settle(
 }
 
 /// Names the upstream clusters that are no tier of any topic, and so go unchecked.
-fn upstream_warnings(context: &Context) -> impl Iterator<Item = String> {
+fn upstream_warnings(context: &AuditContext) -> impl Iterator<Item = String> {
     let upstream = context.scope.config.upstream.iter().zip(&context.clusters);
     upstream.filter_map(|(config, cluster)| {
         let state = match cluster {

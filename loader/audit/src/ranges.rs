@@ -9,9 +9,9 @@ pub(crate) const END: u64 = u64::MAX;
 
 /// Sorted ranges that neither touch nor are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ranges(Vec<Range<u64>>);
+pub(crate) struct RangeSet(Vec<Range<u64>>);
 
-impl Ranges {
+impl RangeSet {
     pub(crate) fn of(range: Range<u64>) -> Self {
         let mut ranges = Self::default();
         ranges.add(range);
@@ -79,7 +79,7 @@ mod tests {
     proptest! {
         #[test]
         fn ranges_behave_like_a_set(steps in prop::collection::vec((any::<bool>(), 0..40_u64, 0..40_u64), 0..20)) {
-            let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());
+            let (mut ranges, mut set) = (RangeSet::default(), BTreeSet::new());
             for (adds, start, end) in steps {
                 if adds {
                     ranges.add(start..end);

@@ -9,28 +9,28 @@ use broker_client::{BatchKind, FetchedBatch};
 
 use crate::clusters::{Cluster, LogRanges};
 use crate::error::Error;
-use crate::ledger::{Cursor, Ledger, Unread};
+use crate::ledger::{Ledger, PartitionCursor, UnreadSpan};
 use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, has_records, last_record};
-use crate::ranges::Ranges;
-use crate::rules::Rules;
+use crate::ranges::RangeSet;
+use crate::settings::AuditSettings;
 use crate::unsigned;
 
 /// The offsets of one partition that are read in a row. Taking turns keeps the set of seen sequences dense.
 const TURN: u64 = 1 << 22;
 
 /// The logs of a topic in one cluster.
-pub(crate) type Logs<'a> = (&'a Cluster, LogRanges);
+pub(crate) type TierLogs<'a> = (&'a Cluster, LogRanges);
 
-pub(crate) struct Reader<'a> {
+pub(crate) struct TopicReader<'a> {
     pub(crate) topic: &'a TopicName,
     /// The original first.
-    pub(crate) tiers: &'a [Logs<'a>],
+    pub(crate) tiers: &'a [TierLogs<'a>],
     /// The offsets that the operator excluded from loads, by partition.
-    pub(crate) skipped: &'a BTreeMap<i32, Ranges>,
-    pub(crate) rules: &'a Rules,
+    pub(crate) skipped: &'a BTreeMap<i32, RangeSet>,
+    pub(crate) settings: &'a AuditSettings,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> TopicReader<'a> {
     /// Reads all partitions to their ends. If a log was rewritten, it reads the topic again.
     pub(crate) async fn catch_up(&self, ledger: &mut Ledger) -> Result<(), Error> {
         match self.read_all(ledger).await {
@@ -79,13 +79,15 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the cursor of a new partition, at the first record that may be in a window.
-    async fn begin(&self, partition: i32, ledger: &mut Ledger) -> Result<Cursor, Error> {
-        let mut cursor = Cursor::default();
+    async fn begin(&self, partition: i32, ledger: &mut Ledger) -> Result<PartitionCursor, Error> {
+        let mut cursor = PartitionCursor::default();
         let copies = self.copies(partition).into_iter();
         if let Some((source, log)) = copies.min_by_key(|(_, log)| (log.is_empty(), log.start)) {
-            let (next, unread) = source.begin(self.rules.since_ms, &log, self.rules).await?;
+            let (next, unread) = source
+                .begin(self.settings.since_ms, &log, self.settings)
+                .await?;
             cursor.next = next;
-            if let Some(Unread { from_ms, to_ms }) = unread {
+            if let Some(UnreadSpan { from_ms, to_ms }) = unread {
                 ledger.note_unread(from_ms, to_ms);
             }
         }
@@ -97,7 +99,7 @@ impl<'a> Reader<'a> {
         &self,
         partition: i32,
         is_first_turn: bool,
-        cursor: &mut Cursor,
+        cursor: &mut PartitionCursor,
         ledger: &mut Ledger,
     ) -> Result<bool, Error> {
         let copies = self.copies(partition);
@@ -135,7 +137,7 @@ impl<'a> Reader<'a> {
                 .skipped
                 .get(&partition)
                 .into_iter()
-                .flat_map(Ranges::iter);
+                .flat_map(RangeSet::iter);
             let mut skipped = skipped.filter(|_| error.is_unreadable_batch());
             let skip = skipped
                 .find(|skip| skip.contains(&cursor.next))
@@ -146,9 +148,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Moves the cursor over records that cannot be read.
-    fn jump(&self, (partition, cursor): (i32, &mut Cursor), to: u64, ledger: &mut Ledger) {
-        let from_ms = cursor.time_ms.or(ledger.looked_ms);
-        ledger.note_unread(from_ms, self.rules.now_ms);
+    fn jump(&self, (partition, cursor): (i32, &mut PartitionCursor), to: u64, ledger: &mut Ledger) {
+        let from_ms = cursor.time_ms.or(ledger.observed_ms);
+        ledger.note_unread(from_ms, self.settings.now_ms);
         ledger.last_records.remove(&partition);
         (cursor.next, cursor.crc) = (to, None);
     }
@@ -158,7 +160,7 @@ impl<'a> Reader<'a> {
         &self,
         source: &PartitionLog<'_>,
         end: u64,
-        cursor: &mut Cursor,
+        cursor: &mut PartitionCursor,
         ledger: &mut Ledger,
     ) -> Result<(), Error> {
         let mut last_batch = None;
@@ -171,7 +173,7 @@ impl<'a> Reader<'a> {
                 self.add_batch(source, &fetched, cursor, ledger)?;
             }
             if cursor.next < end {
-                ledger.note_unread(None, self.rules.now_ms);
+                ledger.note_unread(None, self.settings.now_ms);
                 cursor.next = end;
             }
             Ok(())
@@ -190,12 +192,12 @@ impl<'a> Reader<'a> {
         &self,
         source: &PartitionLog<'_>,
         fetched: &FetchedBatch,
-        cursor: &mut Cursor,
+        cursor: &mut PartitionCursor,
         ledger: &mut Ledger,
     ) -> Result<(), Error> {
         let header = fetched.batch.header();
         if has_holes(fetched, cursor.next) {
-            ledger.note_unread(None, header.max_timestamp.min(self.rules.now_ms));
+            ledger.note_unread(None, header.max_timestamp.min(self.settings.now_ms));
         }
         if fetched.kind == BatchKind::Data {
             self.add_records(source, &fetched.batch, cursor, ledger)?;
@@ -208,11 +210,13 @@ impl<'a> Reader<'a> {
         &self,
         source: &PartitionLog<'_>,
         batch: &RecordBatch,
-        cursor: &mut Cursor,
+        cursor: &mut PartitionCursor,
         ledger: &mut Ledger,
     ) -> Result<(), Error> {
-        let rules = self.rules;
-        let resolution_ms = ledger.looked_ms.map(|previous| rules.now_ms - previous);
+        let settings = self.settings;
+        let resolution_ms = ledger
+            .observed_ms
+            .map(|previous| settings.now_ms - previous);
         let corrupt = |fault: record::Error| {
             source.failure(broker_client::Error::CorruptBatch {
                 topic: self.topic.clone(),
@@ -227,17 +231,18 @@ impl<'a> Reader<'a> {
             if offset < cursor.next {
                 continue;
             }
-            let marks = rules
-                .fields
-                .marks(record.timestamp, record.value, record.headers.iter());
+            let marks =
+                settings
+                    .fields
+                    .marks(record.timestamp, record.value, record.headers.iter());
             ledger.make_room(self.topic)?;
-            ledger.add_record((source.partition, offset), &marks, rules);
+            ledger.add_record((source.partition, offset), &marks, settings);
             cursor.next = offset + 1;
-            if rules.window_of(marks.time_ms).is_some() {
-                cursor.time_ms = Some(marks.time_ms.min(rules.now_ms));
+            if settings.window_of(marks.time_ms).is_some() {
+                cursor.time_ms = Some(marks.time_ms.min(settings.now_ms));
                 if let Some((first, resolution_ms)) = ledger.tiers.first_mut().zip(resolution_ms) {
                     let delays = first.delays.at(marks.time_ms, resolution_ms);
-                    delays.add(rules.now_ms - marks.time_ms, 1);
+                    delays.add(settings.now_ms - marks.time_ms, 1);
                 }
             }
         }
@@ -249,7 +254,7 @@ impl<'a> Reader<'a> {
 async fn check_unchanged(
     source: &PartitionLog<'_>,
     log: &Range<u64>,
-    cursor: &mut Cursor,
+    cursor: &mut PartitionCursor,
     ledger: &mut Ledger,
 ) -> Result<(), Error> {
     let next = cursor.next;

@@ -5,10 +5,10 @@ use serde::Serialize;
 
 use crate::error::Error;
 use crate::finding::{Finding, Verdict};
-use crate::rules::{Question, Rules};
+use crate::settings::{AuditSettings, Question};
 
 /// The errors that a summary keeps.
-const MOST_ERRORS: usize = 20;
+const MAX_ERRORS: usize = 20;
 
 /// The result for all topics.
 #[derive(Debug, Serialize)]
@@ -169,14 +169,14 @@ pub struct Run {
 }
 
 impl Summary {
-    pub(crate) fn new(name: &str, question: &Question, rules: &Rules) -> Self {
-        let range = question.range(rules, 0);
+    pub(crate) fn new(name: &str, question: &Question, settings: &AuditSettings) -> Self {
+        let range = question.range(settings, 0);
         Self {
             name: name.to_owned(),
-            audited_at_ms: rules.now_ms,
+            audited_at_ms: settings.now_ms,
             from_ms: range.start,
             to_ms: range.end,
-            window_ms: rules.window_ms,
+            window_ms: settings.window_ms,
             verdict: Verdict::Complete,
             complete_through_ms: Some(range.end),
             produced: 0,
@@ -201,11 +201,11 @@ impl Summary {
         self.verdict = self.verdict.max(Verdict::NotYet);
         self.complete_through_ms = None;
         match self.problems.len() {
-            ..MOST_ERRORS => {
+            ..MAX_ERRORS => {
                 self.problems.push(in_full(&error));
                 self.errors.push(error);
             }
-            MOST_ERRORS => self
+            MAX_ERRORS => self
                 .problems
                 .push("further problems are left out".to_owned()),
             _ => {}

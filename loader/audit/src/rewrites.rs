@@ -10,17 +10,17 @@ use broker_client::protocol::ids::TopicId;
 use loader_dataset::manifest::PartitionState;
 use loader_pipeline::source::continuity::PositionChecker;
 
-use crate::context::Context;
+use crate::context::AuditContext;
 use crate::error::Error;
-use crate::judge::Dataset;
-use crate::ledger::{Ledger, Unread};
-use crate::ranges::Ranges;
-use crate::read::Reader;
+use crate::ledger::{Ledger, UnreadSpan};
+use crate::ranges::RangeSet;
+use crate::read::TopicReader;
+use crate::reconcile::DatasetTopic;
 use crate::unsigned;
 
 /// Returns the first uncertain offset of each partition that has one. The ledger must be up to date.
 pub(crate) async fn first_uncertain_offsets(
-    reader: &Reader<'_>,
+    reader: &TopicReader<'_>,
     positions: &BTreeMap<i32, &PartitionState>,
     ledger: &Ledger,
 ) -> Result<BTreeMap<i32, u64>, Error> {
@@ -69,16 +69,16 @@ pub(crate) async fn first_uncertain_offsets(
 /// Returns the windows of the loaded records that the logs have lost, other than by retention. It adds the time from
 /// their run until a truncation was accepted, in which records and their counts may have vanished unseen.
 pub(crate) async fn replaced_windows(
-    context: &Context,
-    dataset: &Dataset<'_>,
-) -> Result<Ranges, Error> {
-    let (rules, mut replaced) = (&context.rules, Ranges::default());
+    context: &AuditContext,
+    dataset: &DatasetTopic<'_>,
+) -> Result<RangeSet, Error> {
+    let (settings, mut replaced) = (&context.settings, RangeSet::default());
     let mut add = |from_ms, to_ms: i64| {
-        let windows = Unread {
+        let windows = UnreadSpan {
             from_ms,
-            to_ms: to_ms.min(rules.until_ms()),
+            to_ms: to_ms.min(settings.until_ms()),
         }
-        .windows(rules.window_ms);
+        .windows(settings.window_ms);
         replaced.add(unsigned(windows.start)..unsigned(windows.end));
     };
     // Each run that has lost records, with the first lost offset of each partition.
@@ -93,7 +93,7 @@ pub(crate) async fn replaced_windows(
                 .collect(),
         ));
     }
-    let (mut cuts, mut accepted_ms) = (dataset.rewritten_from.clone(), rules.now_ms);
+    let (mut cuts, mut accepted_ms) = (dataset.rewritten_from.clone(), settings.now_ms);
     for (run, loaded) in dataset.runs.iter().rev() {
         if loaded
             .ranges
@@ -115,7 +115,7 @@ pub(crate) async fn replaced_windows(
                 .iter()
                 .filter(|range| dataset.names.contains(range.topic.as_str()));
             if ranges.any(|range| is_cut(&cuts, range.partition, unsigned(range.end))) {
-                let (lead_ms, delay_ms) = rules.event_time_tolerance();
+                let (lead_ms, delay_ms) = settings.event_time_tolerance();
                 let to_ms = file
                     .max_event_time_ms
                     .zip(delay_ms)

@@ -12,18 +12,18 @@ use loader_dataset::manifest::{FileKind, GapReason, LoadedRange, Manifest, Parti
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::numbers::Numbers;
-use crate::rules::Rules;
+use crate::sequence_set::SequenceSet;
+use crate::settings::AuditSettings;
 use crate::{DAY_MS, unsigned};
 
 /// The rejected records per run, window and partition above which their sequences are not kept.
-pub(crate) const MOST_NAMED_REJECTS: u64 = 10_000;
+pub(crate) const MAX_NAMED_REJECTS: u64 = 10_000;
 
 /// A dataset as one pass sees it.
 #[derive(Debug)]
-pub(crate) struct Loads {
+pub(crate) struct DatasetRuns {
     pub(crate) location: String,
-    pub(crate) digest: Digest,
+    pub(crate) digest: DatasetDigest,
     /// The reason that it cannot be read. The digest is then empty.
     pub(crate) problem: Option<String>,
     /// The names under which the dataset has loaded each topic id.
@@ -42,16 +42,16 @@ pub(crate) fn topic_ids(
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Digest {
+pub(crate) struct DatasetDigest {
     /// The runs that were not rewound, oldest first.
-    pub(crate) runs: Vec<Run>,
+    pub(crate) runs: Vec<RunDigest>,
     /// The positions in the newest manifest, by topic.
     #[serde(skip)]
     pub(crate) positions: BTreeMap<String, Vec<PartitionState>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Run {
+pub(crate) struct RunDigest {
     pub(crate) number: u64,
     uuid: Uuid,
     pub(crate) planned_ms: i64,
@@ -61,14 +61,14 @@ pub(crate) struct Run {
     pub(crate) cluster_id: String,
     pub(crate) rows: u64,
     pub(crate) rejected: u64,
-    pub(crate) topics: BTreeMap<String, Loaded>,
+    pub(crate) topics: BTreeMap<String, LoadedTopic>,
 }
 
 /// One topic in one run.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Loaded {
+pub(crate) struct LoadedTopic {
     pub(crate) topic_id: Option<Uuid>,
-    pub(crate) ranges: Vec<Taken>,
+    pub(crate) ranges: Vec<RangeDigest>,
     /// The offsets that the operator skipped, by partition.
     pub(crate) skipped: Vec<(i32, Range<u64>)>,
     /// The partitions whose offsets stand for other records from this one on.
@@ -79,7 +79,7 @@ pub(crate) struct Loaded {
 
 /// A range that a run loaded.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Taken {
+pub(crate) struct RangeDigest {
     pub(crate) partition: i32,
     pub(crate) offsets: Range<u64>,
     /// The leader epoch of its last offset, if known. Only earlier builds read it.
@@ -90,25 +90,25 @@ pub(crate) struct Taken {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Rejects {
-    pub(crate) offsets: Numbers,
-    pub(crate) sequences: BTreeMap<String, Numbers>,
+    pub(crate) offsets: SequenceSet,
+    pub(crate) sequences: BTreeMap<String, SequenceSet>,
     /// The reason for the first.
     pub(crate) reason: String,
 }
 
-impl Digest {
+impl DatasetDigest {
     /// Reads the runs that are new, and notes prunes and rewinds. Returns true if the stored part changed.
     pub(crate) async fn update(
         &mut self,
         place: &DatasetLocation,
-        rules: &Rules,
+        settings: &AuditSettings,
     ) -> Result<bool, Error> {
         let mut runs = match Runs::of(place).await {
             Err(Error::NoDataset { .. }) => return Ok(!std::mem::take(self).runs.is_empty()),
             runs => runs?,
         };
         // Records up to a day ahead of the clock are in windows.
-        let oldest_ms = rules.since_ms - DAY_MS;
+        let oldest_ms = settings.since_ms - DAY_MS;
         let (mut new, mut known, mut is_newest) = (Vec::new(), 0, true);
         while let Some((manifest, state)) = runs.next_after(RunNumber(0)).await? {
             if std::mem::take(&mut is_newest) {
@@ -124,7 +124,7 @@ impl Digest {
                 break;
             }
             if state != RunState::Rewound {
-                new.push(Run::read(place, &manifest, state, rules).await?);
+                new.push(RunDigest::read(place, &manifest, state, settings).await?);
             }
         }
         let before = self.runs.len();
@@ -169,15 +169,15 @@ impl Digest {
     }
 }
 
-impl Run {
+impl RunDigest {
     async fn read(
         place: &DatasetLocation,
         manifest: &Manifest,
         state: RunState,
-        rules: &Rules,
+        settings: &AuditSettings,
     ) -> Result<Self, Error> {
         let (is_pruned, counts) = (state == RunState::Pruned, manifest.counts());
-        let mut folded = (topics_of(manifest), rules.clone());
+        let mut folded = (topics_of(manifest), settings.clone());
         let rejected = manifest
             .files
             .iter()
@@ -212,11 +212,11 @@ impl Run {
     }
 }
 
-fn topics_of(manifest: &Manifest) -> BTreeMap<String, Loaded> {
-    let mut topics = BTreeMap::<String, Loaded>::new();
+fn topics_of(manifest: &Manifest) -> BTreeMap<String, LoadedTopic> {
+    let mut topics = BTreeMap::<String, LoadedTopic>::new();
     for range in &manifest.ranges {
         let topic = topics.entry(range.topic.to_string()).or_default();
-        topic.ranges.push(Taken::of(range));
+        topic.ranges.push(RangeDigest::of(range));
     }
     for skip in manifest.skips() {
         let topic = topics.entry(skip.topic.to_string()).or_default();
@@ -249,7 +249,7 @@ fn topics_of(manifest: &Manifest) -> BTreeMap<String, Loaded> {
     topics
 }
 
-impl Taken {
+impl RangeDigest {
     fn of(range: &LoadedRange) -> Self {
         Self {
             partition: range.partition,
@@ -261,14 +261,17 @@ impl Taken {
     }
 }
 
-fn add_rejected((topics, rules): &mut (BTreeMap<String, Loaded>, Rules), record: &Rejected<'_>) {
+fn add_rejected(
+    (topics, settings): &mut (BTreeMap<String, LoadedTopic>, AuditSettings),
+    record: &Rejected<'_>,
+) {
     let headers = record.headers.iter().copied();
-    let marks = rules
+    let marks = settings
         .fields
         .marks(record.timestamp_ms, record.value, headers);
     let Some((topic, window)) = topics
         .get_mut(record.topic)
-        .zip(rules.window_of(marks.time_ms))
+        .zip(settings.window_of(marks.time_ms))
     else {
         return;
     };
@@ -277,7 +280,7 @@ fn add_rejected((topics, rules): &mut (BTreeMap<String, Loaded>, Rules), record:
         rejects.reason = record.reason.chars().take(200).collect();
     }
     rejects.offsets.insert(unsigned(record.offset));
-    if rejects.offsets.len() > MOST_NAMED_REJECTS {
+    if rejects.offsets.len() > MAX_NAMED_REJECTS {
         rejects.sequences.clear();
     } else if let Some((server, sequence)) = marks.origin {
         rejects

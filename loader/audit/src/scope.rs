@@ -9,9 +9,9 @@ use loader_pipeline::job::clients::client_config;
 use loader_pipeline::job::{AuditConfig, JobConfig, OWN_TIERS};
 
 use crate::error::Error;
+use crate::headers::MarkSources;
 use crate::hour::hour_of;
-use crate::marks::Fields;
-use crate::rules::{Question, Rules};
+use crate::settings::{AuditSettings, Question};
 use crate::{HOUR_MS, floor};
 
 pub(crate) const PRODUCERS: &str = OWN_TIERS[0];
@@ -32,7 +32,7 @@ pub struct Scope {
     pub(crate) job: Option<JobConfig>,
     /// Stands for the choice of topics and clusters. After a change, the counts are read again.
     pub(crate) fingerprint: u32,
-    /// See [`Rules::directory_asked_ms`].
+    /// See [`AuditSettings::directory_asked_ms`].
     directory_asked_ms: Option<i64>,
 }
 
@@ -95,7 +95,9 @@ impl Scope {
         )?;
         let has_other_time = job
             .is_some_and(|job| job.grouping.keys.iter().any(|key| key.time.is_some()))
-            && !Fields::of(&self.config, job).event_time.is_window_time();
+            && !MarkSources::of(&self.config, job)
+                .event_time
+                .is_window_time();
         self.directory_asked_ms = has_other_time.then(|| SystemClock.now_ms());
         Ok(Question {
             from_ms: Some(range.start),
@@ -202,16 +204,16 @@ impl Scope {
     }
 
     /// Returns the rules for a pass that begins at `now_ms`.
-    pub(crate) fn rules(&self, now_ms: i64) -> Rules {
+    pub(crate) fn settings(&self, now_ms: i64) -> AuditSettings {
         let config = &self.config;
-        Rules {
+        AuditSettings {
             window_ms: config.window.as_ms(),
             grace_ms: config.grace.as_ms(),
             silence_ms: config.silence.as_ms(),
             allow_unmarked: config.allow_unmarked,
             since_ms: floor(now_ms - config.keep.as_ms(), HOUR_MS),
             now_ms,
-            fields: Fields::of(config, self.job.as_ref()),
+            fields: MarkSources::of(config, self.job.as_ref()),
             directory_asked_ms: self.directory_asked_ms,
             max_delay_ms: config.max_delay.map(|delay| delay.as_ms()),
         }

@@ -30,19 +30,19 @@ const MAGIC: &[u8] = b"LFA";
 const VERSION: u8 = 1;
 const USUAL_BYTES: usize = 32 << 10;
 /// The longest wait for another pass.
-const LOCK_PATIENCE: Duration = Duration::from_secs(600);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 const LOCK_POLL: Duration = Duration::from_millis(50);
 
 /// A file of the state.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Name<'a> {
+pub(crate) enum StateFile<'a> {
     Head,
     Ledger(&'a TopicName),
     /// The digest of a topic's own dataset, or of the shared one.
     Runs(Option<&'a TopicName>),
 }
 
-impl Name<'_> {
+impl StateFile<'_> {
     fn below(self, directory: &Path) -> PathBuf {
         match self {
             Self::Head => directory.join("head"),
@@ -56,12 +56,12 @@ impl Name<'_> {
 
 /// A locked state directory.
 #[derive(Debug)]
-pub(crate) struct State {
+pub(crate) struct StateDirectory {
     directory: PathBuf,
     _lock: File,
 }
 
-impl State {
+impl StateDirectory {
     /// Creates the directory if necessary, and waits for any other pass in it.
     pub(crate) async fn open(directory: PathBuf, settings: u32) -> Result<Self, Error> {
         let directory = directory.join(format!("{settings:08x}"));
@@ -78,7 +78,7 @@ impl State {
                 }
             }
         };
-        let locked = tokio::time::timeout(LOCK_PATIENCE, locking).await;
+        let locked = tokio::time::timeout(LOCK_TIMEOUT, locking).await;
         locked
             .map_err(|_| Error::Busy {
                 directory: directory.clone(),
@@ -90,7 +90,10 @@ impl State {
         })
     }
 
-    pub(crate) fn read<T: DeserializeOwned + Default>(&self, name: Name<'_>) -> Result<T, Error> {
+    pub(crate) fn read<T: DeserializeOwned + Default>(
+        &self,
+        name: StateFile<'_>,
+    ) -> Result<T, Error> {
         let path = name.below(&self.directory);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
@@ -113,14 +116,14 @@ impl State {
     }
 
     /// Replaces a file atomically.
-    pub(crate) fn write(&self, name: Name<'_>, value: &impl Serialize) -> Result<(), Error> {
+    pub(crate) fn write(&self, name: StateFile<'_>, value: &impl Serialize) -> Result<(), Error> {
         self.prepare(name, value)?.write()
     }
 
     /// Like [`Self::write`], but leaves the thread to other topics: the rename waits for the disk.
     pub(crate) async fn write_aside(
         self: &Arc<Self>,
-        name: Name<'_>,
+        name: StateFile<'_>,
         value: &(impl Serialize + Sync),
     ) -> Result<(), Error> {
         let (replacement, locked) = (self.prepare(name, value)?, Arc::clone(self));
@@ -134,18 +137,23 @@ impl State {
             .map_err(at(&self.directory))?
     }
 
-    fn prepare(&self, name: Name<'_>, value: &impl Serialize) -> Result<Replacement, Error> {
+    fn prepare(
+        &self,
+        name: StateFile<'_>,
+        value: &impl Serialize,
+    ) -> Result<FileReplacement, Error> {
         let path = name.below(&self.directory);
-        let body = postcard::serialize_with_flavor(value, Body(Vec::with_capacity(USUAL_BYTES)));
+        let body =
+            postcard::serialize_with_flavor(value, EncodeBuffer(Vec::with_capacity(USUAL_BYTES)));
         let body = body.map_err(io::Error::other).map_err(at(&path))?;
-        Ok(Replacement {
+        Ok(FileReplacement {
             bytes: [MAGIC, &[VERSION], &crc(&body), &body].concat(),
             new: name.below(&self.directory.join("new")),
             path,
         })
     }
 
-    pub(crate) fn remove(&self, name: Name<'_>) -> Result<(), Error> {
+    pub(crate) fn remove(&self, name: StateFile<'_>) -> Result<(), Error> {
         let path = name.below(&self.directory);
         match fs::remove_file(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -155,13 +163,13 @@ impl State {
 }
 
 /// The next content of a file.
-struct Replacement {
+struct FileReplacement {
     bytes: Vec<u8>,
     new: PathBuf,
     path: PathBuf,
 }
 
-impl Replacement {
+impl FileReplacement {
     fn write(self) -> Result<(), Error> {
         fs::write(&self.new, self.bytes).map_err(at(&self.new))?;
         fs::rename(&self.new, &self.path).map_err(at(&self.path))
@@ -169,9 +177,9 @@ impl Replacement {
 }
 
 /// Collects an encoding. Nearly every piece is a number of a few bytes, for which pushing is faster than copying.
-struct Body(Vec<u8>);
+struct EncodeBuffer(Vec<u8>);
 
-impl postcard::ser_flavors::Flavor for Body {
+impl postcard::ser_flavors::Flavor for EncodeBuffer {
     type Output = Vec<u8>;
 
     #[inline]

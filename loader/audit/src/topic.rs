@@ -4,19 +4,19 @@ use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
 
 use crate::clusters::Cluster;
-use crate::context::Context;
-use crate::counts::Delivery;
+use crate::context::AuditContext;
+use crate::counts::CountBatch;
 use crate::error::Error;
-use crate::judge::{Case, Dataset};
 use crate::ledger::{Ledger, Tier};
-use crate::read::{Logs, Reader};
+use crate::read::{TierLogs, TopicReader};
+use crate::reconcile::{DatasetTopic, TopicFacts};
 use crate::report::TopicReport;
 use crate::rewrites;
 use crate::scope::SOURCE;
-use crate::state::Name;
+use crate::state::StateFile;
 
 /// The result for one topic.
-pub(crate) struct Audited {
+pub(crate) struct TopicOutcome {
     pub(crate) report: TopicReport,
     pub(crate) errors: Vec<Error>,
     /// True if the topic and all its windows are gone.
@@ -25,17 +25,17 @@ pub(crate) struct Audited {
 
 /// The clusters that a topic passes.
 #[derive(Default)]
-struct Chain<'a> {
+struct ClusterChain<'a> {
     /// The original first.
     clusters: Vec<&'a Cluster>,
     /// The clusters with a topic of its name that no mirror copies into the chain.
-    strangers: Vec<&'a str>,
+    unrelated: Vec<&'a str>,
     /// The clusters that are lost, or come before a promoted copy. Only their counts matter.
     former_tiers: Vec<&'a str>,
 }
 
 /// The reason that a pass cannot look at a topic.
-enum Obstacle<'a> {
+enum ObserveError<'a> {
     /// A cluster that may be a tier does not answer. The pass has reported that.
     Down(&'a str),
     Failed(Error),
@@ -43,28 +43,30 @@ enum Obstacle<'a> {
 
 /// Audits a topic. After a failure, the numbers rest on the passes before, and no window is complete.
 pub(crate) async fn audit_topic(
-    context: &Context,
+    context: &AuditContext,
     topic: &TopicName,
-    delivery: Delivery,
-) -> Audited {
-    let Context { rules, state, .. } = context;
+    delivery: CountBatch,
+) -> TopicOutcome {
+    let AuditContext {
+        settings, state, ..
+    } = context;
     let (loads, unreadable) = context.loads(topic).await;
     let mut ledger = Ledger::default();
     let opened = delivery
-        .into_ledger(topic, state, rules)
+        .into_ledger(topic, state, settings)
         .map(|found| ledger = found);
     let is_open = opened.is_ok();
     let chain = match opened {
         Ok(()) => join_chain(context, topic, &mut ledger).await,
-        Err(error) => Err(Obstacle::Failed(error)),
+        Err(error) => Err(ObserveError::Failed(error)),
     };
     let mut open_transaction_ms = None;
     let mut dataset = loads
         .as_ref()
-        .map(|loads| Dataset::new(loads, topic, ledger.topic_id, context.source_id()));
+        .map(|loads| DatasetTopic::new(loads, topic, ledger.topic_id, context.source_id()));
     let (chain, obstacle) = match chain {
         Ok(chain) => {
-            let looked = look(
+            let looked = observe(
                 context,
                 (topic, &chain.clusters),
                 dataset.as_mut(),
@@ -73,29 +75,34 @@ pub(crate) async fn audit_topic(
             .await
             .map(|found| open_transaction_ms = found);
             let compacted = ledger.compact(topic);
-            (chain, looked.and(compacted).err().map(Obstacle::Failed))
+            (chain, looked.and(compacted).err().map(ObserveError::Failed))
         }
-        Err(obstacle) => (Chain::default(), Some(obstacle)),
+        Err(obstacle) => (ClusterChain::default(), Some(obstacle)),
     };
     let mut errors: Vec<Error> = unreadable.into_iter().collect();
     if is_open {
-        errors.extend(state.write_aside(Name::Ledger(topic), &ledger).await.err());
+        errors.extend(
+            state
+                .write_aside(StateFile::Ledger(topic), &ledger)
+                .await
+                .err(),
+        );
     }
     let problem = obstacle.map(|obstacle| match obstacle {
-        Obstacle::Down(tier) => format!("{tier} cannot be read"),
-        Obstacle::Failed(error) => in_full(errors.push_mut(error)),
+        ObserveError::Down(tier) => format!("{tier} cannot be read"),
+        ObserveError::Failed(error) => in_full(errors.push_mut(error)),
     });
     let exists = chain
         .clusters
         .iter()
         .any(|cluster| cluster.topics.contains_key(topic));
     let is_forgotten = !exists && problem.is_none() && ledger.windows.is_empty();
-    let case = Case {
+    let case = TopicFacts {
         topic: topic.as_str(),
         ledger: &ledger,
         dataset,
-        rules,
-        strangers: chain.strangers,
+        settings,
+        unrelated: chain.unrelated,
         problem,
         open_transaction_ms: open_transaction_ms
             .into_iter()
@@ -103,7 +110,7 @@ pub(crate) async fn audit_topic(
             .min(),
         unread_counts: context.unread_counts(&ledger, &chain.former_tiers),
     };
-    Audited {
+    TopicOutcome {
         report: case.report(&context.question),
         errors,
         is_forgotten,
@@ -112,13 +119,13 @@ pub(crate) async fn audit_topic(
 
 /// Finds the clusters that hold the topic, and makes them the ledger's tiers.
 async fn join_chain<'a>(
-    context: &'a Context,
+    context: &'a AuditContext,
     topic: &TopicName,
     ledger: &mut Ledger,
-) -> Result<Chain<'a>, Obstacle<'a>> {
+) -> Result<ClusterChain<'a>, ObserveError<'a>> {
     if std::mem::replace(&mut ledger.scope, context.scope.fingerprint) != context.scope.fingerprint
     {
-        ledger.looked_ms = None;
+        ledger.observed_ms = None;
     }
     let was_tier = |name: &str| name == SOURCE || ledger.tiers.iter().any(|tier| tier.name == name);
     let (mut clusters, mut former_tiers) = (Vec::new(), Vec::new());
@@ -127,15 +134,15 @@ async fn join_chain<'a>(
             _ if !chosen.takes(topic) => {}
             Some(_) if chosen.is_lost => former_tiers.push(&*chosen.name),
             Some(cluster) if cluster.topics.contains_key(topic) || was_tier(&cluster.name) => {
-                cluster.check(topic).map_err(Obstacle::Failed)?;
+                cluster.check(topic).map_err(ObserveError::Failed)?;
                 clusters.push(cluster);
             }
             None if was_tier(&chosen.name)
                 || chosen.rename.is_some()
                 || ledger.former_tiers.contains(&chosen.name)
-                || ledger.looked_ms.is_none() =>
+                || ledger.observed_ms.is_none() =>
             {
-                return Err(Obstacle::Down(&chosen.name));
+                return Err(ObserveError::Down(&chosen.name));
             }
             Some(_) | None => {}
         }
@@ -146,30 +153,30 @@ async fn join_chain<'a>(
         .rev()
         .find_map(id_in)
         .unwrap_or(ledger.topic_id);
-    let strangers = clusters.extract_if(.., |cluster| {
+    let unrelated = clusters.extract_if(.., |cluster| {
         let listed = cluster.topics.get(topic);
         listed.is_some_and(|listed| listed.id != topic_id && Some(listed.derived_id) != topic_id)
     });
-    let mut strangers: Vec<&str> = strangers.map(|cluster| &*cluster.name).collect();
+    let mut unrelated: Vec<&str> = unrelated.map(|cluster| &*cluster.name).collect();
     let promoted = promoted_tier(&clusters, topic)
         .await
-        .map_err(Obstacle::Failed)?;
+        .map_err(ObserveError::Failed)?;
     for former in clusters.drain(..promoted.unwrap_or(0)) {
         former_tiers.push(&former.name);
         // Counts reveal the marked records that only the former original has. Nothing reveals unmarked ones.
-        if context.rules.allow_unmarked && former.topics.contains_key(topic) {
-            strangers.push(&former.name);
+        if context.settings.allow_unmarked && former.topics.contains_key(topic) {
+            unrelated.push(&former.name);
         }
     }
     ledger.former_tiers = former_tiers.iter().map(|name| (*name).to_owned()).collect();
     ledger.adopt(
         clusters.iter().map(|cluster| &*cluster.name),
         topic_id,
-        &context.rules,
+        &context.settings,
     );
-    Ok(Chain {
+    Ok(ClusterChain {
         clusters,
-        strangers,
+        unrelated,
         former_tiers,
     })
 }
@@ -187,20 +194,20 @@ async fn promoted_tier(clusters: &[&Cluster], topic: &TopicName) -> Result<Optio
 
 /// Looks at the logs from the last tier to the first, reads the new records, and measures the delays. Returns
 /// the time since which an open transaction hides records.
-async fn look(
-    context: &Context,
+async fn observe(
+    context: &AuditContext,
     (topic, chain): (&TopicName, &[&Cluster]),
-    dataset: Option<&mut Dataset<'_>>,
+    dataset: Option<&mut DatasetTopic<'_>>,
     ledger: &mut Ledger,
 ) -> Result<Option<i64>, Error> {
-    let rules = &context.rules;
+    let settings = &context.settings;
     if let Some(first) = chain
         .first()
-        .filter(|_| ledger.looked_ms.is_none() || ledger.begins_with_copy)
+        .filter(|_| ledger.observed_ms.is_none() || ledger.begins_with_copy)
     {
         ledger.begins_with_copy = first.has_copy(topic).await?;
     }
-    let mut tiers: Vec<Logs<'_>> = Vec::new();
+    let mut tiers: Vec<TierLogs<'_>> = Vec::new();
     for cluster in chain.iter().skip(1).rev() {
         tiers.insert(0, (cluster, cluster.logs(topic).await?));
     }
@@ -212,21 +219,24 @@ async fn look(
     }
     if ledger.cursors.is_empty() && tiers.iter().all(|(_, logs)| logs.is_empty()) {
         // The topic may have been deleted with its records.
-        ledger.note_unread(None, rules.now_ms);
+        ledger.note_unread(None, settings.now_ms);
     }
-    let reader = Reader {
+    let reader = TopicReader {
         topic,
         tiers: &tiers,
-        skipped: &dataset.as_deref().map(Dataset::skipped).unwrap_or_default(),
-        rules,
+        skipped: &dataset
+            .as_deref()
+            .map(DatasetTopic::skipped)
+            .unwrap_or_default(),
+        settings,
     };
     let read = reader.catch_up(ledger).await;
     let mut before: Option<&mut Tier> = None;
     for (tier, (_, logs)) in ledger.tiers.iter_mut().zip(&tiers) {
-        tier.look(logs, ledger.looked_ms, rules);
+        tier.observe(logs, ledger.observed_ms, settings);
         if let Some(before) = before {
             for (partition, log) in logs {
-                before.pass_on((*partition, log.end), rules.now_ms, &mut tier.delays);
+                before.pass_on((*partition, log.end), settings.now_ms, &mut tier.delays);
             }
         }
         before = Some(tier);
@@ -244,7 +254,7 @@ async fn look(
         (None, _) => {}
     }
     read?;
-    ledger.looked_ms = Some(rules.now_ms);
+    ledger.observed_ms = Some(settings.now_ms);
     if let Some(dataset) = dataset {
         dataset.rewritten_from =
             rewrites::first_uncertain_offsets(&reader, &dataset.positions, ledger).await?;

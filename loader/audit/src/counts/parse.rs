@@ -8,7 +8,7 @@ use broker_client::protocol::saved_text::bytes_without_bom;
 use serde::Deserialize;
 
 use crate::floor;
-use crate::rules::Rules;
+use crate::settings::AuditSettings;
 
 /// The size limit of a count.
 const MAX_COUNT_BYTES: usize = 64 << 10;
@@ -18,11 +18,11 @@ const MILLISECONDS: Range<i64> = 100_000_000_000..100_000_000_000_000;
 /// A record that is no valid count.
 pub(super) struct InvalidCount {
     pub(super) fault: String,
-    pub(super) affected: Affected,
+    pub(super) affected: AffectedRecords,
 }
 
 /// The records that an invalid count may have counted.
-pub(super) enum Affected {
+pub(super) enum AffectedRecords {
     /// None that the audit covers.
     NoAuditedTopic,
     /// Those of one topic, within its window if that is readable.
@@ -35,10 +35,10 @@ pub(super) enum Affected {
 pub(super) fn parse(
     json: &[u8],
     audited_name: impl Fn(TopicName) -> Option<TopicName>,
-    rules: &Rules,
+    settings: &AuditSettings,
 ) -> Result<Option<(TopicName, Count)>, InvalidCount> {
     let json = bytes_without_bom(json);
-    valid_count(json, &audited_name, rules).map_err(|fault| InvalidCount {
+    valid_count(json, &audited_name, settings).map_err(|fault| InvalidCount {
         fault,
         affected: affected_by(json, &audited_name),
     })
@@ -47,7 +47,7 @@ pub(super) fn parse(
 fn valid_count(
     json: &[u8],
     audited_name: impl Fn(TopicName) -> Option<TopicName>,
-    rules: &Rules,
+    settings: &AuditSettings,
 ) -> Result<Option<(TopicName, Count)>, String> {
     if json.len() > MAX_COUNT_BYTES {
         return Err("it is larger than 64 KiB".to_owned());
@@ -58,10 +58,13 @@ fn valid_count(
     let Some(topic) = audited_name(topic) else {
         return Ok(None);
     };
-    fault_of(&count, rules).map_or(Ok(Some((topic, count))), |fault| Err(fault.to_owned()))
+    fault_of(&count, settings).map_or(Ok(Some((topic, count))), |fault| Err(fault.to_owned()))
 }
 
-fn affected_by(json: &[u8], audited_name: impl Fn(TopicName) -> Option<TopicName>) -> Affected {
+fn affected_by(
+    json: &[u8],
+    audited_name: impl Fn(TopicName) -> Option<TopicName>,
+) -> AffectedRecords {
     #[derive(Deserialize)]
     struct Named {
         topic: String,
@@ -72,33 +75,34 @@ fn affected_by(json: &[u8], audited_name: impl Fn(TopicName) -> Option<TopicName
         window_end_ms: i64,
     }
     if json.trim_ascii().is_empty() {
-        return Affected::NoAuditedTopic;
+        return AffectedRecords::NoAuditedTopic;
     }
     let Ok(Named { topic }) = serde_json::from_slice(json) else {
-        return Affected::AnyTopic;
+        return AffectedRecords::AnyTopic;
     };
     let Some(topic) = TopicName::new(topic).ok().and_then(audited_name) else {
-        return Affected::NoAuditedTopic;
+        return AffectedRecords::NoAuditedTopic;
     };
     let timed = serde_json::from_slice::<Timed>(json).ok();
     let window = timed.map(|timed| timed.window_start_ms..timed.window_end_ms);
     let is_readable =
         |window: &Range<i64>| !window.is_empty() && MILLISECONDS.contains(&window.end);
-    Affected::Topic(topic, window.filter(is_readable))
+    AffectedRecords::Topic(topic, window.filter(is_readable))
 }
 
-fn fault_of(count: &Count, rules: &Rules) -> Option<&'static str> {
+fn fault_of(count: &Count, settings: &AuditSettings) -> Option<&'static str> {
     let (start, end) = (count.window_start_ms, count.window_end_ms);
     let span = i128::from(count.last_sequence) - i128::from(count.first_sequence) + 1;
     let fault = if count.version != 1 {
         "its version is not 1"
     } else if !(1..=MAX_SERVER_BYTES).contains(&count.server.len()) {
         "its server is empty or longer than 255 bytes"
-    } else if start >= end || floor(start, rules.window_ms) != floor(end - 1, rules.window_ms) {
+    } else if start >= end || floor(start, settings.window_ms) != floor(end - 1, settings.window_ms)
+    {
         "its window does not lie within one window of the audit; see `audit.window`"
     } else if end < MILLISECONDS.start {
         "its window is before 1974, so its times are probably not milliseconds"
-    } else if count.sent_ms.unwrap_or(end) > rules.until_ms() {
+    } else if count.sent_ms.unwrap_or(end) > settings.until_ms() {
         "it was sent more than a day in the future, or its times are not milliseconds"
     } else if count.first_sequence < 0 || span < count.count.into() {
         "its sequences are negative, or fewer than its count"

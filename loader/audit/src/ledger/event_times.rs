@@ -6,9 +6,9 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::Window;
-use crate::marks::EventTime;
-use crate::ranges::Ranges;
-use crate::rules::Rules;
+use crate::headers::EventTime;
+use crate::ranges::RangeSet;
+use crate::settings::AuditSettings;
 use crate::{floor, unsigned};
 
 /// The hours of every time zone begin at a multiple of this.
@@ -18,25 +18,25 @@ const QUARTER_HOUR_MS: i64 = 900_000;
 pub(crate) struct EventTimes {
     source: EventTime,
     /// By the start of the window.
-    windows: BTreeMap<i64, Dated>,
+    windows: BTreeMap<i64, DatedRecords>,
 }
 
 /// The records of a window whose event time is known.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Dated {
+struct DatedRecords {
     records: u64,
     /// Their times, in whole quarters of an hour.
-    times: Ranges,
+    times: RangeSet,
     /// True if a record was read whose event time is unknown.
     has_others: bool,
 }
 
 impl EventTimes {
     /// Forgets the windows that are no longer kept, or all if the job groups by another time now.
-    pub(crate) fn retain(&mut self, rules: &Rules) {
-        self.windows = self.windows.split_off(&rules.since_ms);
-        if self.source != rules.fields.event_time {
-            self.source.clone_from(&rules.fields.event_time);
+    pub(crate) fn retain(&mut self, settings: &AuditSettings) {
+        self.windows = self.windows.split_off(&settings.since_ms);
+        if self.source != settings.fields.event_time {
+            self.source.clone_from(&settings.fields.event_time);
             self.clear();
         }
     }
@@ -45,14 +45,19 @@ impl EventTimes {
         self.windows.clear();
     }
 
-    pub(super) fn add(&mut self, window_start_ms: i64, event_ms: Option<i64>, rules: &Rules) {
+    pub(super) fn add(
+        &mut self,
+        window_start_ms: i64,
+        event_ms: Option<i64>,
+        settings: &AuditSettings,
+    ) {
         let dated = self.windows.entry(window_start_ms).or_default();
         let Some(event_ms) = event_ms else {
             dated.has_others = true;
             return;
         };
         dated.records += 1;
-        if rules.window_of(event_ms).is_some() {
+        if settings.window_of(event_ms).is_some() {
             let start = floor(event_ms, QUARTER_HOUR_MS);
             dated
                 .times

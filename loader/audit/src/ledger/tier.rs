@@ -6,33 +6,33 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::Delays;
-use crate::ranges::{END, Ranges};
-use crate::rules::Rules;
+use crate::ranges::{END, RangeSet};
+use crate::settings::AuditSettings;
 
 /// The arrivals that are timed while the next tier stands still. Later ones share the time of the last.
-const MOST_ARRIVALS: usize = 1024;
+const MAX_ARRIVALS: usize = 1024;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tier {
     pub(crate) name: String,
-    pub(crate) logs: BTreeMap<i32, Log>,
+    pub(crate) logs: BTreeMap<i32, TierLog>,
     /// The delays from the tier before.
     pub(crate) delays: Delays,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Log {
+pub(crate) struct TierLog {
     /// The offsets at the last look.
     pub(crate) offsets: Range<u64>,
     /// The offsets at any look. Retention does not make a record missing.
-    pub(crate) held: Ranges,
-    pub(crate) looks: Looks,
+    pub(crate) held: RangeSet,
+    pub(crate) observations: EndOffsetHistory,
     /// The offsets that the next tier has not reached, oldest first.
-    arrivals: VecDeque<Arrived>,
+    arrivals: VecDeque<ArrivedRange>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Arrived {
+struct ArrivedRange {
     offsets: Range<u64>,
     seen_ms: i64,
     /// The time since the look before.
@@ -41,14 +41,16 @@ struct Arrived {
 
 /// The end of a log over time: pairs of a look's time and the end that it saw.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Looks(Vec<(i64, u64)>);
+pub(crate) struct EndOffsetHistory(Vec<(i64, u64)>);
 
-impl Looks {
+impl EndOffsetHistory {
     /// Adds the newest look. Of the others, it keeps those that were the first after a deadline.
-    pub(crate) fn add(&mut self, time_ms: i64, end: u64, rules: &Rules) {
+    pub(crate) fn add(&mut self, time_ms: i64, end: u64, settings: &AuditSettings) {
         let is_needless = match self.0.as_slice() {
             [.., (_, last)] if *last == end => true,
-            [.., (before, _), (last, _)] => rules.due_before(*before) == rules.due_before(*last),
+            [.., (before, _), (last, _)] => {
+                settings.due_before(*before) == settings.due_before(*last)
+            }
             _ => false,
         };
         if is_needless {
@@ -75,16 +77,16 @@ impl Tier {
     }
 
     /// Notes the offsets of each partition. The records of a partition that is gone count as deleted.
-    pub(crate) fn look(
+    pub(crate) fn observe(
         &mut self,
         found: &BTreeMap<i32, Range<u64>>,
         previous_ms: Option<i64>,
-        rules: &Rules,
+        settings: &AuditSettings,
     ) {
         for partition in found.keys() {
             self.logs.entry(*partition).or_insert_with(|| {
-                let mut log = Log::default();
-                log.looks.0.extend(previous_ms.map(|ms| (ms, 0)));
+                let mut log = TierLog::default();
+                log.observations.0.extend(previous_ms.map(|ms| (ms, 0)));
                 log
             });
         }
@@ -93,12 +95,13 @@ impl Tier {
             log.offsets = found.get(partition).cloned().unwrap_or(before..before);
             log.held.remove(log.offsets.end..END);
             log.held.add(log.offsets.clone());
-            log.looks.add(rules.now_ms, log.offsets.end, rules);
+            log.observations
+                .add(settings.now_ms, log.offsets.end, settings);
             if let Some(previous_ms) = previous_ms.filter(|_| before < log.offsets.end) {
-                log.arrive(Arrived {
+                log.arrive(ArrivedRange {
                     offsets: before.max(log.offsets.start)..log.offsets.end,
-                    seen_ms: rules.now_ms,
-                    resolution_ms: rules.now_ms - previous_ms,
+                    seen_ms: settings.now_ms,
+                    resolution_ms: settings.now_ms - previous_ms,
                 });
             }
         }
@@ -111,7 +114,7 @@ impl Tier {
         time_ms: i64,
         next: &mut Delays,
     ) {
-        let Some(Log { arrivals, .. }) = self.logs.get_mut(&partition) else {
+        let Some(TierLog { arrivals, .. }) = self.logs.get_mut(&partition) else {
             return;
         };
         while let Some(arrived) = arrivals
@@ -134,15 +137,17 @@ impl Tier {
     pub(super) fn expire(&mut self, since_ms: i64) {
         self.delays.expire(since_ms);
         for log in self.logs.values_mut() {
-            log.looks.0.retain(|(time_ms, _)| *time_ms >= since_ms);
+            log.observations
+                .0
+                .retain(|(time_ms, _)| *time_ms >= since_ms);
             log.arrivals.retain(|arrived| arrived.seen_ms >= since_ms);
         }
     }
 }
 
-impl Log {
-    fn arrive(&mut self, new: Arrived) {
-        let is_full = self.arrivals.len() >= MOST_ARRIVALS;
+impl TierLog {
+    fn arrive(&mut self, new: ArrivedRange) {
+        let is_full = self.arrivals.len() >= MAX_ARRIVALS;
         match self.arrivals.back_mut().filter(|_| is_full) {
             Some(last) => {
                 last.offsets.end = last.offsets.end.max(new.offsets.end);

@@ -5,19 +5,19 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use smallvec::{SmallVec, smallvec};
 
-use super::ServerId;
-use crate::numbers::Numbers;
-use crate::ranges::Ranges;
+use super::ProducerKey;
+use crate::ranges::RangeSet;
+use crate::sequence_set::SequenceSet;
 
 /// A list that often has one item. An audit of many topics decodes millions of them.
-type Few<T> = SmallVec<[T; 1]>;
+type SmallList<T> = SmallVec<[T; 1]>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Window {
     /// Sorted by server.
-    pub(crate) shares: Few<Share>,
+    pub(crate) shares: SmallList<ProducerWindow>,
     /// Sorted by partition.
-    pub(crate) parts: Few<Part>,
+    pub(crate) parts: SmallList<PartitionWindow>,
     /// The records that were read in this window, and whose own time is in no window.
     pub(crate) outside: u64,
     /// The unmarked records that it had before its logs were rewritten. No count would reveal their loss.
@@ -28,26 +28,26 @@ pub(crate) struct Window {
 
 /// The window's offsets in one partition.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Part {
+pub(crate) struct PartitionWindow {
     pub(crate) partition: i32,
     /// The first copy of each record.
-    pub(crate) firsts: Numbers,
+    pub(crate) firsts: SequenceSet,
     /// The further copies.
-    pub(crate) doubles: Numbers,
+    pub(crate) doubles: SequenceSet,
     /// The records among `firsts` without a server and a sequence.
-    pub(crate) unmarked: Numbers,
+    pub(crate) unmarked: SequenceSet,
 }
 
 /// One server's part in the window.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Share {
-    pub(crate) server: ServerId,
+pub(crate) struct ProducerWindow {
+    pub(crate) server: ProducerKey,
     /// Sorted by sequences.
-    pub(crate) counts: Few<Counted>,
+    pub(crate) counts: SmallList<WindowCount>,
     /// Sorted by partition.
-    trails: Few<Trail>,
+    trails: SmallList<OffsetToSequence>,
     /// The sequences that came again, and the number of their further copies.
-    pub(crate) doubled: Numbers,
+    pub(crate) doubled: SequenceSet,
     pub(crate) copies: u64,
     /// The time by which the server's clock was ahead of the broker's when its last count arrived.
     pub(crate) skew_ms: i64,
@@ -55,7 +55,7 @@ pub(crate) struct Share {
 
 /// A count.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Counted {
+pub(crate) struct WindowCount {
     /// May also hold sequences of other windows.
     pub(crate) sequences: Range<u64>,
     pub(crate) records: u64,
@@ -65,11 +65,11 @@ pub(crate) struct Counted {
 
 /// One server's records in one partition. It leads from offsets to sequences after the records are gone.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Trail {
+struct OffsetToSequence {
     partition: i32,
     records: u64,
-    offsets: Numbers,
-    sequences: Numbers,
+    offsets: SequenceSet,
+    sequences: SequenceSet,
     /// The sequence after the highest one.
     end: u64,
     /// False if the nth offset holds the nth sequence.
@@ -82,7 +82,7 @@ const BLURRED: i32 = -1;
 /// Returns the item with a key in a sorted list, after adding it if necessary.
 #[expect(clippy::indexing_slicing, reason = "the search found the index")]
 fn entry<'a, T, K: Ord>(
-    list: &'a mut Few<T>,
+    list: &'a mut SmallList<T>,
     key: &K,
     of: fn(&T) -> K,
     new: impl FnOnce() -> T,
@@ -95,26 +95,26 @@ fn entry<'a, T, K: Ord>(
 }
 
 impl Window {
-    pub(super) fn share(&mut self, server: ServerId) -> &mut Share {
+    pub(super) fn share(&mut self, server: ProducerKey) -> &mut ProducerWindow {
         entry(
             &mut self.shares,
             &server,
             |share| share.server,
-            || Share {
+            || ProducerWindow {
                 server,
-                ..Share::default()
+                ..ProducerWindow::default()
             },
         )
     }
 
-    fn part(&mut self, partition: i32) -> &mut Part {
+    fn part(&mut self, partition: i32) -> &mut PartitionWindow {
         entry(
             &mut self.parts,
             &partition,
             |part| part.partition,
-            || Part {
+            || PartitionWindow {
                 partition,
-                ..Part::default()
+                ..PartitionWindow::default()
             },
         )
     }
@@ -122,7 +122,7 @@ impl Window {
     pub(super) fn add_first(
         &mut self,
         (partition, offset): (i32, u64),
-        server: ServerId,
+        server: ProducerKey,
         sequence: u64,
     ) {
         self.part(partition).firsts.insert(offset);
@@ -131,19 +131,19 @@ impl Window {
             trails,
             &partition,
             |trail| trail.partition,
-            || Trail {
+            || OffsetToSequence {
                 partition,
-                ..Trail::default()
+                ..OffsetToSequence::default()
             },
         );
         trail.add(offset, sequence);
         self.trails += usize::from(trail.records == 1);
     }
 
-    pub(super) fn add_double(
+    pub(super) fn add_duplicate(
         &mut self,
         (partition, offset): (i32, u64),
-        server: ServerId,
+        server: ProducerKey,
         sequence: u64,
     ) {
         self.part(partition).doubles.insert(offset);
@@ -166,9 +166,10 @@ impl Window {
         self.unmarked_before = self.unmarked_before.max(self.unmarked());
         self.shares.retain(|share| !share.counts.is_empty());
         for share in &mut self.shares {
-            (share.trails, share.doubled, share.copies) = (Few::new(), Numbers::default(), 0);
+            (share.trails, share.doubled, share.copies) =
+                (SmallList::new(), SequenceSet::default(), 0);
         }
-        (self.parts, self.outside, self.trails) = (Few::new(), 0, 0);
+        (self.parts, self.outside, self.trails) = (SmallList::new(), 0, 0);
     }
 
     /// Returns true if anything was produced in the window.
@@ -179,7 +180,7 @@ impl Window {
 
     /// The number of its records that were read or counted, without doubles.
     pub(super) fn known_records(&self) -> u64 {
-        let of_share = |share: &Share| {
+        let of_share = |share: &ProducerWindow| {
             let counted = share.counts.iter().map(|count| count.records);
             counted.fold(0, u64::saturating_add).max(share.records())
         };
@@ -200,29 +201,31 @@ impl Window {
             parts.flat_map(|part| [&mut part.firsts, &mut part.doubles, &mut part.unmarked]);
         let shares = self.shares.iter_mut();
         let shares = shares.map(|share| share.doubled.compact() + size_of_val(&*share.counts));
-        parts.map(Numbers::compact).chain(shares).sum()
+        parts.map(SequenceSet::compact).chain(shares).sum()
     }
 
     /// Compresses the trails, and returns their size.
     pub(super) fn compact_trails(&mut self) -> usize {
         let trails = self.shares.iter_mut().flat_map(|share| &mut share.trails);
         trails
-            .map(|trail| size_of::<Trail>() + trail.offsets.compact() + trail.sequences.compact())
+            .map(|trail| {
+                size_of::<OffsetToSequence>() + trail.offsets.compact() + trail.sequences.compact()
+            })
             .sum()
     }
 
     /// Replaces the trails of each server by one, which has only the range of its sequences.
-    pub(crate) fn blur(&mut self) {
+    pub(crate) fn coarsen(&mut self) {
         for share in &mut self.shares {
             if let Some(start) = share.start() {
                 let (records, end) = (share.records(), share.end());
-                let sequences = Numbers::Run(start..end);
-                share.trails = smallvec![Trail {
+                let sequences = SequenceSet::Run(start..end);
+                share.trails = smallvec![OffsetToSequence {
                     partition: BLURRED,
                     records,
                     sequences,
                     end,
-                    ..Trail::default()
+                    ..OffsetToSequence::default()
                 }];
             }
         }
@@ -230,10 +233,10 @@ impl Window {
     }
 }
 
-impl Share {
+impl ProducerWindow {
     /// Adds a count. Returns false if it is known.
-    pub(super) fn add_count(&mut self, new: Counted) -> bool {
-        let key = |count: &Counted| {
+    pub(super) fn add_count(&mut self, new: WindowCount) -> bool {
+        let key = |count: &WindowCount| {
             (
                 count.sequences.start,
                 count.sequences.end,
@@ -268,8 +271,8 @@ impl Share {
     /// range around them.
     pub(crate) fn sequences_at<'a>(
         &self,
-        offsets: impl Fn(i32) -> Option<&'a Ranges>,
-    ) -> (Numbers, bool) {
+        offsets: impl Fn(i32) -> Option<&'a RangeSet>,
+    ) -> (SequenceSet, bool) {
         let (mut parts, mut is_exact) = (Vec::new(), true);
         for trail in &self.trails {
             if trail.partition == BLURRED {
@@ -293,16 +296,16 @@ impl Share {
             }
         }
         if !is_exact {
-            let hull = parts.iter().map(Numbers::hull).reduce(around);
-            return (Numbers::Run(hull.unwrap_or_default()), false);
+            let hull = parts.iter().map(SequenceSet::hull).reduce(around);
+            return (SequenceSet::Run(hull.unwrap_or_default()), false);
         }
-        let mut all = Numbers::default();
+        let mut all = SequenceSet::default();
         parts.into_iter().for_each(|part| all.extend(part));
         (all, true)
     }
 }
 
-impl Trail {
+impl OffsetToSequence {
     fn add(&mut self, offset: u64, sequence: u64) {
         self.is_unordered |= sequence < self.end;
         self.offsets.insert(offset);

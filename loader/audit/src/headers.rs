@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 /// The places of a record's marks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Fields {
+pub(crate) struct MarkSources {
     /// The names of the fields with the server, the sequence, the time and the event time.
     names: [Option<String>; 4],
     pub(crate) event_time: EventTime,
@@ -69,7 +69,7 @@ impl EventTime {
 
 /// The marks of one record.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Marks<'a> {
+pub(crate) struct AuditMarks<'a> {
     /// Milliseconds since the epoch, or -1.
     pub(crate) time_ms: i64,
     /// The time of its directory, if that is readable.
@@ -78,7 +78,7 @@ pub(crate) struct Marks<'a> {
     pub(crate) origin: Option<(Cow<'a, str>, u64)>,
 }
 
-impl Fields {
+impl MarkSources {
     pub(crate) fn of(config: &AuditConfig, job: Option<&JobConfig>) -> Self {
         let event_time = EventTime::of(job, config);
         let names = [
@@ -100,7 +100,7 @@ impl Fields {
         timestamp_ms: i64,
         value: Option<&'a [u8]>,
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
-    ) -> Marks<'a> {
+    ) -> AuditMarks<'a> {
         let ([server, sequence, time, event_time], is_object) =
             self.values(value.unwrap_or_default());
         let (mut server_header, mut sequence_header) = (None, None);
@@ -117,7 +117,7 @@ impl Fields {
         let sequence = sequence.or_else(|| text(sequence_header));
         let sequence =
             sequence.and_then(|text| u64::try_from(text.trim().parse::<i64>().ok()?).ok());
-        Marks {
+        AuditMarks {
             time_ms: time.and_then(|text| time_ms(&text)).unwrap_or(timestamp_ms),
             event_ms: match event_time {
                 Some(text) => time_ms(&text).or_else(|| self.local_time_ms(&text)),
@@ -143,7 +143,9 @@ impl Fields {
         let mut values = [const { None }; 4];
         let is_object = self.names.iter().any(Option::is_some) && {
             let mut parser = serde_json::Deserializer::from_slice(bytes_without_bom(json));
-            parser.deserialize_map(Picker(self, &mut values)).is_ok()
+            parser
+                .deserialize_map(FieldExtractor(self, &mut values))
+                .is_ok()
         };
         (values, is_object)
     }
@@ -166,11 +168,11 @@ fn time_ms(text: &str) -> Option<i64> {
 }
 
 #[derive(Deserialize)]
-struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+struct JsonText<'a>(#[serde(borrow)] Cow<'a, str>);
 
-struct Picker<'p, 'a>(&'p Fields, &'p mut [Option<Cow<'a, str>>; 4]);
+struct FieldExtractor<'p, 'a>(&'p MarkSources, &'p mut [Option<Cow<'a, str>>; 4]);
 
-impl<'a> Visitor<'a> for Picker<'_, 'a> {
+impl<'a> Visitor<'a> for FieldExtractor<'_, 'a> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -178,10 +180,10 @@ impl<'a> Visitor<'a> for Picker<'_, 'a> {
     }
 
     fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<(), M::Error> {
-        while let Some((Text(key), raw)) = map.next_entry::<Text<'a>, &'a RawValue>()? {
+        while let Some((JsonText(key), raw)) = map.next_entry::<JsonText<'a>, &'a RawValue>()? {
             for (name, value) in self.0.names.iter().zip(&mut *self.1) {
                 if name.as_deref() == Some(&*key) && raw.get() != "null" {
-                    let string = serde_json::from_str::<Text<'a>>(raw.get());
+                    let string = serde_json::from_str::<JsonText<'a>>(raw.get());
                     *value = Some(string.map_or_else(|_| Cow::Borrowed(raw.get()), |text| text.0));
                 }
             }
@@ -195,7 +197,7 @@ mod tests {
     use super::*;
 
     fn read(
-        fields: &Fields,
+        fields: &MarkSources,
         value: &str,
         headers: &[(&str, &str)],
     ) -> (i64, Option<(String, u64)>) {
@@ -209,7 +211,7 @@ mod tests {
 
     #[test]
     fn the_last_headers_count_and_both_are_needed() {
-        let none = Fields::default();
+        let none = MarkSources::default();
         let with = |server, sequence| {
             let headers = [
                 (SERVER_HEADER, "old"),
@@ -245,9 +247,9 @@ mod tests {
 
     #[test]
     fn fields_are_read_as_text_or_numbers_and_headers_stand_in() {
-        let fields = Fields {
+        let fields = MarkSources {
             names: ["host", "n", "ts", "at"].map(|name| Some(name.to_owned())),
-            ..Fields::default()
+            ..MarkSources::default()
         };
         let origin = |server: &str, sequence| Some((server.to_owned(), sequence));
         let json = r#"{"x": {"n": 1}, "host": "w\u00e9b", "n": "5", "ts": "1970-01-01T00:00:01Z"}"#;

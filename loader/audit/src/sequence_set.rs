@@ -5,22 +5,22 @@ use std::ops::Range;
 use roaring::RoaringTreemap;
 use serde::{Deserialize, Serialize};
 
-use crate::ranges::Ranges;
+use crate::ranges::RangeSet;
 
 /// Numbers below `u64::MAX`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Numbers {
+pub(crate) enum SequenceSet {
     Run(Range<u64>),
     Bits(Box<RoaringTreemap>),
 }
 
-impl Default for Numbers {
+impl Default for SequenceSet {
     fn default() -> Self {
         Self::Run(0..0)
     }
 }
 
-impl Numbers {
+impl SequenceSet {
     /// Adds a number. Returns false if it was present.
     #[inline]
     pub(crate) fn insert(&mut self, number: u64) -> bool {
@@ -83,7 +83,7 @@ impl Numbers {
         }
     }
 
-    pub(crate) fn count_in(&self, ranges: &Ranges) -> u64 {
+    pub(crate) fn count_in(&self, ranges: &RangeSet) -> u64 {
         ranges.iter().map(|range| self.count(range)).sum()
     }
 
@@ -164,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    fn listed(numbers: &Numbers) -> Vec<u64> {
+    fn listed(numbers: &SequenceSet) -> Vec<u64> {
         let runs = numbers.runs(numbers.hull(), true, usize::MAX);
         runs.into_iter().flatten().collect()
     }
@@ -177,7 +177,7 @@ mod tests {
             more in prop::collection::vec(0..16_u64, 0..12),
             (from, to) in (0..17_u64, 0..17_u64),
         ) {
-            let (mut numbers, mut set) = (Numbers::default(), BTreeSet::new());
+            let (mut numbers, mut set) = (SequenceSet::default(), BTreeSet::new());
             for number in (0..run).chain(more) {
                 prop_assert_eq!(numbers.insert(base + number), set.insert(base + number));
             }

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::finding::{Cause, Finding, Kind, Named, Verdict};
-use crate::ledger::Server;
-use crate::numbers::Numbers;
+use crate::ledger::ProducerInstance;
 use crate::report::Span;
+use crate::sequence_set::SequenceSet;
 
 /// The findings that a topic's report lists.
-const MOST_LISTED: usize = 1000;
+const MAX_LISTED: usize = 1000;
 /// The ranges of sequences that a topic's findings list. Beyond them, a single range stands for each set.
-const MOST_RANGES: usize = 100_000;
+const MAX_RANGES: usize = 100_000;
 /// The ranges that one finding lists for one server.
-const MOST_RANGES_EACH: usize = 2000;
+const MAX_RANGES_EACH: usize = 2000;
 
 pub(super) struct Findings<'a> {
     range: Range<i64>,
@@ -32,7 +32,7 @@ impl<'a> Findings<'a> {
             first_hop,
             all: Vec::new(),
             growing: BTreeMap::new(),
-            ranges_left: MOST_RANGES,
+            ranges_left: MAX_RANGES,
         }
     }
 
@@ -72,14 +72,14 @@ impl<'a> Findings<'a> {
     }
 
     /// Names the sequences of a set.
-    pub(super) fn name(&mut self, server: &str, set: &Numbers, exact: bool) -> Named {
+    pub(super) fn name(&mut self, server: &str, set: &SequenceSet, exact: bool) -> Named {
         self.name_in(server, (set, true), &[set.hull()], exact)
     }
 
     /// Names a server's sequences in some sorted ranges that no log has.
     pub(super) fn name_unseen(
         &mut self,
-        server: &Server,
+        server: &ProducerInstance,
         ranges: &[Range<u64>],
         exact: bool,
     ) -> Named {
@@ -90,11 +90,11 @@ impl<'a> Findings<'a> {
     fn name_in(
         &mut self,
         server: &str,
-        (set, present): (&Numbers, bool),
+        (set, present): (&SequenceSet, bool),
         ranges: &[Range<u64>],
         exact: bool,
     ) -> Named {
-        let most = self.ranges_left.clamp(1, MOST_RANGES_EACH);
+        let most = self.ranges_left.clamp(1, MAX_RANGES_EACH);
         let runs = ranges
             .iter()
             .flat_map(|range| set.runs(range.clone(), present, most + 1));
@@ -146,8 +146,8 @@ impl<'a> Findings<'a> {
     pub(super) fn finish(mut self) -> (Vec<Finding>, usize) {
         self.all
             .sort_by_key(|finding| (finding.kind, finding.from_ms, finding.cause));
-        let left_out = self.all.len().saturating_sub(MOST_LISTED);
-        self.all.truncate(MOST_LISTED);
+        let left_out = self.all.len().saturating_sub(MAX_LISTED);
+        self.all.truncate(MAX_LISTED);
         self.all.iter_mut().for_each(Finding::explain);
         (self.all, left_out)
     }

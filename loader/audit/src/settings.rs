@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::marks::Fields;
+use crate::headers::MarkSources;
 use crate::{DAY_MS, HOUR_MS, ceil, floor};
 
 /// The hours that a report covers by default.
@@ -10,7 +10,7 @@ const HOURS: i64 = 48;
 
 /// The settings and the time of one pass.
 #[derive(Debug, Clone)]
-pub(crate) struct Rules {
+pub(crate) struct AuditSettings {
     pub(crate) window_ms: i64,
     pub(crate) grace_ms: i64,
     pub(crate) silence_ms: i64,
@@ -19,13 +19,13 @@ pub(crate) struct Rules {
     pub(crate) since_ms: i64,
     /// The start of the pass. Every look comes after it.
     pub(crate) now_ms: i64,
-    pub(crate) fields: Fields,
+    pub(crate) fields: MarkSources,
     /// The time at which the question was first asked, if it is about the directory of an hour.
     pub(crate) directory_asked_ms: Option<i64>,
     pub(crate) max_delay_ms: Option<i64>,
 }
 
-impl Rules {
+impl AuditSettings {
     /// The end of the newest window that is kept.
     pub(crate) const fn until_ms(&self) -> i64 {
         floor(self.now_ms + DAY_MS, HOUR_MS)
@@ -77,18 +77,18 @@ pub struct Question {
 
 impl Question {
     /// Returns the windows of the answer. `last_ms` is the end of the last window with records.
-    pub(crate) fn range(&self, rules: &Rules, last_ms: i64) -> Range<i64> {
-        let newest = self.to_ms.unwrap_or(rules.now_ms);
+    pub(crate) fn range(&self, settings: &AuditSettings, last_ms: i64) -> Range<i64> {
+        let newest = self.to_ms.unwrap_or(settings.now_ms);
         let usual = floor(newest.saturating_sub(HOURS * HOUR_MS), HOUR_MS);
-        let usual = if newest > rules.since_ms {
-            usual.max(rules.since_ms)
+        let usual = if newest > settings.since_ms {
+            usual.max(settings.since_ms)
         } else {
             usual
         };
-        let from = floor(self.from_ms.unwrap_or(usual), rules.window_ms);
+        let from = floor(self.from_ms.unwrap_or(usual), settings.window_ms);
         let to = self
             .to_ms
-            .unwrap_or_else(|| last_ms.max(rules.due_before(rules.now_ms)));
-        from..ceil(to, rules.window_ms).max(from + rules.window_ms)
+            .unwrap_or_else(|| last_ms.max(settings.due_before(settings.now_ms)));
+        from..ceil(to, settings.window_ms).max(from + settings.window_ms)
     }
 }

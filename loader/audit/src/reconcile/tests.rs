@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::*;
 use crate::finding::Verdict;
-use crate::ledger::{Arrival, Cursor, Tier};
-use crate::marks::{Fields, Marks};
+use crate::headers::{AuditMarks, MarkSources};
+use crate::ledger::{PartitionCursor, ReceivedCount, Tier};
 
 const ZERO_MS: i64 = 500_000 * HOUR_MS;
 
@@ -20,7 +20,7 @@ const fn ms(minute: i64) -> i64 {
 /// A topic in a live cluster and its copy.
 struct World {
     ledger: Ledger,
-    rules: Rules,
+    settings: AuditSettings,
     live: BTreeMap<i32, Range<u64>>,
     /// The copy's offsets, where they differ.
     copy: BTreeMap<i32, Range<u64>>,
@@ -30,7 +30,7 @@ impl World {
     fn new() -> Self {
         let mut ledger = Ledger::default();
         ledger.tiers = vec![Tier::new("live"), Tier::new("copy")];
-        let rules = Rules {
+        let settings = AuditSettings {
             directory_asked_ms: None,
             max_delay_ms: None,
             window_ms: 600_000,
@@ -39,12 +39,12 @@ impl World {
             allow_unmarked: false,
             since_ms: ms(-120),
             now_ms: ms(0),
-            fields: Fields::default(),
+            fields: MarkSources::default(),
         };
         let (live, copy) = Default::default();
         Self {
             ledger,
-            rules,
+            settings,
             live,
             copy,
         }
@@ -52,20 +52,22 @@ impl World {
 
     /// Begins a pass.
     fn at(&mut self, minute: i64) -> &mut Self {
-        self.rules.now_ms = ms(minute);
+        self.settings.now_ms = ms(minute);
         self
     }
 
     fn record(&mut self, partition: i32, minute: i64, origin: Option<(&str, u64)>) {
         let log = self.live.entry(partition).or_default();
-        let marks = Marks {
+        let marks = AuditMarks {
             event_ms: None,
             time_ms: ms(minute),
             origin: origin.map(|(server, sequence)| (server.into(), sequence)),
         };
         self.ledger
-            .add_record((partition, log.end), &marks, &self.rules);
-        self.ledger.cursors.insert(partition, Cursor::default());
+            .add_record((partition, log.end), &marks, &self.settings);
+        self.ledger
+            .cursors
+            .insert(partition, PartitionCursor::default());
         log.end += 1;
     }
 
@@ -104,12 +106,12 @@ impl World {
             "topic": "t", "server": server, "window_start_ms": ms(minute), "window_end_ms": ms(minute + 10),
             "count": records, "first_sequence": sequences.start(), "last_sequence": sequences.end(), "closing": closing,
         });
-        let arrival = Arrival {
+        let arrival = ReceivedCount {
             count: serde_json::from_value(count).unwrap(),
             timestamp_ms: ms(minute + 10),
             is_stamped_by_broker: true,
         };
-        self.ledger.add_count(&arrival, &self.rules);
+        self.ledger.add_count(&arrival, &self.settings);
         self
     }
 
@@ -118,17 +120,17 @@ impl World {
         let mut copy = self.live.clone();
         copy.extend(self.copy.clone());
         for (tier, logs) in self.ledger.tiers.iter_mut().zip([&self.live, &copy]) {
-            tier.look(logs, self.ledger.looked_ms, &self.rules);
+            tier.observe(logs, self.ledger.observed_ms, &self.settings);
         }
-        self.ledger.looked_ms = Some(self.rules.now_ms);
+        self.ledger.observed_ms = Some(self.settings.now_ms);
         self.ledger.compact(&"t".parse().unwrap()).unwrap();
         self.ledger = postcard::from_bytes(&postcard::to_allocvec(&self.ledger).unwrap()).unwrap();
-        let case = Case {
+        let case = TopicFacts {
             topic: "t",
             ledger: &self.ledger,
             dataset: None,
-            rules: &self.rules,
-            strangers: Vec::new(),
+            settings: &self.settings,
+            unrelated: Vec::new(),
             problem: None,
             open_transaction_ms: None,
             unread_counts: Vec::new(),
@@ -224,7 +226,7 @@ fn a_count_may_come_late_twice_or_never() {
 fn a_running_server_holds_a_window_back_until_it_has_counted_it() {
     let mut world = World::new();
     world.at(10).records("a", 1, 1..=3).count("a", 0, 1..=3);
-    world.rules.grace_ms = 120_000;
+    world.settings.grace_ms = 120_000;
     assert_eq!(world.at(21).findings(10), NONE);
     // All its records of the second window may be stuck on the way.
     assert_eq!(world.at(23).findings(20), ["10-20 Silent 0 a:[]"]);
@@ -337,7 +339,7 @@ fn unmarked_records_need_permission_and_undated_ones_are_mentioned() {
         world.findings(30),
         ["0-10 Unmarked 1", "20-30 Open 0", undated]
     );
-    world.rules.allow_unmarked = true;
+    world.settings.allow_unmarked = true;
     let report = world.report(10);
     assert_eq!(
         (report.total.verdict, report.total.produced),
@@ -348,7 +350,7 @@ fn unmarked_records_need_permission_and_undated_ones_are_mentioned() {
 #[test]
 fn unmarked_records_that_a_truncation_removed_are_remembered() {
     let mut world = World::new();
-    world.rules.allow_unmarked = true;
+    world.settings.allow_unmarked = true;
     for minute in [1, 11] {
         world.at(30).record(0, minute, None);
     }
@@ -437,7 +439,7 @@ fn blurred_windows_keep_their_numbers_and_name_a_range() {
         .insert(0, 1..8);
     world.live.insert(0, 1..8);
     for window in world.ledger.windows.values_mut() {
-        window.blur();
+        window.coarsen();
     }
     assert_eq!(
         world.findings(10),

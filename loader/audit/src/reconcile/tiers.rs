@@ -2,32 +2,32 @@
 
 use std::collections::BTreeMap;
 
-use super::Case;
+use super::TopicFacts;
 use super::findings::Findings;
-use super::holdings::{Holding, Holdings};
-use super::sums::Sum;
+use super::sums::WindowTotals;
+use super::tier_offsets::{OffsetsByTier, TierOffsets};
 use crate::finding::{Cause, Finding, Offsets};
-use crate::ledger::{Part, Window};
-use crate::numbers::Numbers;
-use crate::ranges::{END, Ranges};
+use crate::ledger::{PartitionWindow, Window};
+use crate::ranges::{END, RangeSet};
 use crate::report::TierNumbers;
-use crate::runs::{MOST_NAMED_REJECTS, Rejects};
+use crate::runs::{MAX_NAMED_REJECTS, Rejects};
+use crate::sequence_set::SequenceSet;
 
 /// The servers and the ranges of offsets that one finding names.
-const MOST_NAMED: usize = 100;
+const MAX_NAMED: usize = 100;
 
 /// The offsets of a window that make a finding, by the index of the tier, cause and partition.
-type Suspects = BTreeMap<(usize, Cause), BTreeMap<i32, Ranges>>;
+type SuspectOffsets = BTreeMap<(usize, Cause), BTreeMap<i32, RangeSet>>;
 
 /// Adds the records of a window to the numbers of each tier, and finds the tier at which each fault arose.
-pub(super) fn judge_window(
-    (case, holdings): (&Case<'_>, &Holdings<'_>),
+pub(super) fn check_window(
+    (case, holdings): (&TopicFacts<'_>, &OffsetsByTier<'_>),
     window: &Window,
-    sum: &mut Sum,
+    sum: &mut WindowTotals,
     findings: &mut Findings<'_>,
 ) {
-    let deadline_ms = case.rules.deadline(sum.time.start);
-    let mut suspects = Suspects::new();
+    let deadline_ms = case.settings.deadline(sum.time.start);
+    let mut suspects = SuspectOffsets::new();
     for part in &window.parts {
         let (mut before, mut late_from) = (None, END);
         let tiers = holdings.tiers.iter().zip(&mut sum.tiers).enumerate();
@@ -35,7 +35,7 @@ pub(super) fn judge_window(
             let Some(holding) = partitions.get(&part.partition) else {
                 continue;
             };
-            let late = holding.looks.end_after(deadline_ms).min(late_from)..late_from;
+            let late = holding.observations.end_after(deadline_ms).min(late_from)..late_from;
             late_from = late.start;
             if !count(part, holding, late_from, numbers) {
                 for (cause, offsets) in arisen(holding, before, late) {
@@ -57,24 +57,29 @@ pub(super) fn judge_window(
             findings.add(finding);
         }
     }
-    judge_unmarked(case, window, sum, findings);
-    judge_rejects(holdings, window, sum, findings);
+    check_unmarked(case, window, sum, findings);
+    check_rejects(holdings, window, sum, findings);
 }
 
 /// Adds a partition's records to a tier's numbers. Returns true if all are surely there, and were on time.
-fn count(part: &Part, holding: &Holding, late_from: u64, numbers: &mut TierNumbers) -> bool {
+fn count(
+    part: &PartitionWindow,
+    holding: &TierOffsets,
+    late_from: u64,
+    numbers: &mut TierNumbers,
+) -> bool {
     let (all, present) = (part.firsts.len(), part.firsts.count_in(&holding.held));
-    let coming = part.firsts.count_in(&holding.coming);
+    let pending = part.firsts.count_in(&holding.pending);
     let held = holding.held.iter();
     let late: u64 = held
         .map(|held| part.firsts.count(held.start.max(late_from)..held.end))
         .sum();
     numbers.add(&TierNumbers {
         present,
-        missing: all - present - coming,
+        missing: all - present - pending,
         doubled: part.doubles.count_in(&holding.held),
         late,
-        not_yet: coming,
+        not_yet: pending,
         ..TierNumbers::default()
     });
     present == all && late == 0 && holding.rewritten.is_empty() && holding.compacted.is_empty()
@@ -82,18 +87,18 @@ fn count(part: &Part, holding: &Holding, late_from: u64, numbers: &mut TierNumbe
 
 /// Returns the offsets with a fault that the tier before does not have.
 fn arisen(
-    holding: &Holding,
-    before: Option<&Holding>,
+    holding: &TierOffsets,
+    before: Option<&TierOffsets>,
     late: std::ops::Range<u64>,
-) -> [(Cause, Ranges); 5] {
+) -> [(Cause, RangeSet); 5] {
     let (offered, awaited) = match before {
         Some(before) => (
-            before.held.clone().with(&before.coming),
-            before.coming.clone(),
+            before.held.clone().with(&before.pending),
+            before.pending.clone(),
         ),
         None => Default::default(),
     };
-    let passed_over = offered.without(&holding.held).without(&holding.coming);
+    let passed_over = offered.without(&holding.held).without(&holding.pending);
     [
         (Cause::Dropped, passed_over.without(&holding.pruned)),
         (Cause::Pruned, holding.pruned.clone()),
@@ -101,7 +106,7 @@ fn arisen(
             Cause::Uncertain,
             holding.rewritten.clone().with(&holding.compacted),
         ),
-        (Cause::Behind, holding.coming.clone().without(&awaited)),
+        (Cause::Behind, holding.pending.clone().without(&awaited)),
         (Cause::Late, holding.held.clone().within(late)),
     ]
 }
@@ -109,8 +114,8 @@ fn arisen(
 /// Adds the number of the records at these offsets to a finding, and unless they are only waiting, their names.
 fn describe(
     mut finding: Finding,
-    (case, window): (&Case<'_>, &Window),
-    offsets: &BTreeMap<i32, Ranges>,
+    (case, window): (&TopicFacts<'_>, &Window),
+    offsets: &BTreeMap<i32, RangeSet>,
     findings: &mut Findings<'_>,
 ) -> Finding {
     let is_named = finding.cause != Cause::Behind;
@@ -127,12 +132,12 @@ fn describe(
             finding.offsets.extend(hit.map(|range| at(part, range)));
         }
     }
-    finding.offsets.truncate(MOST_NAMED);
+    finding.offsets.truncate(MAX_NAMED);
     for share in window.shares.iter().filter(|_| is_named) {
         let (sequences, is_exact) = share.sequences_at(|partition| offsets.get(&partition));
         let server = case.ledger.servers.get(&share.server);
         if let Some(server) =
-            server.filter(|_| sequences.len() > 0 && finding.servers.len() < MOST_NAMED)
+            server.filter(|_| sequences.len() > 0 && finding.servers.len() < MAX_NAMED)
         {
             finding
                 .servers
@@ -142,7 +147,7 @@ fn describe(
     finding
 }
 
-const fn at(part: &Part, offsets: std::ops::Range<u64>) -> Offsets {
+const fn at(part: &PartitionWindow, offsets: std::ops::Range<u64>) -> Offsets {
     Offsets {
         partition: part.partition,
         start: offsets.start,
@@ -150,7 +155,12 @@ const fn at(part: &Part, offsets: std::ops::Range<u64>) -> Offsets {
     }
 }
 
-fn judge_unmarked(case: &Case<'_>, window: &Window, sum: &mut Sum, findings: &mut Findings<'_>) {
+fn check_unmarked(
+    case: &TopicFacts<'_>,
+    window: &Window,
+    sum: &mut WindowTotals,
+    findings: &mut Findings<'_>,
+) {
     let records = window.unmarked();
     if records < window.unmarked_before {
         findings.add(Finding::new(
@@ -159,14 +169,14 @@ fn judge_unmarked(case: &Case<'_>, window: &Window, sum: &mut Sum, findings: &mu
             findings.first_hop,
         ));
     }
-    if case.rules.allow_unmarked {
+    if case.settings.allow_unmarked {
         sum.produced = sum.produced.saturating_add(records);
     } else if records > 0 {
         let parts = window.parts.iter().filter(|part| part.unmarked.len() > 0);
         findings.add(Finding {
             records,
             offsets: parts
-                .take(MOST_NAMED)
+                .take(MAX_NAMED)
                 .map(|part| at(part, part.unmarked.hull()))
                 .collect(),
             ..Finding::new(Cause::Unmarked, sum.time.clone(), findings.first_hop)
@@ -175,10 +185,10 @@ fn judge_unmarked(case: &Case<'_>, window: &Window, sum: &mut Sum, findings: &mu
 }
 
 /// Moves the rejected records out of the dataset's present and doubled ones.
-fn judge_rejects(
-    holdings: &Holdings<'_>,
+fn check_rejects(
+    holdings: &OffsetsByTier<'_>,
     window: &Window,
-    sum: &mut Sum,
+    sum: &mut WindowTotals,
     findings: &mut Findings<'_>,
 ) {
     if holdings.rejects.is_empty() {
@@ -188,7 +198,7 @@ fn judge_rejects(
         return;
     };
     let mut finding = Finding::new(Cause::Rejected, sum.time.clone(), hop);
-    let (mut servers, mut are_all_named) = (BTreeMap::<&str, Numbers>::new(), true);
+    let (mut servers, mut are_all_named) = (BTreeMap::<&str, SequenceSet>::new(), true);
     for part in &window.parts {
         let found = holdings.rejects.get(&(sum.time.start, part.partition));
         for Rejects {
@@ -197,7 +207,7 @@ fn judge_rejects(
             reason,
         } in found.into_iter().flatten()
         {
-            are_all_named &= offsets.len() <= MOST_NAMED_REJECTS;
+            are_all_named &= offsets.len() <= MAX_NAMED_REJECTS;
             finding.records += part.firsts.count_common(offsets);
             numbers.doubled = numbers
                 .doubled
@@ -214,8 +224,8 @@ fn judge_rejects(
     if finding.records > 0 {
         numbers.rejected = finding.records.min(numbers.present);
         numbers.present -= numbers.rejected;
-        finding.offsets.truncate(MOST_NAMED);
-        let servers = servers.iter().filter(|_| are_all_named).take(MOST_NAMED);
+        finding.offsets.truncate(MAX_NAMED);
+        let servers = servers.iter().filter(|_| are_all_named).take(MAX_NAMED);
         finding.servers = servers
             .map(|(server, set)| findings.name(server, set, true))
             .collect();

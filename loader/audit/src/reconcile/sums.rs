@@ -2,24 +2,24 @@
 
 use std::ops::Range;
 
-use super::holdings::Holdings;
-use crate::ledger::{Ledger, ServerId};
+use super::tier_offsets::OffsetsByTier;
+use crate::ledger::{Ledger, ProducerKey};
 use crate::report::{ServerNumbers, Span, TierNumbers};
 
 /// The servers that a span lists.
-const MOST_SERVERS: usize = 20;
+const MAX_SERVERS: usize = 20;
 
-pub(super) struct Sum {
+pub(super) struct WindowTotals {
     pub(super) time: Range<i64>,
     pub(super) produced: u64,
     pub(super) bytes: u64,
     pub(super) tiers: Vec<TierNumbers>,
     /// The records that each server counted, and those in the first tier. Sorted.
-    pub(super) servers: Vec<(ServerId, u64, u64)>,
+    pub(super) servers: Vec<(ProducerKey, u64, u64)>,
 }
 
-impl Sum {
-    pub(super) fn new(time: Range<i64>, holdings: &Holdings<'_>) -> Self {
+impl WindowTotals {
+    pub(super) fn new(time: Range<i64>, holdings: &OffsetsByTier<'_>) -> Self {
         Self {
             time,
             produced: 0,
@@ -55,12 +55,12 @@ impl Sum {
     }
 
     /// Returns the span, without tiers if they have nothing to show.
-    pub(super) fn span(&self, ledger: &Ledger, holdings: &Holdings<'_>) -> Span {
+    pub(super) fn span(&self, ledger: &Ledger, holdings: &OffsetsByTier<'_>) -> Span {
         let mut servers: Vec<_> = self.servers.iter().collect();
         servers.sort_by_key(|(_, produced, present)| produced == present);
         let named = servers
             .iter()
-            .take(MOST_SERVERS)
+            .take(MAX_SERVERS)
             .filter_map(|&&(id, produced, present)| {
                 let server = ledger.servers.get(&id)?.name.clone();
                 Some(ServerNumbers {
@@ -85,19 +85,19 @@ impl Sum {
                 self.named_tiers(holdings)
             },
             servers: named.collect(),
-            servers_left_out: servers.len().saturating_sub(MOST_SERVERS),
+            servers_left_out: servers.len().saturating_sub(MAX_SERVERS),
             ..Span::default()
         }
     }
 
-    pub(super) fn span_with_tiers(&self, ledger: &Ledger, holdings: &Holdings<'_>) -> Span {
+    pub(super) fn span_with_tiers(&self, ledger: &Ledger, holdings: &OffsetsByTier<'_>) -> Span {
         Span {
             tiers: self.named_tiers(holdings),
             ..self.span(ledger, holdings)
         }
     }
 
-    fn named_tiers(&self, holdings: &Holdings<'_>) -> Vec<TierNumbers> {
+    fn named_tiers(&self, holdings: &OffsetsByTier<'_>) -> Vec<TierNumbers> {
         let named = |(numbers, (_, name)): (&TierNumbers, (&str, &str))| TierNumbers {
             tier: name.to_owned(),
             ..*numbers

@@ -6,65 +6,64 @@ use broker_client::protocol::ids::TopicName;
 use loader_dataset::manifest::PartitionState;
 use uuid::Uuid;
 
-use super::Case;
-use crate::ledger::Looks;
-use crate::ranges::{END, Ranges};
-use crate::report;
-use crate::rules::Rules;
-use crate::runs::{Loaded, Loads, Rejects, Run, topic_ids};
+use super::TopicFacts;
+use crate::ledger::EndOffsetHistory;
+use crate::ranges::{END, RangeSet};
+use crate::runs::{DatasetRuns, LoadedTopic, Rejects, RunDigest, topic_ids};
 use crate::scope::{DATASET, PRODUCERS};
-use crate::unsigned;
+use crate::settings::AuditSettings;
+use crate::{report, unsigned};
 
 /// The runs that a topic's report lists.
 const RUNS_LISTED: usize = 3;
 
 /// A topic in its dataset.
-pub(crate) struct Dataset<'a> {
+pub(crate) struct DatasetTopic<'a> {
     pub(crate) location: &'a str,
     pub(super) problem: Option<&'a str>,
     /// The names under which it was loaded.
     pub(crate) names: BTreeSet<&'a str>,
     /// The runs that loaded from it, oldest first.
-    pub(crate) runs: Vec<(&'a Run, &'a Loaded)>,
+    pub(crate) runs: Vec<(&'a RunDigest, &'a LoadedTopic)>,
     /// The place at which the next load continues, by partition.
     pub(crate) positions: BTreeMap<i32, &'a PartitionState>,
     /// The offset from which the log may hold other records than were loaded, by partition.
     pub(crate) rewritten_from: BTreeMap<i32, u64>,
     /// The runs that loaded an earlier topic of its name from the same cluster.
-    pub(crate) runs_of_earlier_topic: Vec<(&'a Run, &'a Loaded)>,
+    pub(crate) runs_of_earlier_topic: Vec<(&'a RunDigest, &'a LoadedTopic)>,
     /// The windows of the records that went with a truncated or replaced log.
-    pub(crate) replaced: Ranges,
+    pub(crate) replaced: RangeSet,
 }
 
 /// The offsets of one partition in one tier. All others are lost to it.
 #[derive(Default)]
-pub(super) struct Holding {
-    pub(super) held: Ranges,
-    pub(super) coming: Ranges,
+pub(super) struct TierOffsets {
+    pub(super) held: RangeSet,
+    pub(super) pending: RangeSet,
     /// The held offsets that may stand for other records than the log's.
-    pub(super) rewritten: Ranges,
+    pub(super) rewritten: RangeSet,
     /// The held offsets of which some had no record any more.
-    pub(super) compacted: Ranges,
-    pub(super) pruned: Ranges,
-    pub(super) looks: Looks,
+    pub(super) compacted: RangeSet,
+    pub(super) pruned: RangeSet,
+    pub(super) observations: EndOffsetHistory,
 }
 
-pub(super) struct Holdings<'a> {
+pub(super) struct OffsetsByTier<'a> {
     /// Each tier's name and partitions, in order.
-    pub(super) tiers: Vec<(&'a str, BTreeMap<i32, Holding>)>,
+    pub(super) tiers: Vec<(&'a str, BTreeMap<i32, TierOffsets>)>,
     /// The rejected records of the dataset, by window and partition.
     pub(super) rejects: BTreeMap<(i64, i32), Vec<&'a Rejects>>,
 }
 
-impl<'a> Dataset<'a> {
+impl<'a> DatasetTopic<'a> {
     /// Finds a topic in a digest. It is known by its id under any name, or without ids by its name and cluster.
     pub(crate) fn new(
-        loads: &'a Loads,
+        loads: &'a DatasetRuns,
         topic: &'a TopicName,
         topic_id: Option<Uuid>,
         cluster_id: Option<&str>,
     ) -> Self {
-        let Loads {
+        let DatasetRuns {
             location,
             digest,
             problem,
@@ -115,7 +114,7 @@ impl<'a> Dataset<'a> {
             runs,
             runs_of_earlier_topic,
             names,
-            replaced: Ranges::default(),
+            replaced: RangeSet::default(),
             positions: positions.collect(),
             rewritten_from: BTreeMap::new(),
         }
@@ -133,8 +132,8 @@ impl<'a> Dataset<'a> {
     }
 
     /// The offsets that the operator skipped, by partition.
-    pub(crate) fn skipped(&self) -> BTreeMap<i32, Ranges> {
-        let mut skipped = BTreeMap::<i32, Ranges>::new();
+    pub(crate) fn skipped(&self) -> BTreeMap<i32, RangeSet> {
+        let mut skipped = BTreeMap::<i32, RangeSet>::new();
         for (partition, offsets) in self.runs.iter().flat_map(|(_, loaded)| &loaded.skipped) {
             skipped.entry(*partition).or_default().add(offsets.clone());
         }
@@ -142,8 +141,8 @@ impl<'a> Dataset<'a> {
     }
 
     /// Replays the runs. `coming` stays empty.
-    fn holdings(&self, rules: &Rules) -> BTreeMap<i32, Holding> {
-        let (mut holdings, mut ends) = (BTreeMap::<i32, Holding>::new(), BTreeMap::new());
+    fn holdings(&self, settings: &AuditSettings) -> BTreeMap<i32, TierOffsets> {
+        let (mut holdings, mut ends) = (BTreeMap::<i32, TierOffsets>::new(), BTreeMap::new());
         for (run, loaded) in &self.runs {
             for (partition, from) in &loaded.reused {
                 let holding = holdings.entry(*partition).or_default();
@@ -169,11 +168,11 @@ impl<'a> Dataset<'a> {
                 ends.insert(taken.partition, taken.offsets.end);
             }
             for (partition, end) in &ends {
-                holdings
-                    .entry(*partition)
-                    .or_default()
-                    .looks
-                    .add(run.planned_ms, *end, rules);
+                holdings.entry(*partition).or_default().observations.add(
+                    run.planned_ms,
+                    *end,
+                    settings,
+                );
             }
             for (partition, offsets) in &loaded.skipped {
                 holdings
@@ -191,8 +190,8 @@ impl<'a> Dataset<'a> {
     }
 }
 
-impl<'a> Holdings<'a> {
-    pub(super) fn of(case: &'a Case<'a>) -> Self {
+impl<'a> OffsetsByTier<'a> {
+    pub(super) fn of(case: &'a TopicFacts<'a>) -> Self {
         let ledger = case.ledger;
         let mut tiers: Vec<_> = ledger
             .tiers
@@ -201,7 +200,7 @@ impl<'a> Holdings<'a> {
             .collect();
         let mut rejects = BTreeMap::<_, Vec<_>>::new();
         if let Some(dataset) = &case.dataset {
-            tiers.push((DATASET, dataset.holdings(case.rules)));
+            tiers.push((DATASET, dataset.holdings(case.settings)));
             for (_, loaded) in dataset.runs.iter().filter(|(run, _)| !run.is_pruned) {
                 for (key, found) in &loaded.rejects {
                     rejects.entry(*key).or_default().push(found);
@@ -216,9 +215,9 @@ impl<'a> Holdings<'a> {
     }
 
     /// Completes the holdings of one partition.
-    fn fill(&mut self, partition: i32, case: &Case<'_>) {
+    fn fill(&mut self, partition: i32, case: &TopicFacts<'_>) {
         // A tier can still get the offsets that the one before has now, or will get.
-        let mut available = Ranges::of(0..END);
+        let mut available = RangeSet::of(0..END);
         for (index, (_, holdings)) in self.tiers.iter_mut().enumerate() {
             let holding = holdings.entry(partition).or_default();
             let offsets = match case
@@ -228,7 +227,8 @@ impl<'a> Holdings<'a> {
                 .map(|tier| tier.logs.get(&partition))
             {
                 Some(Some(log)) => {
-                    (holding.held, holding.looks) = (log.held.clone(), log.looks.clone());
+                    (holding.held, holding.observations) =
+                        (log.held.clone(), log.observations.clone());
                     log.offsets.clone()
                 }
                 Some(None) => 0..0,
@@ -240,18 +240,18 @@ impl<'a> Holdings<'a> {
                     0..position.map_or(0, |position| unsigned(position.end))
                 }
             };
-            holding.coming = available.within(offsets.end..END).without(&holding.held);
-            available = Ranges::of(offsets).with(&holding.coming);
+            holding.pending = available.within(offsets.end..END).without(&holding.held);
+            available = RangeSet::of(offsets).with(&holding.pending);
         }
         // A record in a later tier has passed all earlier tiers. The first tier had every record that the audit read.
-        let mut later = Ranges::default();
+        let mut later = RangeSet::default();
         for (index, (_, holdings)) in self.tiers.iter_mut().enumerate().rev() {
             let holding = holdings.entry(partition).or_default();
             if index == 0 {
-                later = Ranges::of(0..END);
+                later = RangeSet::of(0..END);
             }
             holding.held = later.with(&holding.held);
-            holding.coming = std::mem::take(&mut holding.coming).without(&holding.held);
+            holding.pending = std::mem::take(&mut holding.pending).without(&holding.held);
             later = holding.held.clone().with(&holding.pruned);
         }
     }

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::Case;
+use super::TopicFacts;
 use super::findings::Findings;
-use super::sums::Sum;
+use super::sums::WindowTotals;
 use crate::finding::{Cause, Finding, Named, time};
-use crate::ledger::{Server, ServerId, Share, Window};
+use crate::ledger::{ProducerInstance, ProducerKey, ProducerWindow, Window};
 use crate::{ceil, floor};
 
 /// The least difference between a server's clock and the broker's that is reported.
-const LEAST_SKEW_MS: i64 = 60_000;
+const MIN_SKEW_MS: i64 = 60_000;
 
 /// A server's counts in one window, compared with its records.
 #[derive(Default)]
-struct Balance {
+struct ProducerBalance {
     counted: u64,
     /// The counted records that no log has.
     absent: u64,
@@ -27,19 +27,24 @@ struct Balance {
 }
 
 /// Returns true if the server's next count may still be on its way.
-fn is_running(case: &Case<'_>, server: &Server) -> bool {
-    !server.is_closed && case.looked_ms() < case.rules.deadline(server.heard_ms)
+fn is_running(case: &TopicFacts<'_>, server: &ProducerInstance) -> bool {
+    !server.is_closed && case.observed_ms() < case.settings.deadline(server.heard_ms)
 }
 
 /// Returns true if the count of a window, or of the sequences below `end`, may still come in time.
-fn is_awaited(case: &Case<'_>, server: &Server, window_start_ms: i64, end: u64) -> bool {
-    let is_open = case.looked_ms() < case.rules.deadline(window_start_ms);
+fn is_awaited(
+    case: &TopicFacts<'_>,
+    server: &ProducerInstance,
+    window_start_ms: i64,
+    end: u64,
+) -> bool {
+    let is_open = case.observed_ms() < case.settings.deadline(window_start_ms);
     is_open || (is_running(case, server) && end > server.counted_to)
 }
 
 /// Finds the windows in which a server may have produced records of which the audit knows nothing.
-pub(super) fn judge_lives(case: &Case<'_>, findings: &mut Findings<'_>) {
-    let (ledger, rules) = (case.ledger, case.rules);
+pub(super) fn check_producer_sessions(case: &TopicFacts<'_>, findings: &mut Findings<'_>) {
+    let (ledger, settings) = (case.ledger, case.settings);
     let mut starts: Vec<_> = ledger
         .servers
         .values()
@@ -50,7 +55,7 @@ pub(super) fn judge_lives(case: &Case<'_>, findings: &mut Findings<'_>) {
         let named = Named::new(&server.name, Vec::new(), true);
         let from_ms = floor(
             server.through_ms.unwrap_or(server.first_ms),
-            rules.window_ms,
+            settings.window_ms,
         );
         if is_running(case, server) {
             findings.add_of(Cause::CountAwaited, from_ms..i64::MAX, 0, named);
@@ -58,16 +63,16 @@ pub(super) fn judge_lives(case: &Case<'_>, findings: &mut Findings<'_>) {
         }
         let next = starts.partition_point(|start| *start <= (server.host(), server.last_ms));
         let successor = starts.get(next).filter(|(host, _)| *host == server.host());
-        let given_up_ms = server.last_ms.saturating_add(rules.silence_ms);
+        let given_up_ms = server.last_ms.saturating_add(settings.silence_ms);
         let to_ms = successor.map_or(given_up_ms, |(_, first_ms)| given_up_ms.min(*first_ms));
-        let to_ms = ceil(to_ms.saturating_add(1), rules.window_ms);
+        let to_ms = ceil(to_ms.saturating_add(1), settings.window_ms);
         findings.add(Finding {
             servers: vec![named],
             detail: time(server.last_ms),
             ..Finding::new(Cause::Silent, from_ms..to_ms, findings.first_hop)
         });
     }
-    let mut chains = BTreeMap::<ServerId, Vec<(i64, &Share)>>::new();
+    let mut chains = BTreeMap::<ProducerKey, Vec<(i64, &ProducerWindow)>>::new();
     for (start, window) in &ledger.windows {
         for share in &window.shares {
             chains
@@ -78,19 +83,19 @@ pub(super) fn judge_lives(case: &Case<'_>, findings: &mut Findings<'_>) {
     }
     for (id, chain) in chains {
         if let Some(server) = ledger.servers.get(&id) {
-            judge_chain(case, server, &chain, findings);
+            check_chain(case, server, &chain, findings);
         }
     }
 }
 
 /// Finds the sequences that were lost together with their count.
-fn judge_chain(
-    case: &Case<'_>,
-    server: &Server,
-    chain: &[(i64, &Share)],
+fn check_chain(
+    case: &TopicFacts<'_>,
+    server: &ProducerInstance,
+    chain: &[(i64, &ProducerWindow)],
     findings: &mut Findings<'_>,
 ) {
-    let window_ms = case.rules.window_ms;
+    let window_ms = case.settings.window_ms;
     let whole = || Named::new(&server.name, Vec::new(), true);
     // Records without a count are links too.
     let mut links: Vec<(i64, Range<u64>)> = Vec::new();
@@ -131,7 +136,7 @@ fn judge_chain(
     if all > explained {
         let balances = chain
             .iter()
-            .map(|(start, share)| (*start, Balance::of(server, share)));
+            .map(|(start, share)| (*start, ProducerBalance::of(server, share)));
         let absent = balances.clone().map(|(_, balance)| balance.absent);
         if all > absent.fold(explained, u64::saturating_add) {
             for (start, _) in balances.filter(|(_, balance)| balance.unseen > balance.absent) {
@@ -147,26 +152,26 @@ fn judge_chain(
 }
 
 /// Compares each server's counts with its records. Records that the first tier lacks are lacking in all tiers.
-pub(super) fn judge_window(
-    case: &Case<'_>,
+pub(super) fn check_window(
+    case: &TopicFacts<'_>,
     window: &Window,
-    sum: &mut Sum,
+    sum: &mut WindowTotals,
     findings: &mut Findings<'_>,
 ) {
     for share in &window.shares {
         let Some(server) = case.ledger.servers.get(&share.server) else {
             continue;
         };
-        let balance = Balance::of(server, share);
+        let balance = ProducerBalance::of(server, share);
         sum.produced = sum.produced.saturating_add(balance.counted);
         let bytes = share.counts.iter().map(|count| count.bytes);
         sum.bytes = bytes.fold(sum.bytes, u64::saturating_add);
         sum.servers
             .push((share.server, balance.counted, share.records()));
         if balance.absent > 0 {
-            judge_absent(case, (server, share), &balance, sum, findings);
+            check_absent(case, (server, share), &balance, sum, findings);
         }
-        judge_surplus(case, (server, share), &balance, &sum.time, findings);
+        check_surplus(case, (server, share), &balance, &sum.time, findings);
         remark(case, server, share, &sum.time, findings);
     }
     if window.outside > 0 {
@@ -177,14 +182,16 @@ pub(super) fn judge_window(
     }
 }
 
-fn judge_absent(
-    case: &Case<'_>,
-    (server, share): (&Server, &Share),
-    balance: &Balance,
-    sum: &mut Sum,
+fn check_absent(
+    case: &TopicFacts<'_>,
+    (server, share): (&ProducerInstance, &ProducerWindow),
+    balance: &ProducerBalance,
+    sum: &mut WindowTotals,
     findings: &mut Findings<'_>,
 ) {
-    let Case { ledger, rules, .. } = case;
+    let TopicFacts {
+        ledger, settings, ..
+    } = case;
     let lacking = share
         .counts
         .iter()
@@ -193,14 +200,14 @@ fn judge_absent(
         .clone()
         .map(|count| count.arrived_ms)
         .fold(sum.time.end, i64::max);
-    let cause = if case.looked_ms() <= counted_ms + rules.grace_ms {
+    let cause = if case.observed_ms() <= counted_ms + settings.grace_ms {
         Cause::InFlight
     } else if case.replaced().any(|time| time.contains(&sum.time.start)) {
         Cause::Replaced
     } else if ledger
         .unread
         .iter()
-        .any(|unread| unread.windows(rules.window_ms).contains(&sum.time.start))
+        .any(|unread| unread.windows(settings.window_ms).contains(&sum.time.start))
     {
         Cause::Unread
     } else {
@@ -226,10 +233,10 @@ fn judge_absent(
     findings.add_of(cause, sum.time.clone(), balance.absent, named);
 }
 
-fn judge_surplus(
-    case: &Case<'_>,
-    (server, share): (&Server, &Share),
-    balance: &Balance,
+fn check_surplus(
+    case: &TopicFacts<'_>,
+    (server, share): (&ProducerInstance, &ProducerWindow),
+    balance: &ProducerBalance,
     time: &Range<i64>,
     findings: &mut Findings<'_>,
 ) {
@@ -248,9 +255,9 @@ fn judge_surplus(
 
 /// Notes doubles and a wrong clock.
 fn remark(
-    case: &Case<'_>,
-    server: &Server,
-    share: &Share,
+    case: &TopicFacts<'_>,
+    server: &ProducerInstance,
+    share: &ProducerWindow,
     time: &Range<i64>,
     findings: &mut Findings<'_>,
 ) {
@@ -258,7 +265,7 @@ fn remark(
         let named = findings.name(&server.name, &share.doubled, true);
         findings.add_of(Cause::Doubled, time.clone(), share.copies, named);
     }
-    if share.skew_ms.saturating_abs() > case.rules.grace_ms.max(LEAST_SKEW_MS) {
+    if share.skew_ms.saturating_abs() > case.settings.grace_ms.max(MIN_SKEW_MS) {
         let minutes = (share.skew_ms.unsigned_abs() + 30_000) / 60_000;
         findings.add(Finding {
             servers: vec![Named::new(&server.name, Vec::new(), true)],
@@ -273,8 +280,8 @@ fn remark(
     }
 }
 
-impl Balance {
-    fn of(server: &Server, share: &Share) -> Self {
+impl ProducerBalance {
+    fn of(server: &ProducerInstance, share: &ProducerWindow) -> Self {
         let (mut balance, mut end, mut sure) = (Self::default(), 0, 0_u64);
         for count in share.counts.iter().filter(|count| count.records > 0) {
             let (span, unseen) = (
@@ -304,6 +311,6 @@ impl Balance {
 }
 
 /// Counts the sequences in a range that no log has.
-fn unseen(server: &Server, range: &Range<u64>) -> u64 {
+fn unseen(server: &ProducerInstance, range: &Range<u64>) -> u64 {
     range.end.saturating_sub(range.start) - server.seen.count(range.clone())
 }

@@ -7,61 +7,61 @@
 //! ```
 
 mod findings;
-mod holdings;
-mod servers;
+mod producers;
 mod sums;
 #[cfg(test)]
 mod tests;
+mod tier_offsets;
 mod tiers;
 
 use std::ops::Range;
 
 use self::findings::Findings;
-pub(crate) use self::holdings::Dataset;
-use self::holdings::Holdings;
-use self::sums::Sum;
+use self::sums::WindowTotals;
+pub(crate) use self::tier_offsets::DatasetTopic;
+use self::tier_offsets::OffsetsByTier;
 use crate::finding::{Cause, Finding, Kind, time};
-use crate::ledger::{Histogram, Ledger, Unread};
+use crate::ledger::{Histogram, Ledger, UnreadSpan};
 use crate::report::{Delay, Span, TopicReport};
-use crate::rules::{Question, Rules};
 use crate::scope::{PRODUCERS, SOURCE};
+use crate::settings::{AuditSettings, Question};
 use crate::{HOUR_MS, ceil, floor};
 
 /// The facts about one topic.
-pub(crate) struct Case<'a> {
+pub(crate) struct TopicFacts<'a> {
     pub(crate) topic: &'a str,
     pub(crate) ledger: &'a Ledger,
-    pub(crate) dataset: Option<Dataset<'a>>,
-    pub(crate) rules: &'a Rules,
+    pub(crate) dataset: Option<DatasetTopic<'a>>,
+    pub(crate) settings: &'a AuditSettings,
     /// The clusters that have another topic of this name.
-    pub(crate) strangers: Vec<&'a str>,
+    pub(crate) unrelated: Vec<&'a str>,
     /// The reason that this pass did not see the logs.
     pub(crate) problem: Option<String>,
     /// The time since which an open transaction hides records or counts.
     pub(crate) open_transaction_ms: Option<i64>,
     /// The counts of its clusters that were deleted unread.
-    pub(crate) unread_counts: Vec<Unread>,
+    pub(crate) unread_counts: Vec<UnreadSpan>,
 }
 
-impl Case<'_> {
+impl TopicFacts<'_> {
     pub(crate) fn report(&self, question: &Question) -> TopicReport {
-        let (ledger, window_ms) = (self.ledger, self.rules.window_ms);
+        let (ledger, window_ms) = (self.ledger, self.settings.window_ms);
         let range = self.range(question);
-        let holdings = Holdings::of(self);
+        let holdings = OffsetsByTier::of(self);
         let mut findings = Findings::new(range.clone(), self.first_hop());
-        servers::judge_lives(self, &mut findings);
-        self.judge_time(&range, &mut findings);
+        producers::check_producer_sessions(self, &mut findings);
+        self.check_time(&range, &mut findings);
 
-        let mut total = Sum::new(range.clone(), &holdings);
+        let mut total = WindowTotals::new(range.clone(), &holdings);
         let (mut hours, mut windows) = (self.hours(&range), Vec::new());
-        let mut sum = Sum::new(0..0, &holdings);
+        let mut sum = WindowTotals::new(0..0, &holdings);
         let mut kept = ledger.windows.range(range.clone()).peekable();
         for hour in &mut hours {
-            let mut of_hour = Sum::new(hour.from_ms..hour.to_ms, &holdings);
+            let mut of_hour = WindowTotals::new(hour.from_ms..hour.to_ms, &holdings);
             while let Some((start, window)) = kept.next_if(|(start, _)| **start < hour.to_ms) {
                 sum.reset(*start..start + window_ms);
-                servers::judge_window(self, window, &mut sum, &mut findings);
-                tiers::judge_window((self, &holdings), window, &mut sum, &mut findings);
+                producers::check_window(self, window, &mut sum, &mut findings);
+                tiers::check_window((self, &holdings), window, &mut sum, &mut findings);
                 of_hour.add(&sum);
                 windows.extend(question.windows.then(|| sum.span(ledger, &holdings)));
             }
@@ -76,7 +76,7 @@ impl Case<'_> {
         // A directory of another time has rows in all these windows, so the first of them prove nothing about it.
         let complete_through_ms = findings
             .complete_through()
-            .filter(|through| self.rules.directory_asked_ms.is_none() || *through == range.end);
+            .filter(|through| self.settings.directory_asked_ms.is_none() || *through == range.end);
         let (findings, findings_left_out) = findings.finish();
         TopicReport {
             topic: self.topic.to_owned(),
@@ -94,15 +94,15 @@ impl Case<'_> {
             runs: self
                 .dataset
                 .as_ref()
-                .map(Dataset::newest_runs)
+                .map(DatasetTopic::newest_runs)
                 .unwrap_or_default(),
         }
     }
 
     /// The time of the newest look that the verdicts may rely on: all that had arrived by then was read.
-    fn looked_ms(&self) -> i64 {
-        let looked_ms = self.ledger.looked_ms.unwrap_or(0);
-        looked_ms.min(self.open_transaction_ms.unwrap_or(looked_ms))
+    fn observed_ms(&self) -> i64 {
+        let observed_ms = self.ledger.observed_ms.unwrap_or(0);
+        observed_ms.min(self.open_transaction_ms.unwrap_or(observed_ms))
     }
 
     /// The windows of the records that went with a truncated or replaced log.
@@ -129,9 +129,9 @@ impl Case<'_> {
     fn range(&self, question: &Question) -> Range<i64> {
         let mut windows = self.ledger.windows.iter().rev();
         let last = windows.find(|(_, window)| window.has_records());
-        let last = last.map_or(0, |(start, _)| start + self.rules.window_ms);
-        let asked = question.range(self.rules, last);
-        match self.rules.directory_asked_ms {
+        let last = last.map_or(0, |(start, _)| start + self.settings.window_ms);
+        let asked = question.range(self.settings, last);
+        match self.settings.directory_asked_ms {
             Some(asked_ms) => self.widened(&asked, asked_ms),
             None => asked,
         }
@@ -139,19 +139,21 @@ impl Case<'_> {
 
     /// Extends the hour of a directory over the windows that hold records of it, or may have held some.
     fn widened(&self, hour: &Range<i64>, asked_ms: i64) -> Range<i64> {
-        let rules = self.rules;
-        let lead_ms = rules.grace_ms.min(rules.max_delay_ms.unwrap_or(i64::MAX));
+        let settings = self.settings;
+        let lead_ms = settings
+            .grace_ms
+            .min(settings.max_delay_ms.unwrap_or(i64::MAX));
         // Without a limit, a stream that never pauses would keep every hour open.
-        let until_ms = match rules.max_delay_ms {
+        let until_ms = match settings.max_delay_ms {
             Some(delay_ms) => hour.end.saturating_add(delay_ms),
-            None => asked_ms.max(hour.end + rules.grace_ms),
+            None => asked_ms.max(hour.end + settings.grace_ms),
         };
-        let reach = floor(hour.start - lead_ms, rules.window_ms).max(rules.since_ms)
-            ..ceil(until_ms.min(rules.until_ms()), rules.window_ms);
+        let reach = floor(hour.start - lead_ms, settings.window_ms).max(settings.since_ms)
+            ..ceil(until_ms.min(settings.until_ms()), settings.window_ms);
         let mut unseen = Findings::new(reach.clone(), self.first_hop());
-        if !rules.fields.event_time.is_counted {
-            servers::judge_lives(self, &mut unseen);
-            self.judge_time(&reach, &mut unseen);
+        if !settings.fields.event_time.is_counted {
+            producers::check_producer_sessions(self, &mut unseen);
+            self.check_time(&reach, &mut unseen);
         }
         let unproven = unseen
             .finish()
@@ -165,16 +167,16 @@ impl Case<'_> {
         let starts = starts
             .chain(unproven.map(|finding| hour.start.clamp(finding.from_ms, finding.to_ms - 1)));
         starts
-            .map(|ms| floor(ms, rules.window_ms))
+            .map(|ms| floor(ms, settings.window_ms))
             .fold(hour.clone(), |all, start| {
-                all.start.min(start)..all.end.max(start + rules.window_ms)
+                all.start.min(start)..all.end.max(start + settings.window_ms)
             })
     }
 
     /// Returns an empty span for each hour of the range that can have windows.
     fn hours(&self, range: &Range<i64>) -> Vec<Span> {
-        let from = range.start.max(self.rules.since_ms);
-        let to = range.end.min(self.rules.until_ms());
+        let from = range.start.max(self.settings.since_ms);
+        let to = range.end.min(self.settings.until_ms());
         let hours =
             (floor(from, HOUR_MS) / HOUR_MS..ceil(to, HOUR_MS) / HOUR_MS).filter(|_| from < to);
         let span = |hour: i64| Span {
@@ -186,52 +188,52 @@ impl Case<'_> {
     }
 
     /// Finds the times about which the audit cannot know enough, whatever their windows hold.
-    fn judge_time(&self, range: &Range<i64>, findings: &mut Findings<'_>) {
-        let (rules, hop) = (self.rules, self.first_hop());
+    fn check_time(&self, range: &Range<i64>, findings: &mut Findings<'_>) {
+        let (settings, hop) = (self.settings, self.first_hop());
         let with = |cause, time, detail| Finding {
             detail,
             ..Finding::new(cause, time, hop)
         };
         findings.add(Finding::new(
             Cause::Forgotten,
-            range.start..rules.since_ms,
+            range.start..settings.since_ms,
             hop,
         ));
-        let open_ms = rules.due_before(self.looked_ms()).max(range.start);
+        let open_ms = settings.due_before(self.observed_ms()).max(range.start);
         findings.add(match &self.problem {
             Some(problem) => with(Cause::Unobserved, range.clone(), problem.clone()),
             None if self.open_transaction_ms.is_some()
-                && open_ms < rules.due_before(rules.now_ms) =>
+                && open_ms < settings.due_before(settings.now_ms) =>
             {
-                let since = time(self.looked_ms());
+                let since = time(self.observed_ms());
                 let detail = format!("a transaction from {since} is open, and hides later records");
                 with(Cause::Unobserved, open_ms..range.end, detail)
             }
             None => with(
                 Cause::Open,
                 open_ms..range.end,
-                time(rules.deadline(open_ms.min(rules.until_ms()))),
+                time(settings.deadline(open_ms.min(settings.until_ms()))),
             ),
         });
         if let Some(problem) = self.dataset.as_ref().and_then(|dataset| dataset.problem) {
             findings.add(with(Cause::Unobserved, range.clone(), problem.to_owned()));
         }
         // Counts reveal the windows of deleted records. Unmarked records may have been in any window.
-        let deleted = self
-            .ledger
-            .unread
-            .iter()
-            .filter_map(|unread| match rules.allow_unmarked {
-                true => Some(Unread {
-                    from_ms: None,
-                    ..*unread
-                }),
-                false => unread.from_ms.is_some().then_some(*unread),
-            });
+        let deleted =
+            self.ledger
+                .unread
+                .iter()
+                .filter_map(|unread| match settings.allow_unmarked {
+                    true => Some(UnreadSpan {
+                        from_ms: None,
+                        ..*unread
+                    }),
+                    false => unread.from_ms.is_some().then_some(*unread),
+                });
         for unread in deleted.chain(self.unread_counts.iter().copied()) {
             findings.add(Finding::new(
                 Cause::Unread,
-                unread.windows(rules.window_ms),
+                unread.windows(settings.window_ms),
                 hop,
             ));
         }
@@ -248,7 +250,7 @@ impl Case<'_> {
         if self.ledger.begins_with_copy {
             findings.add(Finding::new(Cause::NoOriginal, range.clone(), hop));
         }
-        for stranger in &self.strangers {
+        for stranger in &self.unrelated {
             findings.add(Finding::new(
                 Cause::NotACopy,
                 range.clone(),
@@ -257,7 +259,7 @@ impl Case<'_> {
         }
     }
 
-    fn delays(&self, range: &Range<i64>, holdings: &Holdings<'_>) -> Vec<Delay> {
+    fn delays(&self, range: &Range<i64>, holdings: &OffsetsByTier<'_>) -> Vec<Delay> {
         let clusters = self.ledger.tiers.iter().map(|tier| &tier.delays);
         let hops = holdings
             .hops()
