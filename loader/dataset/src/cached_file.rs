@@ -18,11 +18,11 @@ const HELD: usize = 4;
 /// A file, for threads that may block. Clones share the blocks.
 #[derive(Debug, Clone)]
 pub struct CachedFile {
-    file: Arc<Source>,
+    file: Arc<BlockSource>,
 }
 
 #[derive(Debug)]
-struct Source {
+struct BlockSource {
     store: Arc<dyn Store>,
     path: StorePath,
     runtime: Handle,
@@ -42,7 +42,7 @@ impl CachedFile {
     }
 
     fn of(store: Arc<dyn Store>, path: StorePath, len: u64, runtime: Handle, block: u64) -> Self {
-        let file = Source {
+        let file = BlockSource {
             store,
             path,
             runtime,

@@ -360,7 +360,7 @@ pub async fn assemble(
     completed: &CompletedTasks,
     manifest: &Manifest,
 ) -> Result<(), Error> {
-    let assembly = Assembly {
+    let assembly = RunAssembler {
         location,
         staging,
         out: staging.paths().out(manifest.number),
@@ -375,13 +375,13 @@ pub async fn assemble(
     Ok(())
 }
 
-struct Assembly<'a> {
+struct RunAssembler<'a> {
     location: &'a DatasetLocation,
     staging: &'a Staging,
     out: StorePath,
 }
 
-impl Assembly<'_> {
+impl RunAssembler<'_> {
     /// Creates `out-N`, or renames an `out-…` that was started for another run number.
     async fn take_out_directory(&self) -> Result<(), Error> {
         let store = &self.location.store;

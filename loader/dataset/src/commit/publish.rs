@@ -29,7 +29,7 @@ use crate::store_ops;
 /// The maximum renames per publish. A rename is retried after a conflict with another run or a lost response.
 const MAX_RENAMES: u32 = 100;
 /// The backoff step before retrying a rename that did not happen.
-const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+const RETRY_BACKOFF: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// Assembles and publishes the selected tasks, and rebases whenever another run publishes first.
 ///
@@ -74,9 +74,9 @@ pub async fn publish_as(
     let publisher = Publisher { location, staging };
     for round in 0..MAX_RENAMES {
         match publisher.rename(manifest.number).await? {
-            Outcome::Taken => return Ok(None),
-            Outcome::Again => tokio::time::sleep(PAUSE * round.min(20)).await,
-            Outcome::Published => {
+            RenameOutcome::Taken => return Ok(None),
+            RenameOutcome::Again => tokio::time::sleep(RETRY_BACKOFF * round.min(20)).await,
+            RenameOutcome::Published => {
                 failpoint!("publish.after");
                 write_last(location, manifest.number).await;
                 failpoint!("publish.last_written");
@@ -116,7 +116,7 @@ struct Publisher<'a> {
 }
 
 /// The result of one rename.
-enum Outcome {
+enum RenameOutcome {
     Published,
     /// Another run has the number.
     Taken,
@@ -125,14 +125,14 @@ enum Outcome {
 }
 
 impl Publisher<'_> {
-    async fn rename(&self, number: RunNumber) -> Result<Outcome, Error> {
+    async fn rename(&self, number: RunNumber) -> Result<RenameOutcome, Error> {
         let (out, target) = (
             self.staging.paths().out(number),
             self.location.layout.run(number),
         );
         failpoint!("publish.before");
         let refused = match self.location.store.rename_no_overwrite(&out, &target).await {
-            Ok(()) => return Ok(Outcome::Published),
+            Ok(()) => return Ok(RenameOutcome::Published),
             Err(error) => error,
         };
         match refused {
@@ -153,7 +153,7 @@ impl Publisher<'_> {
 
     /// Determines the outcome of a rename whose response was lost. The rename may still be in flight, so one
     /// acknowledged write comes first, which orders the check after it.
-    async fn resolve_unknown_outcome(&self, number: RunNumber) -> Result<Outcome, Error> {
+    async fn resolve_unknown_outcome(&self, number: RunNumber) -> Result<RenameOutcome, Error> {
         let directory = self.staging.paths().directory();
         match store_ops::make_fresh_directory(&*self.location.store, directory, "settle-").await {
             Err(loader_store::Error::ParentMissing { .. }) => {
@@ -166,29 +166,29 @@ impl Publisher<'_> {
             return self.check_target_owner(number).await;
         }
         if exists(self.location, &self.staging.paths().out(number)).await? {
-            return Ok(Outcome::Again);
+            return Ok(RenameOutcome::Again);
         }
         self.check_published(number).await
     }
 
     /// Checks which run holds the target. It may be this one, if the response to an earlier rename was lost,
     /// and only the uuid in the manifest can show that.
-    async fn check_target_owner(&self, number: RunNumber) -> Result<Outcome, Error> {
+    async fn check_target_owner(&self, number: RunNumber) -> Result<RenameOutcome, Error> {
         let theirs = read_manifest(self.location, number).await?;
         Ok(if theirs.uuid == self.staging.run() {
-            Outcome::Published
+            RenameOutcome::Published
         } else {
-            Outcome::Taken
+            RenameOutcome::Taken
         })
     }
 
     /// Handles a missing rename source: the run was either published or taken over. Checking `run=N` is
     /// enough, because `out-N` is only ever renamed to it and earlier numbers belong to other runs.
-    async fn check_published(&self, number: RunNumber) -> Result<Outcome, Error> {
+    async fn check_published(&self, number: RunNumber) -> Result<RenameOutcome, Error> {
         if exists(self.location, &self.location.layout.run(number)).await?
-            && let Outcome::Published = self.check_target_owner(number).await?
+            && let RenameOutcome::Published = self.check_target_owner(number).await?
         {
-            return Ok(Outcome::Published);
+            return Ok(RenameOutcome::Published);
         }
         Err(self.staging.gone())
     }

@@ -380,7 +380,7 @@ impl Staging {
     }
 
     /// Staging directories whose lease is stale, oldest first.
-    async fn dead(&self) -> Result<Vec<Dead>, Error> {
+    async fn dead(&self) -> Result<Vec<DeadRun>, Error> {
         let store = &*self.location.store;
         let mut dead = Vec::new();
         for entry in store.list(&self.location.layout.all_staging()).await? {
@@ -407,7 +407,7 @@ impl Staging {
                 None if self.age(&entry) < self.lease_timeout => continue,
                 None => None,
             };
-            dead.push(Dead { entry, expired });
+            dead.push(DeadRun { entry, expired });
         }
         dead.sort_by_key(|dead| dead.entry.modified_ms);
         Ok(dead)
@@ -415,13 +415,13 @@ impl Staging {
 
     /// Returns the runs whose lease is still stale half a lease later. Right after a store outage, every
     /// lease looks stale.
-    async fn still_dead(&self, dead: Vec<Dead>) -> Result<Vec<Entry>, Error> {
+    async fn still_dead(&self, dead: Vec<DeadRun>) -> Result<Vec<Entry>, Error> {
         let expired = dead.iter().filter_map(|dead| dead.expired.as_ref());
         if let Some(beat) = expired.map(ExpiredLease::next_beat).max() {
             wait_for_lease(beat).await;
         }
         let mut still = Vec::new();
-        for Dead { entry, expired } in dead {
+        for DeadRun { entry, expired } in dead {
             let is_still_expired = match expired {
                 Some(expired) => expired.is_still_expired(&*self.location.store).await?,
                 None => true,
@@ -484,7 +484,7 @@ pub fn taken_over(paths: &StagingLayout) -> Error {
 
 /// A staging directory whose owner seems to be dead.
 #[derive(Debug)]
-struct Dead {
+struct DeadRun {
     entry: Entry,
     /// Its lease, unless it was released or never written.
     expired: Option<ExpiredLease>,

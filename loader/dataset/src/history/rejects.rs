@@ -18,7 +18,7 @@ use crate::manifest::PublishedFile;
 /// The rows that are decoded at once. Rejected records may be large.
 const BATCH_ROWS: usize = 64;
 
-type Unreadable = Box<dyn std::error::Error + Send + Sync>;
+type ReadError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A rejected record.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ pub async fn fold_rejected<S: Send + 'static>(
     })?
 }
 
-fn read(blocks: &CachedFile, visit: &mut dyn FnMut(&Rejected<'_>)) -> Result<(), Unreadable> {
+fn read(blocks: &CachedFile, visit: &mut dyn FnMut(&Rejected<'_>)) -> Result<(), ReadError> {
     let reader = ParquetRecordBatchReaderBuilder::try_new(blocks.clone())?;
     for batch in reader.with_batch_size(BATCH_ROWS).build()? {
         each(&batch?, visit).ok_or("it lacks the columns of rejected records")?;
