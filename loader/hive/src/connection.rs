@@ -12,7 +12,7 @@ use crate::thrift::{self, Reply, Struct};
 
 /// The time limit for connecting and logging in, after which the next address is tried.
 const GREETING: Duration = Duration::from_secs(15);
-const MOST_FRAME: usize = 256 << 20;
+const MAX_FRAME: usize = 256 << 20;
 /// The plain bytes in one protected frame. SASL peers accept 64 KiB after wrapping.
 const WRAPPED_PIECE: usize = 60_000;
 
@@ -182,7 +182,7 @@ impl Connection {
         let mut length = [0; 4];
         self.socket.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;
-        if length > MOST_FRAME {
+        if length > MAX_FRAME {
             return Err(io::Error::other("a frame exceeds 256 MiB"));
         }
         let mut payload = vec![0; length];

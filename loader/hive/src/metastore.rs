@@ -11,7 +11,7 @@ use crate::thrift::{self, Reply, Struct, Value};
 /// The partitions that one call reads. Each comes with all of its columns.
 const PARTITIONS_PER_READ: usize = 100;
 /// The size limit of the columns in one request. A Metastore accepts 100 MiB by default.
-const MOST_REQUEST: usize = 64 << 20;
+const MAX_REQUEST: usize = 64 << 20;
 
 /// The setting that lets a Metastore refuse a change of type. Each connection may set its own value.
 const TYPE_CHECK: &str = "hive.metastore.disallow.incompatible.col.type.changes";
@@ -21,16 +21,16 @@ const TYPE_CHECK: &str = "hive.metastore.disallow.incompatible.col.type.changes"
 /// After a failure to connect, all later calls fail at once with the same error, so that hundreds of
 /// tables do not wait one after another. Every method is cancel safe, but its change may still happen.
 #[derive(Debug, Clone)]
-pub struct Metastore(Arc<Pool>);
+pub struct Metastore(Arc<ConnectionPool>);
 
 #[derive(Debug)]
-struct Pool {
+struct ConnectionPool {
     settings: Settings,
     idle: Mutex<Vec<Connection>>,
     given_up: OnceLock<Error>,
 }
 
-impl Pool {
+impl ConnectionPool {
     fn call(&self, method: &'static str, request: &[u8]) -> Result<Reply, Error> {
         let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let give_up = |error: Error| self.given_up.get_or_init(|| error).clone();
@@ -85,7 +85,7 @@ impl Metastore {
     /// Creates a client, which connects on the first call.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
-        Self(Arc::new(Pool {
+        Self(Arc::new(ConnectionPool {
             settings,
             idle: Mutex::default(),
             given_up: OnceLock::new(),
@@ -190,7 +190,7 @@ impl Metastore {
         partitions: &[Partition],
     ) -> Result<(), Error> {
         let (storage, bytes) = table.storage();
-        if bytes.saturating_mul(partitions.len()) > MOST_REQUEST {
+        if bytes.saturating_mul(partitions.len()) > MAX_REQUEST {
             return Err(Error::TooLarge {
                 partitions: partitions.len(),
             });

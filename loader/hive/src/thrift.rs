@@ -22,8 +22,8 @@ const SET: u8 = 14;
 const LIST: u8 = 15;
 
 /// The memory that the values of one response may take.
-const MOST_BYTES: usize = 256 << 20;
-const MOST_DEPTH: usize = 32;
+const MAX_BYTES: usize = 256 << 20;
+const MAX_DEPTH: usize = 32;
 
 /// A value. Collections keep the type codes of their elements, because they may be empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -214,9 +214,9 @@ pub(crate) type Reply = Result<Struct, (i16, String)>;
 
 /// Reads one reply.
 pub(crate) fn reply(input: impl Read) -> io::Result<Reply> {
-    let mut reader = Reader {
+    let mut reader = ThriftReader {
         input,
-        room: MOST_BYTES,
+        room: MAX_BYTES,
     };
     let head = u32::from_be_bytes(reader.array()?);
     if head & 0xffff_0000 != STRICT_VERSION {
@@ -238,13 +238,13 @@ fn invalid(problem: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, problem)
 }
 
-struct Reader<R> {
+struct ThriftReader<R> {
     input: R,
     /// The bytes of memory that further values may take.
     room: usize,
 }
 
-impl<R: Read> Reader<R> {
+impl<R: Read> ThriftReader<R> {
     fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
         self.input.read_exact(&mut bytes)?;
@@ -288,7 +288,7 @@ impl<R: Read> Reader<R> {
         self.reserve(2 * size_of::<Value>())?;
         let depth = depth + 1;
         Ok(match code {
-            _ if depth > MOST_DEPTH => return Err(invalid("values are nested too deeply")),
+            _ if depth > MAX_DEPTH => return Err(invalid("values are nested too deeply")),
             BOOL | BYTE => Value::Fixed(code, self.bytes(1)?),
             I16 => Value::Fixed(code, self.bytes(2)?),
             I32 => Value::Fixed(code, self.bytes(4)?),
