@@ -31,7 +31,7 @@ use crate::quantity::Period;
 use crate::untaken::Kind;
 
 /// Each task occupies one of the runtime's 512 blocking threads, and local stores need some too.
-const MOST_THREADS: usize = 256;
+const MAX_THREADS: usize = 256;
 
 /// A job file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -508,7 +508,7 @@ impl JobConfig {
         check(least > 0, "`limits.max_offsets_per_partition` is 0");
         check(engine.threads != Some(0), "`engine.threads` is 0");
         check(
-            engine.threads.unwrap_or(1) <= MOST_THREADS,
+            engine.threads.unwrap_or(1) <= MAX_THREADS,
             "`engine.threads` is above 256",
         );
         check(engine.attempts > 0, "`engine.attempts` is 0");

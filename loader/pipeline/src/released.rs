@@ -1362,7 +1362,7 @@ pub mod engine {
             tasks: Vec<plan::Task>,
             stop: &CancellationToken,
         ) -> Result<(), Error> {
-            let threads = self.threads.min(context.memory.most_tasks).max(1);
+            let threads = self.threads.min(context.memory.max_tasks).max(1);
             let slots = Arc::new(tokio::sync::Semaphore::new(threads));
             self.run_in(&slots, &context.successor(), tasks, stop).await
         }

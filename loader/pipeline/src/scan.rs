@@ -16,7 +16,7 @@ use loader_dataset::skip::Skip;
 use tokio::sync::Mutex;
 
 use self::progress::{Stage, StageClock};
-use self::range::{RangeReader, Tally};
+use self::range::{RangeCounts, RangeReader};
 use crate::decode::WriterSchema;
 use crate::error::Error;
 use crate::job::clients::isolation;
@@ -83,7 +83,7 @@ impl<S: ScanSink> Scan<'_, S> {
         &mut self,
         range: &TaskRange,
         writer_schema: impl Fn(SchemaId) -> F,
-    ) -> Result<Tally, Error> {
+    ) -> Result<RangeCounts, Error> {
         let (topic, partition) = (range.topic.as_str(), range.partition);
         let mut reader = RangeReader::new(self.source, range);
         while let Some((records, mut wanted)) = reader.next(self.clock.progress).await? {

@@ -6,4 +6,4 @@ pub mod infer;
 pub(crate) mod known_positions;
 pub(crate) mod schemas;
 pub mod snapshot;
-mod takeover;
+mod start_offsets;

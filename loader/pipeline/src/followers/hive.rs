@@ -99,7 +99,7 @@ pub fn prune<'a>(
 
 /// `.logferry/hive`: the result of the last comparison. It is advisory, and only saves reading every manifest.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Compared {
+struct LastComparison {
     /// The newest run that was compared.
     through: u64,
     /// The number of partitions that each run had afterwards, if any.
@@ -178,7 +178,7 @@ impl ShownRuns {
     /// Compares all runs up to `newest`, whose columns the table has.
     async fn catch_up(&mut self, place: &DatasetLocation, newest: RunNumber) -> Result<(), Error> {
         let stored = place.store.read(&place.layout.hive()).await.ok();
-        let before: Compared = stored
+        let before: LastComparison = stored
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
             .unwrap_or_default();
         let (due, removed) = self.differences(place, &before).await?;
@@ -198,7 +198,7 @@ impl ShownRuns {
                 shown => shown?,
             }
         }
-        let mut after = Compared {
+        let mut after = LastComparison {
             through: newest.0,
             partitions: BTreeMap::new(),
         };
@@ -222,9 +222,9 @@ impl ShownRuns {
     async fn differences(
         &self,
         place: &DatasetLocation,
-        before: &Compared,
-    ) -> Result<(Due, Vec<RunNumber>), Error> {
-        let (mut due, mut removed) = (Due::new(), Vec::new());
+        before: &LastComparison,
+    ) -> Result<(RunDirectories, Vec<RunNumber>), Error> {
+        let (mut due, mut removed) = (RunDirectories::new(), Vec::new());
         let mut runs = Runs::of(place).await?;
         while !runs.are_all_pruned()
             && let Some((manifest, state)) = runs.next_after(RunNumber(before.through)).await?
@@ -310,7 +310,7 @@ impl ShownRuns {
 }
 
 /// Runs with the directories of their rows.
-type Due = BTreeMap<RunNumber, BTreeSet<String>>;
+type RunDirectories = BTreeMap<RunNumber, BTreeSet<String>>;
 
 /// Returns the directories with a run's rows, relative to the dataset. They are also the names of its partitions.
 fn directories(manifest: &Manifest) -> BTreeSet<String> {

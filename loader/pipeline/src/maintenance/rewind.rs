@@ -22,8 +22,8 @@ use loader_dataset::{DatasetLocation, failpoint};
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::history::History;
-use self::source::Source;
+use self::history::RewindHistory;
+use self::source::RewindSource;
 use crate::error::Error;
 use crate::followers::hive::ShownRuns;
 use crate::job::JobConfig;
@@ -100,7 +100,7 @@ impl Rewind {
             Dataset::require(place).await?;
             let newest = latest_manifest(place).await?;
             let last = newest.as_ref().map_or(RunNumber(0), |run| run.number);
-            let history = History::read(place, last, self.to).await?;
+            let history = RewindHistory::read(place, last, self.to).await?;
             let Some(newest) = newest else {
                 return Ok(RewindReport::default());
             };
@@ -115,10 +115,10 @@ impl Rewind {
             {
                 return Ok(RewindReport::default());
             }
-            let own = Source::connect(&self.job).await?;
+            let own = RewindSource::connect(&self.job).await?;
             let mut sources = vec![own.clone()];
             for job in &self.other_jobs {
-                sources.push(Source::connect(job).await?);
+                sources.push(RewindSource::connect(job).await?);
             }
             source::prove_reloadable(&sources, &history, &newest).await?;
             if self.dry_run {
@@ -147,7 +147,7 @@ impl Rewind {
     }
 
     /// Builds the manifest of the rewind, a run without data. Publishing assigns its uuid.
-    fn compose(&self, history: &History, newest: &Manifest) -> Manifest {
+    fn compose(&self, history: &RewindHistory, newest: &Manifest) -> Manifest {
         let target = history.target.as_ref();
         let pins = target.unwrap_or(newest);
         let run = RunRef {
@@ -197,7 +197,7 @@ impl Rewind {
     }
 }
 
-fn report(history: &History, before: &Manifest, after: &Manifest) -> RewindReport {
+fn report(history: &RewindHistory, before: &Manifest, after: &Manifest) -> RewindReport {
     let moves = before.partitions.iter().map(|state| Move {
         key: state.key.clone(),
         from: state.end,

@@ -28,7 +28,7 @@ use loader_store::StorePath;
 use serde::Serialize;
 
 use self::chain::check_chain;
-use self::run::Fate;
+use self::run::RunState;
 use crate::error::Error;
 use crate::untaken::Untaken;
 
@@ -91,7 +91,7 @@ pub fn verify(
     options: VerifyOptions,
 ) -> BoxFuture<'_, Result<VerifyReport, Error>> {
     Box::pin(async move {
-        let mut audit = Audit {
+        let mut audit = Verifier {
             place,
             options,
             report: VerifyReport {
@@ -128,13 +128,13 @@ pub fn verify(
 }
 
 /// A verification in progress.
-struct Audit<'a> {
+struct Verifier<'a> {
     place: &'a DatasetLocation,
     options: VerifyOptions,
     report: VerifyReport,
 }
 
-impl Audit<'_> {
+impl Verifier<'_> {
     fn add(&mut self, path: &StorePath, problem: impl Into<String>) {
         self.report.problems.push(Problem {
             path: self.place.store.uri(path),
@@ -234,7 +234,7 @@ impl Audit<'_> {
         if let Err(error) = self.check_rewind(manifest).await {
             self.add_error(error)?;
         }
-        if self.check_run(manifest).await? == Fate::TakenBack {
+        if self.check_run(manifest).await? == RunState::TakenBack {
             self.report.rewound_runs += 1;
             return Ok(());
         }

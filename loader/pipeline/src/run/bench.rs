@@ -30,7 +30,7 @@ use crate::run::memory::TaskMemory;
 use crate::run::session::Session;
 use crate::scan::progress::{Progress, Stage, cpu_time};
 use crate::scan::range::records_of;
-use crate::source::schemas::Schemas;
+use crate::source::schemas::SchemaResolver;
 use crate::transform::{TransformError, coordinates};
 
 /// The number of rows decoded per batch, as in a load.
@@ -83,9 +83,9 @@ pub fn round<'a>(load: &'a Load, patience: &'a Patience) -> BoxFuture<'a, Result
         (round.pure_decode, round.pure_encode) = (decode, encode);
         drop(sample);
 
-        let spent = Arc::new(Spent::default());
+        let spent = Arc::new(StageTimes::default());
         let load = Load {
-            progress: Arc::<Spent>::clone(&spent),
+            progress: Arc::<StageTimes>::clone(&spent),
             ..load.clone()
         };
         let before = process_cpu();
@@ -109,13 +109,13 @@ fn process_cpu() -> Duration {
 }
 
 /// The records of one partition range, as they were fetched.
-struct Sample {
+struct FetchedRange {
     topic: TopicName,
     partition: i32,
     batches: Vec<Records>,
 }
 
-async fn fetch(load: &Load, plan: &Plan) -> Result<Vec<Sample>, Error> {
+async fn fetch(load: &Load, plan: &Plan) -> Result<Vec<FetchedRange>, Error> {
     let client = Client::connect(client_config(&load.job)).await?;
     let memory = TaskMemory::for_tasks(&load.job.engine, 1, plan.parquet.row_group_bytes);
     let options = FetchOptions {
@@ -133,7 +133,7 @@ async fn fetch(load: &Load, plan: &Plan) -> Result<Vec<Sample>, Error> {
                 batches.push(records_of(range, &batch, cap)?);
             }
         }
-        samples.push(Sample {
+        samples.push(FetchedRange {
             topic: range.topic.clone(),
             partition: range.partition,
             batches,
@@ -146,7 +146,7 @@ async fn fetch(load: &Load, plan: &Plan) -> Result<Vec<Sample>, Error> {
 async fn pure_limit(
     load: &Load,
     plan: &Plan,
-    samples: &[Sample],
+    samples: &[FetchedRange],
 ) -> Result<(Duration, Duration), Error> {
     let (mut decode, mut encode) = (Duration::ZERO, Duration::ZERO);
     let mut decoder = decoder_for(load, plan, samples).await?;
@@ -162,10 +162,10 @@ async fn pure_limit(
 }
 
 /// Returns a decoder that has learnt the schema of every record.
-async fn decoder_for(load: &Load, plan: &Plan, samples: &[Sample]) -> Result<Decoder, Error> {
+async fn decoder_for(load: &Load, plan: &Plan, samples: &[FetchedRange]) -> Result<Decoder, Error> {
     let mut decoder =
         Decoder::for_format(&plan.format, &plan.schema).map_err(TransformError::from)?;
-    let schemas = Schemas::new(&plan.source, load.job.source.registry.as_ref(), None, None);
+    let schemas = SchemaResolver::new(&plan.source, load.job.source.registry.as_ref(), None, None);
     let is_avro = matches!(plan.format, ValueFormat::Avro { .. });
     for sample in samples.iter().filter(|_| is_avro) {
         for records in &sample.batches {
@@ -191,7 +191,7 @@ async fn decoder_for(load: &Load, plan: &Plan, samples: &[Sample]) -> Result<Dec
 fn decode_all(
     plan: &Plan,
     decoder: &mut Decoder,
-    sample: &Sample,
+    sample: &FetchedRange,
 ) -> Result<Vec<RecordBatch>, Error> {
     let mut spec = plan.transform_settings();
     (spec.schema.headers, spec.schema.cluster, spec.schema.key) = (false, false, true);
@@ -266,17 +266,17 @@ fn as_bug(source: arrow_schema::ArrowError) -> Error {
 
 /// Sums the CPU time per stage.
 #[derive(Debug, Default)]
-struct Spent {
+struct StageTimes {
     stages: Mutex<BTreeMap<&'static str, Duration>>,
 }
 
-impl Spent {
+impl StageTimes {
     fn take(&self) -> BTreeMap<&'static str, Duration> {
         std::mem::take(&mut self.stages.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl Progress for Spent {
+impl Progress for StageTimes {
     fn planned(&self, _: &Plan, _: usize) {}
     fn advanced(&self, _: u64, _: u64) {}
     fn task_done(&self, _: u32) {}

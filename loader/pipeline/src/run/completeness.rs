@@ -26,7 +26,7 @@ const MAX_CLAIMS: i64 = 24 * 31;
 
 /// The claims of a plan.
 #[derive(Debug, Default)]
-pub(crate) struct Claims {
+pub(crate) struct Completeness {
     pub(crate) hours: Vec<CompleteHour>,
     /// The time at which the next run's claims start.
     pub(crate) complete_before_ms: Option<i64>,
@@ -36,7 +36,7 @@ pub(crate) struct Claims {
 /// the last full hour plus the grace period. `None` if the job makes no claims.
 pub(crate) fn boundary_ms(job: &JobConfig, now_ms: i64) -> Option<i64> {
     let grace = job.completeness.as_ref()?.grace.as_ms();
-    Some(Hours::of(&job.grouping)?.last_end(now_ms - grace)? + grace)
+    Some(HourCalendar::of(&job.grouping)?.last_end(now_ms - grace)? + grace)
 }
 
 /// Decides which hours become complete.
@@ -44,11 +44,11 @@ pub(crate) fn claim(
     request: &PlanRequest<'_>,
     partitions: &[PlannedPartition],
     nothing_left_out: bool,
-) -> Claims {
+) -> Completeness {
     let before = request
         .newest
         .and_then(|manifest| manifest.complete_before_ms);
-    let unchanged = Claims {
+    let unchanged = Completeness {
         hours: Vec::new(),
         complete_before_ms: before,
     };
@@ -59,7 +59,7 @@ pub(crate) fn claim(
         return unchanged;
     }
     let settled_ms = request.now_ms - completeness.grace.as_ms();
-    Hours::of(&request.job.grouping)
+    HourCalendar::of(&request.job.grouping)
         .and_then(|hours| hours.claim(before, settled_ms))
         .unwrap_or(unchanged)
 }
@@ -102,24 +102,24 @@ pub(crate) fn is_hourly(grouping: &Grouping) -> bool {
 
 /// Returns the newest hour claimed by this or an earlier run.
 pub(crate) fn newest(manifest: &Manifest) -> Option<CompleteHour> {
-    let hours = Hours::of(&manifest.grouping)?;
+    let hours = HourCalendar::of(&manifest.grouping)?;
     hours.claim(None, manifest.complete_before_ms?)?.hours.pop()
 }
 
 /// The hours of a grouping in real time. Its methods return None for times beyond the calendar.
-struct Hours<'a> {
+struct HourCalendar<'a> {
     grouping: &'a Grouping,
     zone: TimeZone,
 }
 
-impl<'a> Hours<'a> {
+impl<'a> HourCalendar<'a> {
     fn of(grouping: &'a Grouping) -> Option<Self> {
         let zone = grouping.time_zone()?;
         Some(Self { grouping, zone })
     }
 
     /// Claims the hours from `before` on that have ended at `settled_ms`.
-    fn claim(&self, before: Option<i64>, settled_ms: i64) -> Option<Claims> {
+    fn claim(&self, before: Option<i64>, settled_ms: i64) -> Option<Completeness> {
         let until = self.last_end(settled_ms)?;
         // Earlier hours are unknown, so the first claim covers only the last full hour.
         let from = before.or_else(|| self.last_end(until - 1))?;
@@ -139,7 +139,7 @@ impl<'a> Hours<'a> {
             }
         }
         let complete_before_ms = Some(until.max(from));
-        Some(Claims {
+        Some(Completeness {
             hours,
             complete_before_ms,
         })
@@ -207,7 +207,7 @@ mod tests {
                 ..Grouping::default()
             };
             assert!(is_hourly(&grouping), "{zone}");
-            let hours = Hours::of(&grouping).unwrap();
+            let hours = HourCalendar::of(&grouping).unwrap();
             let start: Timestamp = format!("{day}T00:00:00Z").parse().unwrap();
             let start = hours.last_end(start.as_millisecond()).unwrap();
             let (mut claimed, mut filled) = (BTreeMap::new(), BTreeMap::new());

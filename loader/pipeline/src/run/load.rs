@@ -248,7 +248,7 @@ impl Load {
                     attempts: self.job.engine.attempts,
                     deadline: budget.map(|budget| started + budget),
                 };
-                let planned = Planned {
+                let planned = PlannedRun {
                     plan: Arc::new(plan),
                     newest,
                 };
@@ -304,11 +304,11 @@ impl Load {
         &self,
         driver: &Driver,
         staging: &Staging,
-        planned: Planned,
+        planned: PlannedRun,
         engine: &Engine,
         lost: &CancellationToken,
     ) -> Result<Outcome, Error> {
-        let Planned { plan, newest } = planned;
+        let PlannedRun { plan, newest } = planned;
         let done = finished(&driver.place, staging, &plan).await?;
         self.progress.planned(&plan, done.len());
         for range in done.values().flat_map(|report| &report.ranges) {
@@ -452,7 +452,7 @@ pub(crate) async fn export_offsets(
 }
 
 /// A stored plan and its base manifest.
-struct Planned {
+struct PlannedRun {
     plan: Arc<Plan>,
     newest: Option<Manifest>,
 }

@@ -22,19 +22,19 @@ use crate::quantity::in_bytes;
 use crate::run::task::spool::DiskBytes;
 
 /// The largest useful prefetch, in bytes.
-const MOST_PREFETCH: usize = 16 << 20;
+const MAX_PREFETCH: usize = 16 << 20;
 /// The largest useful amount of decoded rows to buffer before sorting, in bytes.
-const MOST_PENDING: usize = 16 << 20;
+const MAX_PENDING: usize = 16 << 20;
 /// A smaller part would cause tiny fetches and tiny batches.
-const LEAST_PART: usize = 256 << 10;
+const MIN_PART: usize = 256 << 10;
 /// With a smaller share, an ordinary batch of 1 MiB would fill a task's parts.
-const LEAST_SHARE: usize = 32 << 20;
+const MIN_SHARE: usize = 32 << 20;
 /// A task's approximate memory outside its parts: buffers, and the batch by which each part may overflow.
 const TASK_OVERHEAD: usize = 6 << 20;
 /// An encoder needs this much for a page, a dictionary and a compressor, however small the row group.
-const LEAST_ENCODER: usize = 8 << 20;
+const MIN_ENCODER: usize = 8 << 20;
 /// The maximum bytes per file in the store's own queues, which hold 200 packets on HDFS.
-const MOST_QUEUED: usize = 14 << 20;
+const MAX_QUEUED: usize = 14 << 20;
 /// The HDFS client holds back an incomplete packet until more data arrives. This is the packet size
 /// (`dfs.client-write-packet-size`).
 const PACKET: usize = 64 << 10;
@@ -51,7 +51,7 @@ pub struct TaskMemory {
     /// The directory for rows that do not fit into memory.
     pub spill_dir: PathBuf,
     /// The maximum number of concurrent tasks, regardless of the number of threads.
-    pub(crate) most_tasks: usize,
+    pub(crate) max_tasks: usize,
     /// Bytes of each encoder.
     encoder_bytes: usize,
     encoders: Arc<Semaphore>,
@@ -66,13 +66,13 @@ impl TaskMemory {
     #[must_use]
     pub fn for_tasks(engine: &EngineConfig, tasks: usize, row_group: ByteSize) -> Self {
         let memory = in_bytes(engine.memory);
-        let most_tasks = (memory / LEAST_SHARE).max(1);
-        let tasks = tasks.clamp(1, most_tasks);
+        let max_tasks = (memory / MIN_SHARE).max(1);
+        let tasks = tasks.clamp(1, max_tasks);
         let share = memory / tasks;
-        let part = (share / 16).max(LEAST_PART);
-        let (prefetch, pending) = (part.min(MOST_PREFETCH), part.min(MOST_PENDING));
-        let outgoing = u32::try_from((memory / 8).max(LEAST_PART)).unwrap_or(u32::MAX);
-        let encoders = (memory / 4) / in_bytes(row_group).max(LEAST_ENCODER);
+        let part = (share / 16).max(MIN_PART);
+        let (prefetch, pending) = (part.min(MAX_PREFETCH), part.min(MAX_PENDING));
+        let outgoing = u32::try_from((memory / 8).max(MIN_PART)).unwrap_or(u32::MAX);
+        let encoders = (memory / 4) / in_bytes(row_group).max(MIN_ENCODER);
         let encoders = encoders.min(tasks).clamp(1, Semaphore::MAX_PERMITS);
         Self {
             prefetch_bytes: engine.prefetch_bytes.map_or(prefetch, in_bytes),
@@ -80,7 +80,7 @@ impl TaskMemory {
             held_bytes: (share / 2)
                 .saturating_sub(prefetch + 2 * pending + TASK_OVERHEAD)
                 .clamp(2 * part, 6 * part),
-            most_tasks,
+            max_tasks,
             encoder_bytes: memory / 8 * 3 / encoders,
             spill_dir: engine.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
             outgoing: Arc::new(Semaphore::new(outgoing as usize)),
@@ -97,27 +97,27 @@ impl TaskMemory {
     }
 
     /// The maximum bytes of rows that an encoder reads back from disk at once.
-    pub(crate) const fn most_read_back(&self) -> usize {
+    pub(crate) const fn max_read_back(&self) -> usize {
         self.encoder_bytes / 3 * 2
     }
 
     /// Returns the maximum bytes of pages, and separately of output, that an encoder keeps in addition to the
     /// rows it has read back.
-    pub(crate) const fn most_encoded(&self, read_back: usize) -> usize {
+    pub(crate) const fn max_encoded(&self, read_back: usize) -> usize {
         self.encoder_bytes.saturating_sub(read_back) / 2
     }
 
     /// Reserves memory for bytes in flight to the store, waiting if necessary.
-    pub(crate) async fn send(&self, bytes: Bytes) -> Piece {
+    pub(crate) async fn send(&self, bytes: Bytes) -> UploadChunk {
         let mut body = bytes;
         let tail = body.split_off(body.len().saturating_sub(PACKET));
         let tail = Bytes::copy_from_slice(&tail);
         if body.is_empty() {
-            return Piece::tail(tail);
+            return UploadChunk::tail(tail);
         }
         let _room = self.room(body.len()).await;
-        let body = Bytes::from_owner(Outgoing { bytes: body, _room });
-        Piece {
+        let body = Bytes::from_owner(ReservedBytes { bytes: body, _room });
+        UploadChunk {
             disk: None,
             body,
             tail,
@@ -126,11 +126,11 @@ impl TaskMemory {
 
     /// Reserves memory up front for as many of these bytes as the store queues at a time. Reserving per read
     /// could deadlock with the next piece of the same file.
-    pub(crate) async fn send_from_disk(&self, bytes: DiskBytes) -> Piece {
-        let _room = self.room(bytes.len.min(MOST_QUEUED)).await;
-        Piece {
-            disk: Some(Arc::new(Outgoing { bytes, _room })),
-            ..Piece::default()
+    pub(crate) async fn send_from_disk(&self, bytes: DiskBytes) -> UploadChunk {
+        let _room = self.room(bytes.len.min(MAX_QUEUED)).await;
+        UploadChunk {
+            disk: Some(Arc::new(ReservedBytes { bytes, _room })),
+            ..UploadChunk::default()
         }
     }
 
@@ -147,9 +147,9 @@ impl TaskMemory {
 
 /// Bytes in flight to the store.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Piece {
+pub(crate) struct UploadChunk {
     /// Bytes on local disk; they come first.
-    pub(crate) disk: Option<Arc<Outgoing<DiskBytes>>>,
+    pub(crate) disk: Option<Arc<ReservedBytes<DiskBytes>>>,
     /// Keeps its reservation until the last clone or slice is dropped, including in the store's own queues.
     body: Bytes,
     /// At most [`PACKET`] bytes without a reservation. The store may hold them until the next piece arrives,
@@ -157,7 +157,7 @@ pub(crate) struct Piece {
     tail: Bytes,
 }
 
-impl Piece {
+impl UploadChunk {
     /// Wraps the end of a file, which needs no reservation.
     pub(crate) const fn tail(tail: Bytes) -> Self {
         Self {
@@ -181,12 +181,12 @@ impl Piece {
 
 /// Bytes with their memory reservation.
 #[derive(Debug)]
-pub(crate) struct Outgoing<T> {
+pub(crate) struct ReservedBytes<T> {
     pub(crate) bytes: T,
     _room: Option<OwnedSemaphorePermit>,
 }
 
-impl AsRef<[u8]> for Outgoing<Bytes> {
+impl AsRef<[u8]> for ReservedBytes<Bytes> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

@@ -24,17 +24,17 @@ use crate::run::yarn;
 /// The most memory that a dataset takes outside its tasks, for samples, plan and manifest.
 const MEMORY_OF_DRIVER: usize = 64 << 20;
 /// Each application has a Java client on this machine.
-const MOST_APPLICATIONS: usize = 4;
+const MAX_APPLICATIONS: usize = 4;
 
 /// The shared resources of one job. Clones share them too.
 #[derive(Debug, Clone)]
 pub struct Session {
-    shared: Arc<Shared>,
+    shared: Arc<SessionResources>,
     is_on_yarn: bool,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct SessionResources {
     job: JobConfig,
     stores: Stores,
     /// A failure is kept too, so that a thousand datasets do not wait for a dead cluster one after another.
@@ -54,14 +54,14 @@ impl Session {
             threads(job),
             job.output.parquet.row_group_bytes,
         );
-        let shared = Shared {
+        let shared = SessionResources {
             job: job.clone(),
             stores: Stores::new(StoreConfig {
                 patience,
                 ..store_config(job)
             }),
             client: OnceCell::new(),
-            slots: Arc::new(Semaphore::new(threads(job).min(memory.most_tasks))),
+            slots: Arc::new(Semaphore::new(threads(job).min(memory.max_tasks))),
             memory,
             metastore: metastore(job),
         };
@@ -98,7 +98,7 @@ impl Session {
             return 1;
         }
         if self.is_on_yarn {
-            return MOST_APPLICATIONS;
+            return MAX_APPLICATIONS;
         }
         (4 * threads(job))
             .min(in_bytes(job.engine.memory) / MEMORY_OF_DRIVER)

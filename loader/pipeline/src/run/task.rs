@@ -6,10 +6,10 @@
 //! An attempt reads exactly its ranges from their stored starts. It deletes only its own abandoned files, and
 //! its only rename is to `done`. A later attempt finds that name taken and changes nothing.
 
+mod buffer;
+mod diagnosis;
 mod encoder;
-mod explain;
 mod files;
-mod held;
 mod row_group;
 mod sink;
 mod spill;
@@ -34,7 +34,7 @@ use crate::error::Error;
 use crate::run::memory::TaskMemory;
 use crate::scan::progress::{Progress, Stage, StageClock};
 use crate::scan::{Scan, ScanSource, range};
-use crate::source::schemas::Schemas;
+use crate::source::schemas::SchemaResolver;
 use crate::transform::{Counts, RecordTransform};
 use crate::untaken::Untaken;
 
@@ -92,7 +92,7 @@ pub(crate) async fn run_attempt(context: &TaskContext, task: &Task) -> Result<()
 
     let report = match write_files(context, task, &directory).await {
         Ok(report) => report,
-        Err(error) => return Err(explain::explained(context, error).await),
+        Err(error) => return Err(diagnosis::explained(context, error).await),
     };
     failpoint!("task.files_closed");
     let bytes = envelope::encode(&report)?;
@@ -155,7 +155,7 @@ async fn write_files(
         oversize: &memory.oversize,
         clock: StageClock::start(&*context.progress),
     };
-    let schemas = Schemas::new(
+    let schemas = SchemaResolver::new(
         &plan.source,
         context.registry.as_ref(),
         Some(&context.place),
@@ -176,8 +176,8 @@ async fn write_files(
 /// Combines the counts of the ranges with those of the files.
 fn report(
     task: &Task,
-    mut ranges: Vec<range::Tally>,
-    written: files::Written,
+    mut ranges: Vec<range::RangeCounts>,
+    written: files::WrittenFiles,
     mut untaken: Untaken,
 ) -> Result<AttemptReport, Error> {
     let mut report = AttemptReport::default();

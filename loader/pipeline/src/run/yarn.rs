@@ -25,7 +25,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
 
 use self::failures::FailureNote;
-use self::output::Event;
+use self::output::ClientEvent;
 use self::submit::Application;
 use crate::error::{Error, Exit};
 use crate::job::JobConfig;
@@ -97,7 +97,7 @@ pub(crate) async fn run(
             error = &mut interrupted => return Err(error),
         }
         let mut application = Application::submit(job, engine, &context.place.store.uri(&scratch))?;
-        let mut watch = Watch {
+        let mut watch = TaskMonitor {
             context,
             open: tasks.into_iter().map(|task| (task.task, task)).collect(),
             last_note: None,
@@ -156,7 +156,7 @@ async fn prepare(context: &TaskContext, scratch: &StorePath, tasks: &[Task]) -> 
 }
 
 /// The load's view of its tasks.
-struct Watch<'a> {
+struct TaskMonitor<'a> {
     context: &'a TaskContext,
     /// The tasks that are not done, by number.
     open: BTreeMap<u32, Task>,
@@ -164,7 +164,7 @@ struct Watch<'a> {
     last_note: Option<FailureNote>,
 }
 
-impl Watch<'_> {
+impl TaskMonitor<'_> {
     async fn follow(
         &mut self,
         application: &mut Application,
@@ -177,8 +177,8 @@ impl Watch<'_> {
         while !self.open.is_empty() {
             tokio::select! {
                 event = application.next() => match event {
-                    Some(Event::Running(application)) => progress.submitted(&application),
-                    Some(Event::AttemptFailed(reason)) => progress.attempt_failed(&reason),
+                    Some(ClientEvent::Running(application)) => progress.submitted(&application),
+                    Some(ClientEvent::AttemptFailed(reason)) => progress.attempt_failed(&reason),
                     None => {
                         self.look().await?;
                         return if self.open.is_empty() { Ok(()) } else { Err(self.failure(application)) };

@@ -32,7 +32,7 @@ pub(crate) struct RangeReader<'a> {
     /// The parts of the range between skipped offsets that are still to be fetched.
     parts: std::vec::IntoIter<Range<i64>>,
     fetch: Option<RangeFetch>,
-    tally: Tally,
+    tally: RangeCounts,
     /// The latest batch with data and its offsets within the range, until its last record is fingerprinted.
     last_data: Option<(KafkaRecordBatch, Range<i64>)>,
 }
@@ -50,7 +50,7 @@ impl<'a> RangeReader<'a> {
             range,
             parts: parts.into_iter(),
             fetch: None,
-            tally: Tally::new(range),
+            tally: RangeCounts::new(range),
             last_data: None,
         }
     }
@@ -184,7 +184,7 @@ impl<'a> RangeReader<'a> {
     ///
     /// # Errors
     /// Fails if an offset has no record and the topic does not allow holes.
-    pub(crate) fn finish(mut self) -> Result<Tally, Error> {
+    pub(crate) fn finish(mut self) -> Result<RangeCounts, Error> {
         if let Some((batch, _)) = &self.last_data {
             let records = records_of(self.range, batch, MAX_RETAINED_BYTES)?;
             self.fingerprint_last_data(&records);
@@ -238,7 +238,7 @@ pub(crate) fn count_in(
 
 /// The running offset counts of a range.
 #[derive(Debug, Clone)]
-pub(crate) struct Tally {
+pub(crate) struct RangeCounts {
     pub(crate) loaded: LoadedRange,
     /// The offsets that were skipped.
     pub(crate) untaken: Untaken,
@@ -255,7 +255,7 @@ pub(crate) struct Tally {
     data: u64,
 }
 
-impl Tally {
+impl RangeCounts {
     fn new(range: &TaskRange) -> Self {
         Self {
             loaded: LoadedRange::new(range.topic.clone(), range.partition, range.start..range.end),
@@ -344,7 +344,7 @@ impl Tally {
 ///
 /// # Errors
 /// Fails if the sums do not match, which indicates a bug.
-pub(crate) fn settle(tallies: Vec<Tally>) -> Result<Vec<LoadedRange>, Error> {
+pub(crate) fn settle(tallies: Vec<RangeCounts>) -> Result<Vec<LoadedRange>, Error> {
     for tally in &tallies {
         let loaded = &tally.loaded;
         let counts = &loaded.counts;
@@ -379,7 +379,7 @@ mod tests {
     #[test]
     fn batches_that_overlap_the_ends_count_only_inside() {
         let range = range(5, 12, false);
-        let mut tally = Tally::new(&range);
+        let mut tally = RangeCounts::new(&range);
         assert_eq!(tally.enter(0..8), Some(5..8));
         tally.leave(&(5..8), BatchKind::Data, 3, 4);
         assert_eq!(tally.enter(8..20), Some(8..12));
@@ -399,7 +399,7 @@ mod tests {
     #[test]
     fn holes_before_inside_and_after_batches_are_counted() {
         let range = range(0, 20, true);
-        let mut tally = Tally::new(&range);
+        let mut tally = RangeCounts::new(&range);
         assert_eq!(tally.enter(3..8), Some(3..8));
         tally.leave(&(3..8), BatchKind::Data, 2, 0);
         assert_eq!(tally.enter(10..11), Some(10..11));
@@ -414,7 +414,7 @@ mod tests {
     #[test]
     fn a_hole_on_a_topic_that_is_not_compacted_fails() {
         let range = range(0, 4, false);
-        let mut tally = Tally::new(&range);
+        let mut tally = RangeCounts::new(&range);
         assert_eq!(tally.enter(0..3), Some(0..3));
         tally.leave(&(0..3), BatchKind::Data, 3, 0);
         let error = tally.finish(&range).unwrap_err().to_string();
@@ -424,7 +424,7 @@ mod tests {
     #[test]
     fn a_batch_that_was_already_taken_is_not_counted_twice() {
         let range = range(0, 10, false);
-        let mut tally = Tally::new(&range);
+        let mut tally = RangeCounts::new(&range);
         tally.enter(0..5);
         tally.leave(&(0..5), BatchKind::Data, 5, 0);
         assert_eq!(tally.enter(0..5), None);
@@ -434,7 +434,7 @@ mod tests {
     #[test]
     fn sums_that_do_not_match_are_an_error() {
         let range = range(0, 3, false);
-        let mut tally = Tally::new(&range);
+        let mut tally = RangeCounts::new(&range);
         tally.enter(0..3);
         tally.leave(&(0..3), BatchKind::Data, 3, 0);
         let mut tally = tally.finish(&range).unwrap();

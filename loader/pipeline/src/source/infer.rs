@@ -14,7 +14,7 @@ use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::plan::PlannedPartition;
 
 pub use self::proposal::{JobProposal, propose};
-use self::sample::Stretch;
+use self::sample::SampleRange;
 pub(crate) use self::warnings::warnings_of_run;
 pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan};
 use crate::columns::{CLUSTER, REST, TableSchema};
@@ -22,22 +22,22 @@ use crate::decode::ValueFormat;
 use crate::error::Error;
 use crate::job::{JobConfig, RecordFormat};
 use crate::source::connection::planned_source;
-use crate::source::schemas::Schemas;
+use crate::source::schemas::SchemaResolver;
 use crate::source::snapshot::SourceSnapshot;
 
 /// The inputs for describing the records of one dataset.
-pub(crate) struct Survey<'a> {
+pub(crate) struct InferenceInput<'a> {
     pub(crate) client: &'a Client,
     pub(crate) job: &'a JobConfig,
     pub(crate) source: &'a SourceSnapshot,
-    pub(crate) schemas: Schemas<'a>,
+    pub(crate) schemas: SchemaResolver<'a>,
     /// `None` until a run has pinned columns.
-    pub(crate) pinned: Option<Pinned<'a>>,
+    pub(crate) pinned: Option<PinnedSchema<'a>>,
 }
 
 /// The state that a later run grows from.
 #[derive(Clone, Copy)]
-pub(crate) struct Pinned<'a> {
+pub(crate) struct PinnedSchema<'a> {
     pub(crate) dataset: &'a Dataset,
     /// The columns of the newest run.
     pub(crate) schema: &'a TableSchema,
@@ -46,7 +46,7 @@ pub(crate) struct Pinned<'a> {
 }
 
 /// The way in which a run turns records into rows.
-pub(crate) struct Description {
+pub(crate) struct RowFormat {
     pub(crate) format: ValueFormat,
     pub(crate) schema: TableSchema,
     /// The columns that pass values they cannot hold to the rest column.
@@ -61,11 +61,11 @@ pub(crate) async fn first_columns(
     job: &JobConfig,
     source: &SourceSnapshot,
 ) -> Result<TableSchema, Error> {
-    let survey = Survey::of_new_dataset(client, job, source)?;
-    Ok(survey.describe().await?.schema)
+    let input = InferenceInput::of_new_dataset(client, job, source)?;
+    Ok(input.describe().await?.schema)
 }
 
-impl<'a> Survey<'a> {
+impl<'a> InferenceInput<'a> {
     fn of_new_dataset(
         client: &'a Client,
         job: &'a JobConfig,
@@ -75,7 +75,7 @@ impl<'a> Survey<'a> {
             client,
             job,
             source,
-            schemas: Schemas::new(
+            schemas: SchemaResolver::new(
                 &planned_source(job, source)?,
                 job.source.registry.as_ref(),
                 None,
@@ -85,7 +85,7 @@ impl<'a> Survey<'a> {
         })
     }
 
-    pub(crate) async fn describe(&self) -> Result<Description, Error> {
+    pub(crate) async fn describe(&self) -> Result<RowFormat, Error> {
         let mut found = self.describe_unordered().await?;
         found.schema.file_order.clear();
         found.schema.inferred_despite_table = self.infers_despite_table();
@@ -102,7 +102,7 @@ impl<'a> Survey<'a> {
         Ok(found)
     }
 
-    async fn describe_unordered(&self) -> Result<Description, Error> {
+    async fn describe_unordered(&self) -> Result<RowFormat, Error> {
         let Some(format) = self.job.records.whole_format() else {
             return match self.job.records.format {
                 RecordFormat::Avro => self.avro().await,
@@ -113,7 +113,7 @@ impl<'a> Survey<'a> {
         if schema.columns.is_empty() {
             schema.columns.extend(format.only_column());
         }
-        Ok(Description::exact(format, schema))
+        Ok(RowFormat::exact(format, schema))
     }
 
     /// Returns the job's `[schema]`, with the pinned columns if it declares none; or else the pinned schema.
@@ -156,7 +156,7 @@ impl<'a> Survey<'a> {
         if self.job.declares_columns() {
             return false;
         }
-        let Some(Pinned {
+        let Some(PinnedSchema {
             dataset, schema, ..
         }) = self.pinned
         else {
@@ -191,7 +191,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Samples the new run's ranges, or for a first run the whole logs.
-    async fn sample(&self, sampler: &mut sample::Sampler<'_>) -> Result<(), Error> {
+    async fn sample(&self, sampler: &mut sample::SampleVisitor<'_>) -> Result<(), Error> {
         let whole = self.source.logs().map(|(topic, partition, log)| {
             // A job that starts at the end of a log can only learn from older records.
             let start = log
@@ -203,7 +203,7 @@ impl<'a> Survey<'a> {
                 start.unwrap_or(log.earliest)..log.end,
             )
         });
-        let stretches: Vec<Stretch<'_>> = match self.pinned {
+        let stretches: Vec<SampleRange<'_>> = match self.pinned {
             Some(pinned) => pinned
                 .partitions
                 .iter()
@@ -215,7 +215,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Samples; after the first run a failure only delays new columns, because the rest column keeps their fields.
-    async fn try_to_sample(&self, sampler: &mut sample::Sampler<'_>) -> Result<(), Error> {
+    async fn try_to_sample(&self, sampler: &mut sample::SampleVisitor<'_>) -> Result<(), Error> {
         match self.sample(sampler).await {
             Err(error) if self.pinned.is_some() => {
                 let error = crate::error::chain(&error);
@@ -227,7 +227,7 @@ impl<'a> Survey<'a> {
     }
 }
 
-impl Description {
+impl RowFormat {
     const fn exact(format: ValueFormat, schema: TableSchema) -> Self {
         Self {
             format,

@@ -49,7 +49,7 @@ impl Document for StoredSchema {
 }
 
 /// The sources of one job's schemas.
-pub(crate) struct Schemas<'a> {
+pub(crate) struct SchemaResolver<'a> {
     registry: Option<RegistryClient>,
     /// See [`PlannedSource::writer_subjects`].
     writer_subjects: Vec<String>,
@@ -61,7 +61,7 @@ pub(crate) struct Schemas<'a> {
     staging: Option<&'a StagingLayout>,
 }
 
-impl<'a> Schemas<'a> {
+impl<'a> SchemaResolver<'a> {
     pub(crate) fn new(
         source: &PlannedSource,
         registry: Option<&RegistrySettings>,

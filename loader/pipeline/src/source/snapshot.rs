@@ -20,7 +20,7 @@ use super::known_positions::KnownPositions;
 use crate::error::Error;
 use crate::job::clients::isolation;
 use crate::job::{JobConfig, StartAt};
-use crate::source::takeover;
+use crate::source::start_offsets;
 
 /// The maximum number of positions checked concurrently. Each check holds one record batch.
 const MAX_CONCURRENT_CHECKS: usize = 8;
@@ -189,14 +189,14 @@ pub async fn take(
                 }));
             }
             None => {
-                let asker = Asker {
+                let lookup = OffsetLookup {
                     client,
                     job,
                     cluster_id: &snapshot.cluster_id,
                     known: &known,
                     complete_at_ms,
                 };
-                let topic = asker.topic(&metadata).await?;
+                let topic = lookup.topic(&metadata).await?;
                 snapshot.topics.push(topic);
             }
         }
@@ -204,7 +204,7 @@ pub async fn take(
     Ok(snapshot)
 }
 
-struct Asker<'a> {
+struct OffsetLookup<'a> {
     client: &'a Client,
     job: &'a JobConfig,
     cluster_id: &'a str,
@@ -212,9 +212,9 @@ struct Asker<'a> {
     complete_at_ms: Option<i64>,
 }
 
-type Answers = BTreeMap<i32, Result<ListedOffset, broker_client::Error>>;
+type LookupResults = BTreeMap<i32, Result<ListedOffset, broker_client::Error>>;
 
-impl Asker<'_> {
+impl OffsetLookup<'_> {
     async fn topic(&self, metadata: &TopicMetadata) -> Result<TopicSnapshot, Error> {
         let topic = &metadata.name;
         let all: Vec<i32> = metadata.partitions.iter().map(|p| p.partition).collect();
@@ -234,7 +234,7 @@ impl Asker<'_> {
         let mut starts = self.starts(topic, new, &all).await?;
         let mut complete = match self.complete_at_ms {
             Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
-            None => Answers::new(),
+            None => LookupResults::new(),
         };
         let mut checked = self.check_positions(metadata).await;
         let sizes = self.sizes(topic).await;
@@ -344,9 +344,9 @@ impl Asker<'_> {
         topic: &TopicName,
         partitions: &[i32],
         at: OffsetSpec,
-    ) -> Result<Answers, Error> {
+    ) -> Result<LookupResults, Error> {
         if partitions.is_empty() {
-            return Ok(Answers::new());
+            return Ok(LookupResults::new());
         }
         let isolation = isolation(self.job.source.isolation);
         Ok(self
@@ -368,7 +368,7 @@ impl Asker<'_> {
             StartAt::Latest => OffsetSpec::Latest,
             StartAt::Time(time) => OffsetSpec::Timestamp(time.as_millisecond()),
             StartAt::Group(_) | StartAt::Connect(_) | StartAt::Offsets(_) => {
-                let offsets = takeover::offsets(self.client, self.job, topic, all).await?;
+                let offsets = start_offsets::offsets(self.client, self.job, topic, all).await?;
                 return Ok(offsets
                     .into_iter()
                     .map(|(p, offset)| (p, Ok(Some(offset))))

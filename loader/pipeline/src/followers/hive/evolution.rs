@@ -20,7 +20,7 @@ pub(crate) fn check(
     if job.hive.is_none() {
         return Ok(warnings);
     }
-    let mut comparison = Comparison {
+    let mut comparison = TypeComparison {
         is_parquet: newest.file_format.is_parquet(),
         rounded: Vec::new(),
         misread: Vec::new(),
@@ -29,9 +29,9 @@ pub(crate) fn check(
         "",
         &newest.schema.columns,
         &planned.columns,
-        Matching::ByName,
+        FieldMatching::ByName,
     );
-    let Comparison {
+    let TypeComparison {
         rounded,
         mut misread,
         ..
@@ -86,13 +86,13 @@ fn is_same_name(one: &Column, other: &Column) -> bool {
 
 /// The way in which Hive finds the fields of a struct in a Parquet file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Matching {
+enum FieldMatching {
     ByName,
     /// Everywhere below a map or a list of lists.
     ByPosition,
 }
 
-struct Comparison {
+struct TypeComparison {
     is_parquet: bool,
     /// The changes after which large values lose digits.
     rounded: Vec<String>,
@@ -100,8 +100,14 @@ struct Comparison {
     misread: Vec<String>,
 }
 
-impl Comparison {
-    fn compare_fields(&mut self, prefix: &str, old: &[Column], new: &[Column], matching: Matching) {
+impl TypeComparison {
+    fn compare_fields(
+        &mut self,
+        prefix: &str,
+        old: &[Column],
+        new: &[Column],
+        matching: FieldMatching,
+    ) {
         for old in old {
             let Some(new) = new.iter().find(|new| is_same_name(old, new)) else {
                 continue;
@@ -117,18 +123,18 @@ impl Comparison {
         }
     }
 
-    fn compare(&mut self, path: &str, old: &ColumnType, new: &ColumnType, matching: Matching) {
+    fn compare(&mut self, path: &str, old: &ColumnType, new: &ColumnType, matching: FieldMatching) {
         use ColumnType::{Decimal, Float64, Int32, Int64, List, Map, Struct, Union};
         match (old, new) {
             _ if old == new => {}
             (List(old_item), List(item)) | (Map(old_item), Map(item)) => {
                 let has_structs = matches!(new, List(_)) && matches!(item.column_type, Struct(_) | Union(_));
-                let matching = if has_structs { matching } else { Matching::ByPosition };
+                let matching = if has_structs { matching } else { FieldMatching::ByPosition };
                 self.compare(&format!("{path}[]"), &old_item.column_type, &item.column_type, matching);
             }
             (Struct(old), Struct(new)) | (Union(old), Union(new)) => {
                 if self.is_parquet
-                    && matching == Matching::ByPosition
+                    && matching == FieldMatching::ByPosition
                     && let Some(dropped) = old.iter().find(|old| !new.iter().any(|new| is_same_name(old, new)))
                 {
                     self.misread.push(format!(

@@ -9,14 +9,14 @@ use crate::error::Error;
 
 /// The part of a dataset's history that a rewind concerns.
 #[derive(Debug)]
-pub(crate) struct History {
+pub(crate) struct RewindHistory {
     /// The last run to keep; never a rewind.
     pub(crate) target: Option<Manifest>,
     /// The runs after it that still count, oldest first, without their lists of files.
     pub(crate) taken_back: Vec<Manifest>,
 }
 
-impl History {
+impl RewindHistory {
     /// Reads the manifests from `newest` back to `to`, skipping runs that were already rewound.
     pub(crate) async fn read(
         place: &DatasetLocation,

@@ -10,7 +10,7 @@ use broker_client::{BatchKind, Client, FetchOptions};
 use loader_dataset::manifest::{GapReason, LoadedRange, Manifest, PartitionKey, PartitionState};
 use loader_dataset::skip;
 
-use super::history::History;
+use super::history::RewindHistory;
 use crate::error::{Error, Exit, chain};
 use crate::job::clients::{client_config, isolation};
 use crate::job::{JobConfig, StartAt};
@@ -20,14 +20,14 @@ use crate::source::snapshot;
 
 /// A cluster, and the job that reaches it.
 #[derive(Clone)]
-pub(super) struct Source {
+pub(super) struct RewindSource {
     job: JobConfig,
     pub(super) client: Client,
     pub(super) cluster_id: String,
 }
 
 /// A range that a run loaded, and the current position of its partition.
-struct Loaded<'a> {
+struct RewoundRange<'a> {
     run: &'a Manifest,
     range: &'a LoadedRange,
     now: &'a PartitionState,
@@ -35,11 +35,11 @@ struct Loaded<'a> {
 
 /// Fails unless every range of the rewound runs can be loaded again.
 pub(super) async fn prove_reloadable(
-    sources: &[Source],
-    history: &History,
+    sources: &[RewindSource],
+    history: &RewindHistory,
     newest: &Manifest,
 ) -> Result<(), Error> {
-    let mut by_cluster: BTreeMap<&str, Vec<Loaded<'_>>> = BTreeMap::new();
+    let mut by_cluster: BTreeMap<&str, Vec<RewoundRange<'_>>> = BTreeMap::new();
     for run in &history.taken_back {
         let name = run.number.directory();
         if let Some(gap) = run.accepted_gaps.first() {
@@ -61,7 +61,7 @@ pub(super) async fn prove_reloadable(
             by_cluster
                 .entry(&now.key.cluster_id)
                 .or_default()
-                .push(Loaded { run, range, now });
+                .push(RewoundRange { run, range, now });
         }
     }
     for (cluster, ranges) in by_cluster {
@@ -84,7 +84,7 @@ pub(super) async fn prove_reloadable(
     Ok(())
 }
 
-impl Loaded<'_> {
+impl RewoundRange<'_> {
     fn lost(&self, cause: &str) -> Error {
         let (run, range) = (self.run.number.directory(), self.range);
         Error::NotReloadable {
@@ -96,7 +96,7 @@ impl Loaded<'_> {
     }
 }
 
-impl Source {
+impl RewindSource {
     pub(super) async fn connect(job: &JobConfig) -> Result<Self, Error> {
         let client = Client::connect(client_config(job)).await?;
         let cluster_id = client.cluster().await?.cluster_id.unwrap_or_default();
@@ -127,7 +127,11 @@ impl Source {
     }
 
     /// Checks that each log is the one that was loaded, and still starts early enough.
-    async fn check_logs(&self, ranges: &[Loaded<'_>], newest: &Manifest) -> Result<(), Error> {
+    async fn check_logs(
+        &self,
+        ranges: &[RewoundRange<'_>],
+        newest: &Manifest,
+    ) -> Result<(), Error> {
         let topics = self.topics(ranges.iter().map(|loaded| loaded.now));
         let source = snapshot::take(&self.client, &self.job, &topics, Some(newest), None).await?;
         let logs: BTreeMap<_, _> = source
@@ -154,7 +158,7 @@ impl Source {
         Ok(())
     }
 
-    async fn check_records(&self, loaded: &Loaded<'_>) -> Result<(), Error> {
+    async fn check_records(&self, loaded: &RewoundRange<'_>) -> Result<(), Error> {
         let counted = loaded.range.counts.records();
         match self.count(loaded).await {
             Ok(found) if found >= counted => Ok(()),
@@ -171,7 +175,7 @@ impl Source {
     }
 
     /// Counts the records in a range, except at the offsets that its run skipped.
-    async fn count(&self, loaded: &Loaded<'_>) -> Result<u64, Error> {
+    async fn count(&self, loaded: &RewoundRange<'_>) -> Result<u64, Error> {
         let (source, range) = (&self.job.source, loaded.range);
         let skips = loaded.run.skips();
         let options = FetchOptions {

@@ -8,14 +8,14 @@ use broker_avro::schema::{Field, Schema};
 use broker_avro::to_json;
 use loader_dataset::manifest::FileKind;
 
-use super::files::Unreadable;
-use super::offsets::{FileOffsets, OffsetAudit};
+use super::files::FileError;
+use super::offsets::{FileOffsets, OffsetChecker};
 use crate::columns::{OFFSET, PARTITION, TOPIC};
 
 pub(super) struct AvroFile<R>(FileReader<BufReader<R>>);
 
 impl<R: Read> AvroFile<R> {
-    pub(super) fn open(file: R) -> Result<Self, Unreadable> {
+    pub(super) fn open(file: R) -> Result<Self, FileError> {
         Ok(Self(FileReader::open(BufReader::new(file))?))
     }
 
@@ -29,9 +29,9 @@ impl<R: Read> AvroFile<R> {
     /// Counts the rows, and gives their coordinates to the audit, if any.
     pub(super) fn count(
         mut self,
-        audit: Option<&OffsetAudit>,
+        audit: Option<&OffsetChecker>,
         into: &mut FileOffsets,
-    ) -> Result<u64, Unreadable> {
+    ) -> Result<u64, FileError> {
         let mut rows = 0;
         while let Some((count, datums)) = self.0.next_block()? {
             rows += count;
@@ -64,7 +64,7 @@ fn fields(schema: &Schema) -> &[Field] {
 fn coordinates<'a>(
     schema: &Schema,
     from: &mut Reader<'a>,
-) -> Result<((&'a str, i32), i64), Unreadable> {
+) -> Result<((&'a str, i32), i64), FileError> {
     let (mut topic, mut partition, mut offset) = (None, None, None);
     for field in fields(schema) {
         match field.name.as_str() {

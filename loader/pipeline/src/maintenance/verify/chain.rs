@@ -15,7 +15,7 @@ use crate::untaken::Kind;
 /// after a missing or unreadable run, which is reported separately.
 pub(super) fn check_chain(manifest: &Manifest, before: Option<&Manifest>) -> Vec<String> {
     let ranges = manifest.ranges.iter();
-    let mut check = Check {
+    let mut check = ChainCheck {
         manifest,
         ranges: ranges.map(|r| ((&r.topic, r.partition), r)).collect(),
         states: by_key(manifest),
@@ -44,7 +44,7 @@ pub(super) fn check_chain(manifest: &Manifest, before: Option<&Manifest>) -> Vec
     check.problems
 }
 
-struct Check<'a> {
+struct ChainCheck<'a> {
     manifest: &'a Manifest,
     ranges: BTreeMap<(&'a TopicName, i32), &'a LoadedRange>,
     states: BTreeMap<&'a PartitionKey, &'a PartitionState>,
@@ -55,7 +55,7 @@ fn by_key(manifest: &Manifest) -> BTreeMap<&PartitionKey, &PartitionState> {
     manifest.partitions.iter().map(|s| (&s.key, s)).collect()
 }
 
-impl<'a> Check<'a> {
+impl<'a> ChainCheck<'a> {
     fn add(&mut self, problem: String) {
         self.problems.push(problem);
     }

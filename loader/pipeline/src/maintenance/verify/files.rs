@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 
 use super::Problem;
 use super::avro::AvroFile;
-use super::offsets::{FileOffsets, OffsetAudit};
+use super::offsets::{FileOffsets, OffsetChecker};
 use crate::columns::{OFFSET, PARTITION, TOPIC};
 use crate::encode::avro::field_names;
 use crate::error::Error;
@@ -32,12 +32,12 @@ pub(super) async fn check_file(
     place: &DatasetLocation,
     path: StorePath,
     file: PublishedFile,
-    columns: Arc<Columns>,
-    audit: Option<Arc<OffsetAudit>>,
+    columns: Arc<ColumnNames>,
+    audit: Option<Arc<OffsetChecker>>,
 ) -> Result<Vec<Problem>, Error> {
     let store = Arc::clone(&place.store);
     let blocks = CachedFile::new(store, path.clone(), file.bytes, Handle::current());
-    let mut inspection = Inspection {
+    let mut inspection = FileInspection {
         path: place.store.uri(&path),
         file,
         columns,
@@ -65,13 +65,13 @@ pub(super) async fn check_file(
 
 /// Names of the columns that the files of a run have, by kind.
 #[derive(Debug)]
-pub(super) struct Columns {
+pub(super) struct ColumnNames {
     data: Vec<String>,
     rejected: Vec<String>,
     format: FileFormat,
 }
 
-impl Columns {
+impl ColumnNames {
     pub(super) fn of(manifest: &Manifest) -> Self {
         let schema = manifest.schema.to_arrow();
         let data = match manifest.file_format {
@@ -90,18 +90,18 @@ fn names(schema: &Schema) -> Vec<String> {
     schema.fields().iter().map(|f| f.name().clone()).collect()
 }
 
-pub(super) type Unreadable = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type FileError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A file under inspection.
-struct Inspection {
+struct FileInspection {
     path: String,
     file: PublishedFile,
-    columns: Arc<Columns>,
-    audit: Option<Arc<OffsetAudit>>,
+    columns: Arc<ColumnNames>,
+    audit: Option<Arc<OffsetChecker>>,
     problems: Vec<Problem>,
 }
 
-impl Inspection {
+impl FileInspection {
     fn add(&mut self, problem: String) {
         self.problems.push(Problem {
             path: self.path.clone(),
@@ -113,7 +113,7 @@ impl Inspection {
         self.add(format!("cannot be read: {}", crate::error::chain(error)));
     }
 
-    fn run(&mut self, blocks: &CachedFile) -> Result<(), Unreadable> {
+    fn run(&mut self, blocks: &CachedFile) -> Result<(), FileError> {
         let checksum = envelope::format_checksum(blocks.crc32c()?);
         if checksum != self.file.checksum {
             let says = &self.file.checksum;
@@ -161,7 +161,7 @@ impl Inspection {
         &mut self,
         blocks: &CachedFile,
         offsets: &mut FileOffsets,
-    ) -> Result<(), Unreadable> {
+    ) -> Result<(), FileError> {
         let reader = ParquetRecordBatchReaderBuilder::try_new(blocks.clone())?;
         let rows = u64::try_from(reader.metadata().file_metadata().num_rows())?;
         self.check_rows("its footer counts", rows);
@@ -226,9 +226,9 @@ fn collect(
     batch: &RecordBatch,
     names: [&str; 3],
     kind: FileKind,
-    audit: &OffsetAudit,
+    audit: &OffsetChecker,
     into: &mut FileOffsets,
-) -> Result<(), Unreadable> {
+) -> Result<(), FileError> {
     let [topic, partition, offset] = names.map(|name| batch.column_by_name(name));
     let (Some(topic), Some(partition), Some(offset)) = (topic, partition, offset) else {
         return Err("a coordinate column is missing".into());

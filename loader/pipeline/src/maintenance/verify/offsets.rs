@@ -44,20 +44,20 @@ impl OffsetSet {
 /// Collects the offsets of a run's files, concurrently. Memory: one bit per offset of the run's ranges, or up
 /// to half a kilobyte per row in a heavily compacted range.
 #[derive(Debug)]
-pub(super) struct OffsetAudit {
-    partitions: BTreeMap<(String, i32), Partition>,
+pub(super) struct OffsetChecker {
+    partitions: BTreeMap<(String, i32), RangeOffsets>,
 }
 
 /// One loaded range, and its offsets found in the files.
 #[derive(Debug)]
-struct Partition {
+struct RangeOffsets {
     range: Range<i64>,
     counted: (u64, u64),
-    seen: Mutex<Seen>,
+    seen: Mutex<SeenOffsets>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct SeenOffsets {
     offsets: OffsetSet,
     rows: u64,
     rejected: u64,
@@ -65,7 +65,7 @@ struct Seen {
 
 /// The offsets of one partition in one file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct PartitionOffsets {
     pub(super) smallest: i64,
     pub(super) largest: i64,
     outside: u64,
@@ -73,12 +73,12 @@ pub(super) struct Held {
 }
 
 /// The offsets in one file, by topic and partition.
-pub(super) type FileOffsets = BTreeMap<(String, i32), Held>;
+pub(super) type FileOffsets = BTreeMap<(String, i32), PartitionOffsets>;
 
-impl OffsetAudit {
+impl OffsetChecker {
     pub(super) fn new(manifest: &Manifest) -> Self {
         let partitions = manifest.ranges.iter().map(|range| {
-            let partition = Partition {
+            let partition = RangeOffsets {
                 range: range.start..range.end,
                 counted: (range.counts.rows, range.counts.rejected),
                 seen: Mutex::default(),
@@ -142,7 +142,7 @@ impl OffsetAudit {
     }
 }
 
-impl Default for Held {
+impl Default for PartitionOffsets {
     fn default() -> Self {
         Self {
             smallest: i64::MAX,
@@ -153,7 +153,7 @@ impl Default for Held {
     }
 }
 
-impl Held {
+impl PartitionOffsets {
     /// Returns the count and description of each problem.
     pub(super) fn problems(&self) -> impl Iterator<Item = (u64, &'static str)> {
         [

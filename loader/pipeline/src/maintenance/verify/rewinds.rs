@@ -5,9 +5,9 @@ use loader_dataset::envelope;
 use loader_dataset::layout::{REWOUND, RunNumber};
 use loader_dataset::manifest::{Manifest, PartitionState};
 
-use super::Audit;
+use super::Verifier;
 use crate::error::Error;
-use crate::maintenance::rewind::history::History;
+use crate::maintenance::rewind::history::RewindHistory;
 
 pub(super) const UNFINISHED: &str =
     "was rewound but still exists; the next `logferry load` finishes the rewind";
@@ -25,23 +25,28 @@ fn offsets_only(mut positions: Vec<PartitionState>) -> Vec<PartitionState> {
     positions
 }
 
-impl Audit<'_> {
+impl Verifier<'_> {
     /// Recomputes a rewind from the earlier manifests. Does nothing for other runs.
     pub(super) async fn check_rewind(&mut self, manifest: &Manifest) -> Result<(), Error> {
         let Some(rewind) = &manifest.rewind else {
             return Ok(());
         };
         let layout = &self.place.layout;
-        let is_exact =
-            match History::read(self.place, RunNumber(manifest.number.0 - 1), rewind.to).await {
-                Ok(history) => {
-                    let restored = offsets_only(manifest.partitions.clone());
-                    let restores = |forget| offsets_only(history.positions(forget)) == restored;
-                    history.runs() == rewind.taken_back && (restores(false) || restores(true))
-                }
-                Err(Error::Refused { .. }) => false,
-                Err(error) => return Err(error),
-            };
+        let is_exact = match RewindHistory::read(
+            self.place,
+            RunNumber(manifest.number.0 - 1),
+            rewind.to,
+        )
+        .await
+        {
+            Ok(history) => {
+                let restored = offsets_only(manifest.partitions.clone());
+                let restores = |forget| offsets_only(history.positions(forget)) == restored;
+                history.runs() == rewind.taken_back && (restores(false) || restores(true))
+            }
+            Err(Error::Refused { .. }) => false,
+            Err(error) => return Err(error),
+        };
         if !is_exact {
             self.add(
                 &layout.manifest(manifest.number),

@@ -11,10 +11,10 @@ use loader_dataset::layout::{DOCUMENTS, MANIFEST, PRUNED, REWOUND, SUCCESS};
 use loader_dataset::manifest::{Manifest, PublishedFile};
 use loader_store::StorePath;
 
-use super::files::{Columns, check_file};
-use super::offsets::OffsetAudit;
+use super::files::{ColumnNames, check_file};
+use super::offsets::OffsetChecker;
 use super::rewinds::UNFINISHED;
-use super::{Audit, Problem};
+use super::{Problem, Verifier};
 use crate::error::Error;
 
 /// The maximum attempts to list a run whose directories keep disappearing.
@@ -22,13 +22,13 @@ const LOOKS: u32 = 100;
 
 /// The state of a run's data, by its markers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum RunState {
     Whole,
     Pruned,
     TakenBack,
 }
 
-impl Fate {
+impl RunState {
     fn of(tree: &Tree) -> Self {
         match [REWOUND, PRUNED].map(|marker| tree.files.contains_key(marker)) {
             [true, _] => Self::TakenBack,
@@ -38,7 +38,7 @@ impl Fate {
     }
 }
 
-impl Audit<'_> {
+impl Verifier<'_> {
     /// Lists a run recursively. A concurrent prune may remove directories during the listing.
     async fn tree(&self, directory: &StorePath) -> Result<Tree, DatasetError> {
         for _ in 1..LOOKS {
@@ -51,24 +51,24 @@ impl Audit<'_> {
     }
 
     /// Checks the files of a run, or that a pruned or rewound run has none.
-    pub(super) async fn check_run(&mut self, manifest: &Manifest) -> Result<Fate, Error> {
+    pub(super) async fn check_run(&mut self, manifest: &Manifest) -> Result<RunState, Error> {
         let directory = self.place.layout.run(manifest.number);
         let mut tree = self.tree(&directory).await?;
-        if Fate::of(&tree) == Fate::Whole {
+        if RunState::of(&tree) == RunState::Whole {
             let (files, problems) = (self.report.files, self.report.problems.len());
             self.check_files(manifest, &directory, &tree).await?;
             if self.report.problems.len() > problems {
                 tree = self.tree(&directory).await?;
             }
-            if Fate::of(&tree) == Fate::Whole {
-                return Ok(Fate::Whole);
+            if RunState::of(&tree) == RunState::Whole {
+                return Ok(RunState::Whole);
             }
             // The run was marked during the check, so missing files are expected.
             self.report.files = files;
             self.report.problems.truncate(problems);
         }
         self.check_emptied(manifest, &directory, &tree).await?;
-        Ok(Fate::of(&tree))
+        Ok(RunState::of(&tree))
     }
 
     /// A marked run holds its documents and nothing else.
@@ -78,7 +78,7 @@ impl Audit<'_> {
         directory: &StorePath,
         tree: &Tree,
     ) -> Result<(), Error> {
-        let (marker, left) = if Fate::of(tree) == Fate::TakenBack {
+        let (marker, left) = if RunState::of(tree) == RunState::TakenBack {
             (self.check_rewound_marker(manifest).await, UNFINISHED)
         } else {
             self.report.pruned_runs += 1;
@@ -188,8 +188,8 @@ impl Audit<'_> {
         all_there: bool,
     ) -> Result<(), Error> {
         let offsets = manifest.schema.coordinates;
-        let audit = Arc::new(OffsetAudit::new(manifest));
-        let columns = Arc::new(Columns::of(manifest));
+        let audit = Arc::new(OffsetChecker::new(manifest));
+        let columns = Arc::new(ColumnNames::of(manifest));
         let checks = present.into_iter().map(|(path, file)| {
             let audit = offsets.then(|| Arc::clone(&audit));
             check_file(self.place, path, file, Arc::clone(&columns), audit)

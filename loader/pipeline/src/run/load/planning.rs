@@ -19,8 +19,8 @@ use crate::partitioner::Grouping;
 use crate::run::completeness;
 use crate::run::planner::{PlanRequest, checked_skips, plan};
 use crate::run::targets::is_matched;
-use crate::source::infer::{self, Pinned, Survey};
-use crate::source::schemas::Schemas;
+use crate::source::infer::{self, InferenceInput, PinnedSchema};
+use crate::source::schemas::SchemaResolver;
 use crate::source::snapshot;
 
 /// The maximum planning attempts while other runs keep publishing first.
@@ -144,23 +144,23 @@ impl Load {
                 .await?;
         }
         plan.skips = checked_skips(&self.skips, &plan.partitions)?;
-        let survey = Survey {
+        let input = InferenceInput {
             client,
             job,
             source: &source,
-            schemas: Schemas::new(
+            schemas: SchemaResolver::new(
                 &plan.source,
                 job.source.registry.as_ref(),
                 Some(&driver.place),
                 staging,
             ),
-            pinned: pins.map(|run| Pinned {
+            pinned: pins.map(|run| PinnedSchema {
                 dataset: &driver.dataset,
                 schema: &run.schema,
                 partitions: &plan.partitions,
             }),
         };
-        let found = survey.describe().await?;
+        let found = input.describe().await?;
         for warning in &found.warnings {
             tracing::warn!(dataset = self.location, "{warning}");
         }

@@ -18,14 +18,14 @@ pub(super) struct Positions {
 }
 
 impl Positions {
-    fn add(&mut self, decision: Decision, lost: &mut Vec<LostOffsets>) {
+    fn add(&mut self, decision: PositionDecision, lost: &mut Vec<LostOffsets>) {
         match decision {
-            Decision::Go(planned) => self.partitions.push(planned),
-            Decision::Jump(planned, gap) => {
+            PositionDecision::Go(planned) => self.partitions.push(planned),
+            PositionDecision::Jump(planned, gap) => {
                 self.partitions.push(planned);
                 self.accepted_gaps.push(gap);
             }
-            Decision::Lost(offsets) => lost.push(offsets),
+            PositionDecision::Lost(offsets) => lost.push(offsets),
         }
     }
 }
@@ -62,7 +62,7 @@ pub(super) fn decide(request: &PlanRequest<'_>) -> Result<Positions, Error> {
                     reason: reason.clone(),
                 }),
                 Ok(log) => {
-                    let at = At {
+                    let at = PartitionPlanner {
                         topic,
                         partition: partition.partition,
                         log,
@@ -119,13 +119,17 @@ fn missing_topics(
 
 /// Decides on a partition that a recreated topic lacks. It counts as an empty log, so that it starts at 0 if the topic
 /// grows again.
-fn decide_missing(state: &PartitionState, topic: &TopicSnapshot, accept_gap: bool) -> Decision {
+fn decide_missing(
+    state: &PartitionState,
+    topic: &TopicSnapshot,
+    accept_gap: bool,
+) -> PositionDecision {
     let (name, partition) = (topic.topic.clone(), state.key.partition);
     let mut planned = PlannedPartition::new(name.clone(), partition, 0..0);
     planned.topic_id = topic.topic_id;
     planned.continue_from(state);
     if state.end == 0 && !state.is_of_other_topic(topic.topic_id) {
-        return Decision::Go(planned);
+        return PositionDecision::Go(planned);
     }
     // Under the same id, these brokers are behind, and the partition's records may come back.
     let is_same_topic =
@@ -138,31 +142,31 @@ fn decide_missing(state: &PartitionState, topic: &TopicSnapshot, accept_gap: boo
             previous_end: state.end,
             start: 0,
         };
-        return Decision::Jump(planned, gap);
+        return PositionDecision::Jump(planned, gap);
     }
-    Decision::Lost(LostOffsets::PartitionGone {
+    PositionDecision::Lost(LostOffsets::PartitionGone {
         topic: name,
         partition,
         previous_end: state.end,
     })
 }
 
-enum Decision {
+enum PositionDecision {
     Go(PlannedPartition),
     Jump(PlannedPartition, AcceptedGap),
     Lost(LostOffsets),
 }
 
 /// One partition being planned.
-struct At<'a> {
+struct PartitionPlanner<'a> {
     topic: &'a TopicSnapshot,
     partition: i32,
     log: &'a LogOffsets,
     request: &'a PlanRequest<'a>,
 }
 
-impl At<'_> {
-    fn decide(&self, previous: Option<&PartitionState>, topic_is_new: bool) -> Decision {
+impl PartitionPlanner<'_> {
+    fn decide(&self, previous: Option<&PartitionState>, topic_is_new: bool) -> PositionDecision {
         let Some(previous) = previous else {
             // I7: the job's `start` applies only to a topic's first load.
             let asked = if topic_is_new {
@@ -183,14 +187,14 @@ impl At<'_> {
                     log_end: end,
                 };
                 if !self.request.accept_gap {
-                    return Decision::Lost(missed);
+                    return PositionDecision::Lost(missed);
                 }
                 tracing::warn!("{missed}; starting at offset {start}");
             }
-            return Decision::Go(self.planned(None, start));
+            return PositionDecision::Go(self.planned(None, start));
         };
         match self.log.break_after(previous, self.topic.topic_id) {
-            None => Decision::Go(self.planned(Some(previous), previous.end)),
+            None => PositionDecision::Go(self.planned(Some(previous), previous.end)),
             Some((reason, start)) if self.request.accept_gap => {
                 let gap = AcceptedGap {
                     topic: self.topic.topic.clone(),
@@ -199,9 +203,9 @@ impl At<'_> {
                     previous_end: previous.end,
                     start,
                 };
-                Decision::Jump(self.planned(Some(previous), start), gap)
+                PositionDecision::Jump(self.planned(Some(previous), start), gap)
             }
-            Some((reason, start)) => Decision::Lost(LostOffsets::Broken {
+            Some((reason, start)) => PositionDecision::Lost(LostOffsets::Broken {
                 topic: self.topic.topic.clone(),
                 partition: self.partition,
                 reason,

@@ -51,7 +51,7 @@ pub(super) fn cut(
     task_bytes: u64,
     bytes_per_offset: &BytesPerOffset,
 ) -> Vec<Task> {
-    let mut packer = Packer {
+    let mut packer = TaskPacker {
         tasks: Vec::new(),
         open_bytes: 0,
         task_bytes: task_bytes.max(1),
@@ -81,13 +81,13 @@ pub(super) fn cut(
     packer.tasks
 }
 
-struct Packer {
+struct TaskPacker {
     tasks: Vec<Task>,
     open_bytes: u64,
     task_bytes: u64,
 }
 
-impl Packer {
+impl TaskPacker {
     fn add(&mut self, range: TaskRange, bytes: u64) {
         let fits = self.open_bytes.saturating_add(bytes) <= self.task_bytes;
         if let Some(open) = self.tasks.last_mut()

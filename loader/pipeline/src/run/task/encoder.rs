@@ -8,8 +8,8 @@ use loader_dataset::manifest::FileKind;
 use loader_dataset::plan::Plan;
 use parquet::arrow::arrow_writer::PageStoreFactory;
 
-use super::held::{HeldRows, WaitingRows};
-use super::spool::{Limit, Spool};
+use super::buffer::{RowBuffer, WaitingRows};
+use super::spool::{Spool, SpoolLimit};
 use crate::encode::EncodeError;
 use crate::encode::avro::AvroEncoder;
 use crate::encode::parquet::{Compatibility, ParquetEncoder};
@@ -56,11 +56,11 @@ impl Encoder {
         &mut self,
         rows: WaitingRows,
         schema: &SchemaRef,
-        held: &mut HeldRows,
+        held: &mut RowBuffer,
         memory: &TaskMemory,
     ) -> Result<Spool, EncodeError> {
-        let limit = |read_bytes| Limit {
-            bytes: memory.most_encoded(read_bytes),
+        let limit = |read_bytes| SpoolLimit {
+            bytes: memory.max_encoded(read_bytes),
             directory: memory.spill_dir.clone(),
         };
         match self {

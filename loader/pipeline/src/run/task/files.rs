@@ -20,24 +20,24 @@ use loader_store::StorePath;
 use tokio::task::JoinSet;
 
 use super::TaskContext;
+use super::buffer::{HeldBatch, RowBuffer, WaitingRows};
 use super::encoder::Encoder;
-use super::held::{HeldBatch, HeldRows, WaitingRows};
-use super::sink::{Closed, Ending, Sink, Target};
+use super::sink::{ClosedFile, ClosingFile, FileSink, SinkDirectory};
 use super::spill::blame;
 use crate::encode::RowGroupCut;
 use crate::error::Error;
 use crate::rejected::rejected_schema;
-use crate::run::memory::Piece;
+use crate::run::memory::UploadChunk;
 use crate::scan::ScanSink;
 use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform};
 
 /// The maximum number of files being closed concurrently. Each waits for the disk or for its replicas.
-const MOST_CLOSING: usize = 16;
+const MAX_CLOSING: usize = 16;
 /// Reasons kept in the report.
 const MAX_SAMPLES: usize = 10;
 
 /// Everything an attempt has written once all files are closed.
-pub(super) struct Written {
+pub(super) struct WrittenFiles {
     pub(super) files: BTreeMap<String, PublishedFile>,
     pub(super) counts: BTreeMap<(TopicName, i32), Counts>,
     pub(super) samples: Vec<String>,
@@ -51,8 +51,8 @@ pub(super) struct TaskFiles<'a> {
     /// The final name of every file of this task, without its extension. It depends only on the plan.
     name: String,
     schema: SchemaRef,
-    held: HeldRows,
-    target: Target,
+    held: RowBuffer,
+    target: SinkDirectory,
     open: BTreeMap<Arc<str>, OpenFile>,
     /// Directories whose files have full row groups.
     with_full: Vec<Arc<str>>,
@@ -77,8 +77,8 @@ impl<'a> TaskFiles<'a> {
             directory,
             name: format!("part-{:05}-{partition}-{start:020}", task.task),
             schema: Arc::clone(transform.schema()),
-            held: HeldRows::new(&context.memory),
-            target: Target {
+            held: RowBuffer::new(&context.memory),
+            target: SinkDirectory {
                 store: Arc::clone(&context.place.store),
                 staging: context.staging.clone(),
             },
@@ -182,7 +182,7 @@ impl<'a> TaskFiles<'a> {
             directory => format!("{directory}/{name}"),
         };
         Ok(OpenFile {
-            sink: Sink::new(self.directory.clone(), self.open.len()),
+            sink: FileSink::new(self.directory.clone(), self.open.len()),
             path,
             kind,
             encoder,
@@ -196,14 +196,14 @@ impl<'a> TaskFiles<'a> {
     }
 
     /// Writes the buffered rows and closes every file.
-    pub(super) async fn close(mut self) -> Result<Written, Error> {
+    pub(super) async fn close(mut self) -> Result<WrittenFiles, Error> {
         let mut files = BTreeMap::new();
         let mut closing = JoinSet::new();
         for mut file in std::mem::take(&mut self.open).into_values() {
             let rows = std::mem::take(&mut file.waiting);
             let last = file.encode(rows, self.context, &mut self.held).await?;
             let (ending, published) = file.end(last, &self.target, self.task).await?;
-            if closing.len() >= MOST_CLOSING {
+            if closing.len() >= MAX_CLOSING {
                 note_closed(&mut closing, &mut files).await?;
             }
             closing.spawn(async move { Ok((ending.finish().await?, published)) });
@@ -222,7 +222,7 @@ impl<'a> TaskFiles<'a> {
                 *sum += rows;
             }
         }
-        Ok(Written {
+        Ok(WrittenFiles {
             files,
             counts: self.counts,
             samples: self.samples,
@@ -233,7 +233,7 @@ impl<'a> TaskFiles<'a> {
 
 /// Waits for one of the files that are being closed.
 async fn note_closed(
-    closing: &mut JoinSet<Result<(Closed, PublishedFile), Error>>,
+    closing: &mut JoinSet<Result<(ClosedFile, PublishedFile), Error>>,
     files: &mut BTreeMap<String, PublishedFile>,
 ) -> Result<(), Error> {
     let Some(closed) = closing.join_next().await else {
@@ -261,7 +261,7 @@ struct OpenFile {
     /// The row group being filled.
     waiting: WaitingRows,
     encoder: Encoder,
-    sink: Sink,
+    sink: FileSink,
     event_time_ms: Option<(i64, i64)>,
     spans: BTreeMap<(Arc<str>, i32), (i64, i64)>,
 }
@@ -293,10 +293,10 @@ impl OpenFile {
         &mut self,
         rows: WaitingRows,
         context: &TaskContext,
-        held: &mut HeldRows,
-    ) -> Result<Piece, Error> {
+        held: &mut RowBuffer,
+    ) -> Result<UploadChunk, Error> {
         if rows.is_empty() {
-            return Ok(Piece::default());
+            return Ok(UploadChunk::default());
         }
         let memory = &context.memory;
         let failed = |error| blame(&memory.spill_dir, error);
@@ -315,14 +315,14 @@ impl OpenFile {
     /// Writes the `last` row group and the footer. The file is not durable yet.
     async fn end(
         self,
-        last: Piece,
-        target: &Target,
+        last: UploadChunk,
+        target: &SinkDirectory,
         task: u32,
-    ) -> Result<(Ending, PublishedFile), Error> {
+    ) -> Result<(ClosingFile, PublishedFile), Error> {
         let (tail, rows) = self.encoder.finish()?;
         let ending = self
             .sink
-            .end(target, [last, Piece::tail(tail.memory.into())])
+            .end(target, [last, UploadChunk::tail(tail.memory.into())])
             .await?;
         let ranges = self
             .spans

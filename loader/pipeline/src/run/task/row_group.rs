@@ -10,14 +10,14 @@ use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{Schema, SchemaRef};
 use arrow_select::concat::concat;
 
-use super::spill::{Segment, SpillFile};
+use super::spill::{SpillFile, SpilledBatch};
 use crate::encode::{EncodeError, Leaf, LeafSource};
 
 /// The rows of one row group: first the blocks on disk, then the batches in memory.
 pub(super) struct RowGroup {
     file: SpillFile,
     /// One segment per leaf for each block.
-    blocks: Vec<Vec<Segment>>,
+    blocks: Vec<Vec<SpilledBatch>>,
     batches: Vec<RecordBatch>,
     /// Memory of the batches that were read back from disk.
     read_bytes: usize,

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::Error;
-use crate::run::memory::Piece;
+use crate::run::memory::UploadChunk;
 
 /// The queued pieces per file. The memory reservation for their bytes is the real limit.
 const PIECES: usize = 2;
@@ -29,13 +29,13 @@ const READ_BYTES: usize = 1 << 20;
 
 /// The destination of an attempt's files.
 #[derive(Debug, Clone)]
-pub(super) struct Target {
+pub(super) struct SinkDirectory {
     pub(super) store: Arc<dyn Store>,
     pub(super) staging: StagingLayout,
 }
 
 /// One file being written.
-pub(super) struct Sink {
+pub(super) struct FileSink {
     file: AttemptFile,
     crc: u32,
     bytes: u64,
@@ -43,12 +43,12 @@ pub(super) struct Sink {
 }
 
 /// A file whose last bytes have been submitted.
-pub(super) struct Ending {
-    sink: Sink,
+pub(super) struct ClosingFile {
+    sink: FileSink,
 }
 
 /// A file that was closed: name, length and CRC-32C.
-pub(super) struct Closed {
+pub(super) struct ClosedFile {
     pub(super) name: String,
     pub(super) bytes: u64,
     pub(super) crc: u32,
@@ -65,11 +65,11 @@ struct AttemptFile {
 
 struct Upload {
     /// `None` if the whole file was submitted at once.
-    pieces: Option<mpsc::Sender<Piece>>,
+    pieces: Option<mpsc::Sender<UploadChunk>>,
     done: AbortOnDropHandle<Result<(String, u64), Error>>,
 }
 
-impl Sink {
+impl FileSink {
     pub(super) const fn new(directory: StorePath, number: usize) -> Self {
         Self {
             file: AttemptFile {
@@ -83,8 +83,12 @@ impl Sink {
         }
     }
 
-    /// Submits bytes. An error of the background writer surfaces here or in [`Ending::finish`].
-    pub(super) async fn put(&mut self, target: &Target, piece: Piece) -> Result<(), Error> {
+    /// Submits bytes. An error of the background writer surfaces here or in [`ClosingFile::finish`].
+    pub(super) async fn put(
+        &mut self,
+        target: &SinkDirectory,
+        piece: UploadChunk,
+    ) -> Result<(), Error> {
         if piece.len() == 0 {
             return Ok(());
         }
@@ -103,7 +107,11 @@ impl Sink {
     }
 
     /// Submits the last bytes, which are the whole file if nothing was put before.
-    pub(super) async fn end(mut self, target: &Target, last: [Piece; 2]) -> Result<Ending, Error> {
+    pub(super) async fn end(
+        mut self,
+        target: &SinkDirectory,
+        last: [UploadChunk; 2],
+    ) -> Result<ClosingFile, Error> {
         if self.upload.is_some() {
             for piece in last {
                 self.put(target, piece).await?;
@@ -112,10 +120,10 @@ impl Sink {
             last.iter().for_each(|piece| self.count(piece));
             self.upload = Some(Upload::whole(target.clone(), self.file.clone(), last));
         }
-        Ok(Ending { sink: self })
+        Ok(ClosingFile { sink: self })
     }
 
-    fn count(&mut self, piece: &Piece) {
+    fn count(&mut self, piece: &UploadChunk) {
         if let Some(disk) = &piece.disk {
             self.crc = crc32c::crc32c_combine(self.crc, disk.bytes.crc, disk.bytes.len);
         }
@@ -133,9 +141,9 @@ impl Sink {
     }
 }
 
-impl Ending {
+impl ClosingFile {
     /// Waits until the file is durable, and checks its length.
-    pub(super) async fn finish(self) -> Result<Closed, Error> {
+    pub(super) async fn finish(self) -> Result<ClosedFile, Error> {
         let mut sink = self.sink;
         let mut name = sink.file.name();
         if let Some(upload) = sink.upload.take() {
@@ -146,7 +154,7 @@ impl Ending {
             }
             name = written;
         }
-        Ok(Closed {
+        Ok(ClosedFile {
             name,
             bytes: sink.bytes,
             crc: sink.crc,
@@ -170,7 +178,7 @@ impl AttemptFile {
     async fn open(
         &self,
         store: &dyn Store,
-        first: &[Piece],
+        first: &[UploadChunk],
     ) -> loader_store::Result<Box<dyn FileWriter>> {
         let mut writer = store.create(&self.path()).await?;
         for piece in first {
@@ -188,7 +196,11 @@ impl AttemptFile {
     }
 
     /// Writes the whole file, closes it and returns its length.
-    async fn write_whole(&mut self, store: &dyn Store, all: &[Piece]) -> loader_store::Result<u64> {
+    async fn write_whole(
+        &mut self,
+        store: &dyn Store,
+        all: &[UploadChunk],
+    ) -> loader_store::Result<u64> {
         let mut tries = store.patience().tries();
         loop {
             let closed = async { self.open(store, all).await?.close().await };
@@ -204,7 +216,7 @@ impl AttemptFile {
     async fn write_pieces(
         &mut self,
         store: &dyn Store,
-        mut pieces: mpsc::Receiver<Piece>,
+        mut pieces: mpsc::Receiver<UploadChunk>,
     ) -> loader_store::Result<u64> {
         let Some(first) = pieces.recv().await else {
             return self.write_whole(store, &[]).await;
@@ -224,7 +236,11 @@ impl AttemptFile {
         writer.close().await
     }
 
-    async fn write(&self, writer: &mut dyn FileWriter, piece: &Piece) -> loader_store::Result<()> {
+    async fn write(
+        &self,
+        writer: &mut dyn FileWriter,
+        piece: &UploadChunk,
+    ) -> loader_store::Result<()> {
         if let Some(disk) = &piece.disk {
             for start in (0..disk.bytes.len).step_by(READ_BYTES) {
                 let disk = Arc::clone(disk);
@@ -247,7 +263,7 @@ impl AttemptFile {
 }
 
 impl Upload {
-    fn in_pieces(target: Target, mut file: AttemptFile) -> Self {
+    fn in_pieces(target: SinkDirectory, mut file: AttemptFile) -> Self {
         let (pieces, taken) = mpsc::channel(PIECES);
         let done = crate::spawn(async move {
             let written = file.write_pieces(&*target.store, taken).await;
@@ -258,7 +274,7 @@ impl Upload {
         Self { pieces, done }
     }
 
-    fn whole(target: Target, mut file: AttemptFile, all: [Piece; 2]) -> Self {
+    fn whole(target: SinkDirectory, mut file: AttemptFile, all: [UploadChunk; 2]) -> Self {
         let done = crate::spawn(async move {
             let written = file.write_whole(&*target.store, &all).await;
             let length = written.map_err(|error| fenced_if_gone(&target.staging, error))?;
@@ -268,7 +284,7 @@ impl Upload {
     }
 
     /// Sends a piece. Returns false if the background writer has stopped.
-    async fn send(&self, piece: Piece) -> bool {
+    async fn send(&self, piece: UploadChunk) -> bool {
         match &self.pieces {
             Some(pieces) => pieces.send(piece).await.is_ok(),
             None => false,
@@ -312,18 +328,18 @@ mod tests {
         for rule in rules {
             store.add(rule);
         }
-        let target = Target {
+        let target = SinkDirectory {
             store: Arc::new(store),
             staging,
         };
-        let piece = |text: &'static str| Piece::tail(Bytes::from_static(text.as_bytes()));
-        let mut sink = Sink::new(root.clone(), 3);
+        let piece = |text: &'static str| UploadChunk::tail(Bytes::from_static(text.as_bytes()));
+        let mut sink = FileSink::new(root.clone(), 3);
         for text in pieces {
             sink.put(&target, piece(text)).await?;
         }
-        let last = [Piece::default(), piece(tail)];
+        let last = [UploadChunk::default(), piece(tail)];
         let closed = sink.end(&target, last).await?.finish().await?;
-        let Closed { name, bytes, crc } = closed;
+        let ClosedFile { name, bytes, crc } = closed;
         let content = std::fs::read_to_string(root.join(&name).to_string()).unwrap();
         assert_eq!(bytes, content.len() as u64);
         assert_eq!(crc, crc32c::crc32c(content.as_bytes()));

@@ -36,13 +36,13 @@ pub(super) struct SpillFile {
 
 /// The position of a batch in the file.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Segment {
+pub(super) struct SpilledBatch {
     offset: u64,
     metadata: usize,
     body: usize,
 }
 
-impl Segment {
+impl SpilledBatch {
     /// Memory of the batch once it is read back. An array takes about four times its entry in the metadata.
     pub(super) const fn bytes_in_memory(self) -> usize {
         5 * self.metadata + self.body
@@ -64,7 +64,7 @@ impl SpillFile {
     /// Appends a batch. Blocks.
     ///
     /// Memory: one temporary copy of the batch.
-    pub(super) fn append(&mut self, batch: &RecordBatch) -> Result<Segment, ArrowError> {
+    pub(super) fn append(&mut self, batch: &RecordBatch) -> Result<SpilledBatch, ArrowError> {
         let mut file = match self.file.take() {
             Some(file) => file,
             None => {
@@ -84,7 +84,7 @@ impl SpillFile {
         self.file = Some(file);
         let offset = self.written;
         self.written += u64::try_from(metadata + body).unwrap_or(0);
-        Ok(Segment {
+        Ok(SpilledBatch {
             offset,
             metadata,
             body,
@@ -99,10 +99,10 @@ impl SpillFile {
     /// Reads a batch back. Blocks.
     pub(super) fn read(
         &mut self,
-        segment: Segment,
+        segment: SpilledBatch,
         schema: &SchemaRef,
     ) -> Result<RecordBatch, ArrowError> {
-        let Segment {
+        let SpilledBatch {
             offset,
             metadata,
             body,

@@ -15,7 +15,7 @@ use parquet::errors::{ParquetError, Result as ParquetResult};
 
 /// The bytes that may stay in memory, and the directory for more.
 #[derive(Debug, Clone)]
-pub(super) struct Limit {
+pub(super) struct SpoolLimit {
     pub(super) bytes: usize,
     pub(super) directory: PathBuf,
 }
@@ -31,7 +31,7 @@ pub(crate) struct DiskBytes {
 
 impl DiskBytes {
     /// Returns the file in `place`, creating it on the first call.
-    fn open<'a>(place: &'a mut Option<Self>, limit: &Limit) -> io::Result<&'a mut Self> {
+    fn open<'a>(place: &'a mut Option<Self>, limit: &SpoolLimit) -> io::Result<&'a mut Self> {
         let disk = match place.take() {
             Some(disk) => disk,
             None => Self {
@@ -61,13 +61,13 @@ impl DiskBytes {
 /// The output of an encoder: all of it in `memory`, or all of it on `disk`. The default has no limit.
 #[derive(Debug, Default)]
 pub(super) struct Spool {
-    limit: Option<Limit>,
+    limit: Option<SpoolLimit>,
     pub(super) memory: Vec<u8>,
     pub(super) disk: Option<DiskBytes>,
 }
 
 impl Spool {
-    pub(super) fn new(limit: Limit) -> Self {
+    pub(super) fn new(limit: SpoolLimit) -> Self {
         Self {
             limit: Some(limit),
             ..Self::default()
@@ -96,7 +96,7 @@ impl Write for Spool {
 /// The finished pages of one leaf.
 struct Pages {
     /// Counts down with each page that stays in memory.
-    left: Limit,
+    left: SpoolLimit,
     pages: Vec<Option<Page>>,
     disk: Option<DiskBytes>,
 }
@@ -106,7 +106,7 @@ enum Page {
     Disk { start: usize, len: usize },
 }
 
-impl PageStoreFactory for Limit {
+impl PageStoreFactory for SpoolLimit {
     fn create(&self, _: &PageStoreArgs<'_>) -> ParquetResult<Box<dyn PageStore>> {
         Ok(Box::new(Pages {
             left: self.clone(),

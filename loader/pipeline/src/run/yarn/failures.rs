@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::error::{Error, Exit, chain};
 
 /// The time that a failed attempt spends on its note.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const COMPLETE: &str = ".json";
 
 /// The failure of one attempt.
@@ -74,7 +74,10 @@ pub(crate) async fn leave(
             .await?;
         place.store.rename_no_overwrite(&beside, &complete).await
     };
-    if !matches!(tokio::time::timeout(PATIENCE, written).await, Ok(Ok(()))) {
+    if !matches!(
+        tokio::time::timeout(WRITE_TIMEOUT, written).await,
+        Ok(Ok(()))
+    ) {
         tracing::debug!(task, "left no note of the failure");
     }
 }

@@ -6,7 +6,7 @@ use crate::error::{Error, Exit};
 
 /// A line of the client that the operator should see.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Event {
+pub(super) enum ClientEvent {
     /// The application with this id was accepted.
     Running(String),
     /// An attempt failed, with YARN's reason.
@@ -15,7 +15,7 @@ pub(super) enum Event {
 
 /// The facts in the log so far.
 #[derive(Debug, Default)]
-pub(super) struct Output {
+pub(super) struct ClientLog {
     /// The job's id, such as `job_1700000000000_0001`.
     job: Option<String>,
     is_accepted: bool,
@@ -36,8 +36,8 @@ fn after<'a>(line: &'a str, marker: &str) -> Option<&'a str> {
     line.split_once(marker).map(|(_, rest)| rest.trim())
 }
 
-impl Output {
-    pub(super) fn read(&mut self, line: &str) -> Option<Event> {
+impl ClientLog {
+    pub(super) fn read(&mut self, line: &str) -> Option<ClientEvent> {
         let line = line.trim();
         if line.is_empty() || line.starts_with("at ") {
             return None;
@@ -48,7 +48,7 @@ impl Output {
             self.job = Some(job.to_owned());
         } else if let Some(job) = after(line, "Running job:") {
             (self.job, self.is_accepted) = (Some(job.to_owned()), true);
-            return self.application().map(Event::Running);
+            return self.application().map(ClientEvent::Running);
         } else if let Some(attempt) =
             after(line, "Task Id :").and_then(|rest| rest.strip_suffix(", Status : FAILED"))
         {
@@ -69,7 +69,7 @@ impl Output {
                 None => format!("{attempt}: {line}"),
             };
             self.last_attempt = Some(reason.clone());
-            return Some(Event::AttemptFailed(reason));
+            return Some(ClientEvent::AttemptFailed(reason));
         }
         None
     }

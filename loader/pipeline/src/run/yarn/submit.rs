@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader, Split};
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, Command};
 
-use super::output::{Event, Output};
+use super::output::{ClientEvent, ClientLog};
 use crate::error::{Error, Exit};
 use crate::job::{JobConfig, YarnConfig};
 use crate::run::engine::Engine;
@@ -25,13 +25,13 @@ pub(super) const PROGRAM: &str = "logferry";
 const SMALL_JVM: &str = "-Xmx64m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=32m \
                          -XX:CompressedClassSpaceSize=64m";
 /// The time limit for killing a job.
-const KILL_PATIENCE: Duration = Duration::from_secs(45);
+const KILL_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// A streaming job and the client that follows it.
 pub(super) struct Application {
     client: Child,
     lines: Split<BufReader<Receiver>>,
-    output: Output,
+    output: ClientLog,
     /// `mapred job -kill`, without the job's id.
     kill: Command,
 }
@@ -86,13 +86,13 @@ impl Application {
         Ok(Self {
             client,
             lines: BufReader::new(output).split(b'\n'),
-            output: Output::default(),
+            output: ClientLog::default(),
             kill,
         })
     }
 
     /// Returns the next event, or `None` once the client has ended. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<Event> {
+    pub(super) async fn next(&mut self) -> Option<ClientEvent> {
         while let Ok(Some(line)) = self.lines.next_segment().await {
             let line = String::from_utf8_lossy(&line);
             tracing::debug!(%line, "mapred");
@@ -103,7 +103,7 @@ impl Application {
         None
     }
 
-    pub(super) const fn output(&self) -> &Output {
+    pub(super) const fn output(&self) -> &ClientLog {
         &self.output
     }
 
@@ -121,7 +121,7 @@ impl Application {
         // The client may have submitted the job in its last moment.
         while self.next().await.is_some() {}
         if let Some(job) = self.output.running_job() {
-            let killed = tokio::time::timeout(KILL_PATIENCE, self.kill.arg(job).output()).await;
+            let killed = tokio::time::timeout(KILL_TIMEOUT, self.kill.arg(job).output()).await;
             if !matches!(killed, Ok(Ok(output)) if output.status.success()) {
                 tracing::warn!(
                     "cannot kill {job}; its tasks do no harm, and `mapred job -kill {job}` ends them"

@@ -9,19 +9,19 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use broker_registry::client::read_schema_file;
 
-use super::{Description, Pinned, Survey};
+use super::{InferenceInput, PinnedSchema, RowFormat};
 use crate::columns::TableSchema;
 use crate::columns::avro::{AvroColumns, is_among, record_types};
 use crate::decode::ValueFormat;
 use crate::error::Error;
-use crate::source::schemas::Schemas;
+use crate::source::schemas::SchemaResolver;
 
 /// The limit on the schemas that a plan looks at. The tasks fetch any others.
 const MAX_SAMPLED_IDS: usize = 1_000;
 
 /// The writer schemas in the samples.
 #[derive(Default)]
-pub(super) struct Writers {
+pub(super) struct WriterSchemas {
     /// In the order of their ids, which is the order of their registration.
     pub(super) schemas: Vec<(SchemaId, Arc<Schema>)>,
     /// The ids without a schema, each with the reason.
@@ -30,7 +30,7 @@ pub(super) struct Writers {
     obstacle: Option<String>,
 }
 
-impl Writers {
+impl WriterSchemas {
     pub(super) fn iter(&self) -> impl Iterator<Item = &Schema> {
         self.schemas.iter().map(|(_, schema)| &**schema)
     }
@@ -75,12 +75,12 @@ impl SampledIds {
 
     pub(super) async fn look_up(
         self,
-        schemas: &Schemas<'_>,
+        schemas: &SchemaResolver<'_>,
         format: &ValueFormat,
-    ) -> Result<Writers, Error> {
-        let mut writers = Writers {
+    ) -> Result<WriterSchemas, Error> {
+        let mut writers = WriterSchemas {
             obstacle: self.obstacle,
-            ..Writers::default()
+            ..WriterSchemas::default()
         };
         let ids: Vec<_> = self.ids.into_iter().collect();
         schemas.refuse_reused_ids(&ids).await?;
@@ -94,8 +94,8 @@ impl SampledIds {
     }
 }
 
-impl Survey<'_> {
-    pub(super) async fn avro(&self) -> Result<Description, Error> {
+impl InferenceInput<'_> {
+    pub(super) async fn avro(&self) -> Result<RowFormat, Error> {
         let framing = self.framing();
         let reader = if self.is_idle() {
             None
@@ -133,8 +133,8 @@ impl Survey<'_> {
         &self,
         format: ValueFormat,
         reader: Option<&Schema>,
-        writers: &Writers,
-    ) -> Result<Description, Error> {
+        writers: &WriterSchemas,
+    ) -> Result<RowFormat, Error> {
         let (mut base, declared) = (self.base(), self.job.schema.as_ref());
         base.record_types = self.types(&base, reader, writers)?;
         let follows_reader = self.job.records.has_reader_schema()
@@ -158,11 +158,11 @@ impl Survey<'_> {
                 }
                 let mut schema = columns.replacing(&base, self.job.path_keys());
                 schema.rest_column = declared.and_then(|declared| declared.rest_column.clone());
-                Ok(Description::exact(format, schema))
+                Ok(RowFormat::exact(format, schema))
             }
             None if self.may_grow() && !self.is_idle() => {
                 self.unite(writers, &base, &mut columns)?;
-                let is_new = |pinned: Pinned<'_>| {
+                let is_new = |pinned: PinnedSchema<'_>| {
                     let mut types = base.record_types.iter();
                     types.any(|name| !is_among(&pinned.schema.record_types, name))
                 };
@@ -170,7 +170,7 @@ impl Survey<'_> {
                     columns.add_type_column();
                 }
                 let mut found =
-                    Description::exact(format, columns.growing(&base, self.job.path_keys()));
+                    RowFormat::exact(format, columns.growing(&base, self.job.path_keys()));
                 found.guessed = found
                     .schema
                     .columns
@@ -179,7 +179,7 @@ impl Survey<'_> {
                     .collect();
                 Ok(found)
             }
-            _ => Ok(Description::exact(format, base)),
+            _ => Ok(RowFormat::exact(format, base)),
         }
     }
 
@@ -228,7 +228,7 @@ impl Survey<'_> {
         &self,
         format: &ValueFormat,
         framing: WireFormat,
-    ) -> Result<Writers, Error> {
+    ) -> Result<WriterSchemas, Error> {
         let mut ids = SampledIds::new(framing);
         self.try_to_sample(&mut |topic, record| ids.add(topic, record))
             .await?;
@@ -240,7 +240,7 @@ impl Survey<'_> {
         &self,
         base: &TableSchema,
         reader: Option<&Schema>,
-        writers: &Writers,
+        writers: &WriterSchemas,
     ) -> Result<Vec<String>, Error> {
         let listed = &self.job.records.types;
         let offered = reader.map(record_types).unwrap_or_default();
@@ -279,7 +279,7 @@ impl Survey<'_> {
 
     fn unite(
         &self,
-        writers: &Writers,
+        writers: &WriterSchemas,
         base: &TableSchema,
         columns: &mut AvroColumns,
     ) -> Result<(), Error> {

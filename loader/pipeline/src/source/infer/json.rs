@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::{Description, Survey};
+use super::{InferenceInput, RowFormat};
 use crate::columns::{Column, ColumnType, Sampler, TableSchema};
 use crate::decode::{Decoder, ValueFormat};
 use crate::error::Error;
 use crate::transform::BadRecordPolicy;
 
-impl Survey<'_> {
-    pub(super) async fn json(&self) -> Result<Description, Error> {
+impl InferenceInput<'_> {
+    pub(super) async fn json(&self) -> Result<RowFormat, Error> {
         let base = self.base();
         if !self.may_grow() {
-            return Ok(Description::exact(ValueFormat::Json, base));
+            return Ok(RowFormat::exact(ValueFormat::Json, base));
         }
         let (mut sampler, mut obstacle) = (Sampler::beside(&base.columns), None);
         self.try_to_sample(&mut |_, record| {
@@ -47,7 +47,7 @@ impl Survey<'_> {
             }
             BadRecordPolicy::Fail => &[],
         };
-        Ok(Description {
+        Ok(RowFormat {
             format: ValueFormat::Json,
             guessed: guessed(&schema, strict),
             schema,

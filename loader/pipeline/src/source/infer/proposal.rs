@@ -10,8 +10,8 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use futures::future::BoxFuture;
 
-use super::avro::Writers;
-use super::{Description, Survey};
+use super::avro::WriterSchemas;
+use super::{InferenceInput, RowFormat};
 use crate::columns::TableSchema;
 use crate::decode::{Decoder, Refusal, ValueFormat};
 use crate::error::Error;
@@ -59,11 +59,11 @@ pub fn propose<'a>(
             .without_missing()?;
         let mut job = job.clone();
         job.schema = None;
-        let mut writers = Writers::default();
+        let mut writers = WriterSchemas::default();
         if job.records.format == RecordFormat::Avro {
-            let survey = Survey::of_new_dataset(client, &job, &source)?;
-            let framing = survey.framing();
-            writers = survey
+            let input = InferenceInput::of_new_dataset(client, &job, &source)?;
+            let framing = input.framing();
+            writers = input
                 .writers(
                     &ValueFormat::Avro {
                         framing,
@@ -83,8 +83,8 @@ pub fn propose<'a>(
                 job.records.types = types;
             }
         }
-        let survey = Survey::of_new_dataset(client, &job, &source)?;
-        let found = survey.describe().await?;
+        let input = InferenceInput::of_new_dataset(client, &job, &source)?;
+        let found = input.describe().await?;
         let mut decoder = trial_decoder(&found, &writers)?;
         let mut proposal = JobProposal {
             schema: found.schema,
@@ -92,14 +92,14 @@ pub fn propose<'a>(
             warnings: found.warnings,
             ..JobProposal::default()
         };
-        survey
+        input
             .sample(&mut |_, record| proposal.add(record, &mut decoder))
             .await?;
         Ok(proposal)
     })
 }
 
-pub(super) fn trial_decoder(found: &Description, writers: &Writers) -> Result<Decoder, Error> {
+pub(super) fn trial_decoder(found: &RowFormat, writers: &WriterSchemas) -> Result<Decoder, Error> {
     let mut decoder =
         Decoder::for_format(&found.format, &found.schema).map_err(TransformError::from)?;
     if !found.format.is_json() {

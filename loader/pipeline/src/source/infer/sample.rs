@@ -15,26 +15,26 @@ use crate::scan::range::decompressed_cap;
 /// Records sampled at each end, shared among the partitions.
 const RECORDS: usize = 10_000;
 /// Records sampled at each end of a partition, however many partitions there are.
-const LEAST_RECORDS: usize = 100;
+const MIN_RECORDS: usize = 100;
 /// Bytes sampled at each end, shared among the partitions; each gets one batch at least.
 const BYTES: usize = 32 << 20;
 /// The last offsets of a partition, which are sampled even if the ones before them were large.
 const TIP: i64 = 3;
 
 /// An offset range of a partition to sample.
-pub(super) type Stretch<'a> = (&'a TopicName, i32, Range<i64>);
+pub(super) type SampleRange<'a> = (&'a TopicName, i32, Range<i64>);
 
 /// Receives each sampled record with its topic, including tombstones.
-pub(super) type Sampler<'a> = dyn FnMut(&TopicName, &Record<'_>) + Send + 'a;
+pub(super) type SampleVisitor<'a> = dyn FnMut(&TopicName, &Record<'_>) + Send + 'a;
 
 pub(super) async fn sample(
     client: &Client,
     job: &JobConfig,
-    mut stretches: Vec<Stretch<'_>>,
-    sampler: &mut Sampler<'_>,
+    mut ranges: Vec<SampleRange<'_>>,
+    sampler: &mut SampleVisitor<'_>,
 ) -> Result<(), Error> {
-    stretches.retain(|(.., offsets)| !offsets.is_empty());
-    let shares = stretches.len().max(1);
+    ranges.retain(|(.., offsets)| !offsets.is_empty());
+    let shares = ranges.len().max(1);
     let reader = SampleReader {
         source: ScanSource {
             client,
@@ -44,11 +44,11 @@ pub(super) async fn sample(
             retry_deadline: job.source.retry_deadline.as_duration(),
             skips: &[],
         },
-        records: (RECORDS / shares).max(LEAST_RECORDS),
+        records: (RECORDS / shares).max(MIN_RECORDS),
         bytes: BYTES / shares,
     };
     let newest = i64::try_from(reader.records).unwrap_or(TIP);
-    for (topic, partition, Range { start, end }) in stretches {
+    for (topic, partition, Range { start, end }) in ranges {
         let mut position = start;
         for from in [start, end - newest, end - TIP] {
             match reader
@@ -76,8 +76,8 @@ impl SampleReader<'_> {
     /// Feeds the first batches of a stretch to `sampler`, and returns the offset after them.
     async fn read(
         &self,
-        (topic, partition, offsets): Stretch<'_>,
-        sampler: &mut Sampler<'_>,
+        (topic, partition, offsets): SampleRange<'_>,
+        sampler: &mut SampleVisitor<'_>,
     ) -> Result<i64, Error> {
         let cap = decompressed_cap(self.source.max_batch_bytes);
         let mut fetch = self.source.fetch(topic, partition, offsets.clone());

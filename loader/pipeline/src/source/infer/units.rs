@@ -5,8 +5,8 @@ use broker_avro::schema::Schema;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 
-use super::avro::{SampledIds, Writers};
-use super::{Description, Pinned, Survey, sample};
+use super::avro::{SampledIds, WriterSchemas};
+use super::{InferenceInput, PinnedSchema, RowFormat, sample};
 use crate::columns::NumberUnit;
 use crate::decode::ValueFormat;
 use crate::error::{Error, Exit};
@@ -14,14 +14,14 @@ use crate::error::{Error, Exit};
 /// The offsets before a run's start in which it looks for the last records that were loaded.
 const LAST_OFFSETS: i64 = 10;
 
-impl Survey<'_> {
+impl InferenceInput<'_> {
     /// Gives a unit to each column that needs one for the values of these schemas.
     pub(super) async fn add_units(
         &self,
-        found: &mut Description,
+        found: &mut RowFormat,
         framing: WireFormat,
         reader: Option<&Schema>,
-        writers: &Writers,
+        writers: &WriterSchemas,
     ) -> Result<(), Error> {
         let all = || writers.iter().chain(reader);
         if let Some(pinned) = self.pinned {
@@ -57,10 +57,10 @@ impl Survey<'_> {
     /// Returns the schemas of the last records that earlier runs loaded, as far as the source still has them.
     async fn last_writers(
         &self,
-        pinned: Pinned<'_>,
+        pinned: PinnedSchema<'_>,
         format: &ValueFormat,
         framing: WireFormat,
-    ) -> Result<Writers, Error> {
+    ) -> Result<WriterSchemas, Error> {
         let logs = self.source.logs();
         let earliest: std::collections::HashMap<_, _> = logs
             .map(|(topic, partition, log)| ((&topic.topic, partition), log.earliest))

@@ -6,18 +6,18 @@ use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::plan::Plan;
 
-use super::avro::{SampledIds, Writers};
+use super::avro::{SampledIds, WriterSchemas};
 use super::proposal::{TRIAL_BYTES, trial_decoder};
 use super::sample::sample;
-use super::{Description, Survey};
+use super::{InferenceInput, RowFormat};
 use crate::columns::{SchemaChange, TableSchema, check_change_ignoring_case};
 use crate::decode::ValueFormat;
 use crate::error::{Error, chain};
 use crate::job::JobConfig;
-use crate::source::schemas::Schemas;
+use crate::source::schemas::SchemaResolver;
 use crate::untaken::{Kind, Untaken};
 
-impl Survey<'_> {
+impl InferenceInput<'_> {
     /// Returns a warning for each omitted key whose default may surprise the job's author.
     pub(super) fn warnings_of_defaults(
         &self,
@@ -137,14 +137,14 @@ async fn drops_fields(
         .iter()
         .map(|p| (&p.topic, p.partition, p.start..p.end));
     let ranges: Vec<_> = ranges.collect();
-    let mut writers = Writers::default();
+    let mut writers = WriterSchemas::default();
     if let ValueFormat::Avro { framing, .. } = plan.format {
         let mut ids = SampledIds::new(framing);
         sample(client, job, ranges.clone(), &mut |topic, record| {
             ids.add(topic, record);
         })
         .await?;
-        let schemas = Schemas::new(
+        let schemas = SchemaResolver::new(
             &plan.source,
             job.source.registry.as_ref(),
             Some(place),
@@ -152,7 +152,7 @@ async fn drops_fields(
         );
         writers = ids.look_up(&schemas, &plan.format).await?;
     }
-    let planned = Description::exact(plan.format.clone(), plan.schema.clone());
+    let planned = RowFormat::exact(plan.format.clone(), plan.schema.clone());
     let (mut decoder, mut drops) = (trial_decoder(&planned, &writers)?, false);
     sample(client, job, ranges, &mut |_, record| {
         if let Some(value) = record.value.filter(|_| !drops) {

@@ -57,7 +57,7 @@ async fn read(
     file: &StorePath,
     next_offset: &NextOffset<'_>,
 ) -> Result<LastCommit, loader_store::Error> {
-    let (mut parser, mut at) = (Parser::default(), 0);
+    let (mut parser, mut at) = (WalParser::default(), 0);
     loop {
         let piece = match store.read_range(file, at..at + READ_BYTES).await {
             Err(loader_store::Error::NotFound { .. }) if at == 0 => return Ok(LastCommit::None),
@@ -74,7 +74,7 @@ async fn read(
 }
 
 #[derive(Default)]
-struct Parser {
+struct WalParser {
     /// The start of an item whose end has not arrived.
     unparsed: Vec<u8>,
     marker: Option<[u8; MARKER_BYTES]>,
@@ -89,7 +89,7 @@ enum ParseError {
     Damaged,
 }
 
-impl Parser {
+impl WalParser {
     fn feed(&mut self, piece: &[u8], next_offset: &NextOffset<'_>) -> Result<(), ParseError> {
         let mut bytes = std::mem::take(&mut self.unparsed);
         bytes.extend_from_slice(piece);
@@ -207,7 +207,7 @@ mod tests {
     fn parse(bytes: &[u8], piece_bytes: usize) -> Result<Option<i64>, ParseError> {
         let topic = "web.clicks".parse().unwrap();
         let next_offset = |name: &str| super::super::position(&topic, name).map(|(_, next)| next);
-        let mut parser = Parser::default();
+        let mut parser = WalParser::default();
         for piece in bytes.chunks(piece_bytes) {
             parser.feed(piece, &next_offset)?;
         }

@@ -17,7 +17,7 @@ use arrow_schema::SchemaRef;
 use arrow_select::concat::concat_batches;
 
 use super::row_group::RowGroup;
-use super::spill::{Segment, SpillFile};
+use super::spill::{SpillFile, SpilledBatch};
 use crate::encode::{EncodeError, bytes_of};
 use crate::run::memory::TaskMemory;
 
@@ -27,7 +27,7 @@ const SMALL_BYTES: usize = 1 << 20;
 const BLOCK_BYTES: usize = 4 << 20;
 
 /// The buffered rows of an attempt.
-pub(super) struct HeldRows {
+pub(super) struct RowBuffer {
     bytes: Arc<AtomicUsize>,
     most_bytes: usize,
     spill: SpillFile,
@@ -42,21 +42,21 @@ pub(super) struct HeldBatch {
 }
 
 /// Consecutive rows of one file.
-enum Piece {
+enum RowSlice {
     Memory {
         batch: Arc<HeldBatch>,
         rows: Range<usize>,
     },
-    Disk(Segment),
+    Disk(SpilledBatch),
 }
 
 /// The buffered rows of one file, in order: first on disk, then in memory.
 #[derive(Default)]
 pub(super) struct WaitingRows {
-    pieces: Vec<Piece>,
+    pieces: Vec<RowSlice>,
 }
 
-impl HeldRows {
+impl RowBuffer {
     pub(super) fn new(memory: &TaskMemory) -> Self {
         Self {
             bytes: Arc::new(AtomicUsize::new(0)),
@@ -93,12 +93,12 @@ impl HeldRows {
         waiting: &mut WaitingRows,
         schema: &SchemaRef,
     ) -> Result<(), EncodeError> {
-        let on_disk = |piece: &Piece| matches!(piece, Piece::Disk(_));
+        let on_disk = |piece: &RowSlice| matches!(piece, RowSlice::Disk(_));
         let first = waiting.pieces.partition_point(on_disk);
         let in_memory = waiting.pieces.split_off(first);
         let mut small = Vec::new();
         let mut small_bytes = 0;
-        for slice in in_memory.into_iter().filter_map(Piece::slice) {
+        for slice in in_memory.into_iter().filter_map(RowSlice::slice) {
             let bytes = bytes_of(&slice, 0, slice.num_rows());
             if small_bytes + bytes > SMALL_BYTES {
                 self.spill_together(&mut small, waiting, schema)?;
@@ -125,7 +125,7 @@ impl HeldRows {
             }
         };
         slices.clear();
-        waiting.pieces.push(Piece::Disk(segment));
+        waiting.pieces.push(RowSlice::Disk(segment));
         Ok(())
     }
 
@@ -137,10 +137,10 @@ impl HeldRows {
         memory: &TaskMemory,
     ) -> Result<RowGroup, EncodeError> {
         let mut group = RowGroup::new(memory.spill_dir.clone());
-        let mut unread: usize = waiting.pieces.iter().map(Piece::bytes_to_read).sum();
+        let mut unread: usize = waiting.pieces.iter().map(RowSlice::bytes_to_read).sum();
         for piece in waiting.pieces {
             let read = group.read_bytes();
-            if unread > 0 && read >= BLOCK_BYTES && read + unread > memory.most_read_back() {
+            if unread > 0 && read >= BLOCK_BYTES && read + unread > memory.max_read_back() {
                 group.spill_by_leaf()?;
             }
             let bytes = piece.bytes_to_read();
@@ -162,10 +162,10 @@ impl HeldRows {
             .map(move |piece| self.read(piece, schema))
     }
 
-    fn read(&mut self, piece: Piece, schema: &SchemaRef) -> Result<RecordBatch, EncodeError> {
+    fn read(&mut self, piece: RowSlice, schema: &SchemaRef) -> Result<RecordBatch, EncodeError> {
         Ok(match piece {
-            Piece::Memory { batch, rows } => batch.rows.slice(rows.start, rows.len()),
-            Piece::Disk(segment) => self.spill.read(segment, schema)?,
+            RowSlice::Memory { batch, rows } => batch.rows.slice(rows.start, rows.len()),
+            RowSlice::Disk(segment) => self.spill.read(segment, schema)?,
         })
     }
 }
@@ -176,7 +176,7 @@ impl Drop for HeldBatch {
     }
 }
 
-impl Piece {
+impl RowSlice {
     const fn bytes_to_read(&self) -> usize {
         match self {
             Self::Memory { .. } => 0,
@@ -199,6 +199,6 @@ impl WaitingRows {
 
     pub(super) fn push(&mut self, batch: &Arc<HeldBatch>, rows: Range<usize>) {
         let batch = Arc::clone(batch);
-        self.pieces.push(Piece::Memory { batch, rows });
+        self.pieces.push(RowSlice::Memory { batch, rows });
     }
 }

@@ -22,16 +22,16 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use loader_store::{Entry, Store, StorePath, Stores};
 
 use self::wal::LastCommit;
-use super::{NEW_TOPIC, Offsets};
+use super::{NEW_TOPIC, StartOffsets};
 use crate::error::{Error, chain};
 use crate::job::JobConfig;
 use crate::job::clients::store_config;
 
 /// The maximum number of listings in flight.
-const LISTINGS_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_LISTINGS: usize = 16;
 
 /// The maximum number of write-ahead logs that are read at once.
-const LOGS_AT_ONCE: usize = 4;
+const MAX_CONCURRENT_LOGS: usize = 4;
 
 /// The default of `logs.dir`. Like `topics.dir`, it is relative to the connector's `hdfs.url`.
 const DEFAULT_LOGS: &str = "logs";
@@ -47,7 +47,7 @@ const REMEDY_OFFSETS_FILE: &str = "write each partition's next offset into a fil
                        set `source.start = \"offsets:FILE\"`";
 
 /// The sink's files and write-ahead logs for one topic.
-struct Sink<'a> {
+struct ConnectSink<'a> {
     topic: &'a TopicName,
     store: Arc<dyn Store>,
     /// Its `topics.dir`.
@@ -67,7 +67,7 @@ pub(super) async fn offsets(
     location: &str,
     topic: &TopicName,
     partitions: &[i32],
-) -> Result<Offsets, Error> {
+) -> Result<StartOffsets, Error> {
     let stores = Stores::new(store_config(job));
     let (store, root) = stores.open(location).await?;
     if store.stat(&root).await?.is_none() {
@@ -76,7 +76,7 @@ pub(super) async fn offsets(
             remedy: format!("{REMEDY_DIRECTORIES}; {NEW_TOPIC}"),
         });
     }
-    let mut sink = Sink {
+    let mut sink = ConnectSink {
         topic,
         store,
         root,
@@ -133,7 +133,7 @@ pub(super) async fn offsets(
     Ok(offsets)
 }
 
-impl Sink<'_> {
+impl ConnectSink<'_> {
     fn directory(&self) -> StorePath {
         self.root.join(self.topic.as_str())
     }
@@ -230,7 +230,7 @@ impl Sink<'_> {
         wanted.retain(|partition| !self.logged.contains_key(partition));
         let mut commits = futures::stream::iter(wanted)
             .map(read)
-            .buffered(LOGS_AT_ONCE);
+            .buffered(MAX_CONCURRENT_LOGS);
         while let Some((partition, log, commit)) = commits.try_next().await? {
             let problem = match commit {
                 LastCommit::None => continue,
@@ -260,8 +260,8 @@ impl Sink<'_> {
     }
 
     /// Returns each partition's position from its log, or else from its files.
-    async fn positions(&self) -> Result<Offsets, Error> {
-        let (topic, mut offsets) = (self.topic, Offsets::new());
+    async fn positions(&self) -> Result<StartOffsets, Error> {
+        let (topic, mut offsets) = (self.topic, StartOffsets::new());
         walk(&*self.store, self.directory(), |file| {
             if let Some((partition, next)) = position(topic, file.name()) {
                 let known = offsets.entry(partition).or_insert(next);
@@ -285,7 +285,7 @@ impl Sink<'_> {
     fn refuse_conflict(
         &self,
         logged: &BTreeMap<i32, (i64, String)>,
-        by_files: &Offsets,
+        by_files: &StartOffsets,
         conflict: Ordering,
     ) -> Result<(), Error> {
         for (partition, (next, log)) in logged {
@@ -306,7 +306,7 @@ impl Sink<'_> {
     }
 
     /// Warns of each partition whose position does not come from a write-ahead log.
-    fn warn_of_fallbacks(&self, offsets: &Offsets, unknown: &[i32]) {
+    fn warn_of_fallbacks(&self, offsets: &StartOffsets, unknown: &[i32]) {
         let topic = self.topic;
         let mut unlogged = Vec::new();
         for partition in offsets.keys().filter(|p| !self.logged.contains_key(*p)) {
@@ -337,7 +337,7 @@ async fn groups_ahead(
     client: &Client,
     job: &JobConfig,
     (topic, partitions): (&TopicName, &[i32]),
-    by_files: &Offsets,
+    by_files: &StartOffsets,
 ) -> Result<BTreeMap<i32, String>, Error> {
     let mut ahead = BTreeMap::new();
     if partitions.is_empty() {
@@ -378,7 +378,7 @@ async fn groups_ahead(
 }
 
 /// Returns the end of a remedy: the known positions, as lines for a file of offsets.
-fn known_positions_clause(topic: &TopicName, offsets: &Offsets) -> String {
+fn known_positions_clause(topic: &TopicName, offsets: &StartOffsets) -> String {
     let lines = offsets
         .iter()
         .map(|(partition, next)| format!(" {topic}:{partition}:{next}"));
@@ -417,7 +417,9 @@ async fn walk(
     let mut level = vec![root];
     while !level.is_empty() {
         let directories = futures::stream::iter(std::mem::take(&mut level));
-        let mut listings = directories.map(list).buffer_unordered(LISTINGS_AT_ONCE);
+        let mut listings = directories
+            .map(list)
+            .buffer_unordered(MAX_CONCURRENT_LISTINGS);
         while let Some(entries) = listings.try_next().await? {
             for entry in entries {
                 match entry.is_directory() {

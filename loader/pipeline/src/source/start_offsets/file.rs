@@ -6,11 +6,11 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::saved_text::without_bom;
 use tokio::io::AsyncReadExt as _;
 
-use super::{NEW_TOPIC, Offsets};
+use super::{NEW_TOPIC, StartOffsets};
 use crate::error::Error;
 
 /// The size limit of the file, enough for 200,000 partitions.
-const MOST_BYTES: u64 = 64 << 20;
+const MAX_BYTES: u64 = 64 << 20;
 
 const FORM: &str = "write one line for each partition, such as `page_views:0:401223`, with the next offset to load";
 
@@ -18,7 +18,7 @@ pub(super) async fn offsets(
     path: &Path,
     topic: &TopicName,
     partitions: &[i32],
-) -> Result<Offsets, Error> {
+) -> Result<StartOffsets, Error> {
     let refuse = |problem: String, remedy: String| Error::Refused {
         problem: format!(
             "cannot start at the offsets in {}: {problem}",
@@ -47,7 +47,7 @@ pub(super) async fn offsets(
 
 async fn read(path: &Path) -> std::io::Result<String> {
     let (mut file, mut text) = (
-        tokio::fs::File::open(path).await?.take(MOST_BYTES),
+        tokio::fs::File::open(path).await?.take(MAX_BYTES),
         String::new(),
     );
     file.read_to_string(&mut text).await?;
@@ -58,8 +58,8 @@ async fn read(path: &Path) -> std::io::Result<String> {
 }
 
 /// Returns the offsets of one topic. The lines of all topics are checked.
-fn parse(text: &str, topic: &TopicName) -> Result<Offsets, String> {
-    let mut offsets = Offsets::new();
+fn parse(text: &str, topic: &TopicName) -> Result<StartOffsets, String> {
+    let mut offsets = StartOffsets::new();
     for (line, number) in without_bom(text)
         .replace("\r\n", "\n")
         .split(['\n', '\r'])
@@ -113,7 +113,7 @@ mod tests {
         ] {
             assert_eq!(
                 parse(text, &topic),
-                Ok(Offsets::from([(0, 5), (1, 0)])),
+                Ok(StartOffsets::from([(0, 5), (1, 0)])),
                 "{text:?}"
             );
         }

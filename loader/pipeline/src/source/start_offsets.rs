@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::job::{JobConfig, StartAt};
 
 /// The next offset to load, by partition.
-type Offsets = BTreeMap<i32, i64>;
+type StartOffsets = BTreeMap<i32, i64>;
 
 const NEW_TOPIC: &str = "if the takeover is done and the topic is new, remove `source.start`";
 
@@ -26,14 +26,14 @@ pub(crate) async fn offsets(
     job: &JobConfig,
     topic: &TopicName,
     partitions: &[i32],
-) -> Result<Offsets, Error> {
+) -> Result<StartOffsets, Error> {
     let offsets = match &job.source.start {
         StartAt::Group(group) => of_group(client, group, topic, partitions).await?,
         StartAt::Connect(location) => {
             connect::offsets(client, job, location, topic, partitions).await?
         }
         StartAt::Offsets(path) => file::offsets(path, topic, partitions).await?,
-        StartAt::Earliest | StartAt::Latest | StartAt::Time(_) => Offsets::new(),
+        StartAt::Earliest | StartAt::Latest | StartAt::Time(_) => StartOffsets::new(),
     };
     match offsets
         .keys()
@@ -54,7 +54,7 @@ async fn of_group(
     group: &str,
     topic: &TopicName,
     partitions: &[i32],
-) -> Result<Offsets, Error> {
+) -> Result<StartOffsets, Error> {
     let committed = client.committed_offsets(group, topic, partitions).await?;
     let of = |partition: &i32| match committed.get(partition).copied().flatten() {
         Some(offset) => Ok((*partition, offset)),
