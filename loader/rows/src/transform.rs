@@ -9,7 +9,7 @@
 //! The output depends only on the records: however they are split into pushes and drains, the same rows reach
 //! each directory in the same order. Records are kept until the drain, which copies out the rejected ones.
 
-mod audit;
+mod column_stats;
 mod error;
 mod groups;
 mod policy;
@@ -26,7 +26,7 @@ use broker_avro::framing::SchemaId;
 use broker_protocol::record::{Record, Records};
 use serde::{Deserialize, Serialize};
 
-use audit::{Decoded, RowAudit, record_name};
+use column_stats::{ColumnStats, DecodedRows, record_name};
 pub use error::TransformError;
 pub use groups::{GroupRows, PartitionSpan};
 pub use policy::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
@@ -183,31 +183,31 @@ pub struct RecordTransform {
     max_pending_bytes: usize,
     sources: usize,
     topic: Arc<str>,
-    pieces: Vec<Piece>,
+    pieces: Vec<PushedBatch>,
     counts: BTreeMap<(Arc<str>, i32), Counts>,
-    rows: Rows,
-    rejects: Vec<Reject>,
-    pending: Pending,
-    audit: RowAudit,
+    rows: RowCoordinates,
+    rejects: Vec<PendingReject>,
+    pending: PendingBytes,
+    audit: ColumnStats,
 }
 
 /// Rows and rejects that one push added.
 #[derive(Debug)]
-struct Piece {
+struct PushedBatch {
     topic: Arc<str>,
     partition: i32,
     records: Records,
     rows: Range<usize>,
 }
 
-impl Piece {
+impl PushedBatch {
     fn run(&self) -> (&str, i32, usize) {
         (&self.topic, self.partition, self.rows.len())
     }
 }
 
 /// Builds the column `_cluster`.
-fn clusters(pieces: &[Piece], by_topic: &BTreeMap<String, String>) -> ArrayRef {
+fn clusters(pieces: &[PushedBatch], by_topic: &BTreeMap<String, String>) -> ArrayRef {
     let mut column = StringBuilder::new();
     for piece in pieces {
         match by_topic.get(&*piece.topic) {
@@ -220,7 +220,7 @@ fn clusters(pieces: &[Piece], by_topic: &BTreeMap<String, String>) -> ArrayRef {
 
 /// Coordinates of each row.
 #[derive(Debug)]
-struct Rows {
+struct RowCoordinates {
     offsets: Vec<i64>,
     timestamps: Vec<i64>,
     keys: Option<ColumnBuilder>,
@@ -229,7 +229,7 @@ struct Rows {
 
 /// A rejected record. Its content stays in its piece until the drain.
 #[derive(Debug)]
-struct Reject {
+struct PendingReject {
     piece: usize,
     offset: i64,
     reason: String,
@@ -237,7 +237,7 @@ struct Reject {
 
 /// Bytes held, as estimated.
 #[derive(Debug, Default)]
-struct Pending {
+struct PendingBytes {
     payloads: usize,
     decoded: usize,
     headers: usize,
@@ -273,15 +273,15 @@ impl RecordTransform {
             topic: Arc::from(""),
             pieces: Vec::new(),
             counts: BTreeMap::new(),
-            rows: Rows {
+            rows: RowCoordinates {
                 offsets: Vec::new(),
                 timestamps: Vec::new(),
                 keys,
                 headers: spec.schema.headers.then(HeadersBuilder::default),
             },
             rejects: Vec::new(),
-            pending: Pending::default(),
-            audit: RowAudit::default(),
+            pending: PendingBytes::default(),
+            audit: ColumnStats::default(),
             spec,
         })
     }
@@ -399,7 +399,7 @@ impl RecordTransform {
             self.pending.payloads -= bytes;
         } else {
             let records = records.clone();
-            self.pieces.push(Piece {
+            self.pieces.push(PushedBatch {
                 topic: Arc::clone(&topic),
                 partition,
                 records,
@@ -521,9 +521,9 @@ impl RecordTransform {
     }
 
     fn set_aside(&mut self, offset: i64, reason: String) {
-        self.pending.rejects += reason.len() + size_of::<Reject>();
+        self.pending.rejects += reason.len() + size_of::<PendingReject>();
         // The piece being pushed is not in the list yet.
-        self.rejects.push(Reject {
+        self.rejects.push(PendingReject {
             piece: self.pieces.len(),
             offset,
             reason,
@@ -539,7 +539,7 @@ impl RecordTransform {
     /// An estimate of the bytes held since the last drain, payloads of the pushed batches included.
     #[must_use]
     pub const fn bytes_pending(&self) -> usize {
-        let Pending {
+        let PendingBytes {
             payloads,
             decoded,
             headers,
@@ -560,7 +560,7 @@ impl RecordTransform {
         let timestamps = take_with_room(&mut self.rows.timestamps);
         let mut rejects = std::mem::take(&mut self.rejects);
         let mut counts = std::mem::take(&mut self.counts);
-        self.pending = Pending::default();
+        self.pending = PendingBytes::default();
 
         let assignment = self
             .partitioner
@@ -568,7 +568,7 @@ impl RecordTransform {
         self.reject_outside_window(&assignment, &pieces, &offsets, &mut rejects)?;
         self.count_rows(&assignment, &pieces, &mut counts);
         if self.partitioner.by_time {
-            self.audit.note_times(&Decoded {
+            self.audit.note_times(&DecodedRows {
                 schema: &self.spec.schema.columns,
                 columns: &columns,
                 assignment: &assignment,
@@ -577,7 +577,7 @@ impl RecordTransform {
             });
         }
         if self.spec.schema.coordinates {
-            let runs = pieces.iter().map(Piece::run).collect::<Vec<_>>();
+            let runs = pieces.iter().map(PushedBatch::run).collect::<Vec<_>>();
             columns.extend(coordinates(&runs, offsets.clone(), timestamps)?);
         }
         if let Some(keys) = &mut self.rows.keys {
@@ -611,9 +611,9 @@ impl RecordTransform {
     fn reject_outside_window(
         &self,
         assignment: &Assignment,
-        pieces: &[Piece],
+        pieces: &[PushedBatch],
         offsets: &[i64],
-        rejects: &mut Vec<Reject>,
+        rejects: &mut Vec<PendingReject>,
     ) -> Result<(), TransformError> {
         for (row, reason) in &assignment.rejects {
             let index = pieces.partition_point(|piece| piece.rows.end <= *row);
@@ -630,7 +630,7 @@ impl RecordTransform {
                     reason,
                 });
             }
-            rejects.push(Reject {
+            rejects.push(PendingReject {
                 piece: index,
                 offset,
                 reason,
@@ -643,7 +643,7 @@ impl RecordTransform {
     fn count_rows(
         &self,
         assignment: &Assignment,
-        pieces: &[Piece],
+        pieces: &[PushedBatch],
         counts: &mut BTreeMap<(Arc<str>, i32), Counts>,
     ) {
         for piece in pieces {
@@ -721,8 +721,8 @@ fn record_timestamps(timestamps: Vec<i64>) -> TimestampMillisecondArray {
 
 /// Copies the rejected records out of their pieces; `rejects` are in input order.
 fn rejected(
-    pieces: &[Piece],
-    rejects: Vec<Reject>,
+    pieces: &[PushedBatch],
+    rejects: Vec<PendingReject>,
 ) -> Result<(Option<RecordBatch>, Vec<RejectSample>), TransformError> {
     if rejects.is_empty() {
         return Ok((None, Vec::new()));
@@ -734,7 +734,7 @@ fn rejected(
         if rejects.peek().is_none_or(|reject| reject.piece != index) {
             continue;
         }
-        let Piece {
+        let PushedBatch {
             topic, partition, ..
         } = piece;
         for record in &piece.records {
@@ -743,8 +743,9 @@ fn rejected(
                 partition: *partition,
                 source,
             })?;
-            let next = |reject: &Reject| reject.piece == index && reject.offset == record.offset;
-            let Some(Reject { offset, reason, .. }) = rejects.next_if(next) else {
+            let next =
+                |reject: &PendingReject| reject.piece == index && reject.offset == record.offset;
+            let Some(PendingReject { offset, reason, .. }) = rejects.next_if(next) else {
                 continue;
             };
             builder.push(topic, *partition, &record, &reason);

@@ -9,7 +9,7 @@ use broker_avro::schema::{Field, Kind, Schema, Type, TypeId, short_name};
 use thiserror::Error;
 
 use super::check::{MAX_COLUMNS, widens};
-use super::grow::Names;
+use super::grow::UsedNames;
 use super::text::MAX_TYPE_DEPTH;
 use super::units::visit_leaves;
 use super::{Column, ColumnType, ELEMENT, NumberUnit, TableSchema, VALUE};
@@ -70,7 +70,7 @@ pub(crate) fn duration_type() -> ColumnType {
 #[derive(Debug, Default)]
 pub struct AvroColumns {
     columns: Vec<Column>,
-    merger: Merger,
+    merger: TypeMerger,
     /// The columns of the newest run.
     published: Vec<Column>,
     has_type_column: bool,
@@ -105,7 +105,7 @@ impl AvroColumns {
                 plain_types.insert(id);
             }
         });
-        let mut mapper = Mapper {
+        let mut mapper = TypeMapper {
             schema,
             plain_types,
             open: Vec::new(),
@@ -173,7 +173,7 @@ impl AvroColumns {
                 None => new.push(column),
             }
         }
-        Names::of(base, partition_keys).give_to(new);
+        UsedNames::of(base, partition_keys).give_to(new);
         TableSchema {
             columns,
             rest_column: None,
@@ -190,7 +190,7 @@ impl AvroColumns {
         partition_keys: impl IntoIterator<Item = &'k str>,
     ) -> TableSchema {
         let mut widened = pinned.clone();
-        let mut merger = Merger {
+        let mut merger = TypeMerger {
             is_pinned: true,
             conflict: None,
         };
@@ -201,13 +201,13 @@ impl AvroColumns {
 
 /// Unites the types of fields with one name.
 #[derive(Debug, Default)]
-struct Merger {
+struct TypeMerger {
     /// True if a run has published the old types, which can then only be widened.
     is_pinned: bool,
     conflict: Option<String>,
 }
 
-impl Merger {
+impl TypeMerger {
     /// Merges each of `new` into the column that reads the same field, and returns the ones that have none.
     fn columns(&mut self, old: &mut [Column], new: Vec<Column>) -> Vec<Column> {
         let by_key = |column: &'_ Column| column.json_key().to_owned();
@@ -265,7 +265,7 @@ fn or_json(column_type: ColumnType) -> ColumnType {
     column_type
 }
 
-struct Mapper<'a> {
+struct TypeMapper<'a> {
     schema: &'a Schema,
     /// The types whose names in Connect do not count.
     plain_types: HashSet<TypeId>,
@@ -274,7 +274,7 @@ struct Mapper<'a> {
     room: usize,
 }
 
-impl Mapper<'_> {
+impl TypeMapper<'_> {
     fn fields(&mut self, record: TypeId, depth: usize) -> Result<Vec<Column>, NoColumns> {
         self.open.push(record);
         let mut columns = Vec::new();

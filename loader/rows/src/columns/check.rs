@@ -323,7 +323,7 @@ pub fn check_change(
     old: &TableSchema,
     new: &TableSchema,
 ) -> Result<Vec<SchemaChange>, SchemaProblems> {
-    compare(Comparison::default(), old, new)
+    compare(SchemaComparison::default(), old, new)
 }
 
 /// Like [`check_change`], but takes names that differ only in case for one column, as Hive and `DuckDB` do.
@@ -334,15 +334,15 @@ pub fn check_change_ignoring_case(
     old: &TableSchema,
     new: &TableSchema,
 ) -> Result<Vec<SchemaChange>, SchemaProblems> {
-    let comparison = Comparison {
+    let comparison = SchemaComparison {
         ignores_case: true,
-        ..Comparison::default()
+        ..SchemaComparison::default()
     };
     compare(comparison, old, new)
 }
 
 fn compare(
-    mut comparison: Comparison,
+    mut comparison: SchemaComparison,
     old: &TableSchema,
     new: &TableSchema,
 ) -> Result<Vec<SchemaChange>, SchemaProblems> {
@@ -376,13 +376,13 @@ fn compare(
 }
 
 #[derive(Default)]
-struct Comparison {
+struct SchemaComparison {
     ignores_case: bool,
     changes: Vec<SchemaChange>,
     problems: Vec<SchemaProblem>,
 }
 
-impl Comparison {
+impl SchemaComparison {
     fn names(&mut self, old: &[String], new: &[String]) {
         let added = new.iter().filter(|name| !old.contains(name)).cloned();
         self.changes

@@ -31,7 +31,7 @@ impl TableSchema {
         mut new: Vec<Column>,
         partition_keys: impl IntoIterator<Item = &'k str>,
     ) -> Self {
-        let mut names = Names::of(self, partition_keys);
+        let mut names = UsedNames::of(self, partition_keys);
         let mut grown = self.clone();
         grown
             .rest_column
@@ -52,9 +52,9 @@ impl TableSchema {
 }
 
 /// The names in use, in lower case.
-pub(super) struct Names(HashSet<String>);
+pub(super) struct UsedNames(HashSet<String>);
 
-impl Names {
+impl UsedNames {
     pub(super) fn of<'k>(
         schema: &TableSchema,
         partition_keys: impl IntoIterator<Item = &'k str>,

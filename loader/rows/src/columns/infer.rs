@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{Column, ColumnType, ELEMENT};
-use crate::decode::{Cursor, Fault, FaultKind, parse_decimal};
+use crate::decode::{Fault, FaultKind, JsonCursor, parse_decimal};
 
 /// An object with more fields is treated as a map with data as keys, and becomes `json`.
 const MAX_FIELDS: usize = 1_000;
@@ -53,26 +53,26 @@ pub fn infer<'s>(samples: impl IntoIterator<Item = &'s [u8]>) -> Inferred {
 pub struct Sampler {
     /// Keys that have a column already.
     known: HashSet<String>,
-    fields: Fields,
+    fields: FieldStats,
     nested_fields: usize,
     used: u64,
 }
 
 /// The values of one field so far.
 #[derive(Debug)]
-enum Seen {
+enum ValueStats {
     Null,
     Boolean,
-    Number(Numbers),
+    Number(NumberStats),
     Text,
     Array(Box<Self>),
-    Object(Fields),
+    Object(FieldStats),
     /// A mix of values that only `json` can hold.
     Any,
 }
 
 #[derive(Debug, Default)]
-struct Numbers {
+struct NumberStats {
     fraction: bool,
     beyond_double: bool,
     beyond_decimal: bool,
@@ -80,8 +80,8 @@ struct Numbers {
 }
 
 #[derive(Debug, Default)]
-struct Fields {
-    seen: Vec<(String, Seen)>,
+struct FieldStats {
+    seen: Vec<(String, ValueStats)>,
     index: HashMap<String, usize>,
 }
 
@@ -123,8 +123,8 @@ impl Sampler {
     }
 
     /// Checks a whole record, and returns the keys without a column, each with a cursor at its value.
-    fn new_members<'r>(&self, record: &'r [u8]) -> Result<Vec<(String, Cursor<'r>)>, Fault> {
-        let mut cursor = Cursor::new(record)?;
+    fn new_members<'r>(&self, record: &'r [u8]) -> Result<Vec<(String, JsonCursor<'r>)>, Fault> {
+        let mut cursor = JsonCursor::new(record)?;
         cursor.skip_space();
         if cursor.peek() != Some(b'{') {
             return Err(cursor.fault(FaultKind::NotAnObject));
@@ -148,9 +148,9 @@ impl Sampler {
 
 /// Walks an object; `read` consumes each value.
 fn each_member<'r>(
-    cursor: &mut Cursor<'r>,
+    cursor: &mut JsonCursor<'r>,
     depth: usize,
-    mut read: impl FnMut(&str, &mut Cursor<'r>) -> Result<(), Fault>,
+    mut read: impl FnMut(&str, &mut JsonCursor<'r>) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     cursor.enter(depth)?;
     cursor.skip_space();
@@ -167,9 +167,9 @@ fn each_member<'r>(
     Ok(())
 }
 
-impl Fields {
+impl FieldStats {
     /// Finds a field or adds it, counting it in `remembered`. Returns None beyond a limit.
-    fn entry(&mut self, key: &str, remembered: &mut usize) -> Option<&mut Seen> {
+    fn entry(&mut self, key: &str, remembered: &mut usize) -> Option<&mut ValueStats> {
         let index = self.index.get(key).copied().unwrap_or(self.seen.len());
         let has_room = index <= MAX_FIELDS && *remembered < MAX_NESTED_FIELDS;
         // The replacement character may stand for a lone surrogate, which no name can hold.
@@ -177,15 +177,16 @@ impl Fields {
         if index == self.seen.len() && has_room && is_name() {
             *remembered += 1;
             self.index.insert(key.to_owned(), index);
-            self.seen.push((key.to_owned(), Seen::Null));
+            self.seen.push((key.to_owned(), ValueStats::Null));
         }
         self.seen.get_mut(index).map(|(_, seen)| seen)
     }
 
     /// Builds the columns. A field of unknown type gets the type `unseen`.
     fn columns(&self, unseen: Option<&ColumnType>) -> Vec<Column> {
-        let column =
-            |(name, seen): &(String, Seen)| Some(Column::new(name, seen.column_type(unseen)?));
+        let column = |(name, seen): &(String, ValueStats)| {
+            Some(Column::new(name, seen.column_type(unseen)?))
+        };
         self.seen.iter().filter_map(column).collect()
     }
 
@@ -196,11 +197,11 @@ impl Fields {
     }
 }
 
-impl Seen {
+impl ValueStats {
     /// Learns from the value at the cursor.
     fn add(
         &mut self,
-        cursor: &mut Cursor<'_>,
+        cursor: &mut JsonCursor<'_>,
         depth: usize,
         remembered: &mut usize,
     ) -> Result<(), Fault> {
@@ -208,8 +209,8 @@ impl Seen {
             Some(b'n') => return cursor.skip_value(depth),
             Some(b'"') => Self::Text,
             Some(b't' | b'f') => Self::Boolean,
-            Some(b'-' | b'0'..=b'9') => Self::Number(Numbers::default()),
-            Some(b'{') if depth <= MAX_STRUCT_DEPTH => Self::Object(Fields::default()),
+            Some(b'-' | b'0'..=b'9') => Self::Number(NumberStats::default()),
+            Some(b'{') if depth <= MAX_STRUCT_DEPTH => Self::Object(FieldStats::default()),
             Some(b'[') if depth <= MAX_STRUCT_DEPTH => Self::Array(Box::new(Self::Null)),
             _ => Self::Any,
         };
@@ -258,8 +259,8 @@ impl Seen {
     }
 }
 
-impl Numbers {
-    fn add(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Fault> {
+impl NumberStats {
+    fn add(&mut self, cursor: &mut JsonCursor<'_>) -> Result<(), Fault> {
         let number = cursor.number()?;
         if number.integer {
             self.beyond_all |= number.text.parse::<i64>().is_err();

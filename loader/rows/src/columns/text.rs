@@ -29,7 +29,7 @@ impl FromStr for ColumnType {
     type Err = InvalidColumnType;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mut parser = Parser { rest: text };
+        let mut parser = TypeParser { rest: text };
         let parsed = parser
             .column_type(0)
             .and_then(|parsed| match parser.rest.trim_start() {
@@ -43,11 +43,11 @@ impl FromStr for ColumnType {
     }
 }
 
-struct Parser<'a> {
+struct TypeParser<'a> {
     rest: &'a str,
 }
 
-impl<'a> Parser<'a> {
+impl<'a> TypeParser<'a> {
     fn column_type(&mut self, depth: usize) -> Result<ColumnType, String> {
         if depth >= MAX_TYPE_DEPTH {
             return Err(format!("nested more than {MAX_TYPE_DEPTH} deep"));

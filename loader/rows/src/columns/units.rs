@@ -175,16 +175,16 @@ impl TableSchema {
 }
 
 /// Receives the path of a column without columns inside it, an Avro type that goes into it, and the column's type.
-type Visitor<'a> = dyn FnMut(&str, TypeId, &ColumnType) + 'a;
+type LeafVisitor<'a> = dyn FnMut(&str, TypeId, &ColumnType) + 'a;
 
 /// Pairs the types of a schema's rows that are among `types` with the columns that take them.
 pub(super) fn visit_leaves(
     schema: &Schema,
     columns: &[Column],
     types: &[String],
-    visit: &mut Visitor<'_>,
+    visit: &mut LeafVisitor<'_>,
 ) {
-    let mut walk = Walk {
+    let mut walk = LeafWalk {
         schema,
         visit,
         room: MAX_VISITS,
@@ -205,13 +205,13 @@ pub(super) fn visit_leaves(
     }
 }
 
-struct Walk<'a, 'v> {
+struct LeafWalk<'a, 'v> {
     schema: &'a Schema,
-    visit: &'a mut Visitor<'v>,
+    visit: &'a mut LeafVisitor<'v>,
     room: usize,
 }
 
-impl Walk<'_, '_> {
+impl LeafWalk<'_, '_> {
     fn has_room_for(&mut self, visits: usize) -> bool {
         self.room = self.room.saturating_sub(visits);
         self.room > 0

@@ -26,7 +26,7 @@ use broker_protocol::record::Headers;
 
 use self::compile::Compiler;
 use self::program::Program;
-use self::run::Problem;
+use self::run::DatumError;
 use super::expansion::BEYOND_LIMIT;
 use super::json::path_text;
 use super::object::Scratch;
@@ -99,14 +99,14 @@ impl AvroDecoder {
 }
 
 #[cold]
-fn describe(id: SchemaId, problem: &Problem, at: usize, path: &[String]) -> String {
+fn describe(id: SchemaId, problem: &DatumError, at: usize, path: &[String]) -> String {
     match (problem, path_text(path).trim_end()) {
-        (Problem::Malformed(why), "") => format!("not a datum of {id} at byte {at}: {why}"),
-        (Problem::Malformed(why), field) => {
+        (DatumError::Malformed(why), "") => format!("not a datum of {id} at byte {at}: {why}"),
+        (DatumError::Malformed(why), field) => {
             format!("not a datum of {id} at byte {at}, in field {field}: {why}")
         }
-        (Problem::Misfit(why), "") => format!("{id}: {why}"),
-        (Problem::Misfit(why), field) => format!("{id}, field {field}: {why}"),
-        (Problem::RowTooLarge, field) => format!("{id}: field {field} {BEYOND_LIMIT}"),
+        (DatumError::Misfit(why), "") => format!("{id}: {why}"),
+        (DatumError::Misfit(why), field) => format!("{id}, field {field}: {why}"),
+        (DatumError::RowTooLarge, field) => format!("{id}: field {field} {BEYOND_LIMIT}"),
     }
 }

@@ -16,13 +16,13 @@ use arrow_buffer::{BooleanBufferBuilder, Buffer, NullBuffer, OffsetBuffer, Scala
 use arrow_schema::{ArrowError, Field, Fields};
 use broker_avro::logical::Unit;
 
-use super::object::{Mark, ObjectBuilder, Scratch};
+use super::object::{LeftoverCheckpoint, ObjectBuilder, Scratch};
 use super::{Fault, FaultKind};
 use crate::columns::{Column, ColumnType, map_entries, struct_fields};
 use crate::untaken::Kind;
 
 /// The maximum bytes that a column preallocates for its next chunk.
-const MOST_ROOM: usize = 4 << 20;
+const MAX_ROOM: usize = 4 << 20;
 
 /// The bytes of the offset that ends a string or a list.
 pub(super) const OFFSET_BYTES: usize = size_of::<i32>();
@@ -56,9 +56,9 @@ pub(crate) enum Values {
         precision: u8,
         scale: u8,
     },
-    String(Variable),
-    Json(Variable),
-    Binary(Variable),
+    String(VarBytes),
+    Json(VarBytes),
+    Binary(VarBytes),
     List(Box<ListBuilder>),
     Struct(Box<StructBuilder>),
     Float32(Vec<f32>),
@@ -82,7 +82,7 @@ pub(crate) struct ListBuilder {
 /// The entries of maps: lists of values, and a key for each value.
 #[derive(Debug)]
 pub(crate) struct MapBuilder {
-    pub(super) keys: Variable,
+    pub(super) keys: VarBytes,
     pub(super) list: ListBuilder,
 }
 
@@ -102,7 +102,7 @@ struct Validity {
 
 /// Concatenated byte strings.
 #[derive(Debug)]
-pub(crate) struct Variable {
+pub(crate) struct VarBytes {
     offsets: Vec<i32>,
     data: Vec<u8>,
 }
@@ -143,7 +143,7 @@ impl Validity {
     }
 }
 
-impl Variable {
+impl VarBytes {
     pub(crate) fn new() -> Self {
         Self {
             offsets: vec![0],
@@ -209,7 +209,7 @@ impl Variable {
 pub(crate) fn take_with_room<T>(values: &mut Vec<T>) -> Vec<T> {
     let room = values.len() + values.len() / 8;
     // Do not keep the capacity that one large value needed.
-    let room = if room * size_of::<T>() > MOST_ROOM {
+    let room = if room * size_of::<T>() > MAX_ROOM {
         0
     } else {
         room
@@ -348,8 +348,8 @@ impl ColumnBuilder {
             ColumnType::Int32 => Values::Int32(Vec::new()),
             ColumnType::Int64 => Values::Int64(Vec::new()),
             ColumnType::Float64 => Values::Float64(Vec::new()),
-            ColumnType::String => Values::String(Variable::new()),
-            ColumnType::Binary => Values::Binary(Variable::new()),
+            ColumnType::String => Values::String(VarBytes::new()),
+            ColumnType::Binary => Values::Binary(VarBytes::new()),
             ColumnType::Date => Values::Date(Vec::new()),
             ColumnType::TimestampMs => Values::TimestampMs(Vec::new()),
             ColumnType::TimestampUs => Values::TimestampUs(Vec::new()),
@@ -366,7 +366,7 @@ impl ColumnBuilder {
                     object: ObjectBuilder::new(fields, format!("{path}.")),
                 }))
             }
-            ColumnType::Json => Values::Json(Variable::new()),
+            ColumnType::Json => Values::Json(VarBytes::new()),
             ColumnType::Float32 => Values::Float32(Vec::new()),
             ColumnType::TimeMs => Values::TimeMs(Vec::new()),
             ColumnType::TimeUs => Values::TimeUs(Vec::new()),
@@ -374,7 +374,7 @@ impl ColumnBuilder {
             ColumnType::LocalTimestampUs => Values::LocalTimestamp(Vec::new(), Unit::Micros),
             ColumnType::LocalTimestampNs => Values::LocalTimestamp(Vec::new(), Unit::Nanos),
             ColumnType::Map(value) => Values::Map(Box::new(MapBuilder {
-                keys: Variable::new(),
+                keys: VarBytes::new(),
                 list: ListBuilder::new(value, path),
             })),
         };
@@ -406,7 +406,7 @@ impl ColumnBuilder {
     /// Replaces the unfinished row with null and counts its value as a misfit. The caller appends the value to the
     /// rest.
     #[cold]
-    pub(super) fn discard_misfit(&mut self, mark: Mark, scratch: &mut Scratch) {
+    pub(super) fn discard_misfit(&mut self, mark: LeftoverCheckpoint, scratch: &mut Scratch) {
         self.truncate(self.len());
         self.push_null();
         scratch.rewind_to(mark);

@@ -73,13 +73,13 @@ impl NumberText<'_> {
 
 /// A position in one record. Every byte before `at` has been validated.
 #[derive(Debug, Clone)]
-pub(crate) struct Cursor<'a> {
+pub(crate) struct JsonCursor<'a> {
     text: &'a str,
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Cursor<'a> {
+impl<'a> JsonCursor<'a> {
     /// Validates the record's UTF-8, so that strings can later be copied unchanged.
     pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, Fault> {
         match simdutf8::basic::from_utf8(bytes) {
@@ -490,7 +490,7 @@ mod tests {
 
     #[test]
     fn integer_reads_both_ends_of_64_bits_and_refuses_the_next() {
-        let read = |text: &str| Cursor::new(text.as_bytes()).unwrap().integer("int64");
+        let read = |text: &str| JsonCursor::new(text.as_bytes()).unwrap().integer("int64");
         assert_eq!(read("-9223372036854775808"), Ok(i64::MIN));
         assert_eq!(read("9223372036854775807"), Ok(i64::MAX));
         assert_eq!(read("-0"), Ok(0));
@@ -518,7 +518,7 @@ mod tests {
     fn surrogates_must_come_in_pairs() {
         let read = |text: &str| {
             let mut out = String::new();
-            let plain = Cursor::new(text.as_bytes()).unwrap().string(&mut out);
+            let plain = JsonCursor::new(text.as_bytes()).unwrap().string(&mut out);
             plain.map(|plain| plain.map_or(out, str::to_owned))
         };
         assert_eq!(read(r#""\ud83d\ude00""#).unwrap(), "\u{1F600}");
@@ -537,7 +537,7 @@ mod tests {
     #[test]
     fn leading_zeros_are_refused() {
         for text in ["01", "-01", "00"] {
-            let mut cursor = Cursor::new(text.as_bytes()).unwrap();
+            let mut cursor = JsonCursor::new(text.as_bytes()).unwrap();
             assert!(cursor.integer("int64").is_err(), "{text}");
         }
     }

@@ -6,13 +6,10 @@
 //! value of the wrong type, and a number that the column cannot hold exactly. Unknown keys are counted, and
 //! dropped or kept. Their values are checked only for grammar.
 
-use arrow_array::ArrayRef;
-use arrow_schema::ArrowError;
-
 use super::expansion::BEYOND_LIMIT;
 use super::object::{ObjectBuilder, Scratch};
 use super::rows::RowBuilder;
-use super::{Cursor, Fault, FaultKind, MAX_DEPTH, Reject};
+use super::{Fault, FaultKind, JsonCursor, MAX_DEPTH, Reject};
 
 #[expect(deprecated, reason = "the path of earlier releases")]
 pub use crate::released::JsonDecoder;
@@ -36,7 +33,7 @@ fn read_object(
             kind: FaultKind::Empty,
         });
     }
-    let mut cursor = Cursor::new(value)?;
+    let mut cursor = JsonCursor::new(value)?;
     cursor.skip_space();
     match cursor.peek() {
         Some(b'{') => {}
@@ -130,7 +127,7 @@ pub(super) fn path_text(path: &[String]) -> String {
 fn excerpt(value: &[u8], at: usize) -> String {
     const CHARS: usize = 40;
     let rest = value.get(at..).unwrap_or_default();
-    let one_value = Cursor::new(rest).ok().and_then(|mut cursor| {
+    let one_value = JsonCursor::new(rest).ok().and_then(|mut cursor| {
         cursor.skip_value(0).ok()?;
         Some(cursor.since(0).to_owned())
     });

@@ -22,12 +22,12 @@ pub(super) const fn leftover_kind(is_kept: bool) -> Kind {
 
 /// The JSON text of one record's leftovers. It stays empty without a rest column.
 #[derive(Debug, Default)]
-pub(super) struct Rest {
+pub(super) struct RestJson {
     pub(super) is_kept: bool,
     pub(super) text: String,
 }
 
-impl Rest {
+impl RestJson {
     #[inline]
     pub(super) const fn len(&self) -> usize {
         self.text.len()
@@ -67,7 +67,7 @@ impl Rest {
 /// Counters of leftovers. Objects remember the numbers of their counters, so counting a field costs no second
 /// lookup.
 #[derive(Debug, Default)]
-pub(super) struct Counters {
+pub(super) struct LeftoverCounters {
     numbers: HashMap<(Kind, String), usize>,
     tallies: Vec<Tally>,
     /// The counter of the fields without one of their own.
@@ -76,7 +76,7 @@ pub(super) struct Counters {
     pub(super) hits: Vec<usize>,
 }
 
-impl Counters {
+impl LeftoverCounters {
     /// Returns the counter of a name that the schema has.
     pub(super) fn number(&mut self, kind: Kind, name: String) -> usize {
         *self.numbers.entry((kind, name)).or_insert_with(|| {

@@ -40,7 +40,7 @@ use crate::untaken::Untaken;
 #[expect(deprecated, reason = "the path of earlier releases")]
 pub use crate::released::Format;
 
-pub(crate) use cursor::{Cursor, Fault, FaultKind, MAX_DEPTH};
+pub(crate) use cursor::{Fault, FaultKind, JsonCursor, MAX_DEPTH};
 pub(crate) use decimal::parse_decimal;
 
 /// The reason that a record was rejected. It names the column and shows the start of the offending value.
@@ -66,11 +66,11 @@ pub type WriterSchema = Result<Arc<Schema>, String>;
 #[derive(Debug)]
 pub struct Decoder {
     rows: RowBuilder,
-    reading: Reading,
+    reading: FormatDecoder,
 }
 
 #[derive(Debug)]
-enum Reading {
+enum FormatDecoder {
     Json,
     Avro(Box<AvroDecoder>),
     Text,
@@ -84,16 +84,15 @@ impl Decoder {
     /// The format cannot fill these columns.
     pub fn for_format(format: &ValueFormat, schema: &TableSchema) -> Result<Self, UnusableFormat> {
         format.check(schema)?;
-        let reading = match format {
-            ValueFormat::Json => Reading::Json,
-            ValueFormat::Text => Reading::Text,
-            ValueFormat::Raw => Reading::Raw,
-            ValueFormat::Avro { framing, .. } => Reading::Avro(Box::new(AvroDecoder::new(
-                *framing,
-                format.reader()?,
-                schema,
-            ))),
-        };
+        let reading =
+            match format {
+                ValueFormat::Json => FormatDecoder::Json,
+                ValueFormat::Text => FormatDecoder::Text,
+                ValueFormat::Raw => FormatDecoder::Raw,
+                ValueFormat::Avro { framing, .. } => FormatDecoder::Avro(Box::new(
+                    AvroDecoder::new(*framing, format.reader()?, schema),
+                )),
+            };
         let rows = RowBuilder::new(schema);
         Ok(Self { rows, reading })
     }
@@ -101,7 +100,7 @@ impl Decoder {
     /// Like [`Self::for_format`] for JSON, which can fill any columns.
     #[must_use]
     pub fn for_json(schema: &TableSchema) -> Self {
-        let (rows, reading) = (RowBuilder::new(schema), Reading::Json);
+        let (rows, reading) = (RowBuilder::new(schema), FormatDecoder::Json);
         Self { rows, reading }
     }
 
@@ -137,10 +136,10 @@ impl Decoder {
     pub fn decode(&mut self, value: &[u8], headers: Headers<'_>) -> Result<u64, Refusal> {
         let rows = &mut self.rows;
         let decoded = match &self.reading {
-            Reading::Json => self.decode_json(value),
-            Reading::Avro(avro) => return avro.decode(rows, value, headers),
-            Reading::Raw => rows.append_whole(value),
-            Reading::Text => match simdutf8::compat::from_utf8(value) {
+            FormatDecoder::Json => self.decode_json(value),
+            FormatDecoder::Avro(avro) => return avro.decode(rows, value, headers),
+            FormatDecoder::Raw => rows.append_whole(value),
+            FormatDecoder::Text => match simdutf8::compat::from_utf8(value) {
                 Ok(_) => rows.append_whole(value),
                 Err(error) => Err(Reject {
                     reason: format!("not UTF-8 at byte {}", error.valid_up_to()),
@@ -152,13 +151,13 @@ impl Decoder {
 
     /// Answers [`Refusal::Needs`].
     pub fn learn(&mut self, id: SchemaId, writer: WriterSchema) {
-        if let Reading::Avro(avro) = &mut self.reading {
+        if let FormatDecoder::Avro(avro) = &mut self.reading {
             avro.learn(id, writer, &mut self.rows.scratch);
         }
     }
 
     pub(crate) fn forget_schemas(&mut self) {
-        if let Reading::Avro(avro) = &mut self.reading {
+        if let FormatDecoder::Avro(avro) = &mut self.reading {
             avro.forget();
         }
     }

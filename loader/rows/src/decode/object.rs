@@ -8,9 +8,9 @@ use jiff::tz::TimeZone;
 
 use super::builder::ColumnBuilder;
 use super::expansion::Expansion;
-use super::leftovers::{Counters, Rest, leftover_kind};
+use super::leftovers::{LeftoverCounters, RestJson, leftover_kind};
 use super::value::decode_value;
-use super::{Cursor, Fault, FaultKind};
+use super::{Fault, FaultKind, JsonCursor};
 use crate::columns::Column;
 use crate::untaken::Kind;
 
@@ -18,7 +18,7 @@ use crate::untaken::Kind;
 #[derive(Debug)]
 pub(crate) struct ObjectBuilder {
     pub(super) fields: Vec<FieldBuilder>,
-    lookup: HashMap<Box<str>, Key>,
+    lookup: HashMap<Box<str>, KeyTarget>,
     /// The path of the object with a dot; empty at the top.
     prefix: String,
     /// The field that last followed each field; the final entry is for the start of an object. Producers
@@ -38,7 +38,7 @@ pub(super) struct FieldBuilder {
 
 /// The meaning of a key in one object.
 #[derive(Debug, Clone, Copy)]
-enum Key {
+enum KeyTarget {
     /// The column at this index reads it.
     Column(usize),
     /// No column reads it; the counter with this number counts it.
@@ -55,15 +55,15 @@ pub(super) struct Scratch {
     pub(super) expansion: Expansion,
     /// Integers rounded in the field being read.
     pub(super) rounded: usize,
-    pub(super) rest: Rest,
-    pub(super) counters: Counters,
+    pub(super) rest: RestJson,
+    pub(super) counters: LeftoverCounters,
     /// The zone for times without one.
     pub(super) zone: TimeZone,
 }
 
 /// The leftovers of a record up to some value.
 #[derive(Clone, Copy)]
-pub(super) struct Mark {
+pub(super) struct LeftoverCheckpoint {
     rest: usize,
     hits: usize,
     unknown_fields: u64,
@@ -85,18 +85,18 @@ impl Scratch {
             unknown_fields: 0,
             expansion: Expansion::default(),
             rounded: 0,
-            rest: Rest {
+            rest: RestJson {
                 is_kept: keeps_rest,
                 text: String::new(),
             },
-            counters: Counters::default(),
+            counters: LeftoverCounters::default(),
             zone: TimeZone::UTC,
         }
     }
 
     #[inline]
-    pub(super) const fn mark(&self) -> Mark {
-        Mark {
+    pub(super) const fn mark(&self) -> LeftoverCheckpoint {
+        LeftoverCheckpoint {
             rest: self.rest.len(),
             hits: self.counters.hits.len(),
             unknown_fields: self.unknown_fields,
@@ -105,7 +105,7 @@ impl Scratch {
     }
 
     /// Forgets the leftovers and the fault since `mark`.
-    pub(super) fn rewind_to(&mut self, mark: Mark) {
+    pub(super) fn rewind_to(&mut self, mark: LeftoverCheckpoint) {
         self.path.clear();
         self.rest.text.truncate(mark.rest);
         self.counters.hits.truncate(mark.hits);
@@ -157,7 +157,7 @@ impl ObjectBuilder {
         let keys = fields
             .iter()
             .enumerate()
-            .map(|(index, field)| (field.key.clone(), Key::Column(index)));
+            .map(|(index, field)| (field.key.clone(), KeyTarget::Column(index)));
         let lookup = keys.collect();
         let count = fields.len();
         let follow = (1..=count).chain([0]).collect();
@@ -174,7 +174,7 @@ impl ObjectBuilder {
     /// at the top. After a fault some columns may have grown, and the caller must truncate them.
     pub(super) fn decode(
         &mut self,
-        cursor: &mut Cursor<'_>,
+        cursor: &mut JsonCursor<'_>,
         scratch: &mut Scratch,
         depth: usize,
     ) -> Result<(), Fault> {
@@ -194,12 +194,12 @@ impl ObjectBuilder {
                 cursor.skip_space();
                 let leftover = scratch.rest.len();
                 match found {
-                    Key::Column(index) => {
+                    KeyTarget::Column(index) => {
                         self.member(index, cursor, scratch, depth, key_at)?;
                         previous = index;
                         filled += 1;
                     }
-                    Key::Unknown(counter) => {
+                    KeyTarget::Unknown(counter) => {
                         unknown_member(counter, cursor, scratch, depth)?;
                         let is_checked = depth == 0 && scratch.rest.is_kept;
                         if is_checked && !seen.get_or_insert_with(SeenKeys::new).insert(key_text) {
@@ -230,15 +230,15 @@ impl ObjectBuilder {
     #[inline]
     fn key(
         &mut self,
-        cursor: &mut Cursor<'_>,
+        cursor: &mut JsonCursor<'_>,
         scratch: &mut Scratch,
         previous: usize,
-    ) -> Result<Key, Fault> {
+    ) -> Result<KeyTarget, Fault> {
         let likely = self.follow.get(previous).copied().unwrap_or(0);
         if let Some(field) = self.fields.get(likely)
             && cursor.accept_all(&field.quoted)
         {
-            return Ok(Key::Column(likely));
+            return Ok(KeyTarget::Column(likely));
         }
         if cursor.peek() != Some(b'"') {
             return Err(cursor.fault(FaultKind::Expected("a key in quotes")));
@@ -248,7 +248,7 @@ impl ObjectBuilder {
         let Some(found) = self.lookup.get(key).copied() else {
             return Ok(self.new_key(key, scratch.rest.is_kept, &mut scratch.counters));
         };
-        if let (Key::Column(index), Some(follow)) = (found, self.follow.get_mut(previous)) {
+        if let (KeyTarget::Column(index), Some(follow)) = (found, self.follow.get_mut(previous)) {
             *follow = index;
         }
         Ok(found)
@@ -256,12 +256,12 @@ impl ObjectBuilder {
 
     /// Finds a counter for a key that this object does not know.
     #[cold]
-    fn new_key(&mut self, key: &str, is_kept: bool, counters: &mut Counters) -> Key {
+    fn new_key(&mut self, key: &str, is_kept: bool, counters: &mut LeftoverCounters) -> KeyTarget {
         let kind = leftover_kind(is_kept);
         if !counters.has_room_for(key) {
-            return Key::Unknown(counters.others(kind));
+            return KeyTarget::Unknown(counters.others(kind));
         }
-        let found = Key::Unknown(counters.number(kind, format!("{}{key}", self.prefix)));
+        let found = KeyTarget::Unknown(counters.number(kind, format!("{}{key}", self.prefix)));
         self.lookup.insert(key.into(), found);
         found
     }
@@ -277,7 +277,7 @@ impl ObjectBuilder {
     fn member(
         &mut self,
         index: usize,
-        cursor: &mut Cursor<'_>,
+        cursor: &mut JsonCursor<'_>,
         scratch: &mut Scratch,
         depth: usize,
         key_at: usize,
@@ -305,7 +305,11 @@ impl ObjectBuilder {
         decoded.inspect_err(|_| scratch.path.push(field.key.to_string()))
     }
 
-    fn fill_missing(&mut self, cursor: &Cursor<'_>, scratch: &mut Scratch) -> Result<(), Fault> {
+    fn fill_missing(
+        &mut self,
+        cursor: &JsonCursor<'_>,
+        scratch: &mut Scratch,
+    ) -> Result<(), Fault> {
         for field in &mut self.fields {
             if field.column.len() > self.len {
                 continue;
@@ -384,7 +388,7 @@ impl FieldBuilder {
     }
 
     #[cold]
-    pub(super) fn count(&self, kind: Kind, times: usize, counters: &mut Counters) {
+    pub(super) fn count(&self, kind: Kind, times: usize, counters: &mut LeftoverCounters) {
         let counter = counters.number(kind, self.column.path.to_string());
         counters.hits.extend(std::iter::repeat_n(counter, times));
     }
@@ -393,7 +397,7 @@ impl FieldBuilder {
 /// Reads the value of a key that no column takes.
 fn unknown_member(
     counter: usize,
-    cursor: &mut Cursor<'_>,
+    cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     depth: usize,
 ) -> Result<(), Fault> {

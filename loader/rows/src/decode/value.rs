@@ -5,11 +5,11 @@ use base64::engine::general_purpose::STANDARD;
 
 use broker_avro::logical::{Logical, Unit};
 
-use super::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values, Variable};
+use super::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values, VarBytes};
 use super::decimal::{DecimalFault, parse_decimal};
-use super::object::{Mark, Scratch};
+use super::object::{LeftoverCheckpoint, Scratch};
 use super::time::{Instant, parse_date, parse_time};
-use super::{Cursor, Fault, FaultKind};
+use super::{Fault, FaultKind, JsonCursor};
 
 /// Reads one value into a column or, if a guessed column cannot hold it, into the rest. `depth` is the depth of the
 /// enclosing value.
@@ -17,7 +17,7 @@ use super::{Cursor, Fault, FaultKind};
 pub(super) fn decode_value(
     column: &mut ColumnBuilder,
     nullable: bool,
-    cursor: &mut Cursor<'_>,
+    cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     depth: usize,
 ) -> Result<(), Fault> {
@@ -31,8 +31,8 @@ pub(super) fn decode_value(
 #[cold]
 fn keep_misfit(
     column: &mut ColumnBuilder,
-    (at, mark): (usize, Mark),
-    cursor: &mut Cursor<'_>,
+    (at, mark): (usize, LeftoverCheckpoint),
+    cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     depth: usize,
 ) -> Result<(), Fault> {
@@ -48,7 +48,7 @@ fn keep_misfit(
 fn decode_strictly(
     column: &mut ColumnBuilder,
     nullable: bool,
-    cursor: &mut Cursor<'_>,
+    cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     depth: usize,
 ) -> Result<(), Fault> {
@@ -116,7 +116,7 @@ fn decode_strictly(
 
 fn decode_list(
     list: &mut ListBuilder,
-    cursor: &mut Cursor<'_>,
+    cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     depth: usize,
 ) -> Result<(), Fault> {
@@ -153,7 +153,7 @@ fn decode_list(
 
 fn decode_map(
     map: &mut MapBuilder,
-    cursor: &mut Cursor<'_>,
+    cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     depth: usize,
 ) -> Result<(), Fault> {
@@ -196,7 +196,11 @@ fn decode_map(
 }
 
 /// Reads a time of day or a local timestamp.
-fn civil(cursor: &mut Cursor<'_>, scratch: &mut Scratch, logical: Logical) -> Result<i64, Fault> {
+fn civil(
+    cursor: &mut JsonCursor<'_>,
+    scratch: &mut Scratch,
+    logical: Logical,
+) -> Result<i64, Fault> {
     let at = cursor.at();
     let (wanted, range) = match logical {
         Logical::Time(unit) => ("a time of day in the column's unit", 0..=unit.per_day() - 1),
@@ -215,7 +219,7 @@ fn civil(cursor: &mut Cursor<'_>, scratch: &mut Scratch, logical: Logical) -> Re
         .ok_or(Fault { at, kind })
 }
 
-fn float32(cursor: &mut Cursor<'_>, scratch: &mut Scratch, at: usize) -> Result<f32, Fault> {
+fn float32(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Result<f32, Fault> {
     const FLOAT32: &str = "a float32";
     if !matches!(cursor.peek(), Some(b'-' | b'0'..=b'9')) {
         return Err(cursor.mismatch(at, FLOAT32));
@@ -236,7 +240,7 @@ fn float32(cursor: &mut Cursor<'_>, scratch: &mut Scratch, at: usize) -> Result<
     Ok(value)
 }
 
-fn int32(cursor: &mut Cursor<'_>, at: usize) -> Result<i32, Fault> {
+fn int32(cursor: &mut JsonCursor<'_>, at: usize) -> Result<i32, Fault> {
     const INT32: &str = "an int32";
     let value = cursor.integer(INT32)?;
     i32::try_from(value).map_err(|_| Fault {
@@ -245,7 +249,7 @@ fn int32(cursor: &mut Cursor<'_>, at: usize) -> Result<i32, Fault> {
     })
 }
 
-fn float64(cursor: &mut Cursor<'_>, scratch: &mut Scratch, at: usize) -> Result<f64, Fault> {
+fn float64(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Result<f64, Fault> {
     const FLOAT64: &str = "a float64";
     if !matches!(cursor.peek(), Some(b'-' | b'0'..=b'9')) {
         return Err(cursor.mismatch(at, FLOAT64));
@@ -264,7 +268,7 @@ fn float64(cursor: &mut Cursor<'_>, scratch: &mut Scratch, at: usize) -> Result<
     }
 }
 
-fn boolean(cursor: &mut Cursor<'_>, at: usize) -> Result<bool, Fault> {
+fn boolean(cursor: &mut JsonCursor<'_>, at: usize) -> Result<bool, Fault> {
     if cursor.accept_all(b"true") {
         return Ok(true);
     }
@@ -275,7 +279,7 @@ fn boolean(cursor: &mut Cursor<'_>, at: usize) -> Result<bool, Fault> {
 }
 
 fn string<'a: 's, 's>(
-    cursor: &mut Cursor<'a>,
+    cursor: &mut JsonCursor<'a>,
     scratch: &'s mut Scratch,
     at: usize,
     wanted: &'static str,
@@ -315,7 +319,7 @@ const NANOS: Resolution = Resolution {
 };
 
 fn timestamp(
-    cursor: &mut Cursor<'_>,
+    cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     at: usize,
     resolution: &Resolution,
@@ -350,7 +354,7 @@ fn timestamp(
 }
 
 fn decimal(
-    cursor: &mut Cursor<'_>,
+    cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     at: usize,
     (precision, scale): (u8, u8),
@@ -375,10 +379,10 @@ fn decimal(
 }
 
 fn base64_text(
-    cursor: &mut Cursor<'_>,
+    cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     at: usize,
-    values: &mut Variable,
+    values: &mut VarBytes,
 ) -> Result<(), Fault> {
     const BASE64: &str = "base64 text";
     let text = string(cursor, scratch, at, BASE64)?;

@@ -18,15 +18,15 @@ const SAMPLE_ROWS: usize = 8_192;
 const MAX_DISTINCT_PERCENT: usize = 50;
 
 /// Deterministic statistics of the first values of a non-nested column.
-pub(super) struct Sample {
+pub(super) struct ColumnSample {
     values: usize,
-    seen: Distinct,
+    seen: DistinctEstimator,
 }
 
-impl Sample {
+impl ColumnSample {
     pub(super) fn take(source: &mut dyn LeafSource, leaf: &Leaf) -> Result<Self, EncodeError> {
         let mut left = source.rows().min(SAMPLE_ROWS);
-        let (mut values, mut seen) = (0, Distinct::new(left));
+        let (mut values, mut seen) = (0, DistinctEstimator::new(left));
         let mut number = 0;
         while left > 0
             && let Some(piece) = source.piece(number, leaf)?
@@ -53,13 +53,13 @@ impl Sample {
 
 /// Estimates distinct values by counting occupied hash slots, which is a few percent too low but stores no
 /// values. The hash is implemented here so that the output does not depend on a library's.
-struct Distinct {
+struct DistinctEstimator {
     slots: Vec<bool>,
     shift: u32,
     longest: usize,
 }
 
-impl Distinct {
+impl DistinctEstimator {
     /// Allocates eight slots for each of `values` values.
     fn new(values: usize) -> Self {
         let slots = values.saturating_mul(8).next_power_of_two().max(64);
@@ -161,7 +161,7 @@ mod tests {
                 Arc::new(texts),
             ];
             for array in arrays {
-                let mut seen = Distinct::new(array.len());
+                let mut seen = DistinctEstimator::new(array.len());
                 seen.add_all(&array);
                 let found = i64::try_from(seen.slots_taken()).unwrap();
                 let least = distinct_values * 9 / 10;

@@ -17,9 +17,7 @@ mod row_groups;
 
 use std::fmt::Debug;
 
-use arrow_array::RecordBatch;
 use arrow_schema::{ArrowError, DataType};
-use bytes::Bytes;
 use thiserror::Error;
 
 pub use leaves::{Leaf, LeafSource};

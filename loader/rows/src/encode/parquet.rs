@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use arrow_schema::{DataType, Field, Schema, SchemaRef};
-use bytes::Bytes;
 use bytesize::ByteSize;
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::{
@@ -28,7 +27,7 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{ColumnPath, TypePtr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::dictionary::Sample;
+use super::dictionary::ColumnSample;
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut, contains_type, hive3};
 use crate::quantity::in_bytes;
 
@@ -366,7 +365,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             if field.data_type().is_nested() {
                 continue;
             }
-            let sample = Sample::take(first_rows, leaf)?;
+            let sample = ColumnSample::take(first_rows, leaf)?;
             let path = ColumnPath::new(vec![field.name().clone()]);
             let dictionary = match options.dictionary {
                 DictionaryRule::Auto => sample.repeats(),

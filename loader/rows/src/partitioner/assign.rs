@@ -14,7 +14,7 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
 use super::directories::{TimeSegments, escape_into, segment};
-use super::event_time::{Found, TimeValues};
+use super::event_time::{TimeLookup, TimeValues};
 use super::{
     DEFAULT_PARTITION, EventTimeSource, Grouping, GroupingProblem, GroupingProblems, TimeUnit,
     time_zone,
@@ -27,8 +27,8 @@ const MAX_SEGMENT_BYTES: usize = 255;
 /// Assigns rows to directories.
 #[derive(Debug)]
 pub(crate) struct Partitioner {
-    levels: Vec<Level>,
-    sources: Vec<Source>,
+    levels: Vec<DirectoryLevel>,
+    sources: Vec<TimeReader>,
     segments: TimeSegments,
     pub(crate) zone: TimeZone,
     /// True if any level needs the event time.
@@ -40,7 +40,7 @@ pub(crate) struct Partitioner {
 }
 
 #[derive(Debug)]
-enum Level {
+enum DirectoryLevel {
     /// The n-th of the time segments; the name for rows without a time.
     Time {
         position: usize,
@@ -53,7 +53,7 @@ enum Level {
 }
 
 #[derive(Debug)]
-struct Source {
+struct TimeReader {
     /// None is the record timestamp.
     column: Option<usize>,
     unit: TimeUnit,
@@ -117,14 +117,14 @@ impl Partitioner {
         for key in &grouping.keys {
             if let Some(format) = &key.time {
                 let default = segment(&key.name, DEFAULT_PARTITION);
-                levels.push(Level::Time {
+                levels.push(DirectoryLevel::Time {
                     position: formats.len(),
                     default,
                 });
                 formats.push((key.name.clone(), format.clone()));
             } else if let Some(column) = &key.column {
                 let index = position_of(column)?;
-                levels.push(Level::Column {
+                levels.push(DirectoryLevel::Column {
                     name: key.name.clone(),
                     index,
                 });
@@ -136,7 +136,7 @@ impl Partitioner {
                 EventTimeSource::RecordTimestamp => (None, TimeUnit::Milliseconds),
                 EventTimeSource::Column { column, unit } => (Some(position_of(column)?), *unit),
             };
-            sources.push(Source {
+            sources.push(TimeReader {
                 column,
                 unit,
                 shown: source.to_string(),
@@ -179,7 +179,7 @@ impl Partitioner {
             .map(|level| KeyValues::new(level, schema, columns))
             .collect();
         let rows = record_timestamps.len();
-        let mut groups = Groups::new(rows);
+        let mut groups = AssignmentBuilder::new(rows);
         for row in 0..rows {
             let (source, time) = match self.event_time(&times, row, &mut groups.found.unreadable) {
                 Ok(found) => found,
@@ -209,16 +209,18 @@ impl Partitioner {
     ) -> Result<(usize, Option<i64>), String> {
         for (index, (source, values)) in self.sources.iter().zip(times).enumerate() {
             match values.at(row, &self.zone) {
-                Found::Nothing => {}
-                Found::Unreadable => unreadable.extend(source.column.map(|column| (row, column))),
-                Found::Time(time) if (self.earliest_ms..=self.latest_ms).contains(&time) => {
+                TimeLookup::Nothing => {}
+                TimeLookup::Unreadable => {
+                    unreadable.extend(source.column.map(|column| (row, column)));
+                }
+                TimeLookup::Time(time) if (self.earliest_ms..=self.latest_ms).contains(&time) => {
                     return Ok((index, Some(time)));
                 }
                 // The window applies only if a grouping key uses the time.
-                Found::Time(_) | Found::Beyond if !self.by_time => {}
+                TimeLookup::Time(_) | TimeLookup::Beyond if !self.by_time => {}
                 // Falling through to the next source would put the record into the wrong hour.
-                Found::Time(time) => return Err(self.outside(time, &source.shown)),
-                Found::Beyond => {
+                TimeLookup::Time(time) => return Err(self.outside(time, &source.shown)),
+                TimeLookup::Beyond => {
                     return Err(format!(
                         "the event time ({}) is beyond all years",
                         source.shown
@@ -254,11 +256,11 @@ impl Partitioner {
                 path.push('/');
             }
             match level {
-                Level::Time { position, default } => {
+                DirectoryLevel::Time { position, default } => {
                     let text = times.and_then(|times| times.get(*position));
                     path.push_str(text.unwrap_or(default));
                 }
-                Level::Column { name, .. } => {
+                DirectoryLevel::Column { name, .. } => {
                     let start = path.len();
                     path.push_str(name);
                     path.push('=');
@@ -278,7 +280,7 @@ impl Partitioner {
 }
 
 /// An assignment under construction.
-struct Groups {
+struct AssignmentBuilder {
     found: Assignment,
     by_path: HashMap<Arc<str>, u32>,
     /// Group per time number, for paths made of times only.
@@ -287,7 +289,7 @@ struct Groups {
     path: String,
 }
 
-impl Groups {
+impl AssignmentBuilder {
     fn new(rows: usize) -> Self {
         let found = Assignment {
             group_of_row: Vec::with_capacity(rows),
@@ -368,8 +370,8 @@ impl Groups {
 }
 
 impl<'a> KeyValues<'a> {
-    fn new(level: &Level, schema: &TableSchema, columns: &'a [ArrayRef]) -> Self {
-        let Level::Column { index, .. } = level else {
+    fn new(level: &DirectoryLevel, schema: &TableSchema, columns: &'a [ArrayRef]) -> Self {
+        let DirectoryLevel::Column { index, .. } = level else {
             return Self::Nothing;
         };
         let (Some(column), Some(array)) = (schema.columns.get(*index), columns.get(*index)) else {

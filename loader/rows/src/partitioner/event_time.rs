@@ -15,7 +15,7 @@ use crate::decode::time::parse_time;
 
 /// An event time, or the reason why a source has none.
 #[derive(Clone, Copy)]
-pub(super) enum Found {
+pub(super) enum TimeLookup {
     Time(i64),
     /// A number that overflows in milliseconds.
     Beyond,
@@ -26,13 +26,13 @@ pub(super) enum Found {
 
 /// One source of event times.
 pub(super) struct TimeValues<'a> {
-    values: Values<'a>,
+    values: TimeArray<'a>,
     nulls: Option<&'a NullBuffer>,
     /// True if the values are readings of a clock in the grouping's zone.
     is_local: bool,
 }
 
-enum Values<'a> {
+enum TimeArray<'a> {
     Int32(&'a [i32], TimeUnit),
     Int64(&'a [i64], TimeUnit),
     Float(&'a [f64], TimeUnit),
@@ -46,7 +46,7 @@ enum Values<'a> {
 impl<'a> TimeValues<'a> {
     pub(super) const fn of_records(timestamps: &'a [i64]) -> Self {
         Self {
-            values: Values::Int64(timestamps, TimeUnit::Milliseconds),
+            values: TimeArray::Int64(timestamps, TimeUnit::Milliseconds),
             nulls: None,
             is_local: false,
         }
@@ -58,28 +58,28 @@ impl<'a> TimeValues<'a> {
             column.as_primitive::<T>().values()
         }
         let values = match column.data_type() {
-            DataType::Int32 => Values::Int32(all::<Int32Type>(column), unit),
-            DataType::Int64 => Values::Int64(all::<Int64Type>(column), unit),
-            DataType::Float64 => Values::Float(all::<Float64Type>(column), unit),
+            DataType::Int32 => TimeArray::Int32(all::<Int32Type>(column), unit),
+            DataType::Int64 => TimeArray::Int64(all::<Int64Type>(column), unit),
+            DataType::Float64 => TimeArray::Float(all::<Float64Type>(column), unit),
             DataType::Decimal128(_, scale) => {
                 let one = 10_i128.saturating_pow(scale.unsigned_abs().into());
-                Values::Decimal(all::<Decimal128Type>(column), one, unit)
+                TimeArray::Decimal(all::<Decimal128Type>(column), one, unit)
             }
-            DataType::Timestamp(Resolution::Millisecond, _) => Values::Int64(
+            DataType::Timestamp(Resolution::Millisecond, _) => TimeArray::Int64(
                 all::<TimestampMillisecondType>(column),
                 TimeUnit::Milliseconds,
             ),
-            DataType::Timestamp(Resolution::Microsecond, _) => Values::Int64(
+            DataType::Timestamp(Resolution::Microsecond, _) => TimeArray::Int64(
                 all::<TimestampMicrosecondType>(column),
                 TimeUnit::Microseconds,
             ),
-            DataType::Timestamp(Resolution::Nanosecond, _) => Values::Int64(
+            DataType::Timestamp(Resolution::Nanosecond, _) => TimeArray::Int64(
                 all::<TimestampNanosecondType>(column),
                 TimeUnit::Nanoseconds,
             ),
-            DataType::Date32 => Values::Date(all::<Date32Type>(column)),
-            DataType::Utf8 => Values::Text(column.as_string()),
-            _ => Values::Nothing,
+            DataType::Date32 => TimeArray::Date(all::<Date32Type>(column)),
+            DataType::Utf8 => TimeArray::Text(column.as_string()),
+            _ => TimeArray::Nothing,
         };
         Self {
             values,
@@ -90,44 +90,48 @@ impl<'a> TimeValues<'a> {
 
     /// Returns the time of a row; text without an offset is read in `zone`.
     #[inline]
-    pub(super) fn at(&self, row: usize, zone: &TimeZone) -> Found {
+    pub(super) fn at(&self, row: usize, zone: &TimeZone) -> TimeLookup {
         if self.nulls.is_some_and(|nulls| nulls.is_null(row)) {
-            return Found::Nothing;
+            return TimeLookup::Nothing;
         }
         let found = match self.values {
-            Values::Int64(all, unit) => all.get(row).map(|value| number(*value, 0, unit)),
-            Values::Int32(all, unit) => all.get(row).map(|value| number((*value).into(), 0, unit)),
-            Values::Float(all, unit) => all.get(row).map(|value| float(*value, unit)),
-            Values::Decimal(all, one, unit) => all.get(row).map(|value| decimal(*value, one, unit)),
-            Values::Date(all) => all
+            TimeArray::Int64(all, unit) => all.get(row).map(|value| number(*value, 0, unit)),
+            TimeArray::Int32(all, unit) => {
+                all.get(row).map(|value| number((*value).into(), 0, unit))
+            }
+            TimeArray::Float(all, unit) => all.get(row).map(|value| float(*value, unit)),
+            TimeArray::Decimal(all, one, unit) => {
+                all.get(row).map(|value| decimal(*value, one, unit))
+            }
+            TimeArray::Date(all) => all
                 .get(row)
-                .map(|days| Found::Time(i64::from(*days) * 86_400_000)),
-            Values::Text(all) => Some(text(all.value(row), zone)),
-            Values::Nothing => None,
+                .map(|days| TimeLookup::Time(i64::from(*days) * 86_400_000)),
+            TimeArray::Text(all) => Some(text(all.value(row), zone)),
+            TimeArray::Nothing => None,
         };
         match found {
-            Some(Found::Time(ms)) if self.is_local => {
-                local(ms, zone).map_or(Found::Beyond, Found::Time)
+            Some(TimeLookup::Time(ms)) if self.is_local => {
+                local(ms, zone).map_or(TimeLookup::Beyond, TimeLookup::Time)
             }
-            found => found.unwrap_or(Found::Nothing),
+            found => found.unwrap_or(TimeLookup::Nothing),
         }
     }
 }
 
 /// Converts `whole` units plus `thousandths` of a unit.
 #[inline]
-fn number(whole: i64, thousandths: i64, unit: TimeUnit) -> Found {
+fn number(whole: i64, thousandths: i64, unit: TimeUnit) -> TimeLookup {
     if matches!((whole, thousandths), (0 | -1, 0)) {
-        return Found::Nothing;
+        return TimeLookup::Nothing;
     }
     match unit {
-        TimeUnit::Milliseconds => Found::Time(whole),
-        TimeUnit::Microseconds => Found::Time(whole.div_euclid(1_000)),
-        TimeUnit::Nanoseconds => Found::Time(whole.div_euclid(1_000_000)),
+        TimeUnit::Milliseconds => TimeLookup::Time(whole),
+        TimeUnit::Microseconds => TimeLookup::Time(whole.div_euclid(1_000)),
+        TimeUnit::Nanoseconds => TimeLookup::Time(whole.div_euclid(1_000_000)),
         TimeUnit::Seconds => whole
             .checked_mul(1_000)
             .and_then(|ms| ms.checked_add(thousandths))
-            .map_or(Found::Beyond, Found::Time),
+            .map_or(TimeLookup::Beyond, TimeLookup::Time),
     }
 }
 
@@ -135,22 +139,22 @@ fn number(whole: i64, thousandths: i64, unit: TimeUnit) -> Found {
     clippy::cast_possible_truncation,
     reason = "the casts saturate, and the result is checked against the window"
 )]
-fn float(value: f64, unit: TimeUnit) -> Found {
+fn float(value: f64, unit: TimeUnit) -> TimeLookup {
     let whole = value.floor();
     number(whole as i64, ((value - whole) * 1_000.0) as i64, unit)
 }
 
-fn decimal(value: i128, one: i128, unit: TimeUnit) -> Found {
+fn decimal(value: i128, one: i128, unit: TimeUnit) -> TimeLookup {
     let thousandths = value.rem_euclid(one).saturating_mul(1_000) / one;
     match (value.div_euclid(one).try_into(), thousandths.try_into()) {
         (Ok(whole), Ok(thousandths)) => number(whole, thousandths, unit),
-        _ => Found::Beyond,
+        _ => TimeLookup::Beyond,
     }
 }
 
-fn text(value: &str, zone: &TimeZone) -> Found {
-    parse_time(value, zone).map_or(Found::Unreadable, |time| {
-        Found::Time(time.seconds * 1_000 + i64::from(time.nanos / 1_000_000))
+fn text(value: &str, zone: &TimeZone) -> TimeLookup {
+    parse_time(value, zone).map_or(TimeLookup::Unreadable, |time| {
+        TimeLookup::Time(time.seconds * 1_000 + i64::from(time.nanos / 1_000_000))
     })
 }
 

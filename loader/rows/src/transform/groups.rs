@@ -7,7 +7,7 @@ use arrow_array::{RecordBatch, UInt64Array};
 use arrow_schema::ArrowError;
 use arrow_select::take::take_record_batch;
 
-use super::Piece;
+use super::PushedBatch;
 use crate::partitioner::Assignment;
 
 /// The rows of one directory.
@@ -41,12 +41,12 @@ pub struct PartitionSpan {
 
 /// The origin of the rows.
 pub(super) struct Spans<'a> {
-    pieces: &'a [Piece],
+    pieces: &'a [PushedBatch],
     offsets: &'a [i64],
 }
 
 impl<'a> Spans<'a> {
-    pub(super) const fn new(pieces: &'a [Piece], offsets: &'a [i64]) -> Self {
+    pub(super) const fn new(pieces: &'a [PushedBatch], offsets: &'a [i64]) -> Self {
         Self { pieces, offsets }
     }
 }
@@ -107,18 +107,18 @@ fn in_order(batch: RecordBatch, runs: &[Range<usize>]) -> Result<RecordBatch, Ar
 }
 
 /// Consecutive rows of the same group.
-struct Run {
+struct RowRun {
     group: u32,
     rows: Range<usize>,
 }
 
-fn runs(group_of_row: &[u32], rows: Range<usize>) -> impl Iterator<Item = Run> {
+fn runs(group_of_row: &[u32], rows: Range<usize>) -> impl Iterator<Item = RowRun> {
     let mut start = rows.start;
     let groups = group_of_row.get(rows).unwrap_or_default();
     groups.chunk_by(PartialEq::eq).map(move |run| {
         let rows = start..start + run.len();
         start = rows.end;
-        Run {
+        RowRun {
             group: run.first().copied().unwrap_or(Assignment::REJECTED),
             rows,
         }
@@ -140,7 +140,7 @@ impl Group {
         rows: Range<usize>,
         assignment: &Assignment,
         offsets: &[i64],
-        (piece_index, piece): (usize, &Piece),
+        (piece_index, piece): (usize, &PushedBatch),
     ) {
         let times = assignment.event_time_ms.get(rows.clone());
         for time in times.unwrap_or_default().iter().flatten() {
@@ -169,7 +169,7 @@ impl Group {
     }
 
     /// Makes the piece's span the last.
-    fn begin_span(&mut self, piece: &Piece, offset: i64) {
+    fn begin_span(&mut self, piece: &PushedBatch, offset: i64) {
         let same =
             |span: &PartitionSpan| span.partition == piece.partition && span.topic == piece.topic;
         let span = match self.spans.iter().position(same) {

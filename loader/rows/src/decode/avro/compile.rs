@@ -12,8 +12,10 @@ use broker_avro::logical::Logical;
 use broker_avro::schema::{Field, Kind, Schema, Symbols, Type, TypeId};
 use broker_avro::to_json::quote;
 
-use super::program::{Destination, Fill, Items, Op, Program, RecordOp, Step, Target, Written};
-use super::scalar::{Meaning, scalar};
+use super::program::{
+    ColumnOp, DefaultFill, Destination, FieldStep, ItemsOp, Op, Program, RecordOp, WriterType,
+};
+use super::scalar::{LogicalKind, scalar};
 use crate::columns::avro::{TYPE_FIELD, is_among, member_names, root_records};
 use crate::columns::{Column, ColumnType, NumberUnit, TableSchema, VALUE};
 use crate::decode::leftovers::leftover_kind;
@@ -33,7 +35,7 @@ pub(super) struct Compiler<'a> {
 
 /// The writer's type of a value, and the reader's if there is a reader.
 #[derive(Clone, Copy)]
-struct Pair {
+struct TypePair {
     written: TypeId,
     read: Option<TypeId>,
 }
@@ -79,7 +81,7 @@ impl<'a> Compiler<'a> {
 
     fn row(&mut self, written: TypeId, table: &TableSchema) -> Result<RecordOp, String> {
         let read = self.reader.as_ref().map(|reader| reader.root());
-        let pair = self.resolve(Pair { written, read })?;
+        let pair = self.resolve(TypePair { written, read })?;
         let label = self.seen(pair).kind.label().to_owned();
         check_type(&label, table)?;
         let op = self.record(pair, &table.columns, "")?;
@@ -132,7 +134,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// Narrows the reader's type to the branch that takes the writer's, which is not a union.
-    fn resolve(&mut self, pair: Pair) -> Result<Pair, String> {
+    fn resolve(&mut self, pair: TypePair) -> Result<TypePair, String> {
         let (Some(reader), Some(read)) = (&self.reader, pair.read) else {
             return Ok(pair);
         };
@@ -143,31 +145,31 @@ impl<'a> Compiler<'a> {
                 "the reader's {} cannot read {written}",
                 reader.get(read)
             )),
-            read => Ok(Pair { read, ..pair }),
+            read => Ok(TypePair { read, ..pair }),
         }
     }
 
     /// The type as the columns see it: the reader's, or else the writer's.
-    fn seen(&self, pair: Pair) -> &Type {
+    fn seen(&self, pair: TypePair) -> &Type {
         self.read(pair)
             .unwrap_or_else(|| self.writer.get(pair.written))
     }
 
-    fn read(&self, pair: Pair) -> Option<&Type> {
+    fn read(&self, pair: TypePair) -> Option<&Type> {
         Some(self.reader.as_ref()?.get(pair.read?))
     }
 
-    fn written(&self, id: TypeId) -> Written {
+    fn written(&self, id: TypeId) -> WriterType {
         let schema = Arc::clone(&self.writer);
-        Written { schema, id }
+        WriterType { schema, id }
     }
 
-    fn value(&mut self, pair: Pair, column: &Column, path: &str) -> Op {
+    fn value(&mut self, pair: TypePair, column: &Column, path: &str) -> Op {
         self.try_value(pair, column, path)
             .unwrap_or_else(|why| Op::Refuse(why.into()))
     }
 
-    fn try_value(&mut self, pair: Pair, column: &Column, path: &str) -> Result<Op, String> {
+    fn try_value(&mut self, pair: TypePair, column: &Column, path: &str) -> Result<Op, String> {
         self.ops += 1;
         if self.ops > MAX_OPS {
             return Err(String::new());
@@ -187,7 +189,7 @@ impl<'a> Compiler<'a> {
             }
             let branch = |id: &TypeId| {
                 self.value(
-                    Pair {
+                    TypePair {
                         written: *id,
                         ..pair
                     },
@@ -198,7 +200,7 @@ impl<'a> Compiler<'a> {
             return Ok(Op::Union(branches.iter().map(branch).collect()));
         }
         let pair = self.resolve(pair)?;
-        let inner = |written: &TypeId, read: Option<&Type>| Pair {
+        let inner = |written: &TypeId, read: Option<&Type>| TypePair {
             written: *written,
             read: read.and_then(|read| match read.kind {
                 Kind::Array(inner) | Kind::Map(inner) => Some(inner),
@@ -237,20 +239,20 @@ impl<'a> Compiler<'a> {
     }
 
     /// The meaning of a value as its writer states it, or else as its reader does.
-    fn meaning(&self, pair: Pair) -> Option<Meaning> {
-        Meaning::of(&self.writer, pair.written)
-            .or_else(|| Meaning::of(self.reader.as_ref()?, pair.read?))
+    fn meaning(&self, pair: TypePair) -> Option<LogicalKind> {
+        LogicalKind::of(&self.writer, pair.written)
+            .or_else(|| LogicalKind::of(self.reader.as_ref()?, pair.read?))
     }
 
-    fn items(&mut self, pair: Pair, column: &Column, path: &str) -> Box<Items> {
-        Box::new(Items {
+    fn items(&mut self, pair: TypePair, column: &Column, path: &str) -> Box<ItemsOp> {
+        Box::new(ItemsOp {
             op: self.value(pair, column, &format!("{path}[]")),
             written: self.written(pair.written),
         })
     }
 
     /// Refuses the records of a union for a struct column, which could not tell them apart.
-    fn only_nulls(&self, pair: Pair, column: &Column) -> Op {
+    fn only_nulls(&self, pair: TypePair, column: &Column) -> Op {
         let why: Arc<str> =
             "a struct column cannot tell the records of a union apart; declare a union<…>".into();
         let branch = |id: &TypeId| match self.writer.get(*id).kind {
@@ -264,7 +266,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// Compiles a value into the field of a union column that is named after its type.
-    fn member(&mut self, pair: Pair, members: &[Column], path: &str) -> Result<Op, String> {
+    fn member(&mut self, pair: TypePair, members: &[Column], path: &str) -> Result<Op, String> {
         self.ops += members.len() / 16;
         let (short, long) = member_names(&self.seen(pair).kind);
         let named = |name: &str| {
@@ -283,11 +285,11 @@ impl<'a> Compiler<'a> {
             return Err("the union column requires another field".to_owned());
         }
         let op = self.value(pair, member, &format!("{path}.{}", member.name));
-        Ok(Op::Member(Box::new(Target { index, op })))
+        Ok(Op::Member(Box::new(ColumnOp { index, op })))
     }
 
     /// Returns true if the value, as the columns see it, may be one of several records.
-    fn has_several_records(&self, pair: Pair) -> bool {
+    fn has_several_records(&self, pair: TypePair) -> bool {
         let (schema, id) = self
             .reader
             .as_ref()
@@ -302,7 +304,7 @@ impl<'a> Compiler<'a> {
             .is_some()
     }
 
-    fn symbols(&mut self, written: &Symbols, pair: Pair) -> Op {
+    fn symbols(&mut self, written: &Symbols, pair: TypePair) -> Op {
         self.ops += written
             .all
             .iter()
@@ -331,7 +333,12 @@ impl<'a> Compiler<'a> {
         Op::Enum(written.all.iter().map(text).collect())
     }
 
-    fn record(&mut self, pair: Pair, columns: &[Column], prefix: &str) -> Result<RecordOp, String> {
+    fn record(
+        &mut self,
+        pair: TypePair,
+        columns: &[Column],
+        prefix: &str,
+    ) -> Result<RecordOp, String> {
         let (writer, reader) = (Arc::clone(&self.writer), self.reader.clone());
         let written = writer.get(pair.written);
         let read = reader
@@ -385,17 +392,17 @@ impl<'a> Compiler<'a> {
                 Some((field, Some(position))) => {
                     let read = read.map(|_| field.type_id);
                     if let Some(written) = written.get(*position).map(|field| field.type_id) {
-                        let op = self.value(Pair { written, read }, column, &path);
-                        destinations.insert(*position, Destination::Column(Target { index, op }));
+                        let op = self.value(TypePair { written, read }, column, &path);
+                        destinations.insert(*position, Destination::Column(ColumnOp { index, op }));
                     }
                 }
                 Some((field, None)) => absent.push((index, self.default(field, column, &path)?)),
                 None if key == TYPE_FIELD && column.column_type == ColumnType::String => {
                     let mut name = Vec::new();
                     put_bytes(&mut name, label.as_bytes());
-                    absent.push((index, Fill::Constant(name.into(), Op::String)));
+                    absent.push((index, DefaultFill::Constant(name.into(), Op::String)));
                 }
-                None if column.nullable => absent.push((index, Fill::Null)),
+                None if column.nullable => absent.push((index, DefaultFill::Null)),
                 None => {
                     return Err(format!(
                         "column `{path}` is required, but the record lacks it"
@@ -412,7 +419,7 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    fn step(&mut self, field: &Field, destination: Option<Destination>, prefix: &str) -> Step {
+    fn step(&mut self, field: &Field, destination: Option<Destination>, prefix: &str) -> FieldStep {
         let mut quoted = String::new();
         quote(&field.name, &mut quoted);
         let (counters, kind) = (
@@ -426,7 +433,7 @@ impl<'a> Compiler<'a> {
             }
             None => Destination::Leftover(counters.others(kind)),
         };
-        Step {
+        FieldStep {
             quoted: quoted.into(),
             written: self.written(field.type_id),
             destination,
@@ -434,9 +441,14 @@ impl<'a> Compiler<'a> {
     }
 
     /// Compiles the default of a reader's field, which is a value that the reader's own schema wrote.
-    fn default(&mut self, field: &Field, column: &Column, path: &str) -> Result<Fill, String> {
+    fn default(
+        &mut self,
+        field: &Field,
+        column: &Column,
+        path: &str,
+    ) -> Result<DefaultFill, String> {
         let Some(reader) = self.reader.clone() else {
-            return Ok(Fill::Null);
+            return Ok(DefaultFill::Null);
         };
         let bytes = reader
             .default_of(field)
@@ -445,9 +457,9 @@ impl<'a> Compiler<'a> {
         compiler.ops = self.ops + bytes.as_ref().map_or(0, Vec::len) / 64;
         compiler.units = std::mem::take(&mut self.units);
         let (written, read) = (field.type_id, None);
-        let op = compiler.value(Pair { written, read }, column, path);
+        let op = compiler.value(TypePair { written, read }, column, path);
         (self.ops, self.units) = (compiler.ops, compiler.units);
-        Ok(Fill::Constant(bytes.unwrap_or_default().into(), op))
+        Ok(DefaultFill::Constant(bytes.unwrap_or_default().into(), op))
     }
 }
 

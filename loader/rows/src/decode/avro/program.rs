@@ -25,19 +25,19 @@ pub(super) enum Op {
     Float,
     Double,
     String,
-    Bytes(Length),
-    Decimal(Length, AnyDecimal),
+    Bytes(FixedSize),
+    Decimal(FixedSize, AnyDecimal),
     Uuid,
     Duration,
     /// The text of each symbol, or the reason that it has none.
     Enum(Vec<Result<Box<str>, Arc<str>>>),
     Union(Vec<Self>),
     /// Fills one field of a union column.
-    Member(Box<Target>),
-    Array(Box<Items>),
-    Map(Box<Items>),
+    Member(Box<ColumnOp>),
+    Array(Box<ItemsOp>),
+    Map(Box<ItemsOp>),
     Record(RecordOp),
-    Json(Written),
+    Json(WriterType),
     /// The column cannot hold a value of this type, for this reason.
     Refuse(Arc<str>),
 }
@@ -51,44 +51,44 @@ pub(super) enum Rescale {
 }
 
 /// The size of a fixed; `None` for bytes, whose length precedes them.
-pub(super) type Length = Option<usize>;
+pub(super) type FixedSize = Option<usize>;
 
 /// A type whose values are skipped or printed as they were written.
 #[derive(Debug)]
-pub(super) struct Written {
+pub(super) struct WriterType {
     pub(super) schema: Arc<Schema>,
     pub(super) id: TypeId,
 }
 
 /// Reads the items of an array, or the values of a map.
 #[derive(Debug)]
-pub(super) struct Items {
+pub(super) struct ItemsOp {
     pub(super) op: Op,
-    pub(super) written: Written,
+    pub(super) written: WriterType,
 }
 
 /// Reads the fields of a record into the columns of a struct or a row.
 #[derive(Debug, Default)]
 pub(super) struct RecordOp {
     /// One step for each of the writer's fields.
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<FieldStep>,
     /// The positions of the columns that no step fills, and their values.
-    pub(super) absent: Vec<(usize, Fill)>,
+    pub(super) absent: Vec<(usize, DefaultFill)>,
     /// The row's type as a JSON string and the number of its counter, if only the rest column can tell it.
     pub(super) type_name: Option<(Box<str>, usize)>,
 }
 
 #[derive(Debug)]
-pub(super) struct Step {
+pub(super) struct FieldStep {
     /// The field's name as a JSON string, for the rest column.
     pub(super) quoted: Box<str>,
-    pub(super) written: Written,
+    pub(super) written: WriterType,
     pub(super) destination: Destination,
 }
 
 #[derive(Debug)]
 pub(super) enum Destination {
-    Column(Target),
+    Column(ColumnOp),
     /// No column takes the field; the counter with this number counts it.
     Leftover(usize),
     /// The reader allows only null here, which needs no column.
@@ -97,13 +97,13 @@ pub(super) enum Destination {
 
 /// The position of a column, and the operation that fills it.
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct ColumnOp {
     pub(super) index: usize,
     pub(super) op: Op,
 }
 
 #[derive(Debug)]
-pub(super) enum Fill {
+pub(super) enum DefaultFill {
     Null,
     /// A value in the binary encoding, and the operation that reads it.
     Constant(Box<[u8]>, Op),

@@ -9,7 +9,8 @@ use broker_avro::to_json;
 use uuid::Uuid;
 
 use super::program::{
-    Destination, Fill, Items, Length, Op, Program, RecordOp, Rescale, Target, Written,
+    ColumnOp, DefaultFill, Destination, FixedSize, ItemsOp, Op, Program, RecordOp, Rescale,
+    WriterType,
 };
 use crate::columns::avro::TYPE_FIELD;
 use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values};
@@ -19,7 +20,7 @@ use crate::untaken::Kind;
 
 /// The reason that a datum does not become a row.
 #[derive(Debug)]
-pub(super) enum Problem {
+pub(super) enum DatumError {
     /// The bytes are not a value of the writer schema.
     Malformed(Malformed),
     /// The value is sound, but its column cannot hold it.
@@ -28,28 +29,28 @@ pub(super) enum Problem {
     RowTooLarge,
 }
 
-type Done = Result<(), Problem>;
+type DatumResult = Result<(), DatumError>;
 
-impl From<Malformed> for Problem {
+impl From<Malformed> for DatumError {
     fn from(malformed: Malformed) -> Self {
         Self::Malformed(malformed)
     }
 }
 
-impl From<Fault> for Problem {
+impl From<Fault> for DatumError {
     fn from(_: Fault) -> Self {
         misfit("the column would grow beyond what one array may hold")
     }
 }
 
 #[cold]
-fn misfit(why: &str) -> Problem {
-    Problem::Misfit(why.into())
+fn misfit(why: &str) -> DatumError {
+    DatumError::Misfit(why.into())
 }
 
 /// The compiler chooses each operation for its column, so this indicates a bug.
 #[cold]
-fn other_column() -> Problem {
+fn other_column() -> DatumError {
     misfit("the column has another type than the decoder expects")
 }
 
@@ -59,7 +60,7 @@ pub(super) fn row(
     columns: &mut ObjectBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     let op = match program {
         Program::Record(op) => op,
         Program::Choice(choices) => chosen(choices, from)?,
@@ -71,9 +72,9 @@ pub(super) fn row(
 fn chosen<'c, T>(
     choices: &'c [Result<T, Arc<str>>],
     from: &mut Reader<'_>,
-) -> Result<&'c T, Problem> {
+) -> Result<&'c T, DatumError> {
     let choice = from.choice(choices)?.as_ref();
-    choice.map_err(|why| Problem::Misfit(Arc::clone(why)))
+    choice.map_err(|why| DatumError::Misfit(Arc::clone(why)))
 }
 
 fn record(
@@ -81,7 +82,7 @@ fn record(
     object: &mut ObjectBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     let rest_start = scratch.rest.len();
     if let Some((quoted, counter)) = &op.type_name {
         scratch.unknown_fields += 1;
@@ -92,7 +93,7 @@ fn record(
     for step in &op.steps {
         let leftover = scratch.rest.len();
         let done = match &step.destination {
-            Destination::Column(Target { index, op }) => {
+            Destination::Column(ColumnOp { index, op }) => {
                 let field = object.fields.get_mut(*index).ok_or_else(other_column)?;
                 member(op, &step.written, field, from, scratch)
             }
@@ -109,8 +110,8 @@ fn record(
     for (index, fill) in &op.absent {
         let field = object.fields.get_mut(*index).ok_or_else(other_column)?;
         match fill {
-            Fill::Null => field.column.push_null(),
-            Fill::Constant(bytes, op) => constant(bytes, op, &mut field.column, scratch)
+            DefaultFill::Null => field.column.push_null(),
+            DefaultFill::Constant(bytes, op) => constant(bytes, op, &mut field.column, scratch)
                 .inspect_err(|_| scratch.path.push(field.key.to_string()))?,
         }
     }
@@ -122,11 +123,11 @@ fn record(
 #[inline(always)]
 fn member(
     op: &Op,
-    written: &Written,
+    written: &WriterType,
     field: &mut FieldBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     value_or_rest(op, written, &mut field.column, from, scratch)?;
     if scratch.rounded > 0 {
         let rounded = std::mem::take(&mut scratch.rounded);
@@ -139,14 +140,14 @@ fn member(
 #[inline(always)]
 fn value_or_rest(
     op: &Op,
-    written: &Written,
+    written: &WriterType,
     column: &mut ColumnBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     let (left, mark) = (from.rest().len(), scratch.mark());
     match value(op, column, from, scratch) {
-        Err(Problem::Misfit(_)) if column.is_guessed => {
+        Err(DatumError::Misfit(_)) if column.is_guessed => {
             column.discard_misfit(mark, scratch);
             from.rewind_to(left);
             Ok(to_json::print(
@@ -161,8 +162,13 @@ fn value_or_rest(
 }
 
 /// Reads a field that no column takes. A null carries no information, and is neither kept nor counted.
-fn leave(written: &Written, counter: usize, from: &mut Reader<'_>, scratch: &mut Scratch) -> Done {
-    let Written { schema, id } = written;
+fn leave(
+    written: &WriterType,
+    counter: usize,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> DatumResult {
+    let WriterType { schema, id } = written;
     if took_null(written, from)? {
         return Ok(());
     }
@@ -176,7 +182,10 @@ fn leave(written: &Written, counter: usize, from: &mut Reader<'_>, scratch: &mut
 }
 
 /// Moves past the next value if it is null.
-fn took_null(Written { schema, id }: &Written, from: &mut Reader<'_>) -> Result<bool, Malformed> {
+fn took_null(
+    WriterType { schema, id }: &WriterType,
+    from: &mut Reader<'_>,
+) -> Result<bool, Malformed> {
     let mut after = from.clone();
     let id = match &schema.get(*id).kind {
         AvroKind::Union(branches) => after.choice(branches)?,
@@ -189,23 +198,28 @@ fn took_null(Written { schema, id }: &Written, from: &mut Reader<'_>) -> Result<
     Ok(is_null)
 }
 
-fn constant(bytes: &[u8], op: &Op, column: &mut ColumnBuilder, scratch: &mut Scratch) -> Done {
+fn constant(
+    bytes: &[u8],
+    op: &Op,
+    column: &mut ColumnBuilder,
+    scratch: &mut Scratch,
+) -> DatumResult {
     expand(bytes.len(), scratch)?;
     // The record never held this value, so nothing of it is left over.
     let mark = scratch.mark();
     nested(op, column, &mut Reader::new(bytes), scratch).map_err(|problem| match problem {
-        Problem::Malformed(why) => misfit(&format!("the reader's default: {why}")),
-        Problem::Misfit(why) => misfit(&format!("the reader's default: {why}")),
-        Problem::RowTooLarge => Problem::RowTooLarge,
+        DatumError::Malformed(why) => misfit(&format!("the reader's default: {why}")),
+        DatumError::Misfit(why) => misfit(&format!("the reader's default: {why}")),
+        DatumError::RowTooLarge => DatumError::RowTooLarge,
     })?;
     scratch.rewind_to(mark);
     Ok(())
 }
 
 #[inline]
-fn expand(bytes: usize, scratch: &mut Scratch) -> Done {
+fn expand(bytes: usize, scratch: &mut Scratch) -> DatumResult {
     let is_within = scratch.expansion.add(bytes);
-    is_within.then_some(()).ok_or(Problem::RowTooLarge)
+    is_within.then_some(()).ok_or(DatumError::RowTooLarge)
 }
 
 /// [`value`] as a call, for recursion.
@@ -215,7 +229,7 @@ fn nested(
     column: &mut ColumnBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     value(op, column, from, scratch)
 }
 
@@ -225,7 +239,7 @@ fn value(
     column: &mut ColumnBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     let op = match op {
         Op::Union(branches) => from.choice(branches)?,
         op => op,
@@ -260,7 +274,12 @@ fn value(
     Ok(())
 }
 
-fn uncommon(op: &Op, values: &mut Values, from: &mut Reader<'_>, scratch: &mut Scratch) -> Done {
+fn uncommon(
+    op: &Op,
+    values: &mut Values,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> DatumResult {
     match (op, values) {
         (Op::Record(op), Values::Struct(inner)) => record(op, &mut inner.object, from, scratch)?,
         (Op::Member(target), Values::Struct(inner)) => {
@@ -321,13 +340,13 @@ fn uncommon(op: &Op, values: &mut Values, from: &mut Reader<'_>, scratch: &mut S
             }
             inner.object.end_row();
         }
-        (Op::Refuse(why), _) => return Err(Problem::Misfit(Arc::clone(why))),
+        (Op::Refuse(why), _) => return Err(DatumError::Misfit(Arc::clone(why))),
         _ => return Err(other_column()),
     }
     Ok(())
 }
 
-fn bytes<'a>(length: Length, from: &mut Reader<'a>) -> Result<&'a [u8], Malformed> {
+fn bytes<'a>(length: FixedSize, from: &mut Reader<'a>) -> Result<&'a [u8], Malformed> {
     match length {
         Some(size) => from.fixed(size),
         None => from.bytes(),
@@ -335,11 +354,11 @@ fn bytes<'a>(length: Length, from: &mut Reader<'a>) -> Result<&'a [u8], Malforme
 }
 
 fn json(
-    written: &Written,
+    written: &WriterType,
     column: &mut ColumnBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     let mut text = std::mem::take(&mut scratch.unescaped);
     text.clear();
     to_json::print(&written.schema, written.id, from, &mut text)?;
@@ -358,11 +377,11 @@ fn json(
 }
 
 fn branch(
-    target: &Target,
+    target: &ColumnOp,
     members: &mut ObjectBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     for (index, field) in members.fields.iter_mut().enumerate() {
         if index != target.index {
             field.column.push_null();
@@ -388,11 +407,11 @@ fn name_leftover(object: usize, value: usize, key: &str, scratch: &mut Scratch) 
 }
 
 fn array(
-    items: &Items,
+    items: &ItemsOp,
     list: &mut ListBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     let (rest_start, mut passed) = (scratch.rest.len(), 0);
     from.items(|from| {
         expand(list.element_bytes, scratch)?;
@@ -406,18 +425,18 @@ fn array(
         } else {
             passed += 1;
         }
-        Done::Ok(())
+        DatumResult::Ok(())
     })?;
     scratch.rest.close(rest_start, ']');
     Ok(list.close_list()?)
 }
 
 fn map(
-    items: &Items,
+    items: &ItemsOp,
     entries: &mut MapBuilder,
     from: &mut Reader<'_>,
     scratch: &mut Scratch,
-) -> Done {
+) -> DatumResult {
     let rest_start = scratch.rest.len();
     from.items(|from| {
         expand(entries.list.element_bytes + OFFSET_BYTES, scratch)?;
@@ -432,7 +451,7 @@ fn map(
         )
         .inspect_err(|_| scratch.path.push("[]".to_owned()))?;
         name_leftover(rest_start, leftover, key, scratch);
-        Done::Ok(())
+        DatumResult::Ok(())
     })?;
     if entries.repeats_a_key() {
         return Err(misfit("the map has a key twice"));
@@ -441,7 +460,7 @@ fn map(
     Ok(entries.list.close_list()?)
 }
 
-fn rescaled(ticks: i64, rescale: Rescale) -> Result<i64, Problem> {
+fn rescaled(ticks: i64, rescale: Rescale) -> Result<i64, DatumError> {
     match rescale {
         Rescale::None => Ok(ticks),
         Rescale::Multiply(factor) => ticks.checked_mul(factor).ok_or_else(|| out_of_range(ticks)),
@@ -453,7 +472,7 @@ fn rescaled(ticks: i64, rescale: Rescale) -> Result<i64, Problem> {
 }
 
 #[cold]
-fn out_of_range(number: impl std::fmt::Display) -> Problem {
+fn out_of_range(number: impl std::fmt::Display) -> DatumError {
     misfit(&format!("{number} is out of the column's range"))
 }
 
@@ -461,7 +480,7 @@ fn out_of_range(number: impl std::fmt::Display) -> Problem {
     clippy::cast_possible_truncation,
     reason = "the casts back to integers detect rounding"
 )]
-fn integer(number: i64, values: &mut Values, scratch: &mut Scratch) -> Done {
+fn integer(number: i64, values: &mut Values, scratch: &mut Scratch) -> DatumResult {
     let narrow = || i32::try_from(number).map_err(|_| out_of_range(number));
     let in_day = |unit: Unit| (0..unit.per_day()).contains(&number);
     let mut note_rounding = |kept: i128| {
@@ -504,7 +523,7 @@ fn integer(number: i64, values: &mut Values, scratch: &mut Scratch) -> Done {
     clippy::cast_possible_truncation,
     reason = "the result is compared with the original"
 )]
-fn narrowed(wide: f64) -> Result<f32, Problem> {
+fn narrowed(wide: f64) -> Result<f32, DatumError> {
     let narrow = wide as f32;
     if f64::from(narrow) == wide || wide.is_nan() {
         return Ok(narrow);
@@ -513,7 +532,7 @@ fn narrowed(wide: f64) -> Result<f32, Problem> {
 }
 
 /// Converts a two's complement of any length exactly to a column's precision and scale.
-fn any_decimal(bytes: &[u8], written: AnyDecimal, column: (u8, u8)) -> Result<i128, Problem> {
+fn any_decimal(bytes: &[u8], written: AnyDecimal, column: (u8, u8)) -> Result<i128, DatumError> {
     let sign = bytes.first().ok_or(Malformed::Decimal)?.cast_signed() >> 7;
     let push = |value: i128, byte: &u8| Some(value.checked_mul(256)? | i128::from(*byte));
     let unscaled = bytes.iter().try_fold(i128::from(sign), push);
@@ -528,7 +547,7 @@ fn any_decimal(bytes: &[u8], written: AnyDecimal, column: (u8, u8)) -> Result<i1
 }
 
 #[cold]
-fn inexact((precision, scale): (u8, u8)) -> Problem {
+fn inexact((precision, scale): (u8, u8)) -> DatumError {
     misfit(&format!(
         "the value does not fit a decimal({precision},{scale}) exactly"
     ))
@@ -539,7 +558,7 @@ fn decimal(
     unscaled: i128,
     written_scale: u32,
     (precision, scale): (u8, u8),
-) -> Result<i128, Problem> {
+) -> Result<i128, DatumError> {
     let factor = 10_i128.checked_pow(written_scale.abs_diff(scale.into()));
     let value = match factor {
         _ if unscaled == 0 => Some(0),

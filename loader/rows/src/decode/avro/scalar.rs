@@ -9,7 +9,7 @@ use crate::columns::{ColumnType, NumberUnit};
 
 /// The logical type of a number or of bytes.
 #[derive(Clone, Copy)]
-pub(super) enum Meaning {
+pub(super) enum LogicalKind {
     Decimal(AnyDecimal),
     /// Any other logical type of the specification.
     Logical(Logical),
@@ -17,7 +17,7 @@ pub(super) enum Meaning {
     ConnectTime(Logical),
 }
 
-impl Meaning {
+impl LogicalKind {
     pub(super) fn of(schema: &Schema, id: TypeId) -> Option<Self> {
         let decimal = schema.decimal_of(id).map(Self::Decimal);
         decimal
@@ -30,13 +30,15 @@ impl Meaning {
 /// has none.
 pub(super) fn scalar(
     written: &Type,
-    meaning: Option<Meaning>,
+    meaning: Option<LogicalKind>,
     column: &ColumnType,
     unit: Option<NumberUnit>,
 ) -> Result<Op, String> {
     use ColumnType as C;
     let misfit = || match meaning {
-        Some(Meaning::ConnectTime(time)) => format!("a column of type {column} cannot hold {time}"),
+        Some(LogicalKind::ConnectTime(time)) => {
+            format!("a column of type {column} cannot hold {time}")
+        }
         _ => format!("a column of type {column} cannot hold {written}"),
     };
     let length = match written.kind {
@@ -53,10 +55,10 @@ pub(super) fn scalar(
         (Kind::Double, _, C::Float32 | C::Float64) => Op::Double,
         (
             Kind::Bytes | Kind::Fixed(..),
-            Some(Meaning::Decimal(digits)),
+            Some(LogicalKind::Decimal(digits)),
             C::Decimal { .. } | C::String,
         ) => Op::Decimal(length, digits),
-        (_, Some(Meaning::Decimal(digits)), C::Binary)
+        (_, Some(LogicalKind::Decimal(digits)), C::Binary)
             if unit.is_some_and(|unit| unit != NumberUnit::Scale(digits.scale)) =>
         {
             return Err(format!(
@@ -64,13 +66,13 @@ pub(super) fn scalar(
                 digits.scale
             ));
         }
-        (Kind::Fixed(..), Some(Meaning::Logical(Logical::Uuid)), C::String) => Op::Uuid,
-        (_, Some(Meaning::Logical(Logical::Duration)), C::Struct(_))
+        (Kind::Fixed(..), Some(LogicalKind::Logical(Logical::Uuid)), C::String) => Op::Uuid,
+        (_, Some(LogicalKind::Logical(Logical::Duration)), C::Struct(_))
             if *column == duration_type() =>
         {
             Op::Duration
         }
-        (Kind::String, Some(Meaning::Decimal(_)), _) => return Err(misfit()),
+        (Kind::String, Some(LogicalKind::Decimal(_)), _) => return Err(misfit()),
         (Kind::String, _, C::String | C::Binary) => Op::String,
         (Kind::Bytes, _, C::String) | (Kind::Bytes | Kind::Fixed(..), _, C::Binary) => {
             Op::Bytes(length)
@@ -81,7 +83,7 @@ pub(super) fn scalar(
 
 /// Returns the conversion of an integer with this meaning for a column. A plain integer counts in the column's unit.
 fn rescale(
-    meaning: Option<Meaning>,
+    meaning: Option<LogicalKind>,
     column: &ColumnType,
     unit: Option<NumberUnit>,
 ) -> Option<Rescale> {
@@ -102,9 +104,9 @@ fn rescale(
     };
     let (written, is_zone_free) = match meaning {
         None => return Some(Rescale::None),
-        Some(Meaning::Logical(logical)) => (logical, false),
-        Some(Meaning::ConnectTime(time)) => (time, true),
-        Some(Meaning::Decimal(_)) => return None,
+        Some(LogicalKind::Logical(logical)) => (logical, false),
+        Some(LogicalKind::ConnectTime(time)) => (time, true),
+        Some(LogicalKind::Decimal(_)) => return None,
     };
     let is_same_kind = |wanted: &Logical| match (written, wanted) {
         (Date, Date)

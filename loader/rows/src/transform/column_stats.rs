@@ -3,7 +3,7 @@
 use arrow_array::ArrayRef;
 use arrow_array::cast::AsArray;
 
-use super::Piece;
+use super::PushedBatch;
 use crate::columns::Column;
 use crate::partitioner::Assignment;
 use crate::untaken::{Kind, Untaken};
@@ -13,18 +13,18 @@ const SHOWN: usize = 40;
 
 /// The findings in all rows of a task so far.
 #[derive(Debug, Default)]
-pub(super) struct RowAudit {
+pub(super) struct ColumnStats {
     times: Untaken,
     /// True for each column that some row has filled; empty before the first row.
     filled: Vec<bool>,
 }
 
 /// The rows of one drain, in input order.
-pub(super) struct Decoded<'a> {
+pub(super) struct DecodedRows<'a> {
     pub(super) schema: &'a [Column],
     pub(super) columns: &'a [ArrayRef],
     pub(super) assignment: &'a Assignment,
-    pub(super) pieces: &'a [Piece],
+    pub(super) pieces: &'a [PushedBatch],
     pub(super) offsets: &'a [i64],
 }
 
@@ -33,7 +33,7 @@ pub(super) fn record_name(topic: &str, partition: i32, offset: i64) -> String {
     format!("{topic}-{partition}@{offset}")
 }
 
-impl Decoded<'_> {
+impl DecodedRows<'_> {
     fn name_of(&self, row: usize) -> Option<String> {
         let index = self.pieces.partition_point(|piece| piece.rows.end <= row);
         let piece = self.pieces.get(index)?;
@@ -49,7 +49,7 @@ impl Decoded<'_> {
     }
 }
 
-impl RowAudit {
+impl ColumnStats {
     /// Notes which columns have values in rows that are kept.
     pub(super) fn note_filled(&mut self, columns: &[ArrayRef]) {
         if columns.iter().all(|column| column.is_empty()) {
@@ -62,7 +62,7 @@ impl RowAudit {
     }
 
     /// Counts unparsable times and rows without a time.
-    pub(super) fn note_times(&mut self, rows: &Decoded<'_>) {
+    pub(super) fn note_times(&mut self, rows: &DecodedRows<'_>) {
         for &(row, index) in &rows.assignment.unreadable {
             let Some(column) = rows.schema.get(index).filter(|_| rows.is_kept(row)) else {
                 continue;
