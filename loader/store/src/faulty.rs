@@ -217,18 +217,18 @@ impl Rule {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FaultState {
     rules: Vec<Rule>,
     calls: Vec<Call>,
 }
 
-type Shared = Arc<Mutex<State>>;
+type FaultInjector = Arc<Mutex<FaultState>>;
 
 /// A [`Store`] wrapper that applies [`Rule`]s. Clones share the rules and the recorded calls.
 #[derive(Clone, Debug)]
 pub struct FaultyStore {
     inner: Arc<dyn Store>,
-    state: Shared,
+    state: FaultInjector,
     patience: Patience,
     remote: bool,
 }
@@ -271,7 +271,7 @@ impl FaultyStore {
         self.lock().calls.clone()
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, FaultState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -290,7 +290,7 @@ impl FaultyStore {
     }
 }
 
-fn strike(state: &Shared, call: &Call) -> Option<Fault> {
+fn strike(state: &FaultInjector, call: &Call) -> Option<Fault> {
     let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
     state.calls.push(call.clone());
     let mut fault = None;
@@ -329,7 +329,7 @@ fn lost(call: Call) -> Error {
 }
 
 async fn obey<T>(
-    state: &Shared,
+    state: &FaultInjector,
     call: Call,
     real: impl Future<Output = Result<T>> + Send,
 ) -> Result<T> {
@@ -449,7 +449,7 @@ impl Store for FaultyStore {
 struct FaultyWriter {
     inner: Box<dyn FileWriter>,
     path: StorePath,
-    state: Shared,
+    state: FaultInjector,
     broken: bool,
 }
 

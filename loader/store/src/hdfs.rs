@@ -32,16 +32,16 @@ mod site;
 mod tokens;
 mod writer;
 
-use clients::Settings;
+use clients::ClientSettings;
 use errors::{Failure, Request};
-use namenodes::{Link, NameNodes};
+use namenodes::{ActiveNameNode, NameNodes};
 pub use quota::{Quota, Usage};
 use writer::HdfsWriter;
 
 /// One HDFS: a NameNode, or a name service with several.
 #[derive(Debug)]
 pub struct HdfsStore {
-    settings: Arc<Settings>,
+    settings: Arc<ClientSettings>,
     namenodes: Arc<NameNodes>,
     /// Set once a file has shown that the erasure coding policy is not XOR.
     policy_checked: AtomicBool,
@@ -62,7 +62,11 @@ impl HdfsStore {
         let (config, location) = (config.clone(), location.to_owned());
         let authority = authority.map(str::to_owned);
         blocking(Operation::Open, &StorePath::root(), move || {
-            let settings = Arc::new(Settings::load(&location, authority.as_deref(), &config)?);
+            let settings = Arc::new(ClientSettings::load(
+                &location,
+                authority.as_deref(),
+                &config,
+            )?);
             let namenodes = NameNodes::new(Arc::clone(&settings)).map_err(|failure| {
                 if let Failure::Hdfs(error) = failure {
                     return Error::Location {
@@ -153,7 +157,7 @@ impl HdfsStore {
         Answer: Future<Output = Result<T, HdfsError>> + Send,
     {
         let request = &request;
-        let limited = |link: Arc<Link>| async move {
+        let limited = |link: Arc<ActiveNameNode>| async move {
             self.namenodes
                 .limited(&link, Box::pin(request(link.client.clone())))
                 .await
@@ -191,7 +195,7 @@ impl HdfsStore {
     /// Lists a directory one page (1,000 entries by default) at a time. The timeout applies to each.
     async fn statuses(
         &self,
-        link: Arc<Link>,
+        link: Arc<ActiveNameNode>,
         directory: &StorePath,
     ) -> Result<Vec<FileStatus>, Failure> {
         let pages = link.client.list_status_iter(directory.as_str(), false);
@@ -209,7 +213,7 @@ impl HdfsStore {
     /// Reads a range. The outer error is the NameNode's, and the inner one that of the `DataNodes`.
     async fn fetch(
         &self,
-        link: Arc<Link>,
+        link: Arc<ActiveNameNode>,
         file: &StorePath,
         range: Range<u64>,
     ) -> Result<Result<Bytes, Failure>, Failure> {

@@ -30,7 +30,7 @@ mod hdfs;
 mod local;
 mod location;
 mod path;
-mod patience;
+mod retry;
 mod stores;
 
 #[cfg(any(test, feature = "conformance"))]
@@ -43,7 +43,7 @@ pub use error::{Cause, Error, ErrorKind, Operation, Result, chain};
 pub use hdfs::{HdfsStore, Quota, Usage};
 pub use local::LocalStore;
 pub use path::{InvalidStorePath, StorePath};
-pub use patience::{Patience, Tries};
+pub use retry::{Patience, Tries};
 pub use stores::Stores;
 
 /// The kind of an entry.

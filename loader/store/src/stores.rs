@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 
 use crate::location::{self, Location};
-use crate::patience::PatientStore;
+use crate::retry::RetryingStore;
 use crate::{HdfsStore, LocalStore, Result, Store, StoreConfig, StorePath};
 
 /// The stores of one configuration. Locations on the same HDFS share its connections and its log-in.
@@ -46,7 +46,7 @@ impl Stores {
             Location::Hdfs { authority, path } => {
                 let store = Arc::new(self.cluster(location, authority).await?);
                 (
-                    Arc::new(PatientStore::new(store, self.config.patience.clone())),
+                    Arc::new(RetryingStore::new(store, self.config.patience.clone())),
                     path,
                 )
             }

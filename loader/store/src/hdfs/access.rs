@@ -31,7 +31,7 @@ const FETCH_TOKEN: &str = "fetch a new delegation token for this cluster, or uns
      to use a Kerberos ticket";
 
 #[derive(Debug)]
-enum Proof {
+enum AuthMethod {
     /// The cluster believes the user's name.
     Name,
     /// A delegation token for this service.
@@ -45,19 +45,19 @@ enum Proof {
 
 /// The proof of identity, and the successes that rule a mistake out.
 #[derive(Debug)]
-pub(super) struct Access {
-    proof: Proof,
+pub(super) struct Authentication {
+    proof: AuthMethod,
     admitted: AtomicBool,
     /// Set while the configuration may lack the protection that the `DataNodes` demand.
     may_lack_protection: AtomicBool,
 }
 
-impl Access {
+impl Authentication {
     /// Prefers a token, because a container has one but not the keytab. It reads files and resolves names.
     pub(super) fn choose(conf: &HadoopConf, cluster: &Cluster, login: &Login) -> Result<Self> {
         let proof = match conf.uses_kerberos() {
             true => Self::secure_proof(cluster, login)?,
-            false => Proof::Name,
+            false => AuthMethod::Name,
         };
         Ok(Self {
             proof,
@@ -66,7 +66,7 @@ impl Access {
         })
     }
 
-    fn secure_proof(cluster: &Cluster, login: &Login) -> Result<Proof> {
+    fn secure_proof(cluster: &Cluster, login: &Login) -> Result<AuthMethod> {
         let file = std::env::var_os(TOKEN_FILE).filter(|file| !file.is_empty());
         let read = |file: PathBuf| {
             tokens::services(&file).map_err(|reason| Error::Authentication {
@@ -85,8 +85,8 @@ impl Access {
                 None => tokens::service_of(services, &cluster.authority),
             });
         Ok(match found {
-            Some(service) => Proof::Token(service.clone()),
-            None => Proof::Kerberos {
+            Some(service) => AuthMethod::Token(service.clone()),
+            None => AuthMethod::Kerberos {
                 login: login.clone(),
                 others: services,
             },
@@ -96,20 +96,20 @@ impl Access {
     /// The service of the token in use.
     pub(super) fn token(&self) -> Option<&str> {
         match &self.proof {
-            Proof::Token(service) => Some(service),
-            Proof::Name | Proof::Kerberos { .. } => None,
+            AuthMethod::Token(service) => Some(service),
+            AuthMethod::Name | AuthMethod::Kerberos { .. } => None,
         }
     }
 
     pub(super) const fn uses_kerberos(&self) -> bool {
-        matches!(self.proof, Proof::Kerberos { .. })
+        matches!(self.proof, AuthMethod::Kerberos { .. })
     }
 
     /// The identity for a new client. It reads the keytab.
     pub(super) fn identity(&self) -> Result<Identity, Failure> {
         match &self.proof {
-            Proof::Kerberos { login, .. } => login.identity().map_err(Failure::Kerberos),
-            Proof::Name | Proof::Token(_) => Ok(Identity::default()),
+            AuthMethod::Kerberos { login, .. } => login.identity().map_err(Failure::Kerberos),
+            AuthMethod::Name | AuthMethod::Token(_) => Ok(Identity::default()),
         }
     }
 
@@ -151,7 +151,7 @@ impl Access {
         let is_dropped = matches!(error, HdfsError::IOError(error) if error.kind() != ErrorKind::ConnectionRefused);
         if is_first
             && is_dropped
-            && matches!(self.proof, Proof::Name)
+            && matches!(self.proof, AuthMethod::Name)
             && demands_kerberos(namenode).await
         {
             let problem = "the namenode demands Kerberos, but hadoop.security.authentication is not kerberos here";
@@ -161,7 +161,7 @@ impl Access {
     }
 
     async fn explain_ticket(&self, status: Status) -> Failure {
-        let Proof::Kerberos { login, others } = &self.proof else {
+        let AuthMethod::Kerberos { login, others } = &self.proof else {
             // hdfs-native turns to Kerberos in the last minute of a token's life, and for a key server.
             let problem =
                 "the delegation token has expired, or an encryption zone needs a Kerberos ticket";

@@ -4,26 +4,26 @@ use std::time::Duration;
 
 use hdfs_native::{Client, ClientBuilder, WriteOptions};
 
-use super::access::Access;
-use super::conf::{Cluster, HadoopConf, KEY_PROVIDER, Route};
+use super::access::Authentication;
+use super::conf::{Cluster, HadoopConf, KEY_PROVIDER, NameNodeGroup};
 use super::errors::Failure;
-use super::modes::Modes;
+use super::modes::UmaskChooser;
 use crate::{Result, StoreConfig};
 
 /// The settings of a store.
 #[derive(Debug)]
-pub(super) struct Settings {
+pub(super) struct ClientSettings {
     conf: HadoopConf,
     pub(super) cluster: Cluster,
-    pub(super) access: Access,
+    pub(super) access: Authentication,
     user: Option<String>,
     pub(super) timeout: Duration,
-    pub(super) modes: Modes,
+    pub(super) modes: UmaskChooser,
     replication: Option<u32>,
     block_size: Option<u64>,
 }
 
-impl Settings {
+impl ClientSettings {
     pub(super) fn load(
         location: &str,
         authority: Option<&str>,
@@ -32,11 +32,11 @@ impl Settings {
         let conf = HadoopConf::load(config)?;
         let cluster = conf.cluster(location, authority)?;
         Ok(Self {
-            access: Access::choose(&conf, &cluster, &config.login)?,
+            access: Authentication::choose(&conf, &cluster, &config.login)?,
             cluster,
             user: config.hadoop_user.clone(),
             timeout: config.operation_timeout,
-            modes: Modes::new(conf.umask()?, conf.acls_decide()),
+            modes: UmaskChooser::new(conf.umask()?, conf.acls_decide()),
             replication: conf.replication()?,
             block_size: conf.block_size()?,
             conf,
@@ -44,7 +44,7 @@ impl Settings {
     }
 
     /// Creates a client. This may wait for the KDC, but does not connect to a NameNode.
-    pub(super) fn client(&self, route: Route) -> Result<Client, Failure> {
+    pub(super) fn client(&self, route: NameNodeGroup) -> Result<Client, Failure> {
         let mut properties = self.conf.for_client(&self.cluster, route);
         if properties.contains_key(KEY_PROVIDER) {
             // The key server's client takes the process's provider. The call fails if that is set already.

@@ -13,7 +13,7 @@ use crate::{Error, Result, StoreConfig};
 const REPLACE_POLICY: &str = "dfs.client.block.write.replace-datanode-on-failure.policy";
 const REPLACE_BEST_EFFORT: &str = "dfs.client.block.write.replace-datanode-on-failure.best-effort";
 const FAILOVER_MAX_ATTEMPTS: &str = "dfs.client.failover.max.attempts";
-const FAILOVER_LONGEST_PAUSE: &str = "dfs.client.failover.sleep.max.millis";
+const FAILOVER_MAX_BACKOFF: &str = "dfs.client.failover.sleep.max.millis";
 const FAILOVER_RESOLVE: &str = "dfs.client.failover.resolve-needed";
 
 /// The address of the key server for encryption zones.
@@ -64,7 +64,7 @@ impl Cluster {
 
 /// The `NameNodes` that one client talks to.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Route {
+pub(crate) enum NameNodeGroup {
     /// This one, without retries.
     Only(usize),
     /// All of them in turn, starting with this one.
@@ -215,7 +215,11 @@ impl HadoopConf {
     }
 
     /// The whole configuration for hdfs-native, in the one spelling that it understands.
-    pub(crate) fn for_client(&self, cluster: &Cluster, route: Route) -> HashMap<String, String> {
+    pub(crate) fn for_client(
+        &self,
+        cluster: &Cluster,
+        route: NameNodeGroup,
+    ) -> HashMap<String, String> {
         let set = self
             .properties
             .iter()
@@ -233,8 +237,8 @@ impl HadoopConf {
                 !(key.starts_with("dfs.client.failover.") && key.ends_with(&suffix))
             });
             let (first, count) = match route {
-                Route::Only(index) => (index, 1),
-                Route::From(index) => (index, cluster.count()),
+                NameNodeGroup::Only(index) => (index, 1),
+                NameNodeGroup::From(index) => (index, cluster.count()),
             };
             let ids = cluster.namenodes.iter().map(|(id, _)| &**id);
             let ids: Vec<&str> = ids.cycle().skip(first).take(count).collect();
@@ -251,7 +255,7 @@ impl HadoopConf {
     }
 
     /// Returns defaults for hdfs-native for keys that the files do not set, and the retries of `route`.
-    fn overrides(&self, cluster: &Cluster, route: Route) -> Vec<(String, String)> {
+    fn overrides(&self, cluster: &Cluster, route: NameNodeGroup) -> Vec<(String, String)> {
         // A single NameNode is retried after 1 s and 2 s, then counts as unreachable.
         let defaults = [
             (REPLACE_POLICY, "NEVER"),
@@ -267,11 +271,11 @@ impl HadoopConf {
         if cluster.has_several() {
             // Two rounds a second for about 30 s outlast a failover.
             let attempts = match route {
-                Route::Only(_) => 0,
-                Route::From(_) => cluster.count().saturating_mul(60),
+                NameNodeGroup::Only(_) => 0,
+                NameNodeGroup::From(_) => cluster.count().saturating_mul(60),
             };
             overrides.push((FAILOVER_MAX_ATTEMPTS.to_owned(), attempts.to_string()));
-            overrides.push((FAILOVER_LONGEST_PAUSE.to_owned(), "500".to_owned()));
+            overrides.push((FAILOVER_MAX_BACKOFF.to_owned(), "500".to_owned()));
         }
         overrides
     }
@@ -444,15 +448,20 @@ mod tests {
             let cluster = conf.cluster("test", Some("ns1")).unwrap();
             conf.overrides(&cluster, route).into_iter().collect()
         };
-        let open = get(&conf(&[]), Route::From(0));
+        let open = get(&conf(&[]), NameNodeGroup::From(0));
         assert_eq!(open[REPLACE_POLICY], "NEVER");
         assert_eq!(open[FAILOVER_MAX_ATTEMPTS], "2");
         let set = conf(&[(REPLACE_POLICY, "ALWAYS"), (FAILOVER_MAX_ATTEMPTS, "9")]);
         assert_eq!(
-            get(&set, Route::From(0)).into_keys().collect::<Vec<_>>(),
+            get(&set, NameNodeGroup::From(0))
+                .into_keys()
+                .collect::<Vec<_>>(),
             [REPLACE_BEST_EFFORT]
         );
-        assert_eq!(get(&conf(HA), Route::Only(1))[FAILOVER_MAX_ATTEMPTS], "0");
+        assert_eq!(
+            get(&conf(HA), NameNodeGroup::Only(1))[FAILOVER_MAX_ATTEMPTS],
+            "0"
+        );
     }
 
     #[test]
@@ -460,7 +469,10 @@ mod tests {
         const PROVIDER: &str = "dfs.client.failover.proxy.provider.ns1";
         let conf = conf(&[HA, &[(PROVIDER, "ObserverReadProxyProvider")]].concat());
         let cluster = conf.cluster("test", None).unwrap();
-        for (route, ids) in [(Route::Only(1), "b"), (Route::From(1), "b,a")] {
+        for (route, ids) in [
+            (NameNodeGroup::Only(1), "b"),
+            (NameNodeGroup::From(1), "b,a"),
+        ] {
             let all = conf.for_client(&cluster, route);
             assert_eq!(all["dfs.ha.namenodes.ns1"], ids);
             assert!(!all.contains_key(PROVIDER));
@@ -477,7 +489,7 @@ mod tests {
             ("dfs.data.transfer.protection", ""),
             (AUTHENTICATION, "SIMPLE"),
         ]);
-        let all = conf.for_client(&conf.cluster("test", None).unwrap(), Route::From(0));
+        let all = conf.for_client(&conf.cluster("test", None).unwrap(), NameNodeGroup::From(0));
         assert_eq!(all["dfs.ha.namenodes.ns1"], "a,b");
         assert_eq!(all["dfs.namenode.rpc-address.ns1.a"], "h1:8020");
         assert_eq!(all["dfs.namenode.rpc-address.ns1.b"], "h2:9000");

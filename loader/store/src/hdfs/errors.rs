@@ -59,7 +59,7 @@ pub(super) struct Request<'a> {
 /// The NameNode's message, without its stack trace.
 #[derive(Debug, thiserror::Error)]
 #[error("{message} ({class})")]
-struct Remote {
+struct RemoteException {
     class: String,
     message: String,
 }
@@ -74,7 +74,7 @@ struct NoAnswer {
 /// An error in a data transfer with a DataNode.
 #[derive(Debug, thiserror::Error)]
 #[error("data transfer failed: {0}")]
-struct Transfer(String);
+struct TransferError(String);
 
 /// Strips the DataNode details that hdfs-native appends, and logs them at debug level.
 fn in_short(text: &str) -> String {
@@ -97,7 +97,7 @@ pub(super) fn simple_name(class: &str) -> &str {
 fn remote(class: &str, trace: &str) -> Cause {
     tracing::debug!(class, trace, "the namenode rejected a request");
     let (class, message) = (simple_name(class).to_owned(), first_line(trace).to_owned());
-    Box::new(Remote { class, message })
+    Box::new(RemoteException { class, message })
 }
 
 /// Returns true if the connection was never established, so the request cannot have been executed.
@@ -226,7 +226,7 @@ impl Request<'_> {
                 path: path.to_string(),
                 reason,
             },
-            HdfsError::DataTransferError(text) => self.io(Box::new(Transfer(in_short(&text)))),
+            HdfsError::DataTransferError(text) => self.io(Box::new(TransferError(in_short(&text)))),
             HdfsError::UnsupportedErasureCodingPolicy(policy) => {
                 self.unsupported(format!("its erasure coding policy ({policy})"))
             }

@@ -13,11 +13,11 @@ use super::errors::simple_name;
 use crate::StorePath;
 
 /// The maximum number of cached directories.
-const MOST_KNOWN: usize = 4_096;
+const MAX_KNOWN: usize = 4_096;
 
 /// Chooses the umask for each new path.
 #[derive(Debug)]
-pub(super) struct Modes {
+pub(super) struct UmaskChooser {
     umask: u32,
     acls_decide: bool,
     /// Directories without a default ACL. The opposite is never cached: after an ACL is removed, new files
@@ -25,7 +25,7 @@ pub(super) struct Modes {
     plain: Mutex<BTreeSet<StorePath>>,
 }
 
-impl Modes {
+impl UmaskChooser {
     pub(super) fn new(umask: u32, acls_decide: bool) -> Self {
         Self {
             umask,
@@ -80,7 +80,7 @@ impl Modes {
 
     fn remember(&self, directory: StorePath) {
         let mut plain = self.plain();
-        if plain.len() >= MOST_KNOWN {
+        if plain.len() >= MAX_KNOWN {
             plain.clear();
         }
         plain.insert(directory);

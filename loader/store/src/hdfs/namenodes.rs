@@ -12,8 +12,8 @@ use futures::stream::FuturesUnordered;
 use hdfs_native::{Client, HdfsError};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::clients::Settings;
-use super::conf::Route;
+use super::clients::ClientSettings;
+use super::conf::NameNodeGroup;
 use super::errors::{Failure, first_line, simple_name};
 
 /// The age of a request at which the other `NameNodes` are asked.
@@ -21,15 +21,15 @@ const SUSPICION: Duration = Duration::from_secs(1);
 /// The time for a response once another NameNode is active. An open file moves there by itself within it.
 const GRACE: Duration = Duration::from_secs(2);
 /// The pause between two questions to a NameNode that is not active.
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The wait for a failover while every NameNode is down or a standby.
 const FAILOVER: Duration = Duration::from_secs(30);
 /// The number of `NameNodes` that one request may be sent to in turn.
-const MOST_TURNS: usize = 4;
+const MAX_TURNS: usize = 4;
 
 /// The connections to the NameNode that was active last.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct ActiveNameNode {
     index: usize,
     /// Talks to this NameNode only, so that no observer serves a stale read.
     pub(super) client: Client,
@@ -40,8 +40,8 @@ pub(super) struct Link {
 /// The `NameNodes` of one store.
 #[derive(Debug)]
 pub(super) struct NameNodes {
-    settings: Arc<Settings>,
-    current: Mutex<Option<Arc<Link>>>,
+    settings: Arc<ClientSettings>,
+    current: Mutex<Option<Arc<ActiveNameNode>>>,
     /// Held by the one request that looks for the active NameNode.
     searching: tokio::sync::Mutex<()>,
     /// Held by the one slow request that asks the other `NameNodes`.
@@ -49,7 +49,7 @@ pub(super) struct NameNodes {
 }
 
 /// The last answer of each NameNode that is not active.
-type Answers = Mutex<Vec<Option<String>>>;
+type StandbyResponses = Mutex<Vec<Option<String>>>;
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -57,9 +57,9 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl NameNodes {
     /// Checks that a client can be made. It blocks, but does not connect.
-    pub(super) fn new(settings: Arc<Settings>) -> Result<Self, Failure> {
-        let client = settings.client(Route::From(0))?;
-        let only = (!settings.cluster.has_several()).then(|| Link::single(client));
+    pub(super) fn new(settings: Arc<ClientSettings>) -> Result<Self, Failure> {
+        let client = settings.client(NameNodeGroup::From(0))?;
+        let only = (!settings.cluster.has_several()).then(|| ActiveNameNode::single(client));
         Ok(Self {
             settings,
             current: Mutex::new(only),
@@ -68,12 +68,12 @@ impl NameNodes {
         })
     }
 
-    pub(super) fn settings(&self) -> &Settings {
+    pub(super) fn settings(&self) -> &ClientSettings {
         &self.settings
     }
 
     /// `host:port` of the link's NameNode.
-    pub(super) fn address(&self, link: &Link) -> &str {
+    pub(super) fn address(&self, link: &ActiveNameNode) -> &str {
         self.settings.cluster.namenode(link.index)
     }
 
@@ -82,7 +82,7 @@ impl NameNodes {
     pub(super) async fn run<T, Answer>(
         &self,
         changes: bool,
-        request: impl Fn(Arc<Link>) -> Answer + Send + Sync,
+        request: impl Fn(Arc<ActiveNameNode>) -> Answer + Send + Sync,
     ) -> Result<T, Failure>
     where
         Answer: Future<Output = Result<T, Failure>> + Send,
@@ -104,7 +104,7 @@ impl NameNodes {
             if is_gone || matches!(failure, Failure::NoAnswer(_) | Failure::Kerberos(_)) {
                 locked(&self.current).take_if(|current| Arc::ptr_eq(current, &link));
             }
-            if !is_gone || changes && failure.was_lost() || turns == MOST_TURNS {
+            if !is_gone || changes && failure.was_lost() || turns == MAX_TURNS {
                 return Err(failure);
             }
             turns += 1;
@@ -114,7 +114,7 @@ impl NameNodes {
     /// Waits for one call until the timeout, or until another NameNode has taken over.
     pub(super) async fn limited<T>(
         &self,
-        link: &Link,
+        link: &ActiveNameNode,
         call: impl Future<Output = Result<T, HdfsError>> + Send,
     ) -> Result<T, Failure> {
         let limit = self.settings.timeout;
@@ -134,17 +134,17 @@ impl NameNodes {
         }
     }
 
-    fn current(&self) -> Option<Arc<Link>> {
+    fn current(&self) -> Option<Arc<ActiveNameNode>> {
         locked(&self.current).clone()
     }
 
-    fn adopt(&self, link: Arc<Link>) -> Arc<Link> {
+    fn adopt(&self, link: Arc<ActiveNameNode>) -> Arc<ActiveNameNode> {
         tracing::debug!(namenode = self.address(&link), "using this namenode");
         *locked(&self.current) = Some(Arc::clone(&link));
         link
     }
 
-    async fn link(&self) -> Result<Arc<Link>, Failure> {
+    async fn link(&self) -> Result<Arc<ActiveNameNode>, Failure> {
         if let Some(link) = self.current() {
             return Ok(link);
         }
@@ -156,13 +156,15 @@ impl NameNodes {
             None if self.settings.cluster.has_several() => {
                 Ok(self.adopt(self.search(begun).await?))
             }
-            None => Ok(self.adopt(Link::single(self.client(Route::From(0)).await?))),
+            None => Ok(self.adopt(ActiveNameNode::single(
+                self.client(NameNodeGroup::From(0)).await?,
+            ))),
         }
     }
 
     /// Asks all `NameNodes` until one is active. A silent one is given the whole timeout, because it may be an
     /// active one that pauses or is about to be replaced.
-    async fn search(&self, begun: Instant) -> Result<Arc<Link>, Failure> {
+    async fn search(&self, begun: Instant) -> Result<Arc<ActiveNameNode>, Failure> {
         let cluster = &self.settings.cluster;
         let answers = Mutex::new(vec![None; cluster.count()]);
         let asking = (0..cluster.count()).map(|index| self.once_active(index, &answers));
@@ -201,7 +203,7 @@ impl NameNodes {
     }
 
     /// Waits until another NameNode than that of `link` is active, possibly forever.
-    async fn successor(&self, link: &Link) -> Arc<Link> {
+    async fn successor(&self, link: &ActiveNameNode) -> Arc<ActiveNameNode> {
         let _alone = self.watching.lock().await;
         let count = self.settings.cluster.count();
         let answers = Mutex::new(vec![None; count]);
@@ -223,9 +225,13 @@ impl NameNodes {
     }
 
     /// Asks one NameNode until it is active. Fails if this client cannot authenticate to it.
-    async fn once_active(&self, index: usize, answers: &Answers) -> Result<Arc<Link>, Failure> {
+    async fn once_active(
+        &self,
+        index: usize,
+        answers: &StandbyResponses,
+    ) -> Result<Arc<ActiveNameNode>, Failure> {
         let (access, address) = (&self.settings.access, self.settings.cluster.namenode(index));
-        let client = self.client(Route::Only(index)).await?;
+        let client = self.client(NameNodeGroup::Only(index)).await?;
         // An observer serves reads, so the question is a change: one that fails, because the root is not a file.
         while let Err(error) = client.recover_lease("/").await {
             let answer = match access.explain(Failure::Hdfs(error), address).await {
@@ -242,24 +248,24 @@ impl NameNodes {
             if let Some(slot) = locked(answers).get_mut(index) {
                 *slot = Some(answer);
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
-        let writing = self.client(Route::From(index)).await?;
-        Ok(Arc::new(Link {
+        let writing = self.client(NameNodeGroup::From(index)).await?;
+        Ok(Arc::new(ActiveNameNode {
             index,
             client,
             writing,
         }))
     }
 
-    async fn client(&self, route: Route) -> Result<Client, Failure> {
+    async fn client(&self, route: NameNodeGroup) -> Result<Client, Failure> {
         let settings = Arc::clone(&self.settings);
         let made = tokio::task::spawn_blocking(move || settings.client(route)).await;
         made.map_err(|error| Failure::NotAccepted(error.to_string()))?
     }
 }
 
-impl Link {
+impl ActiveNameNode {
     fn single(client: Client) -> Arc<Self> {
         let writing = client.clone();
         Arc::new(Self {

@@ -42,7 +42,7 @@ pub(super) fn refuse(file: &Path, reason: impl Into<String>) -> Error {
 impl Site {
     /// Reads the site files in `dir`; at least one of the two must exist.
     pub(super) fn read(dir: &Path, environment: &Environment) -> Result<Self> {
-        let mut reader = xml::Reader::new(dir);
+        let mut reader = xml::SiteReader::new(dir);
         let core = reader.read("core-site.xml")?;
         let hdfs = reader.read("hdfs-site.xml")?;
         if !core && !hdfs {

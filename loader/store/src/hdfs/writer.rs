@@ -8,7 +8,7 @@ use hdfs_native::HdfsError;
 use hdfs_native::file::FileWriter as NativeWriter;
 
 use super::errors::Request;
-use super::namenodes::{Link, NameNodes};
+use super::namenodes::{ActiveNameNode, NameNodes};
 use crate::{Error, FileWriter, Operation, Result, StorePath};
 
 /// The bytes written per timeout, so that a large buffer does not make a slow cluster look dead.
@@ -19,7 +19,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub(super) struct HdfsWriter {
     path: StorePath,
     namenodes: Arc<NameNodes>,
-    link: Arc<Link>,
+    link: Arc<ActiveNameNode>,
     len: u64,
     /// `None` during a write, and permanently after an error or a dropped call.
     native: Option<NativeWriter>,
@@ -38,7 +38,7 @@ impl HdfsWriter {
     pub(super) fn new(
         path: StorePath,
         namenodes: Arc<NameNodes>,
-        link: Arc<Link>,
+        link: Arc<ActiveNameNode>,
         native: NativeWriter,
     ) -> Self {
         Self {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Hadoop gives up on a value after this many replacements.
-const MOST_REPLACEMENTS: usize = 20;
+const MAX_REPLACEMENTS: usize = 20;
 
 /// The environment variables of a process.
 #[derive(Default)]
@@ -58,7 +58,7 @@ pub(super) fn expand<'a>(
     property: impl Fn(&str) -> Option<&'a str>,
 ) -> String {
     let mut text = written.to_owned();
-    for _ in 0..MOST_REPLACEMENTS {
+    for _ in 0..MAX_REPLACEMENTS {
         let Some((place, name)) = first_variable(&text) else {
             return text;
         };

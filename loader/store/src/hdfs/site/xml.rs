@@ -11,10 +11,10 @@ use super::refuse;
 use crate::Result;
 
 /// The maximum combined depth of elements and includes. Only an include cycle reaches it.
-const MOST_DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 /// The maximum number of external entities of one file.
-const MOST_ENTITIES: usize = 64;
-const MOST_FILE_BYTES: u64 = 16 << 20;
+const MAX_ENTITIES: usize = 64;
+const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// One `<property>`.
 pub(super) struct Property {
@@ -25,12 +25,12 @@ pub(super) struct Property {
 }
 
 /// Collects the properties of the files of one directory.
-pub(super) struct Reader<'a> {
+pub(super) struct SiteReader<'a> {
     dir: &'a Path,
     pub(super) properties: Vec<Property>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> SiteReader<'a> {
     pub(super) const fn new(dir: &'a Path) -> Self {
         let properties = Vec::new();
         Self { dir, properties }
@@ -48,7 +48,7 @@ impl<'a> Reader<'a> {
             Err(error) => return Err(refuse(file, error.to_string())),
         };
         // The document borrows the entities' texts, so they need a place that outlives it.
-        let entities = vec![OnceCell::new(); MOST_ENTITIES];
+        let entities = vec![OnceCell::new(); MAX_ENTITIES];
         let resolve = |_: Option<&str>, reference: &str| {
             let path = local_path(file.parent().unwrap_or(file), reference)?;
             let text = match text_of_file(&path) {
@@ -58,8 +58,7 @@ impl<'a> Reader<'a> {
                 Err(error) => return Err(format!("{}: {error}", path.display())),
             };
             let free = entities.iter().find(|place| place.get().is_none());
-            let free =
-                free.ok_or_else(|| format!("more than {MOST_ENTITIES} external entities"))?;
+            let free = free.ok_or_else(|| format!("more than {MAX_ENTITIES} external entities"))?;
             Ok(Some(String::as_str(free.get_or_init(|| text))))
         };
         let options = ParsingOptions {
@@ -74,7 +73,7 @@ impl<'a> Reader<'a> {
     }
 
     fn read_children(&mut self, parent: Node<'_, '_>, file: &Path, depth: usize) -> Result<()> {
-        if depth > MOST_DEPTH {
+        if depth > MAX_DEPTH {
             return Err(refuse(file, "it includes itself, or is nested too deeply"));
         }
         for node in parent.children().filter(Node::is_element) {
@@ -143,7 +142,7 @@ fn local_path(base: &Path, reference: &str) -> Result<PathBuf, String> {
 /// Reads a file as UTF-8 or, failing that, as ISO 8859-1.
 fn text_of_file(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
-    let mut file = File::open(path)?.take(MOST_FILE_BYTES);
+    let mut file = File::open(path)?.take(MAX_FILE_BYTES);
     file.read_to_end(&mut bytes)?;
     if file.limit() == 0 {
         return Err(io::Error::other("it is 16 MiB or larger"));

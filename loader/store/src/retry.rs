@@ -41,13 +41,13 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 pub struct Patience {
     limit: Duration,
     over: CancellationToken,
-    seen: Arc<Seen>,
+    seen: Arc<PastSuccesses>,
 }
 
 /// The successes seen so far. Errors before the first success suggest a wrong address or a deliberate safe
 /// mode, and are not retried.
 #[derive(Debug, Default)]
-struct Seen {
+struct PastSuccesses {
     /// The store has responded at least once.
     answer: AtomicBool,
     /// The store has applied a change, so any safe mode began afterwards.
@@ -168,17 +168,17 @@ impl Tries {
 
 /// A store wrapper that retries; see the module documentation.
 #[derive(Debug)]
-pub(crate) struct PatientStore {
+pub(crate) struct RetryingStore {
     inner: Arc<dyn Store>,
     patience: Patience,
 }
 
-impl PatientStore {
+impl RetryingStore {
     pub(crate) fn new(inner: Arc<dyn Store>, patience: Patience) -> Self {
         Self { inner, patience }
     }
 
-    async fn patiently<T, Call>(
+    async fn with_retries<T, Call>(
         &self,
         operation: Operation,
         call: impl Fn() -> Call + Send + Sync,
@@ -228,7 +228,7 @@ const fn changed_nothing(error: &Error) -> bool {
 }
 
 #[async_trait]
-impl Store for PatientStore {
+impl Store for RetryingStore {
     fn describe(&self) -> String {
         self.inner.describe()
     }
@@ -246,27 +246,27 @@ impl Store for PatientStore {
     }
 
     async fn stat(&self, path: &StorePath) -> Result<Option<Entry>> {
-        self.patiently(Operation::Stat, || self.inner.stat(path))
+        self.with_retries(Operation::Stat, || self.inner.stat(path))
             .await
     }
 
     async fn list(&self, directory: &StorePath) -> Result<Vec<Entry>> {
-        self.patiently(Operation::List, || self.inner.list(directory))
+        self.with_retries(Operation::List, || self.inner.list(directory))
             .await
     }
 
     async fn mkdir(&self, directory: &StorePath) -> Result<()> {
-        self.patiently(Operation::Mkdir, || self.inner.mkdir(directory))
+        self.with_retries(Operation::Mkdir, || self.inner.mkdir(directory))
             .await
     }
 
     async fn mkdirs(&self, directory: &StorePath) -> Result<()> {
-        self.patiently(Operation::Mkdirs, || self.inner.mkdirs(directory))
+        self.with_retries(Operation::Mkdirs, || self.inner.mkdirs(directory))
             .await
     }
 
     async fn create(&self, file: &StorePath) -> Result<Box<dyn FileWriter>> {
-        self.patiently(Operation::Create, || self.inner.create(file))
+        self.with_retries(Operation::Create, || self.inner.create(file))
             .await
     }
 
@@ -279,33 +279,33 @@ impl Store for PatientStore {
     }
 
     async fn replace(&self, file: &StorePath, content: Bytes) -> Result<()> {
-        self.patiently(Operation::Replace, || {
+        self.with_retries(Operation::Replace, || {
             self.inner.replace(file, content.clone())
         })
         .await
     }
 
     async fn read(&self, file: &StorePath) -> Result<Bytes> {
-        self.patiently(Operation::Read, || self.inner.read(file))
+        self.with_retries(Operation::Read, || self.inner.read(file))
             .await
     }
 
     async fn read_range(&self, file: &StorePath, range: Range<u64>) -> Result<Bytes> {
-        self.patiently(Operation::Read, || {
+        self.with_retries(Operation::Read, || {
             self.inner.read_range(file, range.clone())
         })
         .await
     }
 
     async fn rename_no_overwrite(&self, from: &StorePath, to: &StorePath) -> Result<()> {
-        self.patiently(Operation::Rename, || {
+        self.with_retries(Operation::Rename, || {
             self.inner.rename_no_overwrite(from, to)
         })
         .await
     }
 
     async fn delete(&self, path: &StorePath) -> Result<bool> {
-        self.patiently(Operation::Delete, || self.inner.delete(path))
+        self.with_retries(Operation::Delete, || self.inner.delete(path))
             .await
     }
 }
@@ -335,11 +335,11 @@ mod tests {
         })
     }
 
-    fn bench() -> (tempfile::TempDir, FaultyStore, PatientStore, StorePath) {
+    fn bench() -> (tempfile::TempDir, FaultyStore, RetryingStore, StorePath) {
         let temp = tempfile::tempdir().unwrap();
         let root = StorePath::new(temp.path().to_str().unwrap()).unwrap();
         let faults = FaultyStore::new(Arc::new(LocalStore::new()));
-        let store = PatientStore::new(Arc::new(faults.clone()), Patience::new(PATIENCE));
+        let store = RetryingStore::new(Arc::new(faults.clone()), Patience::new(PATIENCE));
         (temp, faults, store, root)
     }
 
