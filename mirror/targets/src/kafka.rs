@@ -31,7 +31,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::offset_map::OffsetMap;
-use self::partition::{Note, Place, not_taken};
+use self::partition::{PartitionWriter, PositionMetadata, not_taken};
 use crate::groups;
 use crate::renaming::{Naming, name_of_copy};
 
@@ -45,42 +45,42 @@ const SET_AGAIN: Duration = Duration::from_secs(3600);
 /// A Kafka cluster, as one mirror writes it.
 #[derive(Debug, Clone)]
 pub struct Kafka {
-    inner: Arc<Inner>,
+    inner: Arc<KafkaState>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct KafkaState {
     client: Client,
     cluster_id: String,
     source: Client,
     naming: Box<dyn Naming>,
     /// The id of this run of the mirror.
     mirror: Uuid,
-    topics: Mutex<BTreeMap<TopicName, Known>>,
+    topics: Mutex<BTreeMap<TopicName, FollowedTopic>>,
 }
 
 /// A topic that has been followed.
 #[derive(Debug, Clone, Default)]
-struct Known {
+struct FollowedTopic {
     partitions: Vec<KafkaPartition>,
     /// True if this mirror created the topic and has not reported that yet.
     is_new: bool,
-    set: Option<Set>,
+    set: Option<AppliedSettings>,
 }
 
 /// The settings last applied to a topic.
 #[derive(Debug, Clone)]
-struct Set {
-    wanted: Option<Settings>,
+struct AppliedSettings {
+    wanted: Option<TopicSettings>,
     left_out: Vec<String>,
     at: Instant,
 }
 
-type Settings = Vec<(String, String)>;
+type TopicSettings = Vec<(String, String)>;
 
 /// A target partition. Two handles are equal if they come from the same takeover.
 #[derive(Debug, Clone)]
-pub struct KafkaPartition(Arc<Place>);
+pub struct KafkaPartition(Arc<PartitionWriter>);
 
 impl PartialEq for KafkaPartition {
     fn eq(&self, other: &Self) -> bool {
@@ -98,7 +98,7 @@ impl Kafka {
         naming: &(impl Naming + Clone),
     ) -> Self {
         Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(KafkaState {
                 client: client.clone(),
                 cluster_id: cluster_id.to_owned(),
                 source: source.clone(),
@@ -109,7 +109,7 @@ impl Kafka {
         }
     }
 
-    fn topics(&self) -> MutexGuard<'_, BTreeMap<TopicName, Known>> {
+    fn topics(&self) -> MutexGuard<'_, BTreeMap<TopicName, FollowedTopic>> {
         let topics = self.inner.topics.lock();
         topics.unwrap_or_else(PoisonError::into_inner)
     }
@@ -207,7 +207,7 @@ impl Kafka {
             let what = "the target gives its topics no ids (before Apache Kafka 2.8)";
             TargetError::Refused(what.to_owned())
         })?;
-        let note = Note {
+        let note = PositionMetadata {
             source_id: topic.topic_id,
             topic_id,
             mirror: self.inner.mirror,
@@ -216,7 +216,7 @@ impl Kafka {
         };
         let place = |partition| {
             let client = self.inner.client.clone();
-            let place = Place::new(client, there.name.clone(), partition, note.clone());
+            let place = PartitionWriter::new(client, there.name.clone(), partition, note.clone());
             KafkaPartition(Arc::new(place))
         };
         Ok((0..).take(count).skip(from).map(place).collect())
@@ -227,7 +227,7 @@ impl Kafka {
     async fn set(
         &self,
         name: &TopicName,
-        wanted: Option<&Settings>,
+        wanted: Option<&TopicSettings>,
     ) -> Result<Vec<String>, TargetError> {
         let client = &self.inner.client;
         let there = client.topic_settings(name).await;
@@ -268,7 +268,7 @@ fn require_topic_id(topic_id: TopicId) -> Result<(), TargetError> {
 /// batches their size.
 fn changes(
     there: &[TopicSetting],
-    wanted: Option<&Settings>,
+    wanted: Option<&TopicSettings>,
 ) -> (Vec<(String, Option<String>)>, Vec<String>) {
     let (largest, any_time) = (LARGEST_BATCH.to_string(), i64::MAX.to_string());
     let always = [
@@ -319,7 +319,7 @@ impl Target for Kafka {
         let name = self.name_of_copy(&topic.name)?;
         let there = self.find(&name).await?;
         let known = self.topics().get(&topic.name).cloned();
-        let is_of = |known: &Known, there: &TopicMetadata| {
+        let is_of = |known: &FollowedTopic, there: &TopicMetadata| {
             let note = known.partitions.first().map(|first| first.0.note());
             note.is_some_and(|note| {
                 (Some(note.topic_id), note.source_id) == (there.topic_id, topic.topic_id)
@@ -347,10 +347,11 @@ impl Target for Kafka {
             let (source, cluster_id) = (&self.inner.source, &self.inner.cluster_id);
             refuse_circles(source, cluster_id, &topic.name, topic.partitions).await?;
         }
-        let is_set = |set: &Set| set.wanted == topic.settings && set.at.elapsed() < SET_AGAIN;
+        let is_set =
+            |set: &AppliedSettings| set.wanted == topic.settings && set.at.elapsed() < SET_AGAIN;
         let set = match known.set.take().filter(is_set) {
             Some(set) => set,
-            None => Set {
+            None => AppliedSettings {
                 left_out: self.set(&name, topic.settings.as_ref()).await?,
                 wanted: topic.settings.clone(),
                 at: Instant::now(),

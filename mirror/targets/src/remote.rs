@@ -35,11 +35,11 @@ use mirror::{Followed, GroupOffsets, SourceTopic, Standing, Target, TargetError}
 
 use tracing::{info, warn};
 
-use self::appends::{Queue, fitting};
+use self::appends::{AppendQueue, fitting};
 use crate::{Ends, groups};
 
 /// The first and the longest pause between attempts to reach the target.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 /// The maximum size of a request without its partitions.
 const OVERHEAD_BYTES: usize = 1 << 10;
 /// The size of a partition's entry without its records.
@@ -48,41 +48,41 @@ const PARTITION_BYTES: usize = 64;
 /// A logferry broker or cluster as a target.
 #[derive(Debug, Clone)]
 pub struct Remote {
-    inner: Arc<Inner>,
+    inner: Arc<RemoteState>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct RemoteState {
     client: Client,
     cluster_id: String,
     /// The connection of its appends.
     lane: i32,
     ends: Ends,
     /// The topics that this mirror has begun.
-    topics: Mutex<BTreeMap<TopicName, Known>>,
+    topics: Mutex<BTreeMap<TopicName, BegunTopic>>,
     /// The target's request size limit; 0 until the target reports it.
     max_request_bytes: AtomicUsize,
     /// The current limit of record bytes per request.
     request_bytes: AtomicUsize,
-    appends: Queue,
+    appends: AppendQueue,
     /// Lookups have their own queue: a caller may be cancelled, and with it the requests that it sends for
     /// others.
-    looks: Queue,
+    looks: AppendQueue,
     /// True once the current outage has been logged.
     is_failing: AtomicBool,
 }
 
 /// A topic that this mirror has begun.
 #[derive(Debug, Clone)]
-struct Known {
-    right: Arc<Grant>,
+struct BegunTopic {
+    right: Arc<WriteGrant>,
     /// Another mirror has begun it since.
     is_fenced: bool,
 }
 
 /// The right to write one copy of a topic.
 #[derive(Debug)]
-struct Grant {
+struct WriteGrant {
     topic_id: TopicId,
     mirror_epoch: i32,
 }
@@ -90,7 +90,7 @@ struct Grant {
 /// A partition of the target, and the right to write it.
 #[derive(Debug, Clone)]
 pub struct RemotePartition {
-    right: Arc<Grant>,
+    right: Arc<WriteGrant>,
     partition: i32,
     /// The log end that the target last reported.
     log_end: Arc<AtomicI64>,
@@ -108,16 +108,16 @@ impl Remote {
     #[must_use]
     pub fn new(client: Client, cluster_id: String, index: usize, ends: Ends) -> Self {
         Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(RemoteState {
                 client,
                 cluster_id,
                 lane: i32::try_from(index).unwrap_or(i32::MAX),
                 ends,
                 topics: Mutex::default(),
                 max_request_bytes: AtomicUsize::new(0),
-                request_bytes: AtomicUsize::new(appends::MOST_BYTES),
-                appends: Queue::default(),
-                looks: Queue::default(),
+                request_bytes: AtomicUsize::new(appends::MAX_BYTES),
+                appends: AppendQueue::default(),
+                looks: AppendQueue::default(),
                 is_failing: AtomicBool::new(false),
             }),
         }
@@ -154,7 +154,7 @@ impl Remote {
     async fn pause(&self, pause: &mut Duration) -> Option<()> {
         let stop = &self.inner.ends.stop;
         stop.run_until_cancelled(tokio::time::sleep(*pause)).await?;
-        *pause = (*pause * 2).min(PAUSES.1);
+        *pause = (*pause * 2).min(BACKOFF_RANGE.1);
         Some(())
     }
 
@@ -164,7 +164,7 @@ impl Remote {
         &self,
         ask: impl Fn() -> F,
     ) -> Option<(T, bool)> {
-        let (mut pause, mut was_lost) = (PAUSES.0, false);
+        let (mut pause, mut was_lost) = (BACKOFF_RANGE.0, false);
         loop {
             if let Ok(answer) = self.try_once(ask()).await? {
                 return Some((answer, was_lost));
@@ -199,7 +199,7 @@ impl Remote {
 
 /// The reason that an append has no result.
 #[derive(Debug)]
-enum Unsent {
+enum AppendError {
     Refused(MirrorRefusal),
     Stopping,
 }
@@ -261,11 +261,11 @@ impl Target for Remote {
             let append = to.append(log_end, self.piece(&batches)?);
             let (ends, refusal) = match self.send(&self.inner.appends, append).await {
                 Ok(standing) => (standing.log_end_offset, None),
-                Err(Unsent::Refused(refusal)) => match refusal.standing {
+                Err(AppendError::Refused(refusal)) => match refusal.standing {
                     Some(standing) => (standing.log_end_offset, Some(refusal)),
                     None => return Err(not_taken(refusal)),
                 },
-                Err(stopping @ Unsent::Stopping) => return Err(stopping.into()),
+                Err(stopping @ AppendError::Stopping) => return Err(stopping.into()),
             };
             if ends < log_end {
                 return Err(lost(ends, log_end));
@@ -352,7 +352,7 @@ impl RemotePartition {
 }
 
 impl Remote {
-    fn known(&self, topic: &SourceTopic) -> Option<Known> {
+    fn known(&self, topic: &SourceTopic) -> Option<BegunTopic> {
         let topics = lock(&self.inner.topics);
         let known = topics.get(&topic.name).cloned();
         known.filter(|known| known.right.topic_id == topic.topic_id)
@@ -372,7 +372,7 @@ impl Remote {
         let client = &self.inner.client;
         loop {
             let begun = self.answer(|| client.mirror_begin(&wanted, false)).await;
-            let (begun, was_lost) = begun.ok_or(Unsent::Stopping)?;
+            let (begun, was_lost) = begun.ok_or(AppendError::Stopping)?;
             let refusal = match begun {
                 Ok(begun) => return Ok(begun),
                 Err(refusal) => refusal,
@@ -408,21 +408,21 @@ impl Remote {
     }
 
     /// Returns the right to write a begun topic, and reuses the previous one if it is unchanged.
-    fn right(&self, name: TopicName, topic_id: TopicId, begun: &MirrorBegun) -> Arc<Grant> {
+    fn right(&self, name: TopicName, topic_id: TopicId, begun: &MirrorBegun) -> Arc<WriteGrant> {
         let mut topics = lock(&self.inner.topics);
         let known = topics.get(&name).map(|known| &known.right);
-        let is_same = |right: &&Arc<Grant>| {
+        let is_same = |right: &&Arc<WriteGrant>| {
             let is_this = (right.topic_id, right.mirror_epoch) == (topic_id, begun.mirror_epoch);
             is_this && !begun.is_new
         };
         if let Some(right) = known.filter(is_same) {
             return Arc::clone(right);
         }
-        let right = Arc::new(Grant {
+        let right = Arc::new(WriteGrant {
             topic_id,
             mirror_epoch: begun.mirror_epoch,
         });
-        let known = Known {
+        let known = BegunTopic {
             right: Arc::clone(&right),
             is_fenced: false,
         };
@@ -445,7 +445,7 @@ impl Remote {
         };
         let client = &self.inner.client;
         let moved = self.answer(|| client.mirror_move_start(&to)).await;
-        let (moved, _) = moved.ok_or(Unsent::Stopping)?;
+        let (moved, _) = moved.ok_or(AppendError::Stopping)?;
         moved.map_err(not_taken)
     }
 }
@@ -454,11 +454,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl From<Unsent> for TargetError {
-    fn from(unsent: Unsent) -> Self {
+impl From<AppendError> for TargetError {
+    fn from(unsent: AppendError) -> Self {
         match unsent {
-            Unsent::Refused(refusal) => not_taken(refusal),
-            Unsent::Stopping => Self::Unavailable("the mirror is stopping".to_owned()),
+            AppendError::Refused(refusal) => not_taken(refusal),
+            AppendError::Stopping => Self::Unavailable("the mirror is stopping".to_owned()),
         }
     }
 }

@@ -36,7 +36,7 @@ const KEPT_FOR: Duration = Duration::from_secs(3600);
 
 /// The note stored with a position: it identifies the copy and its writer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Note {
+pub(super) struct PositionMetadata {
     /// The topic's id at its source.
     pub(super) source_id: TopicId,
     /// The topic's id at the target.
@@ -55,7 +55,7 @@ const NOTE: &str = "logferry2";
 const WITHOUT_MAP: &str = "logferry1";
 
 /// `mirror::refuse_circles` reads the first word and the last: they stay where they are.
-impl fmt::Display for Note {
+impl fmt::Display for PositionMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             source_id,
@@ -71,7 +71,7 @@ impl fmt::Display for Note {
     }
 }
 
-impl FromStr for Note {
+impl FromStr for PositionMetadata {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -99,7 +99,7 @@ impl FromStr for Note {
 
 /// The progress of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Position {
+pub(super) struct CopyPosition {
     /// Offset in the source of the next record.
     pub(super) offset: i64,
     /// The source's leader epoch of the last copied batch; `None` before the first.
@@ -108,32 +108,37 @@ pub(super) struct Position {
 
 /// A partition that is written.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct PartitionWriter {
     client: Client,
     topic: TopicName,
     partition: i32,
-    note: Note,
-    state: Mutex<State>,
+    note: PositionMetadata,
+    state: Mutex<WriterState>,
     /// The map of the last confirmed transaction; `None` until this mirror owns the partition.
     offsets: std::sync::Mutex<Option<OffsetMap>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    writing: Option<Writing>,
+struct WriterState {
+    writing: Option<OpenWriter>,
     /// This mirror has written it.
     has_begun: bool,
 }
 
 #[derive(Debug)]
-struct Writing {
+struct OpenWriter {
     writer: TransactionalWriter,
-    position: Position,
+    position: CopyPosition,
     committed_at: Instant,
 }
 
-impl Place {
-    pub(super) fn new(client: Client, topic: TopicName, partition: i32, note: Note) -> Self {
+impl PartitionWriter {
+    pub(super) fn new(
+        client: Client,
+        topic: TopicName,
+        partition: i32,
+        note: PositionMetadata,
+    ) -> Self {
         Self {
             client,
             topic,
@@ -144,20 +149,20 @@ impl Place {
         }
     }
 
-    pub(super) fn note(&self) -> &Note {
+    pub(super) fn note(&self) -> &PositionMetadata {
         &self.note
     }
 
     /// Returns the position. Takes the partition over if this mirror is not its writer or a transaction has
     /// failed.
-    pub(super) async fn look(&self) -> Result<Position, TargetError> {
+    pub(super) async fn look(&self) -> Result<CopyPosition, TargetError> {
         let mut state = self.state.lock().await;
         if let Some(writing) = &state.writing {
             return Ok(writing.position);
         }
         let writing = self.take_over(state.has_begun).await?;
         let position = writing.position;
-        *state = State {
+        *state = WriterState {
             writing: Some(writing),
             has_begun: true,
         };
@@ -177,7 +182,7 @@ impl Place {
         self.first().await.map(|_| false)
     }
 
-    async fn take_over(&self, has_begun: bool) -> Result<Writing, TargetError> {
+    async fn take_over(&self, has_begun: bool) -> Result<OpenWriter, TargetError> {
         self.check_topic().await?;
         self.check_owner(has_begun).await?;
         let id = format!("{OWN_GROUP}.{}-{}", self.topic, self.partition);
@@ -199,7 +204,7 @@ impl Place {
         let written = writer.commit(&[], 0, OWN_GROUP, |_| committed);
         written.await.map_err(|error| not_taken(&error))?;
         *self.offsets() = Some(offsets);
-        Ok(Writing {
+        Ok(OpenWriter {
             writer,
             position,
             committed_at: Instant::now(),
@@ -257,7 +262,7 @@ impl Place {
         &self,
         partition: i32,
         isolation: IsolationLevel,
-    ) -> Result<Option<(Position, Note)>, TargetError> {
+    ) -> Result<Option<(CopyPosition, PositionMetadata)>, TargetError> {
         let (topic, of) = (&self.topic, [partition]);
         let committed = self
             .client
@@ -267,7 +272,7 @@ impl Place {
         let Some(committed) = committed.into_values().next().flatten() else {
             return Ok(None);
         };
-        let Ok(note) = committed.metadata.parse::<Note>() else {
+        let Ok(note) = committed.metadata.parse::<PositionMetadata>() else {
             return Err(TargetError::Refused(format!(
                 "the offset that the group {OWN_GROUP} has for {topic}-{partition} is not from a mirror: delete the group's \
                  offsets for the topic"
@@ -284,7 +289,7 @@ impl Place {
                 note.source_cluster
             )));
         }
-        let position = Position {
+        let position = CopyPosition {
             offset: committed.offset,
             leader_epoch: committed.leader_epoch,
         };
@@ -324,10 +329,10 @@ impl Place {
     }
 
     /// Returns the first position of a copy that has none stored. The copy must be empty.
-    async fn first(&self) -> Result<Position, TargetError> {
+    async fn first(&self) -> Result<CopyPosition, TargetError> {
         let (topic, partition) = (&self.topic, self.partition);
         if self.is_fresh().await? {
-            return Ok(Position {
+            return Ok(CopyPosition {
                 offset: 0,
                 leader_epoch: None,
             });
@@ -338,8 +343,8 @@ impl Place {
         )))
     }
 
-    fn committed(&self, position: Position, offsets: &OffsetMap) -> CommittedOffset {
-        let note = Note {
+    fn committed(&self, position: CopyPosition, offsets: &OffsetMap) -> CommittedOffset {
+        let note = PositionMetadata {
             offsets: offsets.clone(),
             ..self.note.clone()
         };
@@ -352,9 +357,9 @@ impl Place {
 
     /// Appends the records after the position, and returns the new position.
     pub(super) async fn append(&self, batches: &[RecordBatch]) -> Result<i64, TargetError> {
-        let position_after = |before: Position| {
+        let position_after = |before: CopyPosition| {
             let last = batches.last().map(RecordBatch::header);
-            last.map_or(before, |last| Position {
+            last.map_or(before, |last| CopyPosition {
                 offset: last.next_offset().max(before.offset),
                 // Records older than leader epochs have none, and count as epoch 0.
                 leader_epoch: Some(last.partition_leader_epoch.max(0)),
@@ -365,9 +370,9 @@ impl Place {
 
     /// Starts a copy at an offset, unless it already has records.
     pub(super) async fn begin_at(&self, offset: i64) -> Result<(), TargetError> {
-        let begun = |before: Position| match before.leader_epoch {
+        let begun = |before: CopyPosition| match before.leader_epoch {
             Some(_) => before,
-            None => Position { offset, ..before },
+            None => CopyPosition { offset, ..before },
         };
         self.commit(&[], begun).await.map(drop)
     }
@@ -398,7 +403,7 @@ impl Place {
     async fn commit(
         &self,
         batches: &[RecordBatch],
-        next: impl Fn(Position) -> Position,
+        next: impl Fn(CopyPosition) -> CopyPosition,
     ) -> Result<i64, TargetError> {
         if !batches.is_empty() {
             self.check_topic().await?;
@@ -463,7 +468,7 @@ mod tests {
 
     #[test]
     fn a_note_is_read_as_it_was_written_and_nothing_else_is_one() {
-        let note = Note {
+        let note = PositionMetadata {
             source_id: TopicId(Uuid::from_u128(1)),
             topic_id: TopicId(Uuid::from_u128(2)),
             mirror: Uuid::from_u128(3),
@@ -474,9 +479,9 @@ mod tests {
         assert_eq!(text.parse(), Ok(note.clone()));
         let before = text.replace("logferry2", "logferry1").replace(" 1f:20", "");
         let offsets = OffsetMap::default();
-        assert_eq!(before.parse(), Ok(Note { offsets, ..note }));
+        assert_eq!(before.parse(), Ok(PositionMetadata { offsets, ..note }));
         for other in ["", "logferry1", "logferry2 a b c d", "logferry1 a b c d"] {
-            assert_eq!(other.parse::<Note>(), Err(()), "{other}");
+            assert_eq!(other.parse::<PositionMetadata>(), Err(()), "{other}");
         }
     }
 
@@ -487,7 +492,7 @@ mod tests {
         let first = include_str!("../../../../tests/samples/mirror-note/version-1.txt");
         let second = include_str!("../../../../tests/samples/mirror-note/version-2.txt");
         for (text, offset_in_copy) in [(first, 0), (second, 30)] {
-            let note: Note = text.trim_end().parse().unwrap();
+            let note: PositionMetadata = text.trim_end().parse().unwrap();
             assert_eq!(note.source_id.to_string(), "zsmWFHxVRLCdbYV4EMYgTA");
             assert_eq!(note.topic_id.to_string(), "LZYe-ktbQS670Cpbi3klgg");
             assert_eq!(

@@ -12,39 +12,39 @@ use broker_client::protocol::record::RecordBatch;
 use broker_client::{Error, MirrorAppend, MirrorRefusal, MirrorStanding};
 use tokio::sync::oneshot;
 
-use super::{PARTITION_BYTES, PAUSES, Remote, Unsent, lock};
+use super::{AppendError, BACKOFF_RANGE, PARTITION_BYTES, Remote, lock};
 use crate::PATIENCE;
 
 /// The lower bound of a request's initial size; a larger batch goes alone.
-const LEAST_BYTES: usize = 64 << 10;
+const MIN_BYTES: usize = 64 << 10;
 /// The upper bound of a request's initial size.
-pub(super) const MOST_BYTES: usize = 16 << 20;
+pub(super) const MAX_BYTES: usize = 16 << 20;
 /// The extra timeout per byte of a request, which assumes 512 KiB per second.
-const PATIENCE_PER_BYTE: Duration = Duration::from_nanos(1_907);
+const TIMEOUT_PER_BYTE: Duration = Duration::from_nanos(1_907);
 /// The number of attempts for a single batch when the target is reachable but does not respond.
 const TRIES: u32 = 3;
 
 /// The appends that wait for the next request.
-pub(super) type Queue = Mutex<Vec<Waiting>>;
+pub(super) type AppendQueue = Mutex<Vec<QueuedAppend>>;
 
-type Outcome = oneshot::Sender<Result<MirrorStanding, MirrorRefusal>>;
+type AppendResult = oneshot::Sender<Result<MirrorStanding, MirrorRefusal>>;
 
 /// An append that waits to be sent.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct QueuedAppend {
     append: MirrorAppend,
-    outcome: Outcome,
+    outcome: AppendResult,
 }
 
 impl Remote {
     /// Sends one append, together with those that wait in the same queue at the same time.
     pub(super) async fn send(
         &self,
-        queue: &Queue,
+        queue: &AppendQueue,
         append: MirrorAppend,
-    ) -> Result<MirrorStanding, Unsent> {
+    ) -> Result<MirrorStanding, AppendError> {
         let (outcome, settled) = oneshot::channel();
-        lock(queue).push(Waiting { append, outcome });
+        lock(queue).push(QueuedAppend { append, outcome });
         // Let other followers enqueue their appends. The first task to wake sends them all.
         tokio::task::yield_now().await;
         let waiting = std::mem::take(&mut *lock(queue));
@@ -52,19 +52,19 @@ impl Remote {
         let _stopping = self.send_all(waiting).await;
         match settled.await {
             Ok(Ok(standing)) => Ok(standing),
-            Ok(Err(refusal)) => Err(Unsent::Refused(refusal)),
-            Err(_) => Err(Unsent::Stopping),
+            Ok(Err(refusal)) => Err(AppendError::Refused(refusal)),
+            Err(_) => Err(AppendError::Stopping),
         }
     }
 
     /// Sends all waiting appends. Returns `None` on shutdown.
-    async fn send_all(&self, mut waiting: Vec<Waiting>) -> Option<()> {
-        let (mut pause, mut tries) = (PAUSES.0, 0);
+    async fn send_all(&self, mut waiting: Vec<QueuedAppend>) -> Option<()> {
+        let (mut pause, mut tries) = (BACKOFF_RANGE.0, 0);
         let mut limit = self.request_bytes();
         while !waiting.is_empty() {
             let (appends, mut outcomes) = next_request(&mut waiting, limit);
             let bytes: usize = appends.iter().map(size).sum();
-            let patience = PATIENCE_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
+            let patience = TIMEOUT_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
             let patience = (PATIENCE + patience) * (tries + 1);
             let sent = self
                 .inner
@@ -77,7 +77,7 @@ impl Remote {
                         let _dropped = outcome.send(answer);
                     }
                     limit = self.resize(limit.saturating_mul(2));
-                    (pause, tries) = (PAUSES.0, 0);
+                    (pause, tries) = (BACKOFF_RANGE.0, 0);
                     continue;
                 }
                 Err(error) => error,
@@ -93,7 +93,7 @@ impl Remote {
                 give_up(outcomes.pop(), &error);
             }
             let again = appends.into_iter().zip(outcomes);
-            let again = again.map(|(append, outcome)| Waiting { append, outcome });
+            let again = again.map(|(append, outcome)| QueuedAppend { append, outcome });
             waiting.splice(0..0, again);
             self.pause(&mut pause).await?;
         }
@@ -108,7 +108,7 @@ impl Remote {
 
     /// Sets the initial size of later requests, within its bounds.
     fn resize(&self, bytes: usize) -> usize {
-        let bytes = bytes.clamp(LEAST_BYTES, MOST_BYTES);
+        let bytes = bytes.clamp(MIN_BYTES, MAX_BYTES);
         self.inner.request_bytes.store(bytes, Ordering::Relaxed);
         self.request_bytes()
     }
@@ -121,7 +121,10 @@ fn size(append: &MirrorAppend) -> usize {
 
 /// Takes as many appends as fit into a request, at least one. An oversized first append is cut short, and its
 /// sender continues from the new log end.
-fn next_request(waiting: &mut Vec<Waiting>, limit: usize) -> (Vec<MirrorAppend>, Vec<Outcome>) {
+fn next_request(
+    waiting: &mut Vec<QueuedAppend>,
+    limit: usize,
+) -> (Vec<MirrorAppend>, Vec<AppendResult>) {
     if let Some(first) = waiting.first_mut() {
         let batches = &mut first.append.batches;
         batches.truncate(fitting(batches, limit).max(1));
@@ -150,7 +153,7 @@ pub(super) fn fitting(batches: &[RecordBatch], mut left: usize) -> usize {
 }
 
 /// Fails an append. Its sender learns the cause when it begins the topic again.
-fn give_up(outcome: Option<Outcome>, error: &Error) {
+fn give_up(outcome: Option<AppendResult>, error: &Error) {
     if let Some(outcome) = outcome {
         // The caller may have been cancelled.
         let _dropped = outcome.send(Err(MirrorRefusal::unanswered(error)));
